@@ -30,11 +30,13 @@ use crate::trace::Traces;
 use crate::wire::Deliver;
 
 mod builder;
+mod children;
 mod options;
 mod root;
 mod shutdown;
 
 pub use self::builder::SystemBuilder;
+pub(crate) use self::children::Children;
 pub use self::options::{ChildOptions, SpawnError, SpawnOptions};
 use self::root::EndEvents;
 pub(crate) use self::root::discard_event;

@@ -1,15 +1,9 @@
-use std::sync::atomic::Ordering;
-use std::time::Duration;
-
 use ractor::{ActorProcessingErr, ActorRef, SupervisionEvent};
 
 use super::{Actor, ActorResult, Context};
 use crate::hooks::{self, Myself};
 use crate::kind::Adapter;
 use crate::system::discard_event;
-
-/// Time that the children of an actor have to stop, before they are killed.
-const CHILDREN_STOP_WITHIN: Duration = Duration::from_secs(4);
 
 /// An actor and its context.
 ///
@@ -51,11 +45,7 @@ impl<A: Actor> ractor::Actor for Adapter<A> {
         _: ActorRef<A::Message>,
         Running { actor, context }: &mut Running<A>,
     ) -> ActorResult {
-        let parent = &context.parent;
-        if !parent.cell.get_children().is_empty() {
-            parent.is_stopping.store(true, Ordering::Release);
-            parent.cell.stop_children_and_wait(None, Some(CHILDREN_STOP_WITHIN)).await;
-        }
+        context.children.stop().await;
         actor.stopped(context).await
     }
 

@@ -1,5 +1,4 @@
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use ractor::ActorCell;
@@ -7,7 +6,7 @@ use ractor::ActorCell;
 use super::Actor;
 use crate::address::Address;
 use crate::message::Message;
-use crate::system::{Parent, SpawnError, SpawnOptions, System};
+use crate::system::{Children, SpawnError, SpawnOptions, System};
 use crate::timer::Timer;
 use crate::watch::Exit;
 
@@ -17,14 +16,12 @@ use crate::watch::Exit;
 pub struct Context<A: Actor> {
     address: Address<A::Message>,
     system: System,
-    /// The actor as the parent of its children.
-    pub(super) parent: Parent,
+    pub(super) children: Children,
 }
 
 impl<A: Actor> Context<A> {
     pub(super) fn new(address: Address<A::Message>, system: System, cell: ActorCell) -> Self {
-        let parent = Parent { cell, is_stopping: Arc::default() };
-        Self { address, system, parent }
+        Self { address, system, children: Children::of(cell) }
     }
 
     /// Returns the actor's own address.
@@ -95,7 +92,8 @@ impl<A: Actor> Context<A> {
     /// # Errors
     /// [`SpawnError`]: the child was not started, and nothing of it remains.
     pub async fn start<B: Actor>(&self, child: B) -> Result<Address<B::Message>, SpawnError> {
-        self.system.start_under(&self.parent, SpawnOptions::default(), child).await
+        let parent = self.children.parent().await?;
+        self.system.start_under(parent, SpawnOptions::default(), child).await
     }
 }
 

@@ -10,8 +10,8 @@ use umbel_supervision::contained;
 /// waits.
 const UNPROCESSED_MAX: usize = 1024;
 
-/// The parent of all actors that are started without a supervisor. It keeps running when a child
-/// fails.
+/// The parent of a system's actors without a supervisor, or of the children of one actor. It keeps
+/// running when a child fails.
 pub(super) struct Root;
 
 /// A message that the root answers once it has processed the end events so far.

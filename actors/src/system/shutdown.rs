@@ -65,7 +65,7 @@ const KILL_TAKES: Duration = Duration::from_millis(200);
 /// returns.
 struct Caller {
     actor: ActorCell,
-    /// EndEvents the wait, with the report so far.
+    /// Ends the wait, with the report so far.
     turn: oneshot::Sender<ShutdownReport>,
 }
 

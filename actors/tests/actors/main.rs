@@ -2,6 +2,7 @@
 //!
 //! One program: building one for each file takes several times as long.
 
+mod bursts;
 mod coop_budget;
 mod drops;
 mod errors;

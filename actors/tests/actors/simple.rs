@@ -221,6 +221,20 @@ async fn a_child_handles_no_further_message_when_its_parent_stops() {
     assert_eq!(next(&mut events).await, "stopped after 1", "the parent");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_child_is_killed_if_its_parent_fails_or_if_it_does_not_stop_in_time() {
+    for end in [Work::Fail, Work::Stop] {
+        let (worker, mut events, _) = Worker::new();
+        let parent = System::new("test").start(worker).await.unwrap();
+        let child = parent.ask(Work::StartChild).await.unwrap();
+        child.try_tell(Work::Wait).unwrap();
+        while next(&mut events).await != "waits" {}
+        let ended = child.watch();
+        parent.try_tell(end).unwrap();
+        assert_eq!(ended.await, Exit::Killed);
+    }
+}
+
 #[tokio::test]
 async fn work_beside_the_actor_sends_its_result_as_a_message() {
     let (worker, mut events, _) = Worker::new();
