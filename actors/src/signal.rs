@@ -7,7 +7,7 @@ use std::io;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Signal {
-    /// SIGINT: Ctrl-C at the terminal.
+    /// SIGINT: Ctrl-C at the terminal. Not in a background job of a shell script.
     Interrupt,
     /// SIGTERM, which service managers send. Unix only.
     Terminate,
@@ -25,6 +25,22 @@ impl Signal {
     /// Returns an error if the operating system refuses to install a signal handler.
     pub async fn next() -> io::Result<Self> {
         Ok(Signals::new()?.next().await)
+    }
+
+    /// Returns whether the process ignores this signal, usually because its parent started it so.
+    /// Always `false` without Unix signals.
+    #[must_use]
+    pub fn is_ignored(self) -> bool {
+        #[cfg(unix)]
+        {
+            is_ignored(match self {
+                Self::Interrupt => libc::SIGINT,
+                Self::Terminate => libc::SIGTERM,
+                Self::Hangup => libc::SIGHUP,
+            })
+        }
+        #[cfg(not(unix))]
+        false
     }
 
     /// Returns the status with which a shell reports a process that this signal ended: 128 plus the
@@ -45,8 +61,9 @@ impl Signal {
 /// SIGHUP.
 #[derive(Debug)]
 pub struct Signals {
+    /// `None` if the process ignores it.
     #[cfg(unix)]
-    interrupt: tokio::signal::unix::Signal,
+    interrupt: Option<tokio::signal::unix::Signal>,
     #[cfg(unix)]
     terminate: tokio::signal::unix::Signal,
     /// `None` if the process ignores it.
@@ -57,21 +74,21 @@ pub struct Signals {
 impl Signals {
     /// Starts to listen. From now on, these signals no longer end the process by themselves.
     ///
-    /// SIGHUP stays ignored if the process already ignores it: `nohup` starts a process that way,
-    /// so that it outlives its terminal.
+    /// SIGHUP and SIGINT stay ignored if the process already ignores them. `nohup` starts a process
+    /// that way, so that it outlives its terminal. A shell script starts its background jobs that
+    /// way, so that Ctrl-C does not reach them.
     ///
     /// # Errors
     /// Returns an error if the operating system refuses to install a signal handler.
     #[cfg(unix)]
     pub fn new() -> io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
+        let unless_ignored =
+            |which: Signal, kind| (!which.is_ignored()).then(|| signal(kind)).transpose();
         Ok(Self {
-            interrupt: signal(SignalKind::interrupt())?,
+            interrupt: unless_ignored(Signal::Interrupt, SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
-            hangup: match is_ignored(libc::SIGHUP) {
-                true => None,
-                false => Some(signal(SignalKind::hangup())?),
-            },
+            hangup: unless_ignored(Signal::Hangup, SignalKind::hangup())?,
         })
     }
 
@@ -92,7 +109,7 @@ impl Signals {
         tokio::select! {
             biased;
             _ = self.terminate.recv() => Signal::Terminate,
-            _ = self.interrupt.recv() => Signal::Interrupt,
+            Some(_) = async { self.interrupt.as_mut()?.recv().await } => Signal::Interrupt,
             Some(_) = async { self.hangup.as_mut()?.recv().await } => Signal::Hangup,
         }
     }

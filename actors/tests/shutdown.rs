@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Exit, Message, Myself, Shutdown, Signal, Signals,
@@ -77,6 +78,8 @@ async fn the_report_names_the_actors_that_did_not_stop_by_the_deadline() {
 
 #[tokio::test]
 async fn a_signal_starts_a_shutdown_and_a_second_one_kills() {
+    // The tests may run as a background job, which ignores SIGINT until it has a handler.
+    let _handler = signal(SignalKind::interrupt()).unwrap();
     let raise = |signal| {
         rustix::process::kill_process(rustix::process::getpid(), signal).unwrap();
     };
@@ -169,25 +172,26 @@ async fn an_actor_that_awaits_the_shutdown_in_its_handler_stops_in_order() {
     }
 }
 
-/// Set in a process that ignores SIGHUP.
-const IGNORES_HANGUPS: &str = "UMBEL_TEST_IGNORES_HANGUPS";
+/// Set in a process that ignores SIGHUP and SIGINT.
+const IGNORES_SIGNALS: &str = "UMBEL_TEST_IGNORES_SIGNALS";
 
 #[tokio::test]
-async fn a_process_that_ignores_sighup_continues_to_ignore_it() {
-    if std::env::var_os(IGNORES_HANGUPS).is_none() {
-        // Runs this test again in a process that ignores SIGHUP, as `nohup` starts it.
-        let again =
-            "trap '' HUP; exec \"$0\" --exact a_process_that_ignores_sighup_continues_to_ignore_it";
+async fn an_ignored_sighup_or_sigint_stays_ignored() {
+    use rustix::process::{self, getpid, kill_process};
+    if std::env::var_os(IGNORES_SIGNALS).is_none() {
+        // Runs this test again as `nohup … &` in a script starts it.
+        let again = "trap '' HUP INT; exec \"$0\" an_ignored_sighup_or_sigint_stays_ignored";
         let mut shell = std::process::Command::new("sh");
         shell.args(["-c", again]).arg(std::env::current_exe().unwrap());
-        assert!(shell.env(IGNORES_HANGUPS, "1").status().unwrap().success());
+        assert!(shell.env(IGNORES_SIGNALS, "1").status().unwrap().success());
         return;
     }
     let mut signals = Signals::new().unwrap();
-    for signal in [rustix::process::Signal::HUP, rustix::process::Signal::TERM] {
-        rustix::process::kill_process(rustix::process::getpid(), signal).unwrap();
+    assert!(Signal::Hangup.is_ignored() && Signal::Interrupt.is_ignored());
+    for signal in [process::Signal::HUP, process::Signal::INT, process::Signal::TERM] {
+        kill_process(getpid(), signal).unwrap();
     }
     assert_eq!(signals.next().await, Signal::Terminate);
-    // A SIGHUP would have been reported by now, because it came first.
+    // The other two would have been reported by now, because they came first.
     assert_eq!(signals.next().now_or_never(), None);
 }

@@ -1,6 +1,8 @@
 //! `umbel-sim chaos` as a user runs it, with real processes. None of them may be left.
 #![cfg(unix)]
 
+mod sigint;
+
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
@@ -153,6 +155,7 @@ fn an_unexpected_end_of_a_node_is_a_violation() {
 
 #[test]
 fn ctrl_c_leaves_no_process_and_no_directory() {
+    sigint::allow_sigint();
     let done = ended_by(|run, _| kill_process(run, Signal::INT).unwrap());
     assert_eq!(done.status.code(), Some(130), "{:?}", done.told);
 }

@@ -1,5 +1,8 @@
 //! `umbel-sim` as a user runs it.
 
+#[cfg(unix)]
+mod sigint;
+
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Output, Stdio};
 
@@ -113,6 +116,7 @@ fn when_the_time_expires_the_summary_says_how_many_seeds_were_run() {
 #[cfg(unix)]
 #[test]
 fn ctrl_c_ends_a_run_with_the_results_so_far() {
+    sigint::allow_sigint();
     let mut command = Command::new(env!("CARGO_BIN_EXE_umbel-sim"));
     command.args(["run", "--seeds", "1000000", "--json", "--scenario", "decisions"]);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");

@@ -9,6 +9,7 @@ use axum::Router;
 use axum::routing::get;
 use futures_util::FutureExt;
 use rustix::process::{Signal, getpid, kill_process};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 use umbel_modules::{Ended, HttpConfig, Module, ModuleContext, Runtime};
@@ -37,6 +38,8 @@ impl Module for Catalog {
 
 #[tokio::test]
 async fn a_signal_shuts_a_runtime_down_and_a_second_one_cuts_requests_off() {
+    // The tests may run as a background job, which ignores SIGINT until it has a handler.
+    let _handler = signal(SignalKind::interrupt()).unwrap();
     requests_are_still_served_after_sigterm_but_not_after_ctrl_c().await;
     a_second_signal_cuts_off_requests_at_once().await;
 }

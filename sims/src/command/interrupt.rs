@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::signal::ctrl_c;
+use umbel_actors::Signal;
 
 /// Maximum time until Ctrl-C is noticed during another wait.
 const LOOK: Duration = Duration::from_millis(50);
@@ -28,9 +29,12 @@ pub(crate) enum Received<T> {
 }
 
 impl Interrupt {
-    /// Starts to listen for Ctrl-C.
+    /// Starts to listen for Ctrl-C, unless the process ignores it.
     pub(crate) fn listen() -> io::Result<Self> {
         let interrupt = Self(Arc::default());
+        if Signal::Interrupt.is_ignored() {
+            return Ok(interrupt);
+        }
         let pressed = interrupt.0.clone();
         let (listens, ready) = sync_channel(1);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;

@@ -18,9 +18,21 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Returns a command that runs `umbel` without settings from the environment.
 pub(crate) fn umbel(arguments: &[&str]) -> Command {
+    allow_sigint();
     let mut command = Command::new(env!("CARGO_BIN_EXE_umbel"));
     command.args(arguments).env_remove("RUST_LOG").stdin(Stdio::null());
     command
+}
+
+/// Lets child processes receive SIGINT, even if the tests run as a background job that ignores it.
+/// A child inherits an ignored signal, but not a handler.
+fn allow_sigint() {
+    use tokio::signal::unix::{SignalKind, signal};
+    if umbel_actors::Signal::Interrupt.is_ignored() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+        let _entered = runtime.enter();
+        drop(signal(SignalKind::interrupt()).unwrap());
+    }
 }
 
 /// Runs a command and returns its output.
