@@ -278,6 +278,13 @@ impl Credentials {
         &self.authorities_pem
     }
 
+    /// Returns the dates of the certificate that expires first: the node's or an intermediate one.
+    /// Peers refuse the node from then on.
+    fn chain_validity(&self) -> Validity {
+        let chain = self.certified_key.cert.iter().filter_map(Validity::of);
+        chain.min_by_key(|dates| dates.not_after).unwrap_or(self.validity)
+    }
+
     /// Returns the time at which the revocation lists expire, or `None` if they do not.
     pub(crate) fn lists_until(&self) -> Option<UnixTime> {
         match self.list_dates {

@@ -1,4 +1,4 @@
-//! Warnings before a node's certificate or its revocation lists expire.
+//! Warnings before a node's certificates or its revocation lists expire.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,10 +15,9 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Interval at which the dates are compared with the clock.
 const INTERVAL: Duration = Duration::from_secs(60);
 
-/// The certificate or the revocation lists.
+/// The node's certificate, an intermediate one, or the revocation lists.
 struct Expiring {
     name: &'static str,
-    gauge: &'static str,
     /// Advice for the operator.
     advice: &'static str,
     dates: fn(&Credentials) -> Option<Validity>,
@@ -50,18 +49,26 @@ impl Expiring {
     }
 }
 
-fn expiring() -> [Expiring; 2] {
+fn expiring() -> [Expiring; 3] {
     [
         Expiring {
             name: "the certificate of this node",
-            gauge: "umbel_certificate_expires_seconds",
             advice: "issue a new one, or the node will lose all its links",
             dates: |credentials| Some(credentials.validity()),
             warned: None,
         },
         Expiring {
+            name: "an intermediate certificate of this node",
+            advice: "put a new one into the node's certificate file, or the node will lose all its links",
+            // One that outlasts the node's certificate is replaced together with it.
+            dates: |credentials| {
+                let first = credentials.chain_validity();
+                (first.not_after < credentials.validity().not_after).then_some(first)
+            },
+            warned: None,
+        },
+        Expiring {
             name: "a revocation list of this node",
-            gauge: "umbel_revocation_list_expires_seconds",
             advice: "create a new one, so that nodes learn of later revocations",
             dates: Credentials::list_validity,
             warned: None,
@@ -69,17 +76,21 @@ fn expiring() -> [Expiring; 2] {
     ]
 }
 
-/// Sets a gauge with the remaining lifetime of the credentials and logs warnings before they
+/// Sets gauges with the remaining lifetime of the credentials and logs warnings before they
 /// expire, until the system stops.
 pub(crate) async fn warn_before_expiry(transport: Arc<dyn Transport>, system: System) {
     let watch = async {
         let mut expiring = expiring();
         while let Some(credentials) = transport.credentials() {
             let now = UnixTime::since_unix_epoch(system.clock().now());
+            let left = |dates: Validity| dates.not_after.as_secs() as f64 - now.as_secs() as f64;
+            metrics::gauge!("umbel_certificate_expires_seconds")
+                .set(left(credentials.chain_validity()));
+            if let Some(dates) = credentials.list_validity() {
+                metrics::gauge!("umbel_revocation_list_expires_seconds").set(left(dates));
+            }
             for one in &mut expiring {
                 let Some(dates) = (one.dates)(&credentials) else { continue };
-                let left = dates.not_after.as_secs() as f64 - now.as_secs() as f64;
-                metrics::gauge!(one.gauge).set(left);
                 if let Some(warning) = one.warning(dates, now, Instant::now()) {
                     tracing::warn!(target: "umbel", "{warning}");
                 }
@@ -104,7 +115,7 @@ mod tests {
 
     #[test]
     fn a_certificate_in_its_last_quarter_causes_a_warning_each_day() {
-        let [mut certificate, _] = expiring();
+        let [mut certificate, ..] = expiring();
         let day = DAY.as_secs();
         let dates = Validity { not_before: at(0), not_after: at(100 * day) };
         let start = Instant::now();

@@ -11,6 +11,7 @@ mod health;
 mod hostile;
 mod invalid_settings;
 mod large;
+mod log;
 mod members;
 mod nodes;
 mod pending_asks;

@@ -10,6 +10,7 @@ use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, TcpTransport, Transp
 use umbel_protocol::Identity;
 
 mod company;
+mod expiry;
 mod refusals;
 mod rotation;
 mod severing;

@@ -75,11 +75,11 @@ impl Company {
         (self.issue_by(&issuer, &[uri], |_| {}), node.certificate)
     }
 
-    /// Creates an intermediate authority, whose certificate has this serial number.
-    pub(super) fn authority_below(&self, serial: SerialNumber) -> Self {
+    /// Creates an intermediate authority, whose certificate `change` can modify.
+    pub(super) fn authority_below(&self, change: impl FnOnce(&mut CertificateParams)) -> Self {
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
-        params.serial_number = Some(serial);
+        change(&mut params);
         params.distinguished_name.push(rcgen::DnType::OrganizationName, "issuing");
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

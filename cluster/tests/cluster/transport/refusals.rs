@@ -321,7 +321,7 @@ async fn a_revoked_certificate_is_refused_by_both_ends() {
 async fn the_root_above_an_issuing_authority_needs_no_revocation_list() {
     let root = Company::new("acme");
     let serial = SerialNumber::from_slice(&[0x51, 0x52]);
-    let issuing = root.authority_below(serial.clone());
+    let issuing = root.authority_below(|params| params.serial_number = Some(serial.clone()));
     let meet_with = async |lists: String| {
         let list = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(list.path(), lists).unwrap();
