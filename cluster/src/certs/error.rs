@@ -7,6 +7,10 @@ use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 use umbel_protocol::{ClusterName, Identity, NodeName};
 
+/// Advice for file systems that give all files the mode of their mount.
+const WITHOUT_CHMOD: &str =
+    "if chmod has no effect, as on FAT, mount with umask=077 or use another file system";
+
 /// An error while reading, creating or writing credentials or an authority.
 #[derive(DebugAsDisplay, Error)]
 #[non_exhaustive]
@@ -53,7 +57,7 @@ pub enum CertsError {
     },
     /// Users other than the owner can access the file of a private key. Only read access for the
     /// owner's group is allowed.
-    #[error("the private key {} is open to others (mode {mode:o}); run chmod 600 {}, or give a secret volume of Kubernetes defaultMode: 0440", file.display(), file.display())]
+    #[error("the private key {} is open to others (mode {mode:o}); run chmod 600 {}, or give a secret volume of Kubernetes defaultMode: 0440; {WITHOUT_CHMOD}", file.display(), file.display())]
     KeyExposed {
         /// The file.
         file: PathBuf,
@@ -62,7 +66,7 @@ pub enum CertsError {
     },
     /// An authority's directory is writable by other users, who could replace the authority by
     /// their own.
-    #[error("other users can write to {} (mode {mode:o}); run chmod 700 {}", directory.display(), directory.display())]
+    #[error("other users can write to {} (mode {mode:o}); run chmod 700 {}; {WITHOUT_CHMOD}", directory.display(), directory.display())]
     DirectoryExposed {
         /// The directory.
         directory: PathBuf,
@@ -174,8 +178,10 @@ pub enum CertsError {
 fn remedy(why: &CertsError) -> &'static str {
     use io::ErrorKind::{DirectoryNotEmpty, NotADirectory, PermissionDenied};
     match why {
-        // These errors already say what to do.
-        CertsError::KeyExposed { .. } | CertsError::DirectoryExposed { .. } => "",
+        // These errors end with the advice to use another file system.
+        CertsError::KeyExposed { .. } | CertsError::DirectoryExposed { .. } => {
+            " (set UMBEL_STATE_DIR)"
+        }
         CertsError::Read { source, .. } if source.kind() == PermissionDenied => {
             "; set UMBEL_STATE_DIR to a directory of your own"
         }

@@ -150,8 +150,30 @@ pub(super) fn write(
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             Err(CertsError::Exists { file: path.to_owned() })
         }
-        named => named.map_err(failed),
+        Err(error) => Err(failed(error)),
+        Ok(()) => {
+            if secrecy == Secrecy::Private
+                && let Some(warning) = exposure_warning(path)
+            {
+                tracing::warn!(target: "umbel", "{warning}");
+            }
+            Ok(())
+        }
     }
+}
+
+/// Returns a warning if a key that was just written will be refused when it is read.
+///
+/// FAT and some shared folders give all files the mode of their mount. Writing there is no error,
+/// because the key may be on its way to another machine.
+fn exposure_warning(key: &Path) -> Option<String> {
+    let metadata = fs::metadata(key).ok()?;
+    refuse_exposed_key(key, &metadata, || false).err()?;
+    Some(format!(
+        "the private key {} is open to others and will be refused there, because its file system \
+         ignores permissions; move it and run chmod 600, or mount with umask=077",
+        key.display()
+    ))
 }
 
 /// Gives the temporary file its final name unless that exists. `link` creates a hard link, which
@@ -295,6 +317,29 @@ mod tests {
         let taken = take_name(&second, &name, no_links).unwrap_err();
         assert_eq!(taken.kind(), io::ErrorKind::AlreadyExists);
         assert_eq!(fs::read_to_string(&name).unwrap(), "1");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_key_with_the_mode_of_a_fat_mount_is_read_or_refused_with_advice_that_works_there() {
+        use std::os::unix::fs::PermissionsExt;
+        let directory = tempfile::tempdir().unwrap();
+        let (directory, key) = (directory.path(), directory.path().join("key.pem"));
+        write(&key, "key", Secrecy::Private, Overwrite::Refuse).unwrap();
+        let mount_with_umask = |umask: u32| {
+            for path in [directory, &key] {
+                fs::set_permissions(path, fs::Permissions::from_mode(0o777 & !umask)).unwrap();
+            }
+            [
+                exposure_warning(&key),
+                PemFile::read(&key, Secrecy::Private).err().map(|why| why.to_string()),
+                refuse_exposed_directory(directory).err().map(|why| why.to_string()),
+            ]
+        };
+        for advice in mount_with_umask(0).map(Option::unwrap) {
+            assert!(advice.contains("mount with umask=077"), "{advice}");
+        }
+        assert_eq!(mount_with_umask(0o077), [None, None, None]);
     }
 
     #[cfg(unix)]
