@@ -1,10 +1,13 @@
 //! Logging to standard error.
 
 use std::env;
+use std::fmt;
 use std::io;
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 use crate::failure::Failure;
 
@@ -35,11 +38,11 @@ pub(crate) fn filter(directives: &str) -> Result<EnvFilter, String> {
 }
 
 /// Starts logging to standard error, filtered by `RUST_LOG`, or by `default` if that is not set.
-/// Uses colours if the terminal supports them and `NO_COLOR` is not set.
+/// Uses colours if the terminal supports them and `NO_COLOR` is not set. Each line names `node`.
 ///
 /// # Errors
 /// `RUST_LOG` is invalid.
-pub(crate) fn start(default: &str) -> Result<(), Failure> {
+pub(crate) fn start(default: &str, node: Option<String>) -> Result<(), Failure> {
     let filter = match env::var(EnvFilter::DEFAULT_ENV) {
         Ok(value) if !value.is_empty() => filter(&value)
             .map_err(|why| Failure::new(format!("RUST_LOG is {value:?}: {why}"), LEVELS))?,
@@ -48,12 +51,25 @@ pub(crate) fn start(default: &str) -> Result<(), Failure> {
     // This fails if there already is a subscriber. That one stays in use.
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)
+        .with_timer(LineStart { node })
         .with_writer(io::stderr)
         .with_ansi(console::colors_enabled_stderr())
         // It would report a log that has lost its reader by `eprintln!`, which panics then.
         .log_internal_errors(false)
         .try_init();
     Ok(())
+}
+
+/// The start of each line: the time and the node's name. A span would not reach all tasks.
+struct LineStart {
+    node: Option<String>,
+}
+
+impl FormatTime for LineStart {
+    fn format_time(&self, line: &mut Writer<'_>) -> fmt::Result {
+        SystemTime.format_time(line)?;
+        self.node.as_ref().map_or(Ok(()), |node| write!(line, " [{node}]"))
+    }
 }
 
 #[cfg(test)]

@@ -123,8 +123,8 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Node(_) => {}
         // The demo breaks links on purpose and reports that itself, so warnings would only
         // distract.
-        Command::Demo(_) | Command::DemoWorker(_) => logging::start("error")?,
-        Command::Certs(_) => logging::start("warn")?,
+        Command::Demo(_) | Command::DemoWorker(_) => logging::start("error", None)?,
+        Command::Certs(_) => logging::start("warn", None)?,
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -50,9 +50,10 @@ pub(crate) async fn run(args: NodeArgs) -> Result<(), Failure> {
         return Ok(io::stdout().write_all(EXAMPLE.as_bytes())?);
     };
     let config = Config::read(&file)?;
-    logging::start(config.log()?)?;
+    let (name, builder) = config.builder(&file)?;
+    logging::start(config.log()?, Some(name))?;
     let mut signals = Signals::new()?;
-    let node = config.builder(&file)?.start().await?;
+    let node = builder.start().await?;
     let events = Events::new(args.json);
     let leave_deadline = config.bounds.leave_deadline.map_or(LEAVE_DEADLINE, |span| span.0);
     let mut certificates = Certificates::of(&node, &config, &file, &events);

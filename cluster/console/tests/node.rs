@@ -175,6 +175,22 @@ fn a_node_reports_why_a_link_has_ended() {
 }
 
 #[test]
+fn each_log_line_names_the_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let certified = certificates(directory.path(), "shop", "a");
+    for identity in [&certified, "dev = true\nname = \"a\""] {
+        let text = format!("listen = \"127.0.0.1:0\"\nlog = \"trace\"\n{identity}");
+        let mut command = node(&file(directory.path(), "a.toml", text));
+        command.env("UMBEL_STATE_DIR", directory.path().join("state"));
+        let mut a = Running::start(command);
+        a.line("\"started\"");
+        a.signal(Signal::TERM);
+        let log = a.all_gone();
+        assert!(!log.is_empty() && log.lines().all(|line| line.contains("Z [a] ")), "{log}");
+    }
+}
+
+#[test]
 fn the_example_configuration_is_valid() {
     let directory = tempfile::tempdir().unwrap();
     let example = stdout(&run(umbel(&["node", "--example-config"])));

@@ -86,10 +86,10 @@ impl Config {
         read.map(|(config, _)| config).map_err(|why| failure(&why, file))
     }
 
-    /// Returns a builder for the configured node. Paths are relative to the directory of `file`.
-    pub(crate) fn builder(&self, file: &Path) -> Result<NodeBuilder, Failure> {
+    /// Returns the node's name and its builder. Paths are relative to the directory of `file`.
+    pub(crate) fn builder(&self, file: &Path) -> Result<(String, NodeBuilder), Failure> {
         let beside = file.parent().unwrap_or(Path::new(""));
-        let mut builder = match (self.dev.unwrap_or_default(), &self.certs, &self.name) {
+        let (name, mut builder) = match (self.dev.unwrap_or_default(), &self.certs, &self.name) {
             (true, Some(_), _) => {
                 let message = "`dev` and `certs` are both set";
                 return Err(Failure::new(message, "remove one of them: a node has one identity"));
@@ -98,7 +98,7 @@ impl Config {
                 let message = "`dev` is set, but `name` is not";
                 return Err(Failure::new(message, "give the node a name, as in name = \"a\""));
             }
-            (true, None, Some(name)) => Node::dev(name),
+            (true, None, Some(name)) => (name.clone(), Node::dev(name)),
             (false, _, Some(_)) => {
                 let message = "`name` is set, but `dev` is not";
                 let advice = "remove it: a node's name is in its certificate";
@@ -110,7 +110,10 @@ impl Config {
                               and a name";
                 return Err(Failure::new(message, advice));
             }
-            (false, Some(certs), None) => Node::builder().credentials(certs.load(beside)?),
+            (false, Some(certs), None) => {
+                let credentials = certs.load(beside)?;
+                (credentials.identity().node.to_string(), Node::builder().credentials(credentials))
+            }
         };
         if let Some(listen) = &self.listen {
             builder = builder.listen(listen);
@@ -121,7 +124,7 @@ impl Config {
         if let Some(advertise) = &self.advertise {
             builder = builder.advertise(advertise);
         }
-        Ok(builder.join(self.join.clone()).config(self.bounds.node_config()))
+        Ok((name, builder.join(self.join.clone()).config(self.bounds.node_config())))
     }
 
     /// Returns the keys that have changed and that a running node cannot apply.
