@@ -1,7 +1,7 @@
 //! Failures of commands: their messages and exit statuses.
 
 use std::fmt;
-use std::io;
+use std::io::{self, Write};
 
 use umbel_cluster::{CertsError, StartError, TransportError};
 
@@ -65,9 +65,10 @@ impl Failure {
         match self {
             Self::Ended(status) => *status,
             Self::Problem(problem) => {
-                eprintln!("umbel: {problem}");
+                // `eprintln!` would panic if standard error has lost its reader.
+                let _ = writeln!(io::stderr(), "umbel: {problem}");
                 if let Some((number, text)) = &problem.line {
-                    eprintln!("{number:>5} | {text}");
+                    let _ = writeln!(io::stderr(), "{number:>5} | {text}");
                 }
                 2
             }

@@ -100,6 +100,38 @@ fn a_node_keeps_running_when_the_reader_of_its_events_ends() {
     b.wait();
 }
 
+/// Connects both outputs to a pipe whose reader has ended, as after `2>&1 | head`.
+fn without_reader(mut command: Command) -> Command {
+    let (_, pipe) = std::io::pipe().unwrap();
+    command.stdout(pipe.try_clone().unwrap()).stderr(pipe);
+    command
+}
+
+#[test]
+fn a_node_whose_events_and_log_have_no_reader_links_and_leaves_in_order() {
+    let directory = tempfile::tempdir().unwrap();
+    let of_a = certificates(directory.path(), "shop", "a");
+    let a = file(directory.path(), "a.toml", format!("listen = \"127.0.0.1:0\"\n{of_a}"));
+    let mut a = Running::start(node(&a));
+    let seed = address(&mut a);
+    let of_b = certificates(directory.path(), "shop", "b");
+    let b =
+        file(directory.path(), "b.toml", format!("join = [\"{seed}\"]\nlog = \"debug\"\n{of_b}"));
+    let mut b = without_reader(node(&b)).spawn().unwrap();
+    a.line("\"linked\"");
+    rustix::process::kill_process(rustix::process::Pid::from_child(&b), Signal::TERM).unwrap();
+    assert_eq!(b.wait().unwrap().code(), Some(0));
+    let unlinked: Value = serde_json::from_str(&a.line("\"unlinked\"")).unwrap();
+    assert_eq!(unlinked["reason"], "it left the cluster");
+}
+
+#[test]
+fn an_error_that_has_no_reader_keeps_its_exit_status() {
+    let directory = tempfile::tempdir().unwrap();
+    let wrong = file(directory.path(), "a.toml", "lisen = 1");
+    assert_eq!(run(without_reader(node(&wrong))).status.code(), Some(2));
+}
+
 #[test]
 fn a_node_with_another_authority_is_refused_and_both_nodes_report_it() {
     let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
