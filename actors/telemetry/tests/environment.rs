@@ -100,6 +100,17 @@ async fn unsupported_values_are_ignored_with_a_warning() {
 }
 
 #[tokio::test]
+async fn a_certificate_variable_that_names_no_file_causes_a_warning() {
+    for prefix in ["OTEL_EXPORTER_OTLP", "OTEL_EXPORTER_OTLP_TRACES"] {
+        let names =
+            ["CERTIFICATE", "CLIENT_KEY", "CLIENT_CERTIFICATE"].map(|it| format!("{prefix}_{it}"));
+        let (spans, log) = run(&names.each_ref().map(|name| (&**name, "missing.pem"))).await;
+        assert_eq!(spans.len(), 1);
+        assert!(names.iter().all(|name| log.contains(name)), "{log}");
+    }
+}
+
+#[tokio::test]
 async fn when_telemetry_is_off_invalid_variables_are_no_error() {
     let off = ("OTEL_SDK_DISABLED", "true");
     for odd in [("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc"), ("OTEL_EXPORTER_OTLP_ENDPOINT", "?")] {

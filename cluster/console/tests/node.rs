@@ -202,7 +202,9 @@ fn a_node_reports_why_a_link_has_ended() {
     assert_eq!(a.wait().code(), Some(0));
     let log = a.all_gone();
     assert!(log.contains(" WARN ") && log.contains("lost the link with b"), "{log}");
-    assert!(log.contains("the connection broke: "), "{log}");
+    let lost = log.lines().find(|line| line.contains("lost the link with b")).unwrap();
+    assert_eq!(lost.matches("the connection broke: ").count(), 1, "{log}");
+    assert!(!log.contains("close_notify") && !log.contains("https://"), "{log}");
     assert!(!log.contains('\u{1b}'), "colours are only for terminals: {log:?}");
 }
 

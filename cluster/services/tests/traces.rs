@@ -233,6 +233,9 @@ async fn one_trace_covers_an_http_request_and_services_in_two_processes() {
         assert_eq!(attributes["rpc.method"], "go");
         assert_eq!(attributes["umbel.attempt"], "1");
     }
+    for (span, number) in [(3, "umbel.waited_us"), (3, "umbel.attempt"), (5, "umbel.attempt")] {
+        assert!(line[span].integers.contains(number), "{number}: {:?}", line[span]);
+    }
     assert_eq!(executed["umbel.request"], called["umbel.request"]);
     assert_eq!(called["server.address"], "b");
     assert!(!line[8].attributes.contains_key("server.address"), "orders is on this node");

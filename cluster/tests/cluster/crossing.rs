@@ -6,6 +6,8 @@ use umbel_actors::System;
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_protocol::Identity;
 
+use crate::log::Warnings;
+
 const SOON: Duration = Duration::from_secs(60);
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -19,8 +21,9 @@ async fn start(network: &MemoryNetwork, name: &str, seed: u64) -> Node {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_that_dial_each_other_at_the_same_time_keep_every_link() {
+async fn nodes_that_dial_each_other_at_the_same_time_keep_every_link_and_do_not_warn() {
     for round in 0..20 {
+        let warnings = Warnings::record();
         let network = MemoryNetwork::new();
         let starting = NAMES.map(|name| start(&network, name, round));
         let nodes = futures_util::future::join_all(starting).await;
@@ -41,5 +44,8 @@ async fn nodes_that_dial_each_other_at_the_same_time_keep_every_link() {
             assert_eq!(node.linked(), linked, "round {round}");
             assert!(node.refusals().is_empty(), "round {round}: {:?}", node.refusals());
         }
+        // A node may dial before its seed listens.
+        let log = warnings.text();
+        assert!(log.lines().all(|line| line.contains("could not reach")), "round {round}: {log}");
     }
 }

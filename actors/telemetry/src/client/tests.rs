@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTracePartialSuccess;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -9,6 +11,7 @@ use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
 use super::*;
 use crate::certificates::CertificateFiles;
+use crate::environment::Environment;
 
 #[test]
 fn rejected_spans_are_read_from_the_response() {
@@ -28,7 +31,7 @@ fn rejected_spans_are_read_from_the_response() {
 }
 
 #[tokio::test]
-async fn certificate_files_allow_mutual_tls_with_a_private_authority() {
+async fn certificate_variables_allow_mutual_tls_with_a_private_authority() {
     let server = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let program = rcgen::generate_simple_self_signed(["program".to_owned()]).unwrap();
     let provider = Arc::new(default_provider());
@@ -63,13 +66,14 @@ async fn certificate_files_allow_mutual_tls_with_a_private_authority() {
     let file = |name: &'static str, content: String| {
         let path = directory.path().join(name);
         std::fs::write(&path, content).unwrap();
-        Some((name, path.to_str().unwrap().to_owned()))
+        (name, path.to_str().unwrap().to_owned())
     };
-    let files = CertificateFiles {
-        authorities: file("authorities", server.cert.pem()),
-        key: file("key", program.signing_key.serialize_pem()),
-        certificate: file("certificate", program.cert.pem()),
-    };
+    let variables = BTreeMap::from([
+        file("OTEL_EXPORTER_OTLP_CERTIFICATE", server.cert.pem()),
+        file("OTEL_EXPORTER_OTLP_CLIENT_KEY", program.signing_key.serialize_pem()),
+        file("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE", program.cert.pem()),
+    ]);
+    let files = Environment::read(|name| variables.get(name).cloned()).unwrap().certificates;
     let send = async |files: &CertificateFiles| {
         let mut ignored = Vec::new();
         let certificates = files.read(&mut ignored);
