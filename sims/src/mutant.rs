@@ -53,6 +53,10 @@ pub enum Mutant {
     Rash,
     /// A replaced instance of each module keeps running.
     Leftover,
+    /// A panic in the `Drop` of an actor's state ends the actor's parent.
+    Uncontained,
+    /// A full queue of events loses the oldest one, although its publisher is told of no loss.
+    DropsEvents,
 }
 
 impl Mutant {
@@ -76,14 +80,15 @@ impl Mutant {
     ];
 
     /// All mutants of the application of actors: [`ALL`](Self::ALL) and later additions.
-    pub const OF_CAST: [Self; 17] = {
-        let mut all = [Self::KeepsTimers; 17];
+    pub const OF_CAST: [Self; 18] = {
+        let mut all = [Self::KeepsTimers; 18];
         let mut at = 0;
         while at < Self::ALL.len() {
             all[at] = Self::ALL[at];
             at += 1;
         }
         all[at] = Self::PicksAbsent;
+        all[at + 1] = Self::Uncontained;
         all
     };
 
@@ -100,6 +105,10 @@ impl Mutant {
     /// The mutants of the application of modules.
     pub const OF_MODULES: [Self; 3] = [Self::Abrupt, Self::Rash, Self::Leftover];
 
+    /// All mutants of the application of modules: [`OF_MODULES`](Self::OF_MODULES) and later
+    /// additions.
+    pub const OF_RELOAD: [Self; 4] = [Self::Abrupt, Self::Rash, Self::Leftover, Self::DropsEvents];
+
     /// Returns the name of the invariant that must catch this mutant.
     #[must_use]
     pub fn caught_by(self) -> &'static str {
@@ -114,8 +123,8 @@ impl Mutant {
             Self::LeftTask => "tasks-end",
             Self::HearsOn => "silence",
             Self::Lenient => "intensity",
-            Self::Lingers | Self::Mortal | Self::KeepsTimers => "no-orphans",
-            Self::Denies | Self::Boasts => "executed-as-told",
+            Self::Lingers | Self::Mortal | Self::KeepsTimers | Self::Uncontained => "no-orphans",
+            Self::Denies | Self::Boasts | Self::DropsEvents => "executed-as-told",
             Self::Overeager | Self::Forgetful => "executed-once",
             Self::Abrupt => "sure-calls",
             Self::Rash => "old-serves",

@@ -3,6 +3,7 @@
 //! Nodes run either a service, `clerk`, or modules with services. All nodes call all services. Many
 //! requests make the service that executes them misbehave.
 
+mod burst;
 mod caller;
 mod changer;
 mod clerk;

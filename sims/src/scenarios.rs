@@ -67,7 +67,7 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario {
             name: reload::NAME,
             about: "three whole nodes for ten seconds, modules that are replaced, calls of them; four faults",
-            kind: Kind::of(reload::world, &Mutant::OF_MODULES),
+            kind: Kind::of(reload::world, &Mutant::OF_RELOAD),
         },
         Scenario {
             name: Decisions::NAME,

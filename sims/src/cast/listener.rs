@@ -1,9 +1,11 @@
 //! An actor that subscribes to a topic.
 
 use serde::{Deserialize, Serialize};
+use umbel_actors::ractor::ActorCell;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message, Reply};
 
 use super::Recorder;
+use crate::mutant::Mutant;
 use crate::record::Record;
 
 /// The topic of all talkers.
@@ -29,13 +31,20 @@ pub(super) enum Hear {
 pub(super) struct Listener {
     pub(super) subscription: String,
     pub(super) recorder: Recorder,
+    pub(super) mutant: Option<Mutant>,
 }
 
 /// The state of a listener. Its `Drop` always panics, which must not harm anything else.
-pub(super) struct Guard;
+pub(super) struct Guard {
+    /// The listener, if [`Mutant::Uncontained`] ends its parent.
+    uncontained: Option<ActorCell>,
+}
 
 impl Drop for Guard {
     fn drop(&mut self) {
+        if let Some(parent) = self.uncontained.as_ref().and_then(ActorCell::try_get_supervisor) {
+            parent.kill();
+        }
         // This is a panic without its output on the screen.
         std::panic::resume_unwind(Box::new("dropped on purpose"));
     }
@@ -46,8 +55,9 @@ impl Actor for Listener {
     type State = Guard;
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Hear>, (): ()) -> Result<Guard, ActorProcessingErr> {
-        Ok(Guard)
+    async fn pre_start(&self, myself: ActorRef<Hear>, (): ()) -> Result<Guard, ActorProcessingErr> {
+        let uncontained = (self.mutant == Some(Mutant::Uncontained)).then(|| myself.get_cell());
+        Ok(Guard { uncontained })
     }
 
     async fn handle(

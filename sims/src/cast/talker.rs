@@ -191,7 +191,8 @@ impl Talker {
             self.subscriptions += 1;
             let subscription = format!("{}!{}", self.name, self.subscriptions);
             let recorder = self.recorder.clone();
-            let listener = Listener { subscription: subscription.clone(), recorder };
+            let listener =
+                Listener { subscription: subscription.clone(), recorder, mutant: self.mutant };
             let Ok(listener) = self.node.spawn(listener, ()).await else { return };
             self.recorder.record(Record::Subscribed { subscription: subscription.clone() });
             let Ok(forwarding) = self.topic.forward(&listener, Hear::News) else { return };

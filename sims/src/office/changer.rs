@@ -9,7 +9,7 @@ use umbel_services::ServiceHost;
 
 use super::clerk::Clerk;
 use super::department::{Department, Flaw};
-use super::{LEDGER, ORDERS, Office, Phase};
+use super::{LEDGER, ORDERS, Office, Phase, burst};
 use crate::mutant::Mutant;
 use crate::record::Record;
 
@@ -57,15 +57,25 @@ impl Changer {
             let pause = Duration::from_millis(1 + self.office.below(PAUSE_MILLIS));
             tokio::time::sleep(pause).await;
             let module = if self.office.one_in(2) { LEDGER } else { ORDERS };
-            match (self.office.phase(), self.office.below(10)) {
-                (Phase::Rough, 0) => self.unload_for_a_while().await,
-                (Phase::Rough | Phase::Peace, 1..6) => self.replace(module, None).await,
-                (Phase::Rough | Phase::Peace, 6..) => {
-                    let flaw = Flaw::ALL[self.office.below(Flaw::ALL.len() as u64) as usize];
-                    self.replace(module, Some(flaw)).await;
+            let events = async {
+                // An event may be lost if its module fails, so bursts wait for the end of the faults.
+                if self.office.phase() == Phase::Peace {
+                    burst::publish(&self.office, &self.runtime).await;
                 }
-                _ => {}
+            };
+            tokio::join!(events, self.change(module));
+        }
+    }
+
+    async fn change(&self, module: &'static str) {
+        match (self.office.phase(), self.office.below(10)) {
+            (Phase::Rough, 0) => self.unload_for_a_while().await,
+            (Phase::Rough | Phase::Peace, 1..6) => self.replace(module, None).await,
+            (Phase::Rough | Phase::Peace, 6..) => {
+                let flaw = Flaw::ALL[self.office.below(Flaw::ALL.len() as u64) as usize];
+                self.replace(module, Some(flaw)).await;
             }
+            _ => {}
         }
     }
 

@@ -4,7 +4,7 @@ use umbel_modules::{Failure, Module, ModuleContext, Registration};
 use umbel_services::ServiceHost;
 
 use super::clerk::Clerk;
-use super::{LEDGER, ORDERS, Office};
+use super::{LEDGER, ORDERS, Office, burst};
 use crate::mutant::Mutant;
 
 /// A module with one service, which has the module's name.
@@ -58,6 +58,9 @@ impl Module for Department {
             Clerk::new(&office, name, generation, is_broken).fails(fails).asks(asks.clone())
         };
         module.service(ServiceHost::new(name, make).options(options));
+        if name == LEDGER {
+            burst::subscribe(&self.office, module);
+        }
         Ok(())
     }
 

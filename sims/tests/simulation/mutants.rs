@@ -64,7 +64,7 @@ fn every_mutant_of_a_world_is_caught_by_its_invariant() {
 #[test]
 fn every_mutant_of_services_and_modules_is_caught_by_its_invariant() {
     all_are_caught("services", &umbel_sims::Mutant::OF_SERVICES);
-    all_are_caught("reload", &umbel_sims::Mutant::OF_MODULES);
+    all_are_caught("reload", &umbel_sims::Mutant::OF_RELOAD);
 }
 
 #[test]
