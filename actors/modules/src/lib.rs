@@ -118,6 +118,12 @@
 //! [`EventOptions`] set another capacity. When the queue is full, publishers in the same process
 //! wait for up to [`PUBLISH_WITHIN`], and events from other nodes replace the oldest ones. Lost
 //! events are counted (`umbel_module_events_lost_total`, by module and topic) and logged.
+//!
+//! Events are not stored: a module that is not running misses them. Keep work that must survive in
+//! the database, and use an event only to announce it.
+//!
+//! The runtime makes no OpenAPI description of the routes; a module can serve one as a route. There
+//! is no project template either: begin with a copy of the example `shop`.
 
 mod builder;
 mod config;

@@ -38,6 +38,9 @@ pub const JOURNAL_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// summary of the records elsewhere and make it durable, create a journal with another name, and
 /// remove this one.
 ///
+/// A journal is not replicated. A program that keeps copies on several nodes must itself update a
+/// copy that has missed records.
+///
 /// ```
 /// use std::sync::Arc;
 /// use umbel_actors::storage::{DirStorage, Journal, JournalOptions, Storage, StoragePath};
