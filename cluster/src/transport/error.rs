@@ -281,3 +281,17 @@ impl fmt::Display for CertificateFault {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_connection_that_ends_without_a_goodbye_is_reported_without_the_librarys_text() {
+        let end = io::Error::new(io::ErrorKind::UnexpectedEof, "no close_notify: see the manual");
+        assert_eq!(
+            TransportError::from_io("b:7401", end).to_string(),
+            "lost the connection to b:7401: the other node closed the connection without a reason"
+        );
+    }
+}
