@@ -13,9 +13,11 @@ use tokio::time::Instant;
 /// it helps:
 ///
 /// * After [`STREAK_MIN`] consecutive waits of at most [`WAIT_MAX`], a trial starts.
-/// * It continues while most waits are at most [`WORTH_MAX`]. If each message depends on the
-///   previous one, waits become that short once both ends poll. Messages that arrive at this rate
-///   on their own are polled for too.
+/// * It continues while most waits are [clearly shorter](Self::worth_max) than those before the
+///   trial, which included waking up. If each message depends on the previous one, polling shortens
+///   the waits by the cost of waking, on a fast machine as on a slow one.
+/// * Messages that arrive at their own rate do not come sooner. They are polled for only if they
+///   follow each other within [`ALWAYS_WORTH`].
 /// * After each failed trial, the next one needs twice as many short waits, up to [`STREAK_MAX`].
 ///   So failed trials cost almost nothing.
 ///
@@ -28,6 +30,8 @@ pub(super) struct BusyPoll {
     wait: Option<Wait>,
     /// The number of consecutive short waits before the next trial.
     streak_min: u32,
+    /// The latest short waits during which the reader slept, in any order.
+    slept: [Duration; STREAK_MIN as usize],
 }
 
 #[derive(Debug)]
@@ -35,8 +39,8 @@ enum Mode {
     /// The reader sleeps. `streak` is the number of consecutive short waits.
     Sleeping { streak: u32 },
     /// The reader polls. `failures_left` is the number of failures after which it stops; each
-    /// success adds one again. `successes` counts the useful waits.
-    Polling { failures_left: u32, successes: u32 },
+    /// success adds one again. `successes` counts the useful waits, which take at most `worth_max`.
+    Polling { failures_left: u32, successes: u32, worth_max: Duration },
     #[cfg(test)]
     Always,
 }
@@ -57,9 +61,13 @@ struct Wait {
 /// that halt idle cores, and an ask took 84 to 95 µs.
 const WAIT_MAX: Duration = Duration::from_micros(200);
 
-/// The maximum length of a wait that counts as a success. This is about four times the duration of
-/// an ask if both ends poll (17 µs).
-const WORTH_MAX: Duration = Duration::from_micros(50);
+/// The length up to which a wait always counts as a success. Falling asleep and waking up would take
+/// much of that time on any machine.
+const ALWAYS_WORTH: Duration = Duration::from_micros(50);
+
+/// The number of successes after which a wait above [`ALWAYS_WORTH`] makes the reader measure the
+/// cost of waking again. The waits may have become shorter only because the load has grown.
+const MEASURE_AFTER: u32 = 4096;
 
 /// The time between two polls above which the thread was busy with other work.
 ///
@@ -92,7 +100,12 @@ const OTHER_WORK_FAILURES: u32 = 4;
 
 impl BusyPoll {
     pub(super) fn new() -> Self {
-        Self { mode: Mode::Sleeping { streak: 0 }, wait: None, streak_min: STREAK_MIN }
+        Self {
+            mode: Mode::Sleeping { streak: 0 },
+            wait: None,
+            streak_min: STREAK_MIN,
+            slept: Default::default(),
+        }
     }
 
     /// Returns whether the reader should poll again at once, after it found no data.
@@ -123,23 +136,33 @@ impl BusyPoll {
         let now = now();
         wait.record_poll(now);
         let waited = now - wait.since;
-        let cost = match wait.had_work {
-            true => OTHER_WORK_FAILURES,
-            false => u32::from(waited > WORTH_MAX),
+        let cost = match self.mode {
+            _ if wait.had_work => OTHER_WORK_FAILURES,
+            Mode::Polling { worth_max, .. } => u32::from(waited > worth_max),
+            _ => 0,
         };
         match &mut self.mode {
             Mode::Sleeping { streak } if waited > WAIT_MAX => *streak = 0,
             Mode::Sleeping { streak } => {
+                self.slept[(*streak % STREAK_MIN) as usize] = waited;
                 *streak += 1;
                 if *streak >= self.streak_min {
-                    self.mode = Mode::Polling { failures_left: TRIAL_FAILURES, successes: 0 };
+                    let worth_max = self.worth_max();
+                    self.mode =
+                        Mode::Polling { failures_left: TRIAL_FAILURES, successes: 0, worth_max };
                 }
             }
-            Mode::Polling { failures_left, successes } if cost == 0 => {
+            Mode::Polling { successes: MEASURE_AFTER.., .. }
+                if cost == 0 && waited > ALWAYS_WORTH =>
+            {
+                self.streak_min = STREAK_MIN;
+                self.mode = Mode::Sleeping { streak: 0 };
+            }
+            Mode::Polling { failures_left, successes, .. } if cost == 0 => {
                 *failures_left = (*failures_left + 1).min(TRIAL_FAILURES);
                 *successes = successes.saturating_add(1);
             }
-            Mode::Polling { failures_left, successes } if *failures_left <= cost => {
+            Mode::Polling { failures_left, successes, .. } if *failures_left <= cost => {
                 let is_promising = *successes >= SUCCESSES_MIN;
                 self.streak_min =
                     if is_promising { STREAK_MIN } else { (2 * self.streak_min).min(STREAK_MAX) };
@@ -149,6 +172,16 @@ impl BusyPoll {
             #[cfg(test)]
             Mode::Always => {}
         }
+    }
+
+    /// Returns the maximum length of a successful wait: polling has to save an eighth of the time.
+    ///
+    /// The second shortest sleep is the measure. The shortest may have ended before the thread was
+    /// asleep. Against the median, half of all messages that arrive at random would be successes.
+    fn worth_max(&self) -> Duration {
+        let mut slept = self.slept;
+        slept.sort_unstable();
+        (slept[1] - slept[1] / 8).max(ALWAYS_WORTH)
     }
 
     /// Creates a policy that always polls.
@@ -218,6 +251,35 @@ mod tests {
         assert!((0..10_000).all(|_| waits.wait(15) == 15));
         // Occasionally, a wait takes longer.
         assert!((0..10_000).all(|number| waits.wait(if number % 3 == 0 { 80 } else { 15 }) > 0));
+    }
+
+    #[test]
+    fn on_a_slow_machine_messages_are_polled_for_if_that_saves_the_waking() {
+        for (awake, waking) in [(55, 17), (70, 60), (120, 70)] {
+            let mut waits = Waits::new();
+            let polled = (0..20_000).filter(|_| {
+                let sleeps = matches!(waits.busy_poll.mode, Mode::Sleeping { .. });
+                waits.wait(if sleeps { awake + waking } else { awake }) > 0
+            });
+            let polled = polled.count();
+            assert!(polled > 19_900, "{polled} waits of {awake} µs");
+        }
+    }
+
+    #[test]
+    fn polling_ends_if_only_a_higher_load_has_shortened_the_waits() {
+        let mut waits = Waits::new();
+        assert!((0..STREAK_MIN).all(|_| waits.wait(180) == 0));
+        assert!((0..MEASURE_AFTER).all(|_| waits.wait(100) == 100));
+        let polled = (0..50_000).filter(|_| waits.wait(100) > 0).count();
+        assert!(polled < 1_000, "{polled}");
+    }
+
+    #[test]
+    fn messages_at_an_irregular_slow_rate_are_hardly_ever_polled_for() {
+        let mut waits = Waits::new();
+        let polled = (0..50_000).filter(|number| waits.wait(1 + number * 77 % 199) > 0).count();
+        assert!(polled < 2_000, "{polled}");
     }
 
     #[test]
