@@ -181,7 +181,7 @@ impl System {
             report.unasked += stopped.unasked;
             return;
         }
-        let (name, in_turn) = (self.name_of(id), Instant::now() < end);
+        let in_turn = Instant::now() < end;
         child.stop(None);
         if timeout_at(end.min(Instant::now() + SHUTDOWN_PER_ACTOR), child.wait(None)).await.is_ok()
         {
@@ -189,7 +189,7 @@ impl System {
             return;
         }
         if in_turn {
-            report.killed.push(name);
+            report.killed.push(self.name_of(id));
         } else {
             report.unasked += 1;
         }
@@ -198,6 +198,8 @@ impl System {
         let _ = child.wait(Some(KILL_TAKES)).await;
     }
 
+    /// Returns the name of a running actor. It searches all of them, so calling it for each would
+    /// make a shutdown quadratic.
     fn name_of(&self, actor: ractor::ActorId) -> String {
         let running = self.inner.running.lock();
         let found = running.iter().find(|(_, (incarnation, _))| *incarnation == actor);
