@@ -17,7 +17,7 @@ mod umbel_peer;
 
 use harness::{Case, Options};
 use peer::{ask, spawn, tell};
-use ractor_peer::{Ractor, RactorWithTimeout};
+use ractor_peer::{Ractor, RactorLinked, RactorWithTimeout};
 use serde_json::json;
 use tokio_peer::{Bounded, Tokio};
 use umbel_peer::{OfRactor, Umbel};
@@ -56,13 +56,17 @@ fn main() {
             Case::new("ask", "tokio", params(), ops, move |ops| ask::<Tokio>(callers, ops)),
         ]);
     }
+    // A start is twice as fast in memory that an earlier round has already got from the kernel.
     let ops = 10_000;
-    cases.extend([
+    let spawns = [
         Case::new("spawn", "umbel", json!({}), ops, spawn::<Umbel>),
         Case::new("spawn", "umbel", json!({}), ops, spawn::<OfRactor>)
             .variant(json!({ "trait": "ractor" })),
         Case::new("spawn", "ractor", json!({}), ops, spawn::<Ractor>),
+        Case::new("spawn", "ractor", json!({}), ops, spawn::<RactorLinked>)
+            .variant(json!({ "linked": true })),
         Case::new("spawn", "tokio", json!({}), ops, spawn::<Tokio>),
-    ]);
+    ];
+    cases.extend(spawns.map(Case::apart));
     harness::run(&options, cases);
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use ractor::rpc::CallResult;
-use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, RpcReplyPort};
 use tokio::time::Instant;
 
 use crate::harness::Latencies;
@@ -15,6 +15,10 @@ pub(crate) struct Ractor(ractor::ActorRef<Note>);
 /// A ractor actor that is called with a timeout.
 #[derive(Clone)]
 pub(crate) struct RactorWithTimeout(Ractor);
+
+/// A ractor actor that has a parent, as each of umbel's actors has.
+#[derive(Clone)]
+pub(crate) struct RactorLinked(Ractor);
 
 enum Note {
     Tell(Option<Instant>),
@@ -117,5 +121,34 @@ impl Peer for RactorWithTimeout {
 
     async fn end((): (), all: Vec<Self>) {
         Ractor::end((), all.into_iter().map(|peer| peer.0).collect()).await;
+    }
+}
+
+impl Peer for RactorLinked {
+    type Environment = ActorCell;
+
+    fn environment() -> ActorCell {
+        ActorRuntime::spawn_instant(None, Counter, ()).expect("it starts").0.get_cell()
+    }
+
+    async fn start(parent: &ActorCell) -> Self {
+        let started = Actor::spawn_linked(None, Counter, (), parent.clone()).await;
+        Self(Ractor(started.expect("it starts").0))
+    }
+
+    async fn tell(&self, timed: Option<Instant>) {
+        self.0.tell(timed).await;
+    }
+
+    async fn ask(&self, number: u64) -> u64 {
+        self.0.ask(number).await
+    }
+
+    async fn report(&self) -> Latencies {
+        self.0.report().await
+    }
+
+    async fn end(parent: ActorCell, _: Vec<Self>) {
+        parent.stop_and_wait(None, None).await.expect("it stops");
     }
 }

@@ -72,11 +72,12 @@ fn main() {
         }
     }
     let ops = 10_000;
-    cases.extend([
+    let spawns = [
         Case::new("spawn", "umbel", json!({}), ops, spawn::<Umbel>),
         Case::new("spawn", "ractor", json!({}), ops, spawn::<Ractor>),
         Case::new("spawn", "kameo", json!({}), ops, spawn::<Kameo>),
         Case::new("spawn", "actix", json!({}), ops, spawn::<Actix>),
-    ]);
+    ];
+    cases.extend(spawns.map(Case::apart));
     harness::run(&options, cases);
 }
