@@ -1,11 +1,17 @@
 //! Messages that wait behind the one in ractor's mailbox.
 
 use std::collections::VecDeque;
+use std::mem;
 use std::num::NonZeroUsize;
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
+use crate::apart::Apart;
 use crate::envelope::Envelope;
+
+/// Maximum size of each of the two buffers that an idle actor keeps. Without them, the senders of
+/// each batch would grow a new buffer several times while they hold the lock.
+const IDLE_BUFFER_BYTES_MAX: usize = 8 * 1024;
 
 /// The unread messages of an actor that handles messages in batches.
 ///
@@ -14,12 +20,15 @@ use crate::envelope::Envelope;
 /// The others wait here. The actor handles the head and the messages behind it as one batch, up to
 /// a limit. Then the next message becomes the head. All messages keep their order.
 pub(crate) struct Backlog<M> {
-    state: Mutex<State<M>>,
+    /// Senders write it for each message, and the actor reads its neighbours for each message.
+    state: Apart<Mutex<State<M>>>,
     batch_max: usize,
 }
 
 struct State<M> {
     waiting: VecDeque<Envelope<M>>,
+    /// The buffer of the last batch, with the messages that it left. They come before `waiting`.
+    left: VecDeque<Envelope<M>>,
     /// True while there is a head: a message in ractor's mailbox, or a batch that is being handled.
     has_head: bool,
     /// True if ractor refuses messages.
@@ -30,8 +39,13 @@ impl<M> Backlog<M> {
     /// Creates a backlog for batches of at most `batch_max` messages, or `None` if that is one.
     pub(crate) fn new(batch_max: NonZeroUsize) -> Option<Self> {
         let batch_max = batch_max.get();
-        let state = State { waiting: VecDeque::new(), has_head: false, closed: false };
-        (batch_max > 1).then(|| Self { state: Mutex::new(state), batch_max })
+        let state = State {
+            waiting: VecDeque::new(),
+            left: VecDeque::new(),
+            has_head: false,
+            closed: false,
+        };
+        (batch_max > 1).then(|| Self { state: Apart::new(Mutex::new(state)), batch_max })
     }
 
     /// Returns the maximum number of messages in a batch.
@@ -94,27 +108,33 @@ impl<M> Backlog<M> {
         batch.extend(state.waiting.drain(..behind));
     }
 
-    /// Moves all waiting messages into `taken`, which is empty. If there are none, returns `false`,
-    /// and the next message becomes the head.
-    fn take(&self, taken: &mut VecDeque<Envelope<M>>) -> bool {
-        let mut state = self.state.lock();
-        std::mem::swap(&mut state.waiting, taken);
-        state.has_head = !taken.is_empty();
-        state.has_head
-    }
-
-    /// Puts unhandled messages back, in front of those that arrived since.
-    fn give_back(&self, taken: &mut VecDeque<Envelope<M>>) {
-        let mut state = self.state.lock();
-        taken.append(&mut state.waiting);
-        std::mem::swap(&mut state.waiting, taken);
-    }
-
     /// Closes the backlog of an actor that has ended, and returns the waiting messages.
     pub(crate) fn close(&self) -> VecDeque<Envelope<M>> {
         let mut state = self.state.lock();
         state.closed = true;
-        std::mem::take(&mut state.waiting)
+        let mut unread = mem::take(&mut state.left);
+        unread.extend(mem::take(&mut state.waiting));
+        unread
+    }
+}
+
+impl<M> State<M> {
+    /// Moves the waiting messages into `left` if that is empty. Returns whether there is a message.
+    /// Otherwise the next one that arrives becomes the head.
+    #[inline]
+    fn refill(&mut self) -> bool {
+        if self.left.is_empty() {
+            mem::swap(&mut self.left, &mut self.waiting);
+        }
+        self.has_head = !self.left.is_empty();
+        if !self.has_head {
+            for buffer in [&mut self.left, &mut self.waiting] {
+                if buffer.capacity() * size_of::<Envelope<M>>() > IDLE_BUFFER_BYTES_MAX {
+                    *buffer = VecDeque::new();
+                }
+            }
+        }
+        self.has_head
     }
 }
 
@@ -130,26 +150,45 @@ impl<'a, M> Batch<'a, M> {
     }
 
     /// Returns the next message, if there is one.
+    #[inline]
     pub(crate) fn next(&mut self) -> Option<Envelope<M>> {
-        if self.taken.is_empty() && !self.backlog.take(&mut self.taken) {
-            return None;
+        if self.taken.is_empty() {
+            self.take_more();
         }
         self.taken.pop_front()
+    }
+
+    fn take_more(&mut self) {
+        let mut state = self.give_back();
+        if state.refill() {
+            self.taken = mem::take(&mut state.left);
+        }
+    }
+
+    /// Locks the backlog, and gives it the buffer with the unhandled messages, if this batch has it.
+    #[inline]
+    fn give_back(&mut self) -> MutexGuard<'a, State<M>> {
+        let mut state = self.backlog.state.lock();
+        if self.taken.capacity() > 0 {
+            mem::swap(&mut state.left, &mut self.taken);
+        }
+        state
     }
 
     /// Ends the batch. The next message, if there is one, becomes the head, so that ractor can
     /// check its other queues first.
     pub(crate) fn pause(mut self, send_head: impl FnOnce(Envelope<M>) -> Result<(), M>) {
-        self.backlog.give_back(&mut self.taken);
-        let mut state = self.backlog.state.lock();
-        let next = state.waiting.pop_front();
-        state.has_head = next.is_some();
+        let mut state = self.give_back();
+        state.refill();
+        let Some(next) = state.left.pop_front() else { return };
         drop(state);
-        // If ractor refuses the message, the actor is ending, and the waiting messages are lost
-        // with it.
-        if let Some(Err(refused)) = next.map(send_head) {
-            self.backlog.state.lock().closed = true;
-            drop(refused);
+        let admission = next.admission;
+        // If ractor refuses the message, the actor is ending. The message stays unread, like those
+        // behind it: dropping it here would report to its caller that the actor had taken it.
+        if let Err(message) = send_head(next) {
+            let mut state = self.backlog.state.lock();
+            state.closed = true;
+            state.left.push_front(Envelope { message, admission, charge: None, rare: None });
         }
     }
 }
@@ -157,7 +196,7 @@ impl<'a, M> Batch<'a, M> {
 impl<M> Drop for Batch<'_, M> {
     fn drop(&mut self) {
         if !self.taken.is_empty() {
-            self.backlog.give_back(&mut self.taken);
+            drop(self.give_back());
         }
     }
 }
@@ -242,6 +281,21 @@ mod tests {
         }
         Batch::new(&backlog).pause(|head| Err(head.message));
         assert_eq!(backlog.push(envelope(3), |_| unreachable!()), Err(3));
+        let left: Vec<_> = backlog.close().into_iter().map(|it| it.message).collect();
+        assert_eq!(left, [2]);
+    }
+
+    #[test]
+    fn an_idle_actor_keeps_a_small_buffer_and_frees_a_large_one() {
+        let most = IDLE_BUFFER_BYTES_MAX / size_of::<Envelope<u32>>();
+        for (behind, kept) in [(most, most), (most + 1, 0)] {
+            let backlog = Backlog::new(NonZeroUsize::MAX).unwrap();
+            push_and_return_rest(&backlog, 0..behind as u32 + 1, |_| Ok(()));
+            let mut batch = Batch::new(&backlog);
+            assert_eq!(std::iter::from_fn(|| batch.next()).count(), behind);
+            let state = backlog.state.lock();
+            assert_eq!(state.left.capacity() + state.waiting.capacity(), kept);
+        }
     }
 
     #[test]

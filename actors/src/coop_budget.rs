@@ -9,8 +9,8 @@ use tokio::time::Instant;
 ///
 /// When a task has used its budget, tokio polls epoll and wakes another worker, which finds nothing
 /// to do and sleeps again. With one unit for each small message, this was a fifth of the work of a
-/// node that received them. So [`Self::MESSAGES`] messages share one unit if they take less than
-/// [`Self::BRIEF`] together.
+/// node that received them. So each [`Self::BRIEF`] of work takes one unit, and no message takes
+/// more than one. The clock is read once for [`Self::MESSAGES`] messages.
 pub(crate) struct CoopBudget {
     since: Instant,
     messages: usize,
@@ -28,6 +28,7 @@ impl CoopBudget {
     }
 
     /// Records a handled message. Returns the number of units to consume now.
+    #[inline]
     pub(crate) fn units(&mut self, is_last: bool) -> usize {
         self.messages += 1;
         if self.messages < Self::MESSAGES && !is_last {
@@ -36,7 +37,7 @@ impl CoopBudget {
         let now = Instant::now();
         let took = now - std::mem::replace(&mut self.since, now);
         let messages = std::mem::take(&mut self.messages);
-        if took < Self::BRIEF { 1 } else { messages }
+        (1 + took.as_nanos() / Self::BRIEF.as_nanos()).min(messages as u128) as usize
     }
 }
 
@@ -60,7 +61,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn brief_messages_share_a_unit_and_long_ones_take_one_each() {
         assert_eq!(units(Duration::from_nanos(100)).await, 2);
-        assert_eq!(units(Duration::from_micros(1)).await, 64);
+        assert_eq!(units(Duration::from_micros(1)).await, 8);
+        assert_eq!(units(CoopBudget::BRIEF).await, 64);
     }
 
     #[tokio::test(start_paused = true)]

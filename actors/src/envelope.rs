@@ -331,25 +331,16 @@ pub fn unpack<M: Send + 'static>(boxed: BoxedMessage) -> Result<M, BoxedDowncast
 
 #[inline(never)]
 fn unpack_shared<M>(envelope: &SharedEnvelope<M>) -> M {
-    let envelope =
+    let Envelope { message, admission, charge, rare } =
         envelope.take().expect("the next incarnation gets only what this one has not read");
-    let (message, meta) = open(envelope);
-    RECEIVED.set(meta);
+    RECEIVED.set(receive(admission, charge, rare));
     message
 }
 
-/// Takes the message out of its envelope and releases its charge.
-#[inline]
-pub(crate) fn open<M>(envelope: Envelope<M>) -> (M, ReceivedMeta) {
-    let Envelope { message, admission, charge, rare } = envelope;
-    let meta = receive(admission, charge, rare);
-    (message, meta)
-}
-
-/// Does the same as [`open`] without touching the message. `open` returns it by value, and between
-/// a mailbox and the actor every move of a message costs measurable time.
+/// Releases the charge of an envelope and returns its metadata. It does not take the whole envelope:
+/// between a mailbox and the actor, every move of a message costs measurable time.
 #[inline(always)]
-fn receive(
+pub(crate) fn receive(
     admission: Admission,
     charge: Option<Charge>,
     rare: Option<Box<RareMeta>>,

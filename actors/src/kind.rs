@@ -18,3 +18,8 @@ pub(crate) fn kind_of<A>() -> &'static str {
     let inner = adapter.strip_suffix("()>").and_then(|prefix| name.strip_prefix(prefix));
     inner.and_then(|inner| inner.strip_suffix('>')).unwrap_or(name)
 }
+
+/// Returns whether `A` is an [`Adapter`].
+pub(crate) fn is_adapter<A>() -> bool {
+    kind_of::<A>().len() < type_name::<A>().len()
+}

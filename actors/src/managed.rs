@@ -8,14 +8,14 @@ use std::task::{Context, Poll};
 
 use metrics::Counter;
 use pin_project_lite::pin_project;
-use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+use ractor::{Actor, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent};
 use umbel_supervision::contained::{self, Contained};
 
 use crate::backlog::{Backlog, Batch};
 use crate::coop_budget::CoopBudget;
 use crate::envelope::{self, Admission, ReceivedMeta};
 use crate::hooks::{self, HookContext, OwnTimers};
-use crate::kind::kind_of;
+use crate::kind::{is_adapter, kind_of};
 use crate::message::Message;
 use crate::reply;
 use crate::slot::{Incarnation, Slot, SlotOwner};
@@ -46,6 +46,8 @@ pub(crate) struct Managed<A: Actor<Msg: Message>> {
     incarnation: OnceLock<Arc<Incarnation<A::Msg>>>,
     context: HookContext,
     handled: Counter,
+    /// True for a simple actor. An actor of ractor's trait finishes its batch when it is drained.
+    is_simple: bool,
 }
 
 impl<A: Actor<Msg: Message>> Managed<A> {
@@ -73,6 +75,7 @@ impl<A: Actor<Msg: Message>> Managed<A> {
             incarnation: OnceLock::new(),
             context,
             handled,
+            is_simple: is_adapter::<A>(),
         }
     }
 
@@ -95,18 +98,10 @@ impl<A: Actor<Msg: Message>> Managed<A> {
         hook
     }
 
-    /// Calls the handler for a message, unless the message is an ask and its caller no longer
-    /// waits.
+    /// Records that the actor took a message out of its mailbox, and gives `hook` its span. Returns
+    /// `false` if the message is an ask and its caller no longer waits.
     #[inline]
-    fn work<'a, F>(
-        &'a self,
-        hook: &mut Hook<'a, A, F>,
-        message: A::Msg,
-        meta: ReceivedMeta,
-        handle: impl FnOnce(A::Msg) -> F,
-    ) where
-        F: Future<Output = Result<(), ActorProcessingErr>>,
-    {
+    fn take<F>(&self, hook: &mut Hook<'_, A, F>, meta: ReceivedMeta) -> bool {
         let incarnation = self.incarnation();
         let ReceivedMeta { admission, mut is_abandoned, .. } = meta;
         let trace = meta.trace();
@@ -116,13 +111,13 @@ impl<A: Actor<Msg: Message>> Managed<A> {
         incarnation.gate.leave_as(admission);
         incarnation.progress.begin();
         if is_abandoned {
-            return self.skip(message);
+            return false;
         }
         self.handled.increment(1);
         if trace.is_some() || tracing::enabled!(target: "umbel::message", tracing::Level::DEBUG) {
             hook.span = self.span(trace);
         }
-        hook.begin(|| handle(message));
+        true
     }
 
     /// Drops a message without handling it.
@@ -159,9 +154,12 @@ impl<A: Actor<Msg: Message>> Managed<A> {
     }
 
     /// Returns whether the actor has to stop after the current message.
+    #[inline]
     fn is_stop_requested(&self) -> bool {
-        self.incarnation().is_stop_requested()
+        let incarnation = self.incarnation();
+        incarnation.is_stop_requested()
             || self.mailbox.parent_is_stopping.load(Ordering::Acquire)
+            || (self.is_simple && incarnation.actor.get_status() == ActorStatus::Draining)
     }
 
     /// Handles a message and those behind it in the backlog.
@@ -169,20 +167,21 @@ impl<A: Actor<Msg: Message>> Managed<A> {
         &self,
         backlog: &Backlog<A::Msg>,
         myself: ActorRef<A::Msg>,
-        message: A::Msg,
-        meta: ReceivedMeta,
+        mut message: A::Msg,
+        mut meta: ReceivedMeta,
         state: &mut A::State,
     ) -> Result<(), ActorProcessingErr> {
-        let mut envelope = (message, meta);
         let mut batch = Batch::new(backlog);
         let mut budget = None::<CoopBudget>;
         for left in (0..backlog.batch_max()).rev() {
-            let (message, meta) = envelope;
-            let myself = myself.clone();
             let mut hook = Hook::new(self);
-            self.work(&mut hook, message, meta, |it| self.actor.handle(myself, it, state));
-            if hook.has_begun() {
+            if self.take(&mut hook, meta) {
+                // The first poll calls the handler, so that the context is entered only once.
+                hook.future =
+                    Some(async { self.actor.handle(myself.clone(), message, state).await });
                 hook.await?;
+            } else {
+                self.skip(message);
             }
             let is_last = left == 0 || self.is_stop_requested();
             // An actor that never waits must not block its thread or delay a kill.
@@ -195,7 +194,8 @@ impl<A: Actor<Msg: Message>> Managed<A> {
                 break;
             }
             let Some(next) = batch.next() else { return Ok(()) };
-            envelope = envelope::open(next);
+            message = next.message;
+            meta = envelope::receive(next.admission, next.charge, next.rare);
             budget.get_or_insert_with(CoopBudget::begin);
         }
         batch.pause(|envelope| self.incarnation().send_head(envelope));
@@ -272,9 +272,10 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
                 work.batch =
                     Some(Box::pin(self.handle_batch(backlog, myself, message, meta, state)));
             }
-            _ => self.work(&mut work.hook, message, meta, |message| {
-                self.actor.handle(myself, message, state)
-            }),
+            _ if self.take(&mut work.hook, meta) => {
+                work.hook.begin(|| self.actor.handle(myself, message, state));
+            }
+            _ => self.skip(message),
         }
         work
     }

@@ -29,18 +29,23 @@ const CHECK_AFTER_CLOSE: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub(crate) struct PendingAsks {
     state: Mutex<State>,
-    /// Number of requests that the actor has taken out of its mailbox. They are numbered in the
-    /// order of the mailbox, so this shows for each whether it was taken. Only the actor writes it,
-    /// on a cache line that callers do not write.
-    taken: Apart<AtomicU64>,
-    /// Number of requests that had been added when a caller last stopped waiting. For requests
-    /// below it, the actor has to check in the list whether the caller still waits. For later ones
-    /// it always does. On its own cache line, because it is rarely written.
-    check_below: Apart<AtomicU64>,
+    reader: Apart<Reader>,
     /// Wakes the expiry task when it has to run earlier than planned.
     rescheduled: Notify,
     /// The actor's runtime, which runs the expiry task. A caller's runtime might end earlier.
     runtime: Handle,
+}
+
+/// The counters that the actor reads for each request, on a cache line that callers rarely write.
+#[derive(Debug, Default)]
+struct Reader {
+    /// Number of requests that the actor has taken out of its mailbox. They are numbered in the
+    /// order of the mailbox, so this shows for each whether it was taken. Only the actor writes it.
+    taken: AtomicU64,
+    /// Number of requests that had been added when a caller last stopped waiting. For requests
+    /// below it, the actor has to check in the list whether the caller still waits. For later ones
+    /// it always does.
+    check_below: AtomicU64,
 }
 
 #[derive(Default)]
@@ -64,8 +69,7 @@ impl PendingAsks {
     pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             state: Mutex::default(),
-            taken: Apart::new(AtomicU64::new(0)),
-            check_below: Apart::new(AtomicU64::new(0)),
+            reader: Apart::default(),
             rescheduled: Notify::new(),
             runtime: Handle::current(),
         })
@@ -96,7 +100,7 @@ impl PendingAsks {
         if ask.is_settled() {
             return Ok(());
         }
-        if state.closed && number >= self.taken.load(Ordering::Acquire) {
+        if state.closed && number >= self.reader.taken.load(Ordering::Acquire) {
             drop(state);
             ask.close();
             return Ok(());
@@ -121,10 +125,10 @@ impl PendingAsks {
     /// still waits for the answer. Only the actor may call this.
     #[inline]
     pub(crate) fn take(&self) -> bool {
-        let number = self.taken.load(Ordering::Relaxed);
+        let number = self.reader.taken.load(Ordering::Relaxed);
         let is_waited_for =
-            number >= self.check_below.load(Ordering::Acquire) || self.is_waited_for(number);
-        self.taken.store(number + 1, Ordering::Release);
+            number >= self.reader.check_below.load(Ordering::Acquire) || self.is_waited_for(number);
+        self.reader.taken.store(number + 1, Ordering::Release);
         is_waited_for
     }
 
@@ -138,7 +142,7 @@ impl PendingAsks {
     #[cold]
     pub(crate) fn mark_abandoned(&self) {
         let added = self.state.lock().added;
-        self.check_below.fetch_max(added, Ordering::Release);
+        self.reader.check_below.fetch_max(added, Ordering::Release);
     }
 
     /// Fails all asks whose request the actor has not taken. The others stay in the list until they
@@ -147,7 +151,7 @@ impl PendingAsks {
         let unread = {
             let mut state = self.state.lock();
             state.closed = true;
-            state.asks.take_from(self.taken.load(Ordering::Acquire))
+            state.asks.take_from(self.reader.taken.load(Ordering::Acquire))
         };
         for ask in unread {
             ask.close();

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
+use umbel_actors::simple::{self, ActorResult, Context};
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message, System};
 
 #[derive(Message)]
@@ -19,6 +20,14 @@ impl Actor for Worker {
     type Arguments = ();
 
     async fn pre_start(&self, _: ActorRef<Nothing>, (): ()) -> Result<(), ActorProcessingErr> {
+        Ok(())
+    }
+}
+
+impl simple::Actor for Worker {
+    type Message = Nothing;
+
+    async fn handle(&mut self, _: Nothing, _: &mut Context<Self>) -> ActorResult {
         Ok(())
     }
 }
@@ -57,14 +66,16 @@ fn each_message_has_one_span_if_spans_are_enabled() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         runtime.block_on(async {
             let system = System::new("test");
-            let worker = system.spawn(Worker, ()).await.unwrap();
-            for _ in 0..10 {
-                worker.tell(Nothing).await.unwrap();
-            }
-            while worker.depth() != Some(0) {
-                tokio::task::yield_now().await;
+            for worker in [system.spawn(Worker, ()).await, system.start(Worker).await] {
+                let worker = worker.unwrap();
+                for _ in 0..10 {
+                    worker.tell(Nothing).await.unwrap();
+                }
+                while worker.depth() != Some(0) {
+                    tokio::task::yield_now().await;
+                }
+                assert_eq!(entered.swap(0, Ordering::Relaxed), 10);
             }
         });
     });
-    assert_eq!(entered.load(Ordering::Relaxed), 10);
 }

@@ -16,19 +16,23 @@ use crate::wire::{Pending, Unanswered};
 const FAR_OFF: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
 /// The shared state of a caller that waits and the reply that answers it.
+///
+/// The caller and the actor often run on different cores. So the fields that both of them write come
+/// first, next to the counter of the `Arc`, and an error is boxed: fewer cache lines change cores.
+#[repr(C)]
 pub(crate) struct ReplyCell<T> {
-    within: Duration,
-    until: Instant,
     /// Set under the lock when the outcome can no longer change.
     settled: AtomicBool,
     abandoned: AtomicBool,
     /// Set when the reply was sent over a link.
     spent: AtomicBool,
     state: Mutex<State<T>>,
+    until: Instant,
+    within: Duration,
 }
 
 struct State<T> {
-    outcome: Option<Result<T, AskError>>,
+    outcome: Option<Result<T, Box<AskError>>>,
     waker: Option<Waker>,
     /// Cancels the request on the node to which it was sent, which frees its slot on the link.
     cancel: Option<Box<dyn FnOnce() + Send>>,
@@ -36,6 +40,7 @@ struct State<T> {
 
 impl<T> ReplyCell<T> {
     /// Creates a cell for the task of `cx`.
+    #[inline]
     pub(crate) fn new(within: Duration, cx: &Context<'_>) -> Arc<Self> {
         let now = Instant::now();
         let waker = Some(cx.waker().clone());
@@ -74,10 +79,11 @@ impl<T> ReplyCell<T> {
         self.settled.load(Ordering::Acquire)
     }
 
+    #[inline]
     pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Result<T, AskError>> {
         let mut state = self.state.lock();
         if let Some(outcome) = state.outcome.take() {
-            return Poll::Ready(outcome);
+            return Poll::Ready(outcome.map_err(|why| *why));
         }
         match &mut state.waker {
             Some(waker) => waker.clone_from(cx.waker()),
@@ -134,7 +140,7 @@ impl<T> ReplyCell<T> {
             self.abandoned.store(true, Ordering::Release);
         }
         self.settled.store(true, Ordering::Release);
-        state.outcome = Some(outcome());
+        state.outcome = Some(outcome().map_err(Box::new));
         let (waker, cancel) = (state.waker.take(), state.cancel.take());
         drop(state);
         if let Some(waker) = waker {

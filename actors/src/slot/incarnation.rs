@@ -153,6 +153,7 @@ impl<M: Message> Incarnation<M> {
 
     /// Returns the metadata of a message from this node. Calls the user's [`Traces`], so no lock
     /// may be held.
+    #[inline]
     pub(crate) fn meta(&self, admission: Admission) -> EnvelopeMeta {
         let trace = self.traces.as_ref().and_then(|traces| current_trace(&**traces));
         let rare = trace.map(|trace| Box::new(RareMeta { asks: None, trace: Some(trace) }));
@@ -186,7 +187,8 @@ impl<M: Message> Incarnation<M> {
     }
 
     /// Puts a message into the backlog, or into ractor's mailbox if it is the head.
-    fn send_behind(
+    #[inline]
+    pub(crate) fn send_behind(
         &self,
         backlog: &Backlog<M>,
         meta: EnvelopeMeta,

@@ -153,6 +153,39 @@ async fn a_stop_from_outside_takes_effect_after_the_current_message() {
 }
 
 #[tokio::test]
+async fn a_drain_takes_effect_after_the_current_message_and_the_rest_is_unread() {
+    let (worker, mut events, gate) = Worker::new();
+    let system = System::new("test");
+    let mut letters = system.dead_letters();
+    let child = system.supervised("worker", move || worker.again());
+    let address = child.handle().clone();
+    let tree = system.supervise(Supervisor::new("tree", Strategy::OneForOne)).await.unwrap();
+    let cell = tree.start_child(child).await.unwrap();
+    address.try_tell(Work::Wait).unwrap();
+    while next(&mut events).await != "waits" {}
+    let (answer, ()) = tokio::join!(biased; address.ask(Work::Count), async {
+        address.try_tell(Work::Tick).unwrap();
+        cell.drain().unwrap();
+        gate.add_permits(1);
+    });
+    assert_eq!(answer, Err(AskError::Closed));
+    assert_eq!(next(&mut events).await, "stopped after 1");
+    assert_eq!(letters.recv().await.unwrap().count, 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_that_expires_within_a_batch_is_not_handled() {
+    let (worker, _events, gate) = Worker::new();
+    let worker = System::new("test").start(worker).await.unwrap();
+    worker.try_tell(Work::Tick).unwrap();
+    worker.try_tell(Work::Wait).unwrap();
+    let within = Duration::from_secs(1);
+    assert_eq!(worker.ask_within(within, Work::Count).await, Err(AskError::TimedOut(within)));
+    gate.add_permits(1);
+    assert_eq!(worker.ask(Work::Count).await, Ok(3));
+}
+
+#[tokio::test]
 async fn a_supervised_actor_starts_anew_after_an_error() {
     let (worker, mut events, _) = Worker::new();
     let system = System::new("test");
