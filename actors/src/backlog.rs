@@ -25,14 +25,16 @@ pub(crate) struct Backlog<M> {
     batch_max: usize,
 }
 
+/// The fields that senders use come first, so that they are next to the lock.
+#[repr(C)]
 struct State<M> {
-    waiting: VecDeque<Envelope<M>>,
-    /// The buffer of the last batch, with the messages that it left. They come before `waiting`.
-    left: VecDeque<Envelope<M>>,
     /// True while there is a head: a message in ractor's mailbox, or a batch that is being handled.
     has_head: bool,
     /// True if ractor refuses messages.
     closed: bool,
+    waiting: VecDeque<Envelope<M>>,
+    /// The buffer of the last batch, with the messages that it left. They come before `waiting`.
+    left: VecDeque<Envelope<M>>,
 }
 
 impl<M> Backlog<M> {
@@ -59,7 +61,7 @@ impl<M> Backlog<M> {
     /// `send_head` is called without the lock. Messages that arrive meanwhile queue behind it, so
     /// the order is kept. The actor may wake up before `send_head` returns, and then finds the lock
     /// free. Holding the lock made an ask two and a half times slower.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push(
         &self,
         envelope: Envelope<M>,
@@ -156,6 +158,11 @@ impl<'a, M> Batch<'a, M> {
             self.take_more();
         }
         self.taken.pop_front()
+    }
+
+    /// Returns whether the next message has to be fetched from the senders' buffer.
+    pub(crate) fn is_used_up(&self) -> bool {
+        self.taken.is_empty()
     }
 
     fn take_more(&mut self) {

@@ -12,7 +12,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent}
 use umbel_supervision::contained::{self, Contained};
 
 use crate::backlog::{Backlog, Batch};
-use crate::coop_budget::CoopBudget;
+use crate::coop_budget::{CoopBudget, WokenCallers};
 use crate::envelope::{self, Admission, ReceivedMeta};
 use crate::hooks::{self, HookContext, OwnTimers};
 use crate::kind::{is_adapter, kind_of};
@@ -173,24 +173,30 @@ impl<A: Actor<Msg: Message>> Managed<A> {
     ) -> Result<(), ActorProcessingErr> {
         let mut batch = Batch::new(backlog);
         let mut budget = None::<CoopBudget>;
+        let mut myself = Some(myself);
+        let mut callers = WokenCallers::default();
         for left in (0..backlog.batch_max()).rev() {
             let mut hook = Hook::new(self);
             if self.take(&mut hook, meta) {
+                let myself = myself.take().unwrap_or_else(|| self.incarnation().actor.clone());
                 // The first poll calls the handler, so that the context is entered only once.
-                hook.future =
-                    Some(async { self.actor.handle(myself.clone(), message, state).await });
+                hook.future = Some(async { self.actor.handle(myself, message, state).await });
                 hook.await?;
             } else {
                 self.skip(message);
             }
-            let is_last = left == 0 || self.is_stop_requested();
+            callers.record(meta.admission);
+            if batch.is_used_up() {
+                callers.let_run().await;
+            }
             // An actor that never waits must not block its thread or delay a kill.
             if let Some(budget) = &mut budget {
-                for _ in 0..budget.units(is_last) {
+                for _ in 0..budget.units(left == 0) {
                     tokio::task::coop::consume_budget().await;
                 }
             }
-            if is_last {
+            // Checked after the last wait, during which a stop may have been requested.
+            if left == 0 || self.is_stop_requested() {
                 break;
             }
             let Some(next) = batch.next() else { return Ok(()) };

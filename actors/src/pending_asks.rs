@@ -93,6 +93,8 @@ impl PendingAsks {
     ) -> Result<(), E> {
         // Declared before the guard of the lock, so that it is dropped after the lock is released.
         let _settled;
+        // Prepared outside the lock, for which concurrent callers wait.
+        let (listed, until) = (ask.clone(), ask.deadline());
         let mut state = self.state.lock();
         send()?;
         let number = state.added;
@@ -105,8 +107,7 @@ impl PendingAsks {
             ask.close();
             return Ok(());
         }
-        let until = ask.deadline();
-        _settled = state.asks.insert(number, ask.clone());
+        _settled = state.asks.insert(number, listed);
         match state.next {
             Some(next) if next <= until => {}
             Some(_) => {

@@ -187,7 +187,7 @@ impl<M: Message> Incarnation<M> {
     }
 
     /// Puts a message into the backlog, or into ractor's mailbox if it is the head.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn send_behind(
         &self,
         backlog: &Backlog<M>,

@@ -153,6 +153,20 @@ async fn a_stop_from_outside_takes_effect_after_the_current_message() {
 }
 
 #[tokio::test]
+async fn a_stop_while_a_batch_yields_takes_effect_before_the_next_message() {
+    let (worker, mut events, _) = Worker::new();
+    let worker = System::new("test").start(worker).await.unwrap();
+    let caller = tokio::spawn(async move {
+        // After these answers the actor yields to their callers, within its batch.
+        futures_util::future::try_join_all((0..8).map(|_| worker.ask(Work::Count))).await.unwrap();
+        worker.try_tell(Work::Tick).unwrap();
+        worker.stop();
+    });
+    caller.await.unwrap();
+    assert_eq!([next(&mut events).await, next(&mut events).await], ["started", "stopped after 8"]);
+}
+
+#[tokio::test]
 async fn a_drain_takes_effect_after_the_current_message_and_the_rest_is_unread() {
     let (worker, mut events, gate) = Worker::new();
     let system = System::new("test");
