@@ -132,6 +132,8 @@ impl<A: Actor<Msg: Message>> Managed<A> {
     /// Creates the span of a message. If the message has a trace, the span has the level info
     /// instead of debug. So a tracer can record it without starting a trace for each tick of a
     /// timer.
+    ///
+    /// A recorded span costs 1 to 2 µs. Without a subscriber, only the check before this call remains.
     #[cold]
     fn span(&self, trace: Option<TraceContext>) -> Option<Box<tracing::Span>> {
         let (actor, message) = (&self.slot.label, A::Msg::NAME);

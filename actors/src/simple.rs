@@ -59,7 +59,7 @@
 //! # Batches
 //! An actor of this kind handles up to [`BATCH_MAX`] waiting messages before ractor's loop runs again, which is
 //! two to three times as fast. This changes nothing else. After [`Context::stop`],
-//! [`Address::stop`], a stop by the supervisor or a shutdown of the system, the actor
+//! [`Address::stop`], a stop by the supervisor, a shutdown of the system or ractor's `drain`, the actor
 //! handles no message but the current one. A kill takes effect at the next `await`.
 
 mod adapter;
@@ -148,6 +148,9 @@ impl System {
     /// `make` is called for every start. The returned declaration contains the actor's
     /// [address](ChildSpec::handle), which stays valid after restarts. If the name is taken, the child does not
     /// start, and the supervisor reports it.
+    // Not an overload of `child`: a closure for that could then no longer coerce the arguments that it
+    // returns, such as an `Arc<T>` to an `Arc<dyn Trait>`.
+    #[doc(alias = "child")]
     pub fn supervised<A: Actor>(
         &self,
         name: impl Into<String>,

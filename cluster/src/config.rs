@@ -45,9 +45,9 @@ pub struct NodeConfig {
     /// Enables busy polling where it is faster: instead of sleeping until the kernel wakes it, a
     /// task that waits for a connection polls it in a loop. Default: true.
     ///
-    /// While messages follow each other within 50 µs, an ask then takes at most a third of the
-    /// time. Each end uses one core for that, and at times a second one. When messages are less
-    /// frequent, the node only tries polling now and then.
+    /// A connection is polled while that clearly shortens its waits, or while messages follow each
+    /// other within 50 µs. An ask then takes a third to half of the time. Each end uses one core for
+    /// that, and at times a second one. Otherwise the node only tries polling now and then.
     ///
     /// No wait polls for longer than 200 µs. After a transfer of 16 KiB or more at once, a
     /// connection is not polled for half a second. A handler that blocks its thread also blocks the

@@ -1,4 +1,7 @@
 //! The interface of a slot to links.
+//!
+//! Decoding and delivery take 25 % of a remote tell to an actor without batches. The actor's loop
+//! takes 40 to 45 %, the sender 13 %, and TLS and system calls 8 %.
 
 use std::any::Any;
 use std::collections::VecDeque;

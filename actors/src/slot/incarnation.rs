@@ -27,6 +27,9 @@ use crate::trace::Traces;
 use crate::watch::{Exit, Watch};
 
 /// An incarnation of an actor, from its start to its end.
+///
+/// Its size matters: in fresh memory, more than half of a start is spent in the kernel. ractor
+/// allocates 11 KB for an actor, and this crate 2 KB more.
 pub(crate) struct Incarnation<M: Message> {
     pub(crate) actor: ActorRef<M>,
     pub(crate) gate: Gate,

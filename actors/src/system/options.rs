@@ -26,7 +26,8 @@ pub struct SpawnOptions {
     ///   handle another message stops itself by its [address](crate::Myself::address).
     /// - A kill ends the batch at the next point where the handler waits or yields. The rest of the
     ///   batch is lost, like messages in the mailbox.
-    /// - A `drain` handles the current batch and loses the messages behind it.
+    /// - A `drain` handles the current batch and loses the messages behind it. A
+    ///   [simple actor](crate::simple) handles only the current message.
     /// - A raw cast may be handled before messages that were sent earlier.
     pub throughput: Option<NonZeroUsize>,
 }
