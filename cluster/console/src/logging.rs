@@ -41,12 +41,12 @@ pub(crate) fn filter(directives: &str) -> Result<EnvFilter, String> {
 /// Uses colours if the terminal supports them and `NO_COLOR` is not set. Each line names `node`.
 ///
 /// # Errors
-/// `RUST_LOG` is invalid.
+/// `RUST_LOG` or `default` is invalid.
 pub(crate) fn start(default: &str, node: Option<String>) -> Result<(), Failure> {
     let filter = match env::var(EnvFilter::DEFAULT_ENV) {
-        Ok(value) if !value.is_empty() => filter(&value)
+        Ok(value) if !value.trim().is_empty() => filter(&value)
             .map_err(|why| Failure::new(format!("RUST_LOG is {value:?}: {why}"), LEVELS))?,
-        _ => EnvFilter::new(default),
+        _ => filter(default).map_err(|why| Failure::new(why, LEVELS))?,
     };
     // This fails if there already is a subscriber. That one stays in use.
     let _ = tracing_subscriber::fmt()

@@ -209,6 +209,25 @@ fn a_node_reports_why_a_link_has_ended() {
 }
 
 #[test]
+fn a_log_filter_that_is_empty_or_has_spaces_does_not_hide_warnings() {
+    let directory = tempfile::tempdir().unwrap();
+    let of_a = certificates(directory.path(), "shop", "a");
+    for (key, variable) in [("", ""), ("error, umbel=warn", ""), ("warn", " ")] {
+        let text = format!("listen = \"127.0.0.1:0\"\nlog = \"{key}\"\n{of_a}");
+        let mut command = node(&file(directory.path(), "a.toml", text));
+        command.env("RUST_LOG", variable);
+        let mut a = Running::start(command);
+        a.line("\"started\"");
+        file(directory.path(), "a.toml", "lisen = 1");
+        a.signal(Signal::HUP);
+        a.line("\"certificates\"");
+        a.signal(Signal::TERM);
+        let log = a.all_gone();
+        assert!(log.contains("certificates not replaced"), "{key:?}, {variable:?}: {log}");
+    }
+}
+
+#[test]
 fn each_log_line_names_the_node() {
     let directory = tempfile::tempdir().unwrap();
     let certified = certificates(directory.path(), "shop", "a");

@@ -144,9 +144,9 @@ impl Config {
         .collect()
     }
 
-    /// Returns the log filter.
+    /// Returns the log filter. An empty one counts as not set, because it would hide all warnings.
     pub(crate) fn log(&self) -> Result<&str, Failure> {
-        let log = self.log.as_deref().unwrap_or("warn");
+        let log = self.log.as_deref().filter(|log| !log.trim().is_empty()).unwrap_or("warn");
         logging::filter(log)
             .map_err(|why| Failure::new(format!("`log` is {log:?}: {why}"), logging::LEVELS))?;
         Ok(log)
