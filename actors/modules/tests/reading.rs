@@ -121,6 +121,17 @@ async fn a_text_that_looks_like_a_number_stays_text() {
 }
 
 #[tokio::test]
+async fn a_number_in_quotes_reaches_a_module_as_a_number() {
+    for (format, text) in [
+        (ConfigFormat::Toml, "[modules.payment]\nmost_cents = '1000'\nrate = '1.5'"),
+        (ConfigFormat::Yaml, "modules: { payment: { most_cents: '1000', rate: '1.5' } }"),
+    ] {
+        let section = read::<Section>(parse(format, text, &[]).unwrap()).await.unwrap();
+        assert_eq!((section.most_cents, section.rate), (1000, Some(1.5)), "{text}");
+    }
+}
+
+#[tokio::test]
 async fn a_module_gets_the_section_that_the_program_changed() {
     let mut config = parse(ConfigFormat::Toml, "[modules.payment]\ntitle = 'a'", &[]).unwrap();
     config.modules.insert("payment".into(), serde_json::json!({ "title": "b" }));
