@@ -123,7 +123,8 @@
 //! the database, and use an event only to announce it.
 //!
 //! The runtime makes no OpenAPI description of the routes; a module can serve one as a route. There
-//! is no project template either: begin with a copy of the example `shop`.
+//! is no project template either: begin with a copy of the example `shop`. Routes need a
+//! dependency on axum 0.8, and `umbel-database` exports the sqlx that it uses.
 
 mod builder;
 mod config;
