@@ -273,5 +273,4 @@ impl fmt::Display for VersionRange {
 }
 
 #[cfg(test)]
-#[path = "handshake_tests.rs"]
 mod tests;

@@ -296,5 +296,4 @@ impl Checkup {
 }
 
 #[cfg(test)]
-#[path = "health/tests.rs"]
 mod tests;

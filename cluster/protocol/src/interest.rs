@@ -217,5 +217,4 @@ pub struct TopicView {
 }
 
 #[cfg(test)]
-#[path = "interest/tests.rs"]
 mod tests;

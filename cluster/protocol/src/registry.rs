@@ -387,5 +387,4 @@ pub struct RegisteredView {
 }
 
 #[cfg(test)]
-#[path = "registry/tests.rs"]
 mod tests;

@@ -338,5 +338,4 @@ impl<K: Ord + Clone + Bounded, V: Clone + PartialEq + Bounded> Replica<K, V> {
 }
 
 #[cfg(test)]
-#[path = "replica/tests.rs"]
 mod tests;

@@ -299,5 +299,4 @@ impl NodeEventSubscription for Events {
 }
 
 #[cfg(test)]
-#[path = "sessions_tests.rs"]
 mod tests;

@@ -477,9 +477,7 @@ fn report_lost(lane: &DataLane, message: &OutgoingMessage, why: &Unanswered) {
 }
 
 #[cfg(test)]
-#[path = "bulk/tests.rs"]
 mod tests;
 
 #[cfg(test)]
-#[path = "bulk/head_tests.rs"]
 mod head_tests;

@@ -495,5 +495,4 @@ impl Answers for DataLane {
 }
 
 #[cfg(test)]
-#[path = "data_tests.rs"]
 pub(super) mod tests;

@@ -45,5 +45,4 @@ impl<'a> FrameBatch<'a> {
 }
 
 #[cfg(test)]
-#[path = "frame_batch_tests.rs"]
 mod tests;

@@ -331,5 +331,4 @@ impl Accounts {
 }
 
 #[cfg(test)]
-#[path = "inbound_tests.rs"]
 mod tests;

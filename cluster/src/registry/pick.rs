@@ -131,5 +131,4 @@ fn random_index(count: usize, chance: &mut dyn FnMut() -> u64) -> Option<usize> 
 }
 
 #[cfg(test)]
-#[path = "pick/tests.rs"]
 mod tests;

@@ -131,5 +131,4 @@ fn place(words: &[u32], keys: &RandomState) -> Option<(usize, usize)> {
 }
 
 #[cfg(test)]
-#[path = "runtimes_tests.rs"]
 mod tests;

@@ -214,5 +214,4 @@ fn pairs(nodes: usize) -> impl Iterator<Item = (usize, usize)> {
 }
 
 #[cfg(test)]
-#[path = "proxies_tests.rs"]
 mod tests;

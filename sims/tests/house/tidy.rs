@@ -9,7 +9,7 @@ const LINES_MAX: usize = 500;
 /// The files that exceed the maximum length, with the reason.
 const LONGER: &[(&str, &str)] = &[
     ("cluster/src/coordinator.rs", "each thing that it is told, one after the other"),
-    ("cluster/src/lane/data_tests.rs", "one promise of the lane after the other"),
+    ("cluster/src/lane/data/tests.rs", "one promise of the lane after the other"),
     ("cluster/protocol/src/replica/tests.rs", "one rule of the replica after the other"),
     ("cluster/protocol/src/peers/tests.rs", "one rule of the peers after the other"),
 ];
@@ -124,19 +124,16 @@ fn test_files(sources: &[(String, String)]) -> BTreeSet<String> {
     for (place, text) in sources {
         let lines: Vec<_> = text.lines().map(str::trim).collect();
         for (index, _) in lines.iter().enumerate().filter(|(_, line)| **line == "#[cfg(test)]") {
-            let path = lines.get(index + 1).and_then(|line| line.strip_prefix("#[path = \""));
-            let path = path.and_then(|rest| rest.strip_suffix("\"]"));
-            let module = lines.get(index + 1 + usize::from(path.is_some()));
+            let module = lines.get(index + 1);
             let Some(module) = module.and_then(|line| line.strip_prefix("mod ")?.strip_suffix(';'))
             else {
                 continue;
             };
             let (folder, file) = place.rsplit_once('/').unwrap_or(("", place));
             let stem = file.strip_suffix(".rs").unwrap_or(file);
-            found.insert(match path {
-                Some(path) => format!("{folder}/{path}"),
-                None if ["lib", "main", "mod"].contains(&stem) => format!("{folder}/{module}.rs"),
-                None => format!("{folder}/{stem}/{module}.rs"),
+            found.insert(match stem {
+                "lib" | "main" | "mod" => format!("{folder}/{module}.rs"),
+                _ => format!("{folder}/{stem}/{module}.rs"),
             });
         }
     }

@@ -434,5 +434,4 @@ impl fmt::Debug for Swim {
 }
 
 #[cfg(test)]
-#[path = "swim_tests.rs"]
 pub(crate) mod tests;

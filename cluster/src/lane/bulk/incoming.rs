@@ -201,5 +201,4 @@ fn account_of(head: &[u8]) -> Result<Account, TransferError> {
 }
 
 #[cfg(test)]
-#[path = "incoming_tests.rs"]
 mod tests;
