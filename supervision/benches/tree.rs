@@ -18,9 +18,6 @@
 //! supervisor starts one child at a time, whatever the number of callers, but ractor's callers
 //! spawn concurrently. Declared children need no requests (`start_static`).
 
-#[path = "../../actors/benches/harness/mod.rs"]
-mod harness;
-
 use std::{
     sync::{
         Arc,
@@ -29,7 +26,6 @@ use std::{
     time::Duration,
 };
 
-use harness::{Case, Latencies, Options, Sample, Stopwatch};
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use serde_json::json;
 use tokio::{
@@ -38,6 +34,7 @@ use tokio::{
     time::Instant,
 };
 use umbel_supervision::{ChildSpec, EventKind, Observed, Shutdown, Strategy, Supervisor};
+use umbel_testkit::harness::{self, Case, Latencies, Options, Sample, Stopwatch};
 
 const CHILDREN: u64 = 100_000;
 const RESTARTS: u64 = 20_000;

@@ -1,17 +1,15 @@
 //! Tests of configuration files and variables as people, editors and platforms write them.
 
-mod support;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use support::{Log, TestModule};
 use umbel_modules::{
     ConfigError, ConfigFormat, Failure, Module, ModuleContext, Runtime, RuntimeConfig,
 };
+use umbel_testkit::modules::{Log, TestModule};
 
 /// The sections that a module found, as its type `T` or as the error's text.
 type Found<T> = Arc<Mutex<Vec<Result<T, String>>>>;

@@ -6,14 +6,10 @@
 //! as the service has three middlewares. It has no workers, no retries, no figures and no deadlines
 //! on the server side.
 
-#[path = "../../benches/harness/mod.rs"]
-mod harness;
-
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use harness::{Case, Latencies, Options, Sample, Stopwatch};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::task::JoinSet;
@@ -27,6 +23,7 @@ use umbel_services::{
     CallOptions, Chain, Context, Failure, Handle, HostOptions, Logging, Metering, Method, Methods,
     Service, ServiceHandle, ServiceHost, ServiceManager, ServiceOptions,
 };
+use umbel_testkit::harness::{self, Case, Latencies, Options, Sample, Stopwatch};
 
 /// The interval between timed calls. Reading the clock for each call would blur the differences.
 const TIMED: u64 = 16;

@@ -1,15 +1,13 @@
 //! Tests of OpenTelemetry's environment variables. The tested program is one of these tests, run in
 //! a process of its own.
 
-mod receiver;
-
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use receiver::{Received, Receiver, TIMEOUT};
 use tracing_subscriber::Registry;
 use tracing_subscriber::layer::SubscriberExt;
 use umbel_telemetry::Telemetry;
+use umbel_testkit::receiver::{Received, Receiver, TIMEOUT};
 
 /// The collector's URL for the program. If the variable is not set, the program does nothing.
 const COLLECTOR: &str = "UMBEL_TEST_COLLECTOR";

@@ -3,14 +3,11 @@
 //! These tests have a file of their own because they check the log. It is written on the exporter's
 //! thread, so it needs a global subscriber.
 
-mod receiver;
-
 use std::fmt::Debug;
 use std::sync::OnceLock;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use receiver::{Receiver, TIMEOUT};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tracing::field::{Field, Visit};
@@ -18,6 +15,7 @@ use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{Layer, Registry};
 use umbel_telemetry::{ShutdownError, Telemetry, TelemetryBuilder, TelemetryFigures};
+use umbel_testkit::receiver::{Receiver, TIMEOUT};
 
 /// The log entries of the target `umbel::telemetry`.
 #[derive(Clone, Copy)]

@@ -1,7 +1,5 @@
 //! HTTP requests, the actors that they call, and the spans that a real collector receives.
 
-mod receiver;
-
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -10,7 +8,6 @@ use axum::extract::MatchedPath;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::{any, get};
-use receiver::{Received, Receiver, TIMEOUT};
 use tokio::net::TcpListener;
 use tracing::subscriber::DefaultGuard;
 use tracing_subscriber::Registry;
@@ -18,6 +15,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply, System};
 use umbel_telemetry::{HttpTraces, Telemetry, inject_current};
+use umbel_testkit::receiver::{Received, Receiver, TIMEOUT};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const SPAN: &str = "b7ad6b7169203331";

@@ -63,7 +63,7 @@ async fn records_of_any_size_are_read_back_in_order() {
     let records: Vec<Vec<u8>> =
         [0, 1, 7, 100, 65_536, 0, 1024 * 1024, 3].map(|length| vec![length as u8; length]).into();
     let (mut journal, found) = place.open().await.unwrap();
-    assert_eq!(found, [[]; 0]);
+    assert_eq!(found, [[0_u8; 0]; 0]);
     for record in &records {
         journal.append(record).await.unwrap();
     }
@@ -284,7 +284,7 @@ async fn an_incomplete_header_is_written_again() {
     let empty = place.written(&[]).await;
     for length in [0, 1, 8, 512, 515, 524, 1000, HEADER_BYTES] {
         fs::write(place.file(), &empty[..length]).unwrap();
-        assert_eq!(place.open().await.unwrap().1, [[]; 0], "of {length} bytes");
+        assert_eq!(place.open().await.unwrap().1, [[0_u8; 0]; 0], "of {length} bytes");
         assert!(fs::read(place.file()).unwrap() == empty, "of {length} bytes");
     }
 }

@@ -21,9 +21,28 @@ mod topic_model;
 mod topics;
 mod unread;
 
+use umbel_actors::simple::BATCH_MAX;
 use umbel_actors::{System, SystemBuilder};
+use umbel_testkit::rerun;
 
-/// Returns the builder of the system for a test. `batches.rs` runs the same tests with another one.
+/// Returns the builder of the system for a test. In the second run, its actors handle their messages
+/// in batches, as simple actors do.
 fn builder(name: &str) -> SystemBuilder {
-    System::builder(name)
+    let system = System::builder(name);
+    if rerun::is_active() { system.throughput(BATCH_MAX) } else { system }
+}
+
+#[test]
+fn actors_that_handle_batches_pass_the_same_tests() {
+    rerun::modules(&[
+        "drops",
+        "hooks",
+        "messaging",
+        "probes",
+        "restart_buffer",
+        "restarts",
+        "timers",
+        "to_itself",
+        "unread",
+    ]);
 }

@@ -1,23 +1,18 @@
 //! Tests of modules on several nodes.
 
-#[path = "../../services/tests/cluster/mod.rs"]
-mod cluster;
-#[path = "../../../actors/modules/tests/support/mod.rs"]
-mod support;
-
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::Cluster;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use support::{Ask, AskOther, Log, Placed, TestModule};
 use umbel_cluster::Node;
 use umbel_cluster_modules::OnNode;
 use umbel_modules::{
     Change, Dependents, Event, Failure, Module, ModuleState, Registration, Runtime, RuntimeBuilder,
 };
 use umbel_services::{CallError, CallOptions, Executed};
+use umbel_testkit::cluster::Cluster;
+use umbel_testkit::modules::{Ask, AskOther, Log, Placed, TestModule, until};
 
 const SOON: Duration = Duration::from_secs(5);
 
@@ -196,7 +191,7 @@ async fn on_its_own_node_every_event_of_a_burst_is_handled_exactly_once() {
         shop.events().publish(Numbered(number)).await.unwrap();
     }
     let all = || handled.lock().last() == Some(&4_000);
-    support::until("the burst is handled", all).await;
+    until("the burst is handled", all).await;
     assert_eq!(*handled.lock(), (1..=4_000).collect::<Vec<_>>());
     assert!(
         heard.next().await.unwrap().0 > 1,
@@ -206,6 +201,6 @@ async fn on_its_own_node_every_event_of_a_burst_is_handled_exactly_once() {
     while other.events().publish(Numbered(0)).await.unwrap() == 0 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    support::until("the other node's event is handled", || handled.lock().last() == Some(&0)).await;
+    until("the other node's event is handled", || handled.lock().last() == Some(&0)).await;
     assert_eq!(handled.lock().len(), 4_001);
 }

@@ -6,12 +6,8 @@
 //! few bytes, while the request of a service is JSON with an id, the name of its method and
 //! headers.
 
-#[path = "../../../actors/benches/harness/mod.rs"]
-mod harness;
-
 use std::time::Duration;
 
-use harness::{Case, Latencies, Options, Sample, Stopwatch};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio::time::Instant;
@@ -22,6 +18,7 @@ use umbel_services::{
     Chain, Context, Failure, Handle, Logging, Metering, Method, Methods, Placement, Service,
     ServiceHandle, ServiceHost, ServiceManager, ServiceOptions,
 };
+use umbel_testkit::harness::{self, Case, Latencies, Options, Sample, Stopwatch};
 
 /// Every `TIMED`th call is timed. Reading the clock for each call would blur the differences.
 const TIMED: u64 = 4;

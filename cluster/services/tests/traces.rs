@@ -3,9 +3,6 @@
 //!
 //! The other process is this test binary again. An environment variable tells it to run as a node.
 
-#[path = "../../../actors/telemetry/tests/receiver/mod.rs"]
-mod receiver;
-
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -14,7 +11,6 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::post;
-use receiver::{Received, Receiver, TIMEOUT};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use umbel_actors::System;
@@ -24,6 +20,7 @@ use umbel_services::{
     CallOptions, Context, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager,
 };
 use umbel_telemetry::{HttpTraces, Telemetry};
+use umbel_testkit::receiver::{Received, Receiver, TIMEOUT};
 
 const CHILD: &str = "UMBEL_TEST_CHILD";
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";

@@ -24,9 +24,33 @@ mod topics;
 mod transport;
 mod watches;
 
+use umbel_actors::System;
+use umbel_actors::simple::BATCH_MAX;
 use umbel_cluster::{Node, NodeBuilder};
+use umbel_testkit::rerun;
 
-/// Returns the builder of a node for a test. `batches.rs` runs the same tests with another one.
+/// Returns the builder of a node for a test. In the second run, its actors handle their messages
+/// in batches, as simple actors do.
 fn builder() -> NodeBuilder {
-    Node::builder()
+    if rerun::is_active() {
+        Node::builder().system(System::builder("test").throughput(BATCH_MAX).start())
+    } else {
+        Node::builder()
+    }
+}
+
+#[test]
+fn actors_that_handle_batches_pass_the_same_tests() {
+    rerun::modules(&[
+        "endings",
+        "health",
+        "large",
+        "members",
+        "nodes",
+        "pending_asks",
+        "publications",
+        "timeouts",
+        "topics",
+        "watches",
+    ]);
 }

@@ -1,13 +1,11 @@
 //! An order is one trace, from the customer's request through the modules of all processes.
 
 mod customer;
-#[path = "../../../actors/telemetry/tests/receiver/mod.rs"]
-mod receiver;
 
 use customer::Shop;
-use receiver::{Received, Receiver};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
+use umbel_testkit::receiver::{Received, Receiver};
 
 const TRACE: &str = "0af7651916cd43dd8448eb211c80319c";
 const SPAN: &str = "b7ad6b7169203331";

@@ -40,7 +40,11 @@ const ALL: &[&str] = &[
     "umbel-examples",
     "shop",
     "umbel-sims",
+    TESTKIT,
 ];
+
+/// The crate that all tests may import, and no other code.
+const TESTKIT: &str = "umbel-testkit";
 
 const TABLE: &[Member] = &[
     Member {
@@ -212,6 +216,19 @@ const TABLE: &[Member] = &[
     },
     Member { name: "shop", folder: "examples/shop", ours: ALL, ours_in_tests: ALL, others: None },
     Member { name: "umbel-sims", folder: "sims", ours: ALL, ours_in_tests: ALL, others: None },
+    Member {
+        name: TESTKIT,
+        folder: "testkit",
+        ours: &[
+            "umbel-supervision",
+            "umbel-actors",
+            "umbel-services",
+            "umbel-modules",
+            "umbel-cluster",
+        ],
+        ours_in_tests: &[],
+        others: None,
+    },
 ];
 
 /// The fields that every member inherits from the workspace.
@@ -328,7 +345,9 @@ fn check_dependency(
     if !inherits(Some(dependency)) {
         violations.push(format!("{folder}: {name} is not the workspace's: say `workspace = true`"));
     }
-    let allowed = if ALL.contains(&name) {
+    let allowed = if name == TESTKIT {
+        in_tests
+    } else if ALL.contains(&name) {
         member.ours.contains(&name) || (in_tests && member.ours_in_tests.contains(&name))
     } else {
         in_tests || member.others.is_none_or(|others| others.contains(&name))
@@ -392,6 +411,12 @@ fn an_import_to_the_right_is_found_in_every_section() {
     };
     let found = doctored("supervision", for_one_system);
     assert!(found[0].starts_with("supervision may not import umbel-cluster"), "{found:?}");
+}
+
+#[test]
+fn the_testkit_outside_of_tests_is_found() {
+    let found = doctored("sims", add("dependencies", TESTKIT, "workspace = true"));
+    assert!(found[0].starts_with("sims may not import umbel-testkit"), "{found:?}");
 }
 
 #[test]

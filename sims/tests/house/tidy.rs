@@ -31,7 +31,7 @@ struct Source<'a> {
 impl<'a> Source<'a> {
     fn read(place: &'a str, text: &'a str, test_files: &BTreeSet<String>) -> Self {
         let lines: Vec<_> = text.lines().collect();
-        let folders = ["/tests/", "/benches/", "examples/"];
+        let folders = ["/tests/", "/benches/", "examples/", "testkit/"];
         let is_test = folders.iter().any(|folder| place.contains(folder))
             || test_files.contains(place)
             || place.ends_with("tests.rs")

@@ -4,7 +4,6 @@
 mod deadline;
 mod drops;
 mod dynamic;
-mod fixture;
 mod former_names;
 mod group;
 mod nested;
@@ -16,24 +15,22 @@ mod start;
 mod stop;
 mod unfinished_tasks;
 
-use fixture::TestActor;
-use umbel_supervision::ChildSpec;
+use umbel_testkit::{rerun, supervision as fixture};
 
-/// The place where the test actors run. `umbel-actors` runs the same tests with another one.
-#[derive(Clone, Default)]
-struct Environment;
-
-impl Environment {
-    /// The number of tasks that run although no actor does.
-    const TASKS: usize = 0;
-    /// The part of a snapshot that tells of a child with an empty mailbox.
-    const EMPTY_MAILBOX: &str = "";
-
-    fn child(
-        &self,
-        name: &'static str,
-        make: impl Fn() -> TestActor + Send + Sync + 'static,
-    ) -> ChildSpec {
-        ChildSpec::actor(name, move || (make(), ()))
-    }
+#[test]
+fn all_tests_also_pass_with_simple_actors_as_children() {
+    rerun::modules(&[
+        "deadline",
+        "drops",
+        "dynamic",
+        "group",
+        "nested",
+        "observe",
+        "probe",
+        "request",
+        "restart",
+        "start",
+        "stop",
+        "unfinished_tasks",
+    ]);
 }

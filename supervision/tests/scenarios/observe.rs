@@ -56,7 +56,7 @@ async fn a_snapshot_prints_as_a_tree() {
     pool.start_child(fixture.child("p")).await.unwrap();
     tokio::time::sleep(SECOND).await;
     fail(&pool, "p").await;
-    let mailbox = crate::Environment::EMPTY_MAILBOX;
+    let mailbox = crate::fixture::Environment::empty_mailbox();
     let expected = format!(
         "\
 root [rest-for-one, 3 in 5s]

@@ -145,7 +145,7 @@ async fn a_stopping_child_is_not_probed() {
     let mut events = root.events();
     let tasks = || {
         let all = tokio::runtime::Handle::current().metrics().num_alive_tasks();
-        all - crate::Environment::TASKS
+        all - crate::fixture::Environment::idle_tasks()
     };
     assert_eq!(tasks(), 3, "the supervisor, the child, and its probes");
     let asked = Instant::now();

@@ -8,25 +8,23 @@
 
 mod actix_peer;
 mod erlang;
-#[path = "../../harness/mod.rs"]
-mod harness;
 mod kameo_peer;
 #[path = "../../local/peer.rs"]
 mod peer;
 #[allow(dead_code, reason = "some variants are compared only in `local.rs`")]
-#[path = "../../local/ractor.rs"]
+#[path = "../../local/ractor_peer.rs"]
 mod ractor_peer;
 #[allow(dead_code, reason = "some variants are compared only in `local.rs`")]
-#[path = "../../local/umbel.rs"]
+#[path = "../../local/umbel_peer.rs"]
 mod umbel_peer;
 
 use actix_peer::Actix;
-use harness::{Case, Options};
 use kameo_peer::{Kameo, Unbounded};
 use peer::{ask, spawn, tell};
 use ractor_peer::Ractor;
 use serde_json::json;
 use umbel_peer::Umbel;
+use umbel_testkit::harness::{self, Case, Options};
 
 fn main() {
     let options = Options::from_args(

@@ -26,7 +26,7 @@ mod runtime;
 mod settings;
 #[cfg(all(feature = "http", feature = "database"))]
 mod start;
-#[path = "../support/mod.rs"]
-mod support;
 mod timers;
 mod trouble;
+
+use umbel_testkit::modules as support;

@@ -4,17 +4,18 @@
 
 mod calls;
 mod config;
-mod conformance;
 mod failures;
-#[path = "../guide/mod.rs"]
-mod guide;
 mod host;
 mod middleware;
 mod promises;
 mod reentrant_calls;
 mod resources;
 mod restarts;
-#[path = "../suite/mod.rs"]
-mod suite;
-#[path = "../support/mod.rs"]
-mod support;
+
+use umbel_testkit::services::{self as support, guide, suite};
+
+#[tokio::test(start_paused = true)]
+async fn the_suite_passes_on_one_system() {
+    let services = support::manager();
+    suite::all(&services, &services).await;
+}

@@ -15,13 +15,13 @@ use serde_json::{Map, Value};
 use tokio::time::Instant;
 
 use options::ALONE;
-pub(crate) use options::Options;
+pub use options::{Options, OwnOption};
 
 /// The highest latency that is recorded exactly.
 const LATENCY_MAX: Duration = Duration::from_secs(100);
 
 /// A measurement of one operation with one implementation.
-pub(crate) struct Case {
+pub struct Case {
     bench: &'static str,
     peer: &'static str,
     params: Map<String, Value>,
@@ -37,7 +37,7 @@ pub(crate) struct Case {
 impl Case {
     /// Creates a case. `run` gets the number of operations to measure, which is `ops` in a full
     /// run. `params` is a JSON object.
-    pub(crate) fn new(
+    pub fn new(
         bench: &'static str,
         peer: &'static str,
         params: Value,
@@ -59,7 +59,7 @@ impl Case {
     /// Runs each round in a process of its own, so that no round uses the heap that another one
     /// left behind. With much memory, that alone can make a round twice as fast.
     #[allow(dead_code, reason = "only some benchmarks take much memory")]
-    pub(crate) fn apart(mut self) -> Self {
+    pub fn apart(mut self) -> Self {
         self.apart = true;
         self
     }
@@ -67,14 +67,14 @@ impl Case {
     /// Adds parameters (a JSON object) that distinguish this case from others of the same peer.
     /// They are ignored when cases are grouped for comparison.
     #[allow(dead_code, reason = "only some benchmarks have variants")]
-    pub(crate) fn variant(mut self, params: Value) -> Self {
+    pub fn variant(mut self, params: Value) -> Self {
         self.variant = object(params);
         self
     }
 
     /// Adds the conditions of the measurement (a JSON object).
     #[allow(dead_code, reason = "only some benchmarks have conditions")]
-    pub(crate) fn under(mut self, conditions: Value) -> Self {
+    pub fn under(mut self, conditions: Value) -> Self {
         self.conditions = object(conditions);
         self
     }
@@ -120,7 +120,7 @@ fn listed(name: &str, params: &Map<String, Value>) -> String {
 
 /// The result of one round.
 #[derive(Debug)]
-pub(crate) struct Sample {
+pub struct Sample {
     ops: u64,
     elapsed: Duration,
     /// The CPU time of all processes that took part, or `None` if the system does not provide it.
@@ -156,13 +156,13 @@ impl Sample {
 
     /// Creates the result of a program in another language, which measures only the elapsed time.
     #[allow(dead_code, reason = "only some benchmarks run other programs")]
-    pub(crate) fn without_details(ops: u64, elapsed: Duration) -> Self {
+    pub fn without_details(ops: u64, elapsed: Duration) -> Self {
         Self { ops, elapsed, cpu: None, latencies: Latencies::new() }
     }
 
     /// Adds the CPU time of another process that took part.
     #[allow(dead_code, reason = "only some benchmarks have several processes")]
-    pub(crate) fn add_cpu(&mut self, other: Option<Duration>) {
+    pub fn add_cpu(&mut self, other: Option<Duration>) {
         self.cpu = self.cpu.zip(other).map(|(own, other)| own + other);
     }
 
@@ -177,18 +177,18 @@ impl Sample {
 
 /// A clock that measures the time from its start to its stop.
 #[derive(Debug)]
-pub(crate) struct Stopwatch {
+pub struct Stopwatch {
     since: Instant,
     cpu: Option<Duration>,
 }
 
 impl Stopwatch {
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         Self { cpu: cpu_time(), since: Instant::now() }
     }
 
     /// Returns the elapsed time. Work that follows, such as cleaning up, does not count.
-    pub(crate) fn stop(self) -> Reading {
+    pub fn stop(self) -> Reading {
         let elapsed = self.since.elapsed();
         let cpu = cpu_time().zip(self.cpu).map(|(now, then)| now.saturating_sub(then));
         Reading { elapsed, cpu }
@@ -197,19 +197,19 @@ impl Stopwatch {
 
 /// The result of a stopwatch.
 #[derive(Debug)]
-pub(crate) struct Reading {
+pub struct Reading {
     elapsed: Duration,
     cpu: Option<Duration>,
 }
 
 impl Reading {
-    pub(crate) fn sample(self, ops: u64, latencies: Latencies) -> Sample {
+    pub fn sample(self, ops: u64, latencies: Latencies) -> Sample {
         Sample { ops, elapsed: self.elapsed, cpu: self.cpu, latencies }
     }
 }
 
 /// Returns the CPU time of this process, over all threads.
-pub(crate) fn cpu_time() -> Option<Duration> {
+pub fn cpu_time() -> Option<Duration> {
     #[cfg(unix)]
     {
         use rustix::time::{ClockId, clock_gettime};
@@ -221,25 +221,25 @@ pub(crate) fn cpu_time() -> Option<Duration> {
 
 /// The latencies of operations.
 #[derive(Clone, Debug)]
-pub(crate) struct Latencies(Histogram<u64>);
+pub struct Latencies(Histogram<u64>);
 
 impl Latencies {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         let max = LATENCY_MAX.as_nanos() as u64;
         Self(Histogram::new_with_bounds(1, max, 2).expect("these bounds are valid"))
     }
 
-    pub(crate) fn record(&mut self, took: Duration) {
+    pub fn record(&mut self, took: Duration) {
         self.0.saturating_record(took.as_nanos() as u64);
     }
 
-    pub(crate) fn add(&mut self, others: &Self) {
+    pub fn add(&mut self, others: &Self) {
         self.0.add(&others.0).expect("both have the same bounds");
     }
 
     /// Runs tasks concurrently and merges their latencies.
     #[allow(dead_code, reason = "only some benchmarks have callers")]
-    pub(crate) async fn of_tasks<F>(tasks: u64, task: impl Fn() -> F) -> Self
+    pub async fn of_tasks<F>(tasks: u64, task: impl Fn() -> F) -> Self
     where
         F: Future<Output = Self> + Send + 'static,
     {
@@ -301,7 +301,7 @@ impl CaseResult {
 }
 
 /// Runs the cases that the options select, and prints the results to standard output.
-pub(crate) fn run(options: &Options, mut cases: Vec<Case>) {
+pub fn run(options: &Options, mut cases: Vec<Case>) {
     if let Some((line, ops)) = &options.alone {
         let case = cases.iter_mut().find(|case| case.line() == *line);
         let sample = (case.expect("the same benchmark asked for it").run)(*ops);

@@ -1,14 +1,10 @@
 //! Tests of services on two nodes that wait for each other.
 
-mod cluster;
-#[path = "../../../actors/services/tests/guide/mod.rs"]
-mod guide;
-
-use cluster::Cluster;
-use guide::{Running, Visit, names};
 use umbel_cluster::Node;
 use umbel_cluster_services::ClusterDirectory;
 use umbel_services::{HostOptions, ServiceManager};
+use umbel_testkit::cluster::Cluster;
+use umbel_testkit::services::guide::{self, Running, Visit, names};
 
 fn services(node: &Node) -> ServiceManager {
     ServiceManager::builder(node.system()).directory(ClusterDirectory::new(node)).build()

@@ -11,31 +11,23 @@
 //! them takes longer than everything else. The option `--awake` keeps them awake during asks
 //! ([`awake`]). Each result states in its parameter `awake` whether this was the case.
 
-#[path = "remote/awake.rs"]
 mod awake;
-#[path = "remote/floor.rs"]
 mod floor;
-#[path = "../../actors/benches/harness/mod.rs"]
-mod harness;
-#[path = "remote/ractor_cluster.rs"]
 mod ractor_cluster_peer;
-#[path = "remote/server.rs"]
 mod server;
-#[path = "remote/tls.rs"]
 mod tls;
-#[path = "remote/umbel.rs"]
 mod umbel;
 
 use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
-use harness::{Case, Latencies, Options, Reading, Sample, Stopwatch};
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::json;
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
+use umbel_testkit::harness::{self, Case, Latencies, Options, Reading, Sample, Stopwatch};
 
 use awake::Awake;
 use floor::{Floor, FloorIntoRactor};

@@ -10,7 +10,7 @@ const QUICK_FRACTION: u64 = 20;
 
 /// The options of the command line.
 #[derive(Debug)]
-pub(crate) struct Options {
+pub struct Options {
     pub(super) json: bool,
     quick: bool,
     rounds: Option<usize>,
@@ -22,11 +22,11 @@ pub(crate) struct Options {
 }
 
 /// An option of a single benchmark: its name, and its description in the help text.
-pub(crate) type OwnOption = (&'static str, &'static str);
+pub type OwnOption = (&'static str, &'static str);
 
 impl Options {
     /// Parses the command line. Prints the help text or an error and exits, if necessary.
-    pub(crate) fn from_args(about: &str, own: &[OwnOption]) -> Self {
+    pub fn from_args(about: &str, own: &[OwnOption]) -> Self {
         match Self::parse(std::env::args().skip(1), own) {
             Ok(Some(options)) => options,
             Ok(None) => {
@@ -43,7 +43,7 @@ impl Options {
 
     /// Returns whether an option of this benchmark was given.
     #[allow(dead_code, reason = "only some benchmarks have options of their own")]
-    pub(crate) fn has(&self, own: &str) -> bool {
+    pub fn has(&self, own: &str) -> bool {
         self.own.contains(&own)
     }
 

@@ -1,6 +1,7 @@
 //! A service whose executions the tests can observe and block.
 
-#![allow(dead_code, reason = "each test uses its own part of it")]
+pub mod guide;
+pub mod suite;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ use umbel_services::{
 
 /// Returns its text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Echo(pub(crate) String);
+pub struct Echo(pub String);
 
 impl Method for Echo {
     const NAME: &'static str = "echo";
@@ -29,7 +30,7 @@ impl Method for Echo {
 
 /// Waits for a permit of the gate, and returns the number of its attempt.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Wait;
+pub struct Wait;
 
 impl Method for Wait {
     const NAME: &'static str = "wait";
@@ -38,7 +39,7 @@ impl Method for Wait {
 
 /// Like `Wait`, but idempotent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct WaitAgain;
+pub struct WaitAgain;
 
 impl Method for WaitAgain {
     const NAME: &'static str = "wait_again";
@@ -48,7 +49,7 @@ impl Method for WaitAgain {
 
 /// Works for this number of milliseconds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Work(pub(crate) u64);
+pub struct Work(pub u64);
 
 impl Method for Work {
     const NAME: &'static str = "work";
@@ -57,7 +58,7 @@ impl Method for Work {
 
 /// Fails in different ways.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Fail {
+pub enum Fail {
     Panic,
     Sold,
     /// Fails this number of times, and then succeeds.
@@ -73,7 +74,7 @@ impl Method for Fail {
 
 /// Squares a number, in batches. Returns the square and the size of the batch.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Square(pub(crate) i64);
+pub struct Square(pub i64);
 
 impl Method for Square {
     const NAME: &'static str = "square";
@@ -82,18 +83,18 @@ impl Method for Square {
 
 /// Counters and controls through which the tests observe and steer a service.
 #[derive(Debug)]
-pub(crate) struct Book {
-    pub(crate) starts: AtomicUsize,
-    pub(crate) stops: AtomicUsize,
-    pub(crate) executed: AtomicUsize,
-    pub(crate) running: AtomicUsize,
-    pub(crate) running_max: AtomicUsize,
+pub struct Book {
+    pub starts: AtomicUsize,
+    pub stops: AtomicUsize,
+    pub executed: AtomicUsize,
+    pub running: AtomicUsize,
+    pub running_max: AtomicUsize,
     /// Number of executions that were dropped before they finished.
-    pub(crate) dropped: AtomicUsize,
-    pub(crate) health: Mutex<Result<(), &'static str>>,
+    pub dropped: AtomicUsize,
+    pub health: Mutex<Result<(), &'static str>>,
     /// `Wait` takes one permit for each execution.
-    pub(crate) gate: Semaphore,
-    pub(crate) headers: Mutex<BTreeMap<String, String>>,
+    pub gate: Semaphore,
+    pub headers: Mutex<BTreeMap<String, String>>,
 }
 
 impl Default for Book {
@@ -113,19 +114,19 @@ impl Default for Book {
 }
 
 impl Book {
-    pub(crate) fn executed(&self) -> usize {
+    pub fn executed(&self) -> usize {
         self.executed.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn running(&self) -> usize {
+    pub fn running(&self) -> usize {
         self.running.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn dropped(&self) -> usize {
+    pub fn dropped(&self) -> usize {
         self.dropped.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn starts(&self) -> usize {
+    pub fn starts(&self) -> usize {
         self.starts.load(Ordering::SeqCst)
     }
 }
@@ -155,7 +156,7 @@ impl Drop for Execution<'_> {
     }
 }
 
-pub(crate) struct Desk {
+pub struct Desk {
     book: Arc<Book>,
     /// How often `Locked` was executed since the last restart.
     locked: AtomicUsize,
@@ -261,7 +262,7 @@ impl HandleBatch<Square> for Desk {
 }
 
 /// Returns a host for the service `desk`, and its counters and controls.
-pub(crate) fn desk(options: HostOptions) -> (ServiceHost<Desk>, Arc<Book>) {
+pub fn desk(options: HostOptions) -> (ServiceHost<Desk>, Arc<Book>) {
     let book = Arc::new(Book::default());
     let seen = book.clone();
     let make = move || {
@@ -271,21 +272,21 @@ pub(crate) fn desk(options: HostOptions) -> (ServiceHost<Desk>, Arc<Book>) {
     (ServiceHost::new("desk", make).options(options), book)
 }
 
-pub(crate) fn system() -> System {
+pub fn system() -> System {
     System::builder("test").seed(7).start()
 }
 
-pub(crate) fn manager() -> ServiceManager {
+pub fn manager() -> ServiceManager {
     ServiceManager::new(&system())
 }
 
 /// Options for a single attempt.
-pub(crate) fn once() -> CallOptions {
+pub fn once() -> CallOptions {
     CallOptions::new().retries(0)
 }
 
 /// Waits until `condition` holds, while other tasks run.
-pub(crate) async fn until(what: &str, condition: impl Fn() -> bool) {
+pub async fn until(what: &str, condition: impl Fn() -> bool) {
     let met = async {
         while !condition() {
             sleep(Duration::from_millis(1)).await;

@@ -12,11 +12,11 @@ use super::{Log, until};
 
 /// Makes a [`FailingActor`] fail.
 #[derive(Message)]
-pub(crate) struct Fail;
+pub struct Fail;
 
 /// An actor that fails when it receives [`Fail`], or immediately after its start.
-pub(crate) struct FailingActor {
-    pub(crate) fails_at_once: bool,
+pub struct FailingActor {
+    pub fails_at_once: bool,
 }
 
 impl Actor for FailingActor {
@@ -44,20 +44,20 @@ impl Actor for FailingActor {
 
 /// A module with a service and a [`FailingActor`]. It tolerates one restart of that actor.
 #[derive(Clone)]
-pub(crate) struct FragileModule {
-    pub(crate) name: &'static str,
-    pub(crate) requires: &'static [&'static str],
-    pub(crate) log: Log,
+pub struct FragileModule {
+    pub name: &'static str,
+    pub requires: &'static [&'static str],
+    pub log: Log,
     /// True if its actor fails immediately after each start.
-    pub(crate) fails_at_once: bool,
-    pub(crate) is_unhealthy: bool,
+    pub fails_at_once: bool,
+    pub is_unhealthy: bool,
     /// Held during `on_startup`. A test can hold it to delay the start.
-    pub(crate) starts: Arc<tokio::sync::Mutex<()>>,
-    pub(crate) cannot_start: Arc<AtomicBool>,
+    pub starts: Arc<tokio::sync::Mutex<()>>,
+    pub cannot_start: Arc<AtomicBool>,
 }
 
 impl FragileModule {
-    pub(crate) fn new(name: &'static str, requires: &'static [&'static str], log: &Log) -> Self {
+    pub fn new(name: &'static str, requires: &'static [&'static str], log: &Log) -> Self {
         let (log, starts, cannot_start) = (log.clone(), Arc::default(), Arc::default());
         Self {
             name,
@@ -109,7 +109,7 @@ impl Module for FragileModule {
 }
 
 /// Waits until an instance's actor has started, and makes it fail.
-pub(crate) async fn fail_actor(system: &System, instance: &str) {
+pub async fn fail_actor(system: &System, instance: &str) {
     let name = format!("module/{instance}/failing_actor");
     until("its actor is there", || system.whereis::<Fail>(&name).is_some()).await;
     let failing_actor = system.whereis::<Fail>(&name).unwrap();
@@ -119,7 +119,7 @@ pub(crate) async fn fail_actor(system: &System, instance: &str) {
 }
 
 /// Makes an instance fail, by making its actor fail more often than the instance tolerates.
-pub(crate) async fn fail_instance(system: &System, instance: &str) {
+pub async fn fail_instance(system: &System, instance: &str) {
     for _ in 0..2 {
         fail_actor(system, instance).await;
     }

@@ -1,7 +1,5 @@
 //! A test suite for services that run on the caller's system or on another node.
 
-#![allow(dead_code, reason = "each test uses its own part of it")]
-
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,7 +10,7 @@ use umbel_services::{
     CallError, CallOptions, Executed, HostOptions, Hosted, RequestId, ServiceHandle, ServiceManager,
 };
 
-use crate::support::*;
+use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -43,7 +41,7 @@ impl Case {
 }
 
 /// Runs the whole suite. Services are started by `hosts` and called by `callers`.
-pub(crate) async fn all(hosts: &ServiceManager, callers: &ServiceManager) {
+pub async fn all(hosts: &ServiceManager, callers: &ServiceManager) {
     calls_are_answered(hosts, callers).await;
     errors_say_what_became_of_the_request(hosts, callers).await;
     requests_beyond_the_queue_are_refused_as_busy(hosts, callers).await;

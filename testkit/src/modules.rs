@@ -1,7 +1,6 @@
 //! Test modules that log the calls of their hooks.
-#![allow(dead_code, reason = "each test program uses only some of these items")]
 
-pub(crate) mod fragile;
+pub mod fragile;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,25 +12,25 @@ use umbel_services::{Context, Handle, Method, Methods, Service, ServiceHost};
 
 /// A log of what has happened, in order.
 #[derive(Clone, Default)]
-pub(crate) struct Log(Arc<Mutex<Vec<String>>>);
+pub struct Log(Arc<Mutex<Vec<String>>>);
 
 impl Log {
-    pub(crate) fn add(&self, line: impl Into<String>) {
+    pub fn add(&self, line: impl Into<String>) {
         self.0.lock().push(line.into());
     }
 
-    pub(crate) fn take(&self) -> Vec<String> {
+    pub fn take(&self) -> Vec<String> {
         std::mem::take(&mut self.0.lock())
     }
 
-    pub(crate) fn all(&self) -> Vec<String> {
+    pub fn all(&self) -> Vec<String> {
         self.0.lock().clone()
     }
 }
 
 /// A failure of a test module.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fault {
+pub enum Fault {
     Register,
     RegisterPanics,
     Startup,
@@ -45,7 +44,7 @@ pub(crate) enum Fault {
 }
 
 /// The failures that prevent a module from starting or taking over.
-pub(crate) const STARTUP_FAULTS: [Fault; 7] = [
+pub const STARTUP_FAULTS: [Fault; 7] = [
     Fault::Register,
     Fault::RegisterPanics,
     Fault::Startup,
@@ -57,26 +56,26 @@ pub(crate) const STARTUP_FAULTS: [Fault; 7] = [
 
 /// A module with one service of the same name, which returns the instance that answers.
 #[derive(Clone)]
-pub(crate) struct TestModule {
-    pub(crate) name: &'static str,
-    pub(crate) requires: &'static [&'static str],
-    pub(crate) log: Log,
-    pub(crate) fault: Option<Fault>,
+pub struct TestModule {
+    pub name: &'static str,
+    pub requires: &'static [&'static str],
+    pub log: Log,
+    pub fault: Option<Fault>,
     /// The answer of its service.
-    pub(crate) answer: &'static str,
+    pub answer: &'static str,
 }
 
 impl TestModule {
-    pub(crate) fn new(name: &'static str, requires: &'static [&'static str], log: &Log) -> Self {
+    pub fn new(name: &'static str, requires: &'static [&'static str], log: &Log) -> Self {
         Self { name, requires, log: log.clone(), fault: None, answer: "1" }
     }
 
-    pub(crate) fn fault(mut self, fault: Fault) -> Self {
+    pub fn fault(mut self, fault: Fault) -> Self {
         self.fault = Some(fault);
         self
     }
 
-    pub(crate) fn answer(mut self, answer: &'static str) -> Self {
+    pub fn answer(mut self, answer: &'static str) -> Self {
         self.answer = answer;
         self
     }
@@ -148,8 +147,8 @@ impl Module for TestModule {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Placed {
-    pub(crate) order: u64,
+pub struct Placed {
+    pub order: u64,
 }
 
 impl Event for Placed {
@@ -158,7 +157,7 @@ impl Event for Placed {
 
 /// Returns the answer of a test module, and the number of the instance that answers.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Ask;
+pub struct Ask;
 
 impl Method for Ask {
     const NAME: &'static str = "ask";
@@ -167,7 +166,7 @@ impl Method for Ask {
 
 /// Asks another service the question [`Ask`].
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct AskOther(pub(crate) String);
+pub struct AskOther(pub String);
 
 impl Method for AskOther {
     const NAME: &'static str = "ask_other";
@@ -176,7 +175,7 @@ impl Method for AskOther {
 
 /// A request that is never answered.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Hang;
+pub struct Hang;
 
 impl Method for Hang {
     const NAME: &'static str = "hang";
@@ -185,7 +184,7 @@ impl Method for Hang {
 
 /// The service of a [`TestModule`].
 #[derive(Clone)]
-pub(crate) struct TestService {
+pub struct TestService {
     answer: &'static str,
     generation: u64,
     context: ModuleContext,
@@ -193,7 +192,7 @@ pub(crate) struct TestService {
 }
 
 impl TestService {
-    pub(crate) fn new(context: &ModuleContext) -> Self {
+    pub fn new(context: &ModuleContext) -> Self {
         let (generation, context) = (context.generation(), context.clone());
         Self { answer: "1", generation, context, fails: false }
     }
@@ -228,7 +227,7 @@ impl Handle<AskOther> for TestService {
 }
 
 /// Returns options with short time limits, for tests in which something fails.
-pub(crate) fn short_timeouts() -> RuntimeOptions {
+pub fn short_timeouts() -> RuntimeOptions {
     RuntimeOptions {
         startup: Duration::from_millis(300),
         shutdown: Duration::from_millis(300),
@@ -238,7 +237,7 @@ pub(crate) fn short_timeouts() -> RuntimeOptions {
 }
 
 /// Waits until a condition holds.
-pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
+pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let waiting = async {
         while !holds() {
             tokio::time::sleep(Duration::from_millis(2)).await;

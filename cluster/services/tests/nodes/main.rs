@@ -1,16 +1,10 @@
 //! Tests of services on several nodes.
 
-mod cluster;
-#[path = "../../../actors/services/tests/suite/mod.rs"]
-mod suite;
-#[path = "../../../actors/services/tests/support/mod.rs"]
-mod support;
+mod reentrant_calls;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::Cluster;
-use support::*;
 use tokio::task::JoinSet;
 use umbel_cluster::Node;
 use umbel_cluster_services::ClusterDirectory;
@@ -18,6 +12,8 @@ use umbel_services::{
     CallError, CallOptions, ConfigFormat, Executed, HostOptions, Hosted, Policy, ServiceManager,
     ServiceOptions, ServicesConfig,
 };
+use umbel_testkit::cluster::Cluster;
+use umbel_testkit::services::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 

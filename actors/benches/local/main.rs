@@ -5,22 +5,17 @@
 //! umbel's mailbox is bounded, and its ask has a deadline. ractor's mailbox and tokio's unbounded
 //! channel have neither, unless a parameter states otherwise.
 
-mod harness;
-#[path = "local/peer.rs"]
 mod peer;
-#[path = "local/ractor.rs"]
 mod ractor_peer;
-#[path = "local/tokio.rs"]
 mod tokio_peer;
-#[path = "local/umbel.rs"]
 mod umbel_peer;
 
-use harness::{Case, Options};
 use peer::{ask, spawn, tell};
 use ractor_peer::{Ractor, RactorLinked, RactorWithTimeout};
 use serde_json::json;
 use tokio_peer::{Bounded, Tokio};
 use umbel_peer::{OfRactor, Umbel};
+use umbel_testkit::harness::{self, Case, Options};
 
 fn main() {
     let options = Options::from_args(

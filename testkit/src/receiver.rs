@@ -1,7 +1,5 @@
 //! A collector that accepts spans as OTLP over HTTP, and stores them.
 
-#![allow(dead_code, reason = "each test program uses a part of it")]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,34 +20,34 @@ use prost::Message;
 use tokio::net::TcpListener;
 
 /// Timeout of tests. Much longer than any test takes.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A span as the collector received it.
 #[derive(Clone, Debug)]
-pub(crate) struct Received {
+pub struct Received {
     /// The service name of the program that sent it.
-    pub(crate) service: String,
-    pub(crate) name: String,
-    pub(crate) trace: String,
-    pub(crate) span: String,
+    pub service: String,
+    pub name: String,
+    pub trace: String,
+    pub span: String,
     /// Empty if the span has no parent.
-    pub(crate) parent: String,
-    pub(crate) state: String,
+    pub parent: String,
+    pub state: String,
     /// 1 is internal, 2 is server, 3 is client.
-    pub(crate) kind: i32,
+    pub kind: i32,
     /// True if the status of the span is an error.
-    pub(crate) is_error: bool,
-    pub(crate) attributes: BTreeMap<String, String>,
+    pub is_error: bool,
+    pub attributes: BTreeMap<String, String>,
     /// Names of the attributes that arrived as integers.
-    pub(crate) integers: BTreeSet<String>,
+    pub integers: BTreeSet<String>,
     /// The attributes of the program that sent it.
-    pub(crate) resource: BTreeMap<String, String>,
-    pub(crate) events: Vec<String>,
+    pub resource: BTreeMap<String, String>,
+    pub events: Vec<String>,
 }
 
 /// A collector on its own port.
 #[derive(Clone)]
-pub(crate) struct Receiver {
+pub struct Receiver {
     address: SocketAddr,
     received: Arc<Shared>,
 }
@@ -62,7 +60,7 @@ struct Shared {
 }
 
 impl Receiver {
-    pub(crate) async fn start() -> Self {
+    pub async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let received = Arc::new(Shared::default());
@@ -71,30 +69,26 @@ impl Receiver {
         Self { address, received }
     }
 
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://{}", self.address)
     }
 
     /// Sets whether the collector responds with an error from now on.
-    pub(crate) fn refuse(&self, refuses: bool) {
+    pub fn refuse(&self, refuses: bool) {
         self.received.refuses.store(refuses, Ordering::SeqCst);
     }
 
     /// Makes the collector report `spans` rejected spans in each response from now on.
-    pub(crate) fn reject(&self, spans: i64) {
+    pub fn reject(&self, spans: i64) {
         self.received.rejects.store(spans, Ordering::SeqCst);
     }
 
-    pub(crate) fn spans(&self) -> Vec<Received> {
+    pub fn spans(&self) -> Vec<Received> {
         self.received.spans.lock().clone()
     }
 
     /// Waits until `holds` returns true for the received spans, and returns them.
-    pub(crate) async fn until(
-        &self,
-        what: &str,
-        holds: impl Fn(&[Received]) -> bool,
-    ) -> Vec<Received> {
+    pub async fn until(&self, what: &str, holds: impl Fn(&[Received]) -> bool) -> Vec<Received> {
         let waited = tokio::time::timeout(TIMEOUT, async {
             while !holds(&self.spans()) {
                 tokio::time::sleep(Duration::from_millis(5)).await;

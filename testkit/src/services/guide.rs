@@ -1,7 +1,5 @@
 //! A service whose methods call other services and the service itself.
 
-#![allow(dead_code, reason = "each test uses its own part of it")]
-
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -22,7 +20,7 @@ fn once() -> CallOptions {
 
 /// Calls the first of these services, which then calls the next one, and so on.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Visit(pub(crate) Vec<String>);
+pub struct Visit(pub Vec<String>);
 
 impl Method for Visit {
     const NAME: &'static str = "visit";
@@ -31,7 +29,7 @@ impl Method for Visit {
 
 /// Makes this number of concurrent calls to its own service, each of which visits these services.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Spread(pub(crate) usize, pub(crate) Vec<String>);
+pub struct Spread(pub usize, pub Vec<String>);
 
 impl Method for Spread {
     const NAME: &'static str = "spread";
@@ -40,7 +38,7 @@ impl Method for Spread {
 
 /// Like `Visit`, in batches.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Tour(pub(crate) Vec<String>);
+pub struct Tour(pub Vec<String>);
 
 impl Method for Tour {
     const NAME: &'static str = "tour";
@@ -48,9 +46,9 @@ impl Method for Tour {
 }
 
 /// The number of innermost visits that are running, and its maximum so far.
-pub(crate) type Running = Arc<(AtomicUsize, AtomicUsize)>;
+pub type Running = Arc<(AtomicUsize, AtomicUsize)>;
 
-pub(crate) struct Guide {
+pub struct Guide {
     services: ServiceManager,
     running: Running,
 }
@@ -99,7 +97,7 @@ impl HandleBatch<Tour> for Guide {
 }
 
 /// Starts a guide service with this name.
-pub(crate) async fn start(
+pub async fn start(
     services: &ServiceManager,
     name: &str,
     options: HostOptions,
@@ -111,7 +109,7 @@ pub(crate) async fn start(
 }
 
 /// Makes `callers` concurrent calls with the same request.
-pub(crate) async fn at_once<M: Method<Answer: Send>>(
+pub async fn at_once<M: Method<Answer: Send>>(
     services: &ServiceManager,
     callers: usize,
     service: &str,
@@ -125,6 +123,6 @@ pub(crate) async fn at_once<M: Method<Answer: Send>>(
     calls.join_all().await
 }
 
-pub(crate) fn names(names: &[&str]) -> Vec<String> {
+pub fn names(names: &[&str]) -> Vec<String> {
     names.iter().map(ToString::to_string).collect()
 }

@@ -1,3 +1,7 @@
+//! Children for supervisors that start, fail and stop by a script.
+
+mod environment;
+
 use std::{
     sync::{
         Arc, Mutex,
@@ -11,13 +15,13 @@ use ractor::{
 };
 use umbel_supervision::{ChildSpec, ChildState, SupervisorRef};
 
-use crate::Environment;
+pub use self::environment::Environment;
 
-pub(crate) const SECOND: Duration = Duration::from_secs(1);
+pub const SECOND: Duration = Duration::from_secs(1);
 
 /// Creates test actors, and records what they do.
 #[derive(Clone, Default)]
-pub(crate) struct Fixture {
+pub struct Fixture {
     environment: Environment,
     log: Arc<Mutex<Vec<String>>>,
     alive: Arc<AtomicUsize>,
@@ -26,13 +30,13 @@ pub(crate) struct Fixture {
 
 /// The behavior of a test actor when it starts and stops.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Script {
-    pub(crate) start: Act,
-    pub(crate) stop: Act,
+pub struct Script {
+    pub start: Act,
+    pub stop: Act,
 }
 
 #[derive(Clone, Copy, Default)]
-pub(crate) enum Act {
+pub enum Act {
     #[default]
     Succeed,
     Fail,
@@ -42,21 +46,21 @@ pub(crate) enum Act {
 }
 
 /// A message to a test actor.
-pub(crate) enum TestMessage {
+pub enum TestMessage {
     Do(Act),
     Ping(RpcReplyPort<()>),
 }
 
 impl Message for TestMessage {}
 
-pub(crate) struct TestActor {
+pub struct TestActor {
     name: &'static str,
     script: Script,
     fixture: Fixture,
 }
 
 /// Counts a test actor as alive until it is dropped.
-pub(crate) struct AliveGuard(Fixture);
+pub struct AliveGuard(Fixture);
 
 impl Drop for AliveGuard {
     fn drop(&mut self) {
@@ -80,7 +84,7 @@ impl Act {
 }
 
 impl TestActor {
-    pub(crate) async fn start(&self) -> Result<AliveGuard, ActorProcessingErr> {
+    pub async fn start(&self) -> Result<AliveGuard, ActorProcessingErr> {
         self.fixture.alive.fetch_add(1, Ordering::SeqCst);
         let guard = AliveGuard(self.fixture.clone());
         self.script.start.perform().await?;
@@ -88,7 +92,7 @@ impl TestActor {
         Ok(guard)
     }
 
-    pub(crate) async fn take(&self, message: TestMessage) -> Result<(), ActorProcessingErr> {
+    pub async fn take(&self, message: TestMessage) -> Result<(), ActorProcessingErr> {
         match message {
             TestMessage::Do(act) => act.perform().await,
             TestMessage::Ping(reply) => {
@@ -98,7 +102,7 @@ impl TestActor {
         }
     }
 
-    pub(crate) async fn stop(&self) -> Result<(), ActorProcessingErr> {
+    pub async fn stop(&self) -> Result<(), ActorProcessingErr> {
         self.script.stop.perform().await?;
         self.fixture.record(format!("-{}", self.name));
         Ok(())
@@ -138,16 +142,16 @@ impl Actor for TestActor {
 
 impl Fixture {
     /// Declares a child that starts and stops successfully.
-    pub(crate) fn child(&self, name: &'static str) -> ChildSpec {
+    pub fn child(&self, name: &'static str) -> ChildSpec {
         self.scripted(name, Script::default())
     }
 
-    pub(crate) fn scripted(&self, name: &'static str, script: Script) -> ChildSpec {
+    pub fn scripted(&self, name: &'static str, script: Script) -> ChildSpec {
         self.changing(name, move |_| script)
     }
 
     /// Declares a child with a separate script for each incarnation, counted from 0.
-    pub(crate) fn changing(
+    pub fn changing(
         &self,
         name: &'static str,
         script: impl Fn(usize) -> Script + Send + Sync + 'static,
@@ -168,29 +172,29 @@ impl Fixture {
 
     /// Returns what the test actors did since the last call: `+name` for a start, and `-name` for a
     /// stop. An actor that failed or was killed leaves no entry at its end.
-    pub(crate) fn take_log(&self) -> String {
+    pub fn take_log(&self) -> String {
         std::mem::take(&mut *self.log.lock().unwrap()).join(" ")
     }
 
     /// Returns how many probes the test actors have answered.
-    pub(crate) fn pings(&self) -> usize {
+    pub fn pings(&self) -> usize {
         self.pings.load(Ordering::SeqCst)
     }
 
-    pub(crate) fn alive(&self) -> usize {
+    pub fn alive(&self) -> usize {
         self.alive.load(Ordering::SeqCst)
     }
 
     /// Waits until no test actor and no task of a supervisor is left.
-    pub(crate) async fn assert_empty(&self) {
+    pub async fn assert_empty(&self) {
         let alive =
             || (self.alive(), tokio::runtime::Handle::current().metrics().num_alive_tasks());
-        until("nothing is alive", async || alive() == (0, Environment::TASKS)).await;
+        until("nothing is alive", async || alive() == (0, Environment::idle_tasks())).await;
     }
 }
 
 /// An actor that records how its children end.
-pub(crate) struct Parent;
+pub struct Parent;
 
 impl Actor for Parent {
     type Msg = ();
@@ -222,7 +226,7 @@ impl Actor for Parent {
 }
 
 /// Waits until the condition is true. With the paused clock, this takes no real time.
-pub(crate) async fn until(what: &str, condition: impl AsyncFn() -> bool) {
+pub async fn until(what: &str, condition: impl AsyncFn() -> bool) {
     for _ in 0..100_000 {
         if condition().await {
             return;
@@ -232,37 +236,37 @@ pub(crate) async fn until(what: &str, condition: impl AsyncFn() -> bool) {
     panic!("not true within 100 s: {what}");
 }
 
-pub(crate) async fn state_of(supervisor: &SupervisorRef, name: &str) -> Option<ChildState> {
+pub async fn state_of(supervisor: &SupervisorRef, name: &str) -> Option<ChildState> {
     let children = supervisor.which_children().await.unwrap();
     children.into_iter().find(|child| &*child.name == name).map(|child| child.state)
 }
 
-pub(crate) async fn until_state(supervisor: &SupervisorRef, name: &str, state: ChildState) {
+pub async fn until_state(supervisor: &SupervisorRef, name: &str, state: ChildState) {
     until(&format!("{name} is {state}"), async || state_of(supervisor, name).await == Some(state))
         .await;
 }
 
 /// Returns the current incarnation of a child.
-pub(crate) fn incarnation(supervisor: &SupervisorRef, id: &str) -> ActorCell {
+pub fn incarnation(supervisor: &SupervisorRef, id: &str) -> ActorCell {
     let children = supervisor.cell().get_children();
     children.into_iter().find(|child| child.get_id().to_string() == id).expect("it is linked")
 }
 
-pub(crate) async fn cell_of(supervisor: &SupervisorRef, name: &str) -> ActorCell {
+pub async fn cell_of(supervisor: &SupervisorRef, name: &str) -> ActorCell {
     let children = supervisor.which_children().await.unwrap();
     let child = children.into_iter().find(|child| &*child.name == name).expect("it is declared");
     incarnation(supervisor, &child.actor.expect("it is running"))
 }
 
 /// Sends a child the request to do something. Returns its current incarnation.
-pub(crate) async fn send(supervisor: &SupervisorRef, name: &str, act: Act) -> ActorCell {
+pub async fn send(supervisor: &SupervisorRef, name: &str, act: Act) -> ActorCell {
     let actor = cell_of(supervisor, name).await;
     actor.send_message(TestMessage::Do(act)).unwrap();
     actor
 }
 
 /// Makes a child fail. Returns when the supervisor has processed the end of that incarnation.
-pub(crate) async fn fail(supervisor: &SupervisorRef, name: &str) {
+pub async fn fail(supervisor: &SupervisorRef, name: &str) {
     let actor = send(supervisor, name, Act::Panic).await;
     actor.wait(None).await.unwrap();
     // ractor delivers supervision events before messages. When this request is answered, the
@@ -272,7 +276,7 @@ pub(crate) async fn fail(supervisor: &SupervisorRef, name: &str) {
 
 impl Fixture {
     /// Returns a test actor without a declaration, for start closures in tests.
-    pub(crate) fn actor(&self, name: &'static str) -> TestActor {
+    pub fn actor(&self, name: &'static str) -> TestActor {
         TestActor { name, script: Script::default(), fixture: self.clone() }
     }
 }

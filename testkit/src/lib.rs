@@ -1,0 +1,18 @@
+//! Fixtures and the benchmark harness that several crates of Umbel share. Only tests and benchmarks
+//! import this crate. A fixture that one crate uses stays beside the tests of that crate.
+
+#![allow(missing_docs, clippy::new_without_default, reason = "fixtures are not a public interface")]
+
+#[cfg(feature = "cluster")]
+pub mod cluster;
+#[cfg(feature = "harness")]
+pub mod harness;
+#[cfg(feature = "modules")]
+pub mod modules;
+#[cfg(feature = "receiver")]
+pub mod receiver;
+pub mod rerun;
+#[cfg(feature = "services")]
+pub mod services;
+#[cfg(feature = "supervision")]
+pub mod supervision;
