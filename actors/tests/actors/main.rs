@@ -4,16 +4,20 @@
 
 mod bursts;
 mod coop_budget;
+mod counters;
+mod deadlines;
 mod drops;
 mod errors;
 mod hooks;
 mod journal;
+mod journal_memory;
 mod messaging;
 mod probes;
 mod restart_buffer;
 mod restarts;
 mod simple;
 mod storage;
+mod threads;
 mod throughput;
 mod timers;
 mod to_itself;

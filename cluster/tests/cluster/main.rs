@@ -19,6 +19,7 @@ mod publications;
 mod registry;
 mod riders;
 mod rotation;
+mod shares;
 mod timeouts;
 mod topics;
 mod transport;

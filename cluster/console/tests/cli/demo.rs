@@ -1,5 +1,4 @@
 //! Tests of `umbel demo`.
-#![cfg(target_os = "linux")]
 
 use std::fs;
 use std::io::Write;
@@ -8,9 +7,8 @@ use std::process::Stdio;
 
 use rustix::process::Signal;
 use serde_json::Value;
-use support::{ChildProcess, Running, file, run, stderr, stdout, umbel};
 
-mod support;
+use crate::support::{ChildProcess, Running, file, run, stderr, stdout, umbel};
 
 /// Runs the demo with `--json` and returns the report, which must be the only line on standard
 /// output.

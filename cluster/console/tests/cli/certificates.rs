@@ -1,5 +1,4 @@
 //! Tests that running nodes reload their certificates.
-#![cfg(target_os = "linux")]
 
 use std::fs;
 use std::path::Path;
@@ -7,9 +6,8 @@ use std::process::Command;
 
 use rustix::process::Signal;
 use serde_json::Value;
-use support::{Running, file, run, stderr, umbel};
 
-mod support;
+use crate::support::{Running, file, run, stderr, umbel};
 
 fn certs(directory: &Path, arguments: &[&str]) {
     let mut command = umbel(&[&["certs"], arguments].concat());

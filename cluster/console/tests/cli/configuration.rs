@@ -1,13 +1,11 @@
 //! Tests of node configurations in various formats and environments.
-#![cfg(target_os = "linux")]
 
 use std::path::Path;
 use std::process::Command;
 
 use rustix::process::Signal;
-use support::{Running, run, stderr, umbel};
 
-mod support;
+use crate::support::{Running, run, stderr, umbel};
 
 const DEV: &str = "dev = true\nname = \"a\"\n";
 

@@ -1,7 +1,5 @@
 //! Runs the command line in real processes, which are killed when their test ends.
 
-#![allow(dead_code, reason = "no test file uses all of it")]
-
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::os::fd::OwnedFd;

@@ -1,13 +1,10 @@
 //! Tests of `umbel certs`.
-#![cfg(target_os = "linux")]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Output;
 
-use support::{file, run, stderr, stdout, umbel};
-
-mod support;
+use crate::support::{file, run, stderr, stdout, umbel};
 
 fn certs(arguments: &[&str]) -> Output {
     run(umbel(&[&["certs"], arguments].concat()))

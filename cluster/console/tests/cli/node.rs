@@ -1,5 +1,4 @@
 //! Tests of `umbel node`.
-#![cfg(target_os = "linux")]
 
 use std::fs;
 use std::net::TcpListener;
@@ -9,9 +8,8 @@ use std::process::{Command, Stdio};
 
 use rustix::process::Signal;
 use serde_json::Value;
-use support::{Running, file, run, stderr, stdout, umbel};
 
-mod support;
+use crate::support::{Running, file, run, stderr, stdout, umbel};
 
 fn certs(arguments: &[&str]) {
     let output = run(umbel(&[&["certs"], arguments].concat()));

@@ -1,0 +1,9 @@
+//! Tests of the command `umbel`, as a user runs it.
+#![cfg(target_os = "linux")]
+
+mod certificates;
+mod certs;
+mod configuration;
+mod demo;
+mod node;
+mod support;
