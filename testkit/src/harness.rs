@@ -58,7 +58,6 @@ impl Case {
 
     /// Runs each round in a process of its own, so that no round uses the heap that another one
     /// left behind. With much memory, that alone can make a round twice as fast.
-    #[allow(dead_code, reason = "only some benchmarks take much memory")]
     pub fn apart(mut self) -> Self {
         self.apart = true;
         self
@@ -66,14 +65,12 @@ impl Case {
 
     /// Adds parameters (a JSON object) that distinguish this case from others of the same peer.
     /// They are ignored when cases are grouped for comparison.
-    #[allow(dead_code, reason = "only some benchmarks have variants")]
     pub fn variant(mut self, params: Value) -> Self {
         self.variant = object(params);
         self
     }
 
     /// Adds the conditions of the measurement (a JSON object).
-    #[allow(dead_code, reason = "only some benchmarks have conditions")]
     pub fn under(mut self, conditions: Value) -> Self {
         self.conditions = object(conditions);
         self
@@ -155,13 +152,11 @@ impl Sample {
     }
 
     /// Creates the result of a program in another language, which measures only the elapsed time.
-    #[allow(dead_code, reason = "only some benchmarks run other programs")]
     pub fn without_details(ops: u64, elapsed: Duration) -> Self {
         Self { ops, elapsed, cpu: None, latencies: Latencies::new() }
     }
 
     /// Adds the CPU time of another process that took part.
-    #[allow(dead_code, reason = "only some benchmarks have several processes")]
     pub fn add_cpu(&mut self, other: Option<Duration>) {
         self.cpu = self.cpu.zip(other).map(|(own, other)| own + other);
     }
@@ -238,7 +233,6 @@ impl Latencies {
     }
 
     /// Runs tasks concurrently and merges their latencies.
-    #[allow(dead_code, reason = "only some benchmarks have callers")]
     pub async fn of_tasks<F>(tasks: u64, task: impl Fn() -> F) -> Self
     where
         F: Future<Output = Self> + Send + 'static,

@@ -42,7 +42,6 @@ impl Options {
     }
 
     /// Returns whether an option of this benchmark was given.
-    #[allow(dead_code, reason = "only some benchmarks have options of their own")]
     pub fn has(&self, own: &str) -> bool {
         self.own.contains(&own)
     }
