@@ -42,8 +42,11 @@ mod probes;
     target_pointer_width = "64",
     not(target_feature = "crt-static")
 )))]
-#[path = "ambient/elsewhere.rs"]
-mod probes;
+mod probes {
+    pub(super) fn try_all() -> Result<(), super::NotInForce> {
+        Err(super::NotInForce::Platform)
+    }
+}
 mod runtimes;
 #[cfg(test)]
 mod tests;

@@ -4,7 +4,6 @@
 //! the same way in a world and in a process of its own over TLS. It writes no files, so faults of
 //! disks have no effect on it.
 
-mod calm;
 mod house;
 mod listener;
 mod player;
@@ -12,13 +11,13 @@ mod talker;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use thiserror::Error;
 use umbel_actors::SpawnError;
 use umbel_actors::supervision::StartError as TreeError;
 use umbel_cluster::{Node, NodeBuilder, RegisterError, StartError, TopicError};
 
-pub(crate) use self::calm::Calm;
 pub(crate) use self::player::{PLAYER, PLAYERS, Part};
 use crate::invariants::Limits;
 use crate::mutant::Mutant;
@@ -99,4 +98,21 @@ pub(crate) async fn start(
         tokio::spawn(std::future::pending::<()>());
     }
     Ok(node)
+}
+
+/// A quiet period, in which a talker only sends messages and asks, and publishes. Nodes that are
+/// not observed at the same instant can only be compared by what does not change. Clones share the
+/// state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Calm(Arc<AtomicBool>);
+
+impl Calm {
+    #[cfg(all(unix, feature = "command"))]
+    pub(crate) fn set(&self, on: bool) {
+        self.0.store(on, Ordering::Relaxed);
+    }
+
+    fn is_on(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
 }

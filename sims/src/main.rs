@@ -72,7 +72,7 @@ fn main() -> ExitCode {
         Command::Run(arguments) => run::run(&arguments),
         Command::Replay(arguments) => replay::replay(&arguments),
         Command::Shrink(arguments) => shrink::shrink(&arguments),
-        Command::List => list::list(),
+        Command::List => list(),
         Command::Bench(arguments) => bench::bench(&arguments),
         #[cfg(unix)]
         Command::Chaos(_) | Command::ChaosNode(_) => unreachable!("they have returned"),

@@ -1,8 +1,5 @@
 //! The scenarios of `umbel-sim`.
 
-mod churn;
-#[cfg(feature = "command")]
-mod reload;
 #[cfg(feature = "command")]
 mod services;
 mod standard;
@@ -53,9 +50,9 @@ pub fn scenarios() -> Vec<Scenario> {
             kind: Kind::of(standard::world, &Mutant::OF_CAST),
         },
         Scenario {
-            name: churn::NAME,
+            name: standard::CHURN,
             about: "five whole nodes for twenty seconds, the same application; twelve faults",
-            kind: Kind::of(churn::world, &Mutant::OF_CAST),
+            kind: Kind::of(standard::churn, &Mutant::OF_CAST),
         },
         #[cfg(feature = "command")]
         Scenario {
@@ -65,9 +62,9 @@ pub fn scenarios() -> Vec<Scenario> {
         },
         #[cfg(feature = "command")]
         Scenario {
-            name: reload::NAME,
+            name: services::RELOAD,
             about: "three whole nodes for ten seconds, modules that are replaced, calls of them; four faults",
-            kind: Kind::of(reload::world, &Mutant::OF_RELOAD),
+            kind: Kind::of(services::reload, &Mutant::OF_RELOAD),
         },
         Scenario {
             name: Decisions::NAME,

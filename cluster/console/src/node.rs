@@ -19,7 +19,6 @@ use crate::node::events::Events;
 mod certificates;
 mod config;
 mod events;
-mod span;
 
 /// The example configuration.
 pub(crate) const EXAMPLE: &str = include_str!("node/example.toml");

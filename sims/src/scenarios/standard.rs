@@ -1,4 +1,4 @@
-//! Three nodes, ten seconds, four faults.
+//! The scenarios of the application of actors.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use crate::host::Host;
 use crate::world::World;
 
 pub(super) const NAME: &str = "standard";
+pub(super) const CHURN: &str = "churn";
 
 const NODES: usize = 3;
 
@@ -23,6 +24,11 @@ const ROUNDS: usize = 3;
 /// Three nodes, ten seconds, four faults.
 pub(super) fn world(seed: u64) -> World {
     stage(seed, NODES).named(NAME).faults(Faults::Random(4))
+}
+
+/// Five nodes, twenty seconds, twelve faults: an unusually bad day.
+pub(super) fn churn(seed: u64) -> World {
+    stage(seed, 5).named(CHURN).faults(Faults::Random(12)).lasts(Duration::from_secs(20))
 }
 
 /// Returns a world with the application of actors on `nodes` nodes, and a client that checks at the

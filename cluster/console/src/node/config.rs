@@ -1,9 +1,10 @@
 //! The configuration of a node.
 
+use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
 use umbel_actors::{Clock, WallClock};
 use umbel_cluster::{Credentials, ListDates, Node, NodeBuilder, NodeConfig};
 use umbel_config::{ConfigError, ConfigReader, Source, environment, read_text};
@@ -11,7 +12,6 @@ use umbel_config::{ConfigError, ConfigReader, Source, environment, read_text};
 use crate::certs;
 use crate::failure::Failure;
 use crate::logging;
-use crate::node::span::Span;
 
 /// The prefix of the variables that override the file.
 const PREFIX: &str = "UMBEL_";
@@ -235,6 +235,22 @@ fn failure(why: &ConfigError, file: &Path) -> Failure {
             }
         }
         _ => Failure::new(message, SEE),
+    }
+}
+
+/// A duration with units. `0s` is allowed, since it means "never" for some keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Span(pub(crate) Duration);
+
+impl fmt::Debug for Span {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl<'de> Deserialize<'de> for Span {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        umbel_config::duration_or_zero(deserializer).map(Self)
     }
 }
 
