@@ -1,6 +1,9 @@
-//! Rendezvous hashing: assigns a key to one of several owners.
+//! The choice among several receivers, for the policies of the registry and of services.
 //!
-//! These functions must never change: every build on every machine has to assign a key to the same
+//! A policy keeps the [`best`] candidates. It then takes [`one_of`] them, in turn or at random, or
+//! the [`owner`] of a key by rendezvous hashing.
+//!
+//! The hashing must never change: every build on every machine has to assign a key to the same
 //! owner. Owners have no weights, so each candidate costs one integer comparison. The crate
 //! `hrw-hash` supports weights, and therefore uses floating-point logarithms and sorts a table for
 //! each key.
@@ -33,4 +36,21 @@ pub fn mixed(mut bits: u64) -> u64 {
         bits = (bits ^ (bits >> 33)).wrapping_mul(factor);
     }
     bits ^ (bits >> 33)
+}
+
+/// Returns the indices of the candidates with the lowest rank, in order. A candidate without a rank
+/// is never among them.
+pub fn best<C, R: Ord + Copy>(
+    among: &[C],
+    rank: impl Fn(&C) -> Option<R> + Copy,
+) -> impl Iterator<Item = usize> + Clone {
+    let lowest = among.iter().filter_map(rank).min();
+    (0..among.len()).filter(move |index| lowest.is_some() && rank(&among[*index]) == lowest)
+}
+
+/// Returns the index at the position `number`, which wraps around. Returns `None` if there are no
+/// indices.
+pub fn one_of(mut indices: impl Iterator<Item = usize> + Clone, number: u64) -> Option<usize> {
+    let position = number.checked_rem(indices.clone().count() as u64)?;
+    indices.nth(usize::try_from(position).ok()?)
 }

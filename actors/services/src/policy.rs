@@ -63,26 +63,18 @@ impl Policy {
             Placement::Local => candidate.is_here,
             Placement::Remote => !candidate.is_here,
         };
-        let some = |fits: &dyn Fn(&Candidate) -> bool| among.iter().any(fits);
-        let spares = some(&|candidate| fits(candidate) && !candidate.is_avoided);
-        let fits = |candidate: &Candidate| fits(candidate) && !(spares && candidate.is_avoided);
-        let is_near = self == Self::LocalFirst && some(&|one| fits(one) && one.is_here);
-        let fits = |candidate: &Candidate| fits(candidate) && (!is_near || candidate.is_here);
-        let least = match self {
-            Self::LeastLoaded => {
-                among.iter().filter(|one| fits(one)).map(|one| one.in_flight).min()
+        let best = rendezvous::best(among, |one| {
+            let is_far = self == Self::LocalFirst && !one.is_here;
+            let load = if self == Self::LeastLoaded { one.in_flight } else { 0 };
+            fits(one).then_some((one.is_avoided, is_far, load))
+        });
+        match (self, key) {
+            (Self::ByKey, Some(key)) => {
+                rendezvous::owner(key, best.map(|index| (index, among[index].place)))
             }
-            _ => None,
-        };
-        let fits = |one: &Candidate| fits(one) && least.is_none_or(|least| one.in_flight == least);
-
-        let indices = || (0..among.len()).filter(|index| fits(&among[*index]));
-        if let (Self::ByKey, Some(key)) = (self, key) {
-            return rendezvous::owner(key, indices().map(|index| (index, among[index].place)));
+            (Self::Random, _) => rendezvous::one_of(best, chance()),
+            _ => rendezvous::one_of(best, turn),
         }
-        let number = if self == Self::Random { chance() } else { turn };
-        let picked = number.checked_rem(indices().count() as u64)?;
-        indices().nth(usize::try_from(picked).ok()?)
     }
 }
 

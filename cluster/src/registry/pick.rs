@@ -1,6 +1,6 @@
 //! Load-balancing policies.
 
-use umbel_actors::rendezvous;
+use umbel_actors::rendezvous::{self, best, one_of};
 use umbel_protocol::{Load, NodeId};
 
 /// A load-balancing policy for [`Discovery::pick`](super::Discovery::pick).
@@ -88,7 +88,7 @@ pub struct ByKey<'a>(pub &'a [u8]);
 
 impl Pick for RoundRobin {
     fn pick(&mut self, among: &[Candidate], _: &mut dyn FnMut() -> u64) -> Option<usize> {
-        let picked = self.next.checked_rem(among.len())?;
+        let picked = one_of(0..among.len(), self.next as u64)?;
         self.next = picked + 1;
         Some(picked)
     }
@@ -96,15 +96,13 @@ impl Pick for RoundRobin {
 
 impl Pick for Random {
     fn pick(&mut self, among: &[Candidate], chance: &mut dyn FnMut() -> u64) -> Option<usize> {
-        random_index(among.len(), chance)
+        one_of(0..among.len(), chance())
     }
 }
 
 impl Pick for LeastLoaded {
     fn pick(&mut self, among: &[Candidate], chance: &mut dyn FnMut() -> u64) -> Option<usize> {
-        let least = among.iter().map(|candidate| candidate.load).min()?;
-        let least_loaded = || (0..among.len()).filter(|index| among[*index].load == least);
-        least_loaded().nth(random_index(least_loaded().count(), chance)?)
+        one_of(best(among, |candidate| Some(candidate.load)), chance())
     }
 }
 
@@ -123,11 +121,6 @@ impl Pick for ByKey<'_> {
         let hashes = among.iter().map(|candidate| candidate.hash);
         rendezvous::owner(self.0, hashes.enumerate())
     }
-}
-
-fn random_index(count: usize, chance: &mut dyn FnMut() -> u64) -> Option<usize> {
-    let number = chance().checked_rem(count as u64)?;
-    usize::try_from(number).ok()
 }
 
 #[cfg(test)]
