@@ -20,7 +20,9 @@ pub mod readme {}
 
 /// Compiles the code of the pages under `docs`.
 #[cfg(doctest)]
+#[doc = include_str!("../docs/actors.md")]
 #[doc = include_str!("../docs/changing-messages.md")]
 #[doc = include_str!("../docs/kubernetes.md")]
 #[doc = include_str!("../docs/operations.md")]
+#[doc = include_str!("../docs/ractor.md")]
 pub mod pages {}

@@ -127,7 +127,8 @@
 //! # ractor
 //! Every actor is one of [ractor]'s inside. Programs that know ractor, or that need full control, implement its trait
 //! [`ractor::Actor`] and start such actors by [`System::spawn`]. Their messages derive [`Message`], too: Umbel switches
-//! on ractor's feature `cluster`, without which ractor would take any type as a message.
+//! on ractor's feature `cluster`, without which ractor would take any type as a message. The page `docs/ractor.md` in
+//! the repository has an example, and compares the two traits.
 //!
 //! # The crates behind this one
 //! Examples in the modules below name the crate that an item comes from. Write `umbel::cluster` where they say
