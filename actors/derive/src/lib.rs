@@ -2,6 +2,7 @@
 //! `DebugAsDisplay` for their errors.
 
 mod representation;
+mod since;
 
 use proc_macro::TokenStream;
 use proc_macro2::{Delimiter, TokenStream as Tokens, TokenTree};
@@ -13,6 +14,9 @@ use syn::{Attribute, Data, DeriveInput, Fields, LitStr, parse_macro_input};
 /// With `#[message(remote)]`, the message can be sent to other nodes. It must then also derive
 /// serde's `Serialize` and `Deserialize`. `#[message(name = "..")]` sets the name by which both
 /// ends of a link identify the type. The default is the type's own name.
+///
+/// An enum can grow while older nodes run: append a variant and mark it with
+/// `#[message(since = "1.2")]`. Older nodes still understand all other variants.
 ///
 /// Some of serde's attributes are not allowed on a remote message. These are the ones that need a
 /// self-describing format (`untagged`, `tag`, `flatten`), and those that omit a field on one side
@@ -122,7 +126,7 @@ fn expand(input: &DeriveInput, actors: &Tokens) -> syn::Result<Tokens> {
     }
     let (of, with, such) = generics.split_for_impl();
     let name = options.name.map_or_else(|| ident.to_string(), |name| name.value());
-    let fingerprint = fingerprint(&name, input);
+    let fingerprint = fingerprint(&name, input)?;
     let codec = if options.remote {
         // Use the span of the type's name, so that the compiler reports missing serde derives
         // there.
@@ -169,17 +173,17 @@ fn expand(input: &DeriveInput, actors: &Tokens) -> syn::Result<Tokens> {
 
 /// Returns the 32-bit FNV-1a hash of everything in the declaration that decides the encoding: the
 /// name, the variants and fields as they are written, and serde's attributes. Visibility,
-/// documentation and other attributes are ignored.
+/// documentation, other attributes and variants with `since` are ignored.
 ///
 /// The hash does not include the definitions of the fields' types. It detects a change of the
 /// message itself, but not of the types that it contains.
-fn fingerprint(name: &str, input: &DeriveInput) -> u32 {
+fn fingerprint(name: &str, input: &DeriveInput) -> syn::Result<u32> {
     let mut text = format!("{name};");
     serde_attributes(&mut text, &input.attrs);
     match &input.data {
         Data::Struct(data) => fields(&mut text, &data.fields),
         Data::Enum(data) => {
-            for variant in &data.variants {
+            for variant in since::original_variants(data)? {
                 serde_attributes(&mut text, &variant.attrs);
                 text.push_str(&variant.ident.to_string());
                 text.push('|');
@@ -188,7 +192,8 @@ fn fingerprint(name: &str, input: &DeriveInput) -> u32 {
         }
         Data::Union(_) => {}
     }
-    text.bytes().fold(0x811c_9dc5, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193))
+    let add = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    Ok(text.bytes().fold(0x811c_9dc5, add))
 }
 
 fn fields(text: &mut String, fields: &Fields) {
