@@ -1,6 +1,7 @@
 //! The handle to an actor.
 
 mod ask;
+mod owned;
 
 use std::cell::Cell;
 use std::fmt;
@@ -16,8 +17,10 @@ use tokio::runtime::Handle;
 use self::ask::Ask;
 use crate::envelope::Refused;
 use crate::error::{AskError, TellError};
+use crate::hooks;
 use crate::message::{Message, RemoteMessage};
 use crate::outgoing::{Outgoing, Tell};
+use crate::owned::{Location, Whereabouts};
 use crate::reply::Reply;
 use crate::slot::{Offer, Slot};
 use crate::watch::Watch;
@@ -38,6 +41,7 @@ pub struct Address<M: Message> {
 enum Target<M: Message> {
     Local(Arc<Slot<M>>),
     Remote(Arc<RemoteActor>),
+    Owned(Arc<Whereabouts>),
 }
 
 struct RemoteActor {
@@ -51,6 +55,23 @@ struct RemoteActor {
 impl<M: Message> Address<M> {
     pub(crate) fn local(slot: Arc<Slot<M>>) -> Self {
         Self { target: Target::Local(slot) }
+    }
+
+    fn routed(path: ActorPath, route: Arc<dyn Route>) -> Self {
+        let runtime = Handle::try_current().ok();
+        Self { target: Target::Remote(Arc::new(RemoteActor { path, route, runtime })) }
+    }
+
+    /// Creates an address as [`Address::imported`] does. `M` must be a remote message.
+    pub(crate) fn of(path: ActorPath, imported: Imported) -> Option<Self> {
+        match imported {
+            Imported::Here(actor) => {
+                let slot = actor.as_any().downcast::<Slot<M>>().ok()?;
+                Some(Self::local(slot))
+            }
+            Imported::Gone => Some(Self::local(Slot::gone())),
+            Imported::There(route) => Some(Self::routed(path, route)),
+        }
     }
 
     /// Sends a message. Waits while the mailbox is full, the receiving node grants no credit, or
@@ -70,6 +91,9 @@ impl<M: Message> Address<M> {
         if !self.takes_no_budget() {
             tokio::task::coop::consume_budget().await;
         }
+        if hooks::is_fenced() {
+            return Err(TellError::Fenced(message));
+        }
         match &self.target {
             Target::Local(slot) => {
                 let mut message = Outgoing::new(message);
@@ -87,6 +111,8 @@ impl<M: Message> Address<M> {
                 }
             }
             Target::Remote(remote) => remote.tell(message).await,
+            // Boxed, so that the futures of other tells stay small.
+            Target::Owned(owned) => Box::pin(owned.send(message, &Tell)).await,
         }
     }
 
@@ -104,7 +130,7 @@ impl<M: Message> Address<M> {
             // itself.
             static SENT: Cell<u8> = const { Cell::new(0) };
         }
-        matches!(self.target, Target::Remote(_)) && {
+        !matches!(self.target, Target::Local(_)) && {
             let sent = (SENT.get() + 1) % TELLS_PER_UNIT;
             SENT.set(sent);
             sent != 0
@@ -116,6 +142,9 @@ impl<M: Message> Address<M> {
     /// # Errors
     /// Returns a [`TellError`] that contains the message.
     pub fn try_tell(&self, message: M) -> Result<(), TellError<M>> {
+        if hooks::is_fenced() {
+            return Err(TellError::Fenced(message));
+        }
         match &self.target {
             Target::Local(slot) => {
                 let mut message = Outgoing::new(message);
@@ -127,6 +156,7 @@ impl<M: Message> Address<M> {
                 }
             }
             Target::Remote(remote) => remote.try_tell(message),
+            Target::Owned(owned) => owned.try_tell(message),
         }
     }
 
@@ -197,6 +227,7 @@ impl<M: Message> Address<M> {
         match &self.target {
             Target::Local(slot) => slot.watch(),
             Target::Remote(remote) => remote.route.watch(&remote.path),
+            Target::Owned(owned) => owned.watch::<M>(),
         }
     }
 
@@ -216,7 +247,11 @@ impl<M: Message> Address<M> {
     /// address.
     #[must_use]
     pub fn is_gone(&self) -> bool {
-        matches!(&self.target, Target::Local(slot) if slot.is_gone())
+        match &self.target {
+            Target::Local(slot) => slot.is_gone(),
+            Target::Remote(_) => false,
+            Target::Owned(owned) => matches!(owned.get(), Location::Gone),
+        }
     }
 
     /// Returns whether the actor takes no messages now but may be started again: its current
@@ -240,15 +275,16 @@ impl<M: Message> Address<M> {
     pub fn depth(&self) -> Option<u64> {
         match &self.target {
             Target::Local(slot) => Some(slot.depth_as_load()),
-            Target::Remote(_) => None,
+            Target::Remote(_) | Target::Owned(_) => None,
         }
     }
 
-    /// Returns the node of the actor, or `None` for an actor of this system.
+    /// Returns the node of the actor, or `None` for an actor of this system. Also returns `None`
+    /// for an actor that the cluster owns, whose node changes.
     #[must_use]
     pub fn node(&self) -> Option<&str> {
         match &self.target {
-            Target::Local(_) => None,
+            Target::Local(_) | Target::Owned(_) => None,
             Target::Remote(remote) => Some(&remote.path.node),
         }
     }
@@ -258,6 +294,10 @@ impl<M: Message> Address<M> {
         match &self.target {
             Target::Local(slot) => slot.until_gone().await,
             Target::Remote(_) => std::future::pending().await,
+            Target::Owned(owned) => {
+                let _ =
+                    owned.location.subscribe().wait_for(|it| matches!(it, Location::Gone)).await;
+            }
         }
     }
 }
@@ -267,8 +307,7 @@ impl<M: RemoteMessage> Address<M> {
     /// from a registry or in messages.
     #[must_use]
     pub fn remote(path: ActorPath, route: Arc<dyn Route>) -> Self {
-        let runtime = Handle::try_current().ok();
-        Self { target: Target::Remote(Arc::new(RemoteActor { path, route, runtime })) }
+        Self::routed(path, route)
     }
 
     /// Returns the interface through which links deliver to a local actor, or `None` for a remote
@@ -277,7 +316,7 @@ impl<M: RemoteMessage> Address<M> {
     pub fn deliver(&self) -> Option<Arc<dyn Deliver>> {
         match &self.target {
             Target::Local(slot) => Some(slot.clone()),
-            Target::Remote(_) => None,
+            Target::Remote(_) | Target::Owned(_) => None,
         }
     }
 
@@ -285,14 +324,7 @@ impl<M: RemoteMessage> Address<M> {
     /// another type.
     #[must_use]
     pub fn imported(path: ActorPath, imported: Imported) -> Option<Self> {
-        match imported {
-            Imported::Here(actor) => {
-                let slot = actor.as_any().downcast::<Slot<M>>().ok()?;
-                Some(Self::local(slot))
-            }
-            Imported::Gone => Some(Self::local(Slot::gone())),
-            Imported::There(route) => Some(Self::remote(path, route)),
-        }
+        Self::of(path, imported)
     }
 }
 
@@ -336,6 +368,7 @@ impl<M: Message> Clone for Address<M> {
         let target = match &self.target {
             Target::Local(slot) => Target::Local(slot.clone()),
             Target::Remote(remote) => Target::Remote(remote.clone()),
+            Target::Owned(owned) => Target::Owned(owned.clone()),
         };
         Self { target }
     }
@@ -346,6 +379,7 @@ impl<M: Message> PartialEq for Address<M> {
         match (&self.target, &other.target) {
             (Target::Local(a), Target::Local(b)) => Arc::ptr_eq(a, b),
             (Target::Remote(a), Target::Remote(b)) => a.path == b.path,
+            (Target::Owned(a), Target::Owned(b)) => a.path.node == b.path.node,
             _ => false,
         }
     }
@@ -358,6 +392,7 @@ impl<M: Message> Hash for Address<M> {
         match &self.target {
             Target::Local(slot) => slot.id.hash(state),
             Target::Remote(remote) => remote.path.hash(state),
+            Target::Owned(owned) => owned.path.node.hash(state),
         }
     }
 }
@@ -367,6 +402,7 @@ impl<M: Message> fmt::Display for Address<M> {
         match &self.target {
             Target::Local(slot) => write!(f, "{}/{}", slot.label, slot.id),
             Target::Remote(remote) => remote.path.fmt(f),
+            Target::Owned(owned) => owned.path.node.fmt(f),
         }
     }
 }
@@ -381,6 +417,7 @@ impl<M: RemoteMessage> Serialize for Address<M> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let path = match &self.target {
             Target::Remote(remote) => remote.path.clone(),
+            Target::Owned(owned) => owned.path.clone(),
             Target::Local(slot) => {
                 wire::with(|wire| wire.export(slot.clone())).ok_or_else(|| {
                     S::Error::custom("an address can travel only in a message to an actor")
@@ -394,6 +431,9 @@ impl<M: RemoteMessage> Serialize for Address<M> {
 impl<'de, M: RemoteMessage> Deserialize<'de> for Address<M> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let path = <ActorPath as Deserialize>::deserialize(deserializer)?;
+        if let Some(owned) = wire::with(|wire| wire.locate(&path)).flatten() {
+            return Ok(Self::owned(owned));
+        }
         let imported = wire::with(|wire| wire.import(&path))
             .ok_or_else(|| D::Error::custom("an address can travel only in a message to an actor"))?
             .map_err(D::Error::custom)?;

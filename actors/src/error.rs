@@ -79,15 +79,46 @@ pub enum TellError<M> {
         /// The maximum number of asks that may wait on a link.
         max: usize,
     },
+    /// The cluster owns the actor, and this node reaches no majority of the voters, or no node
+    /// offers the actor.
+    #[error(
+        "no majority of the voters is reachable, or no node offers the actor; the message was not sent"
+    )]
+    NoOwner(M),
+    /// The sender is an owned actor that has lost its right to run.
+    #[error("the sender has lost its lease; the message was not sent")]
+    Fenced(M),
 }
 
 impl<M> TellError<M> {
+    /// Converts the message, and keeps the reason.
+    pub fn map<N>(self, convert: impl FnOnce(M) -> N) -> TellError<N> {
+        match self {
+            Self::Full(message) => TellError::Full(convert(message)),
+            Self::Restarting(message) => TellError::Restarting(convert(message)),
+            Self::Closed(message) => TellError::Closed(convert(message)),
+            Self::NoOwner(message) => TellError::NoOwner(convert(message)),
+            Self::Fenced(message) => TellError::Fenced(convert(message)),
+            Self::Unreachable { message, node } => {
+                TellError::Unreachable { message: convert(message), node }
+            }
+            Self::Unencodable { message, why } => {
+                TellError::Unencodable { message: convert(message), why }
+            }
+            Self::TooManyAsks { message, max } => {
+                TellError::TooManyAsks { message: convert(message), max }
+            }
+        }
+    }
+
     /// Returns the message that was not sent.
     pub fn into_message(self) -> M {
         match self {
             Self::Full(message)
             | Self::Restarting(message)
             | Self::Closed(message)
+            | Self::NoOwner(message)
+            | Self::Fenced(message)
             | Self::Unreachable { message, .. }
             | Self::Unencodable { message, .. }
             | Self::TooManyAsks { message, .. } => message,
@@ -154,6 +185,15 @@ pub enum AskError {
          that computes the answer instead"
     )]
     AskedItself,
+    /// The cluster owns the actor, and this node reaches no majority of the voters, or no node
+    /// offers the actor. The request was not sent.
+    #[error(
+        "no majority of the voters is reachable, or no node offers the actor; the request was not sent"
+    )]
+    NoOwner,
+    /// The caller is an owned actor that has lost its right to run. The request was not handled.
+    #[error("the caller no longer holds its name; the request was not handled")]
+    Fenced,
 }
 
 impl AskError {
@@ -189,6 +229,8 @@ impl AskError {
             | Self::NoSuchActor
             | Self::Unencodable(_)
             | Self::Overloaded
+            | Self::NoOwner
+            | Self::Fenced
             | Self::Unreachable(_)
             | Self::Restarting => true,
             Self::TimedOut(_)
@@ -212,6 +254,7 @@ impl AskError {
             Unanswered::Overloaded => Self::AnswerNotSent,
             Unanswered::LinkLost(node) => Self::LinkLost(node),
             Unanswered::Restarting => Self::Restarting,
+            Unanswered::Fenced => Self::Fenced,
             Unanswered::Expired => Self::TimedOut(within),
         }
     }
@@ -221,6 +264,8 @@ impl<M> From<TellError<M>> for AskError {
     fn from(why: TellError<M>) -> Self {
         match why {
             TellError::Closed(_) | TellError::Restarting(_) => Self::Closed,
+            TellError::NoOwner(_) => Self::NoOwner,
+            TellError::Fenced(_) => Self::Fenced,
             TellError::Full(_) | TellError::TooManyAsks { .. } => Self::Overloaded,
             TellError::Unreachable { node, .. } => Self::Unreachable(node),
             TellError::Unencodable { why, .. } => Self::Unencodable(why.to_string()),

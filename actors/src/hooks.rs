@@ -12,6 +12,7 @@ use umbel_supervision::contained;
 
 use crate::address::Address;
 use crate::message::Message;
+use crate::owned::{Grant, LEASE_LOST};
 use crate::slot::{Incarnation, Slot};
 use crate::system::System;
 use crate::timer::Timer;
@@ -26,6 +27,15 @@ pub(crate) struct HookContext {
     /// ractor's actor and the `Arc<Incarnation<M>>`. Set at the start of `pre_start`.
     pub(crate) started: OnceLock<(ActorCell, Arc<dyn Any + Send + Sync>)>,
     pub(crate) timers: OwnTimers,
+    pub(crate) grant: Option<Arc<Grant>>,
+}
+
+impl HookContext {
+    /// Returns whether the actor is owned, and has lost its right to run.
+    #[inline]
+    pub(crate) fn is_fenced(&self) -> bool {
+        self.grant.as_ref().is_some_and(|grant| !grant.is_valid())
+    }
 }
 
 /// The timers that end with the incarnation that started them.
@@ -51,7 +61,7 @@ impl OwnTimers {
 scoped_tls::scoped_thread_local!(static CURRENT: HookContext);
 
 /// Calls or polls a hook in its context. If it panics, passes the text of the panic to `on_panic`
-/// and resumes the panic.
+/// and resumes the panic. An owned actor without a valid grant fails in the same way instead.
 ///
 /// This is a function and not a future around another one. ractor moves the future of each message
 /// several times before the first poll, and an `async fn` would hold the hook's future twice, as
@@ -62,6 +72,10 @@ pub(crate) fn within<R>(
     part: impl FnOnce() -> R,
     on_panic: impl FnOnce(String),
 ) -> R {
+    if context.is_fenced() {
+        on_panic(LEASE_LOST.to_owned());
+        resume_unwind(Box::new(LEASE_LOST));
+    }
     match CURRENT.set(context, || catch_unwind(AssertUnwindSafe(part))) {
         Ok(result) => result,
         Err(panic) => {
@@ -71,6 +85,19 @@ pub(crate) fn within<R>(
             resume_unwind(Box::new(text))
         }
     }
+}
+
+/// Passes the grant of the owned actor whose hook is running on this thread to `read`.
+#[inline]
+pub(crate) fn with_grant<R>(read: impl FnOnce(&Arc<Grant>) -> R) -> Option<R> {
+    if CURRENT.is_set() { CURRENT.with(|current| current.grant.as_ref().map(read)) } else { None }
+}
+
+/// Returns whether the running hook belongs to an owned actor that has lost its right to run.
+///
+/// Not inlined: other crates could reach the thread-local only through a function pointer.
+pub(crate) fn is_fenced() -> bool {
+    CURRENT.is_set() && CURRENT.with(HookContext::is_fenced)
 }
 
 /// Returns the current incarnation of an actor if one of its own hooks is running on this thread.
@@ -185,6 +212,12 @@ pub trait Myself<M: Message> {
 
     /// Returns the actor's system, or `None` outside its own hooks.
     fn try_system(&self) -> Option<System>;
+
+    /// Returns the epoch of an actor that the cluster owns: see
+    /// [`Context::epoch`](crate::simple::Context::epoch). Returns `None` outside its own hooks.
+    fn epoch(&self) -> Option<u64> {
+        self.try_address()?.epoch()
+    }
 
     /// Sends `message` to the actor itself after `delay`, as [`System::send_after`] does.
     ///

@@ -67,6 +67,8 @@ mod kind;
 mod managed;
 mod message;
 mod outgoing;
+#[doc(hidden)]
+pub mod owned;
 mod pending_asks;
 mod progress;
 #[doc(hidden)]

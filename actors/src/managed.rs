@@ -17,6 +17,7 @@ use crate::envelope::{self, Admission, ReceivedMeta};
 use crate::hooks::{self, HookContext, OwnTimers};
 use crate::kind::{is_adapter, kind_of};
 use crate::message::Message;
+use crate::owned::LEASE_LOST;
 use crate::reply;
 use crate::slot::{Incarnation, Slot, SlotOwner};
 use crate::system::System;
@@ -63,6 +64,7 @@ impl<A: Actor<Msg: Message>> Managed<A> {
             slot: owner.slot.clone(),
             started: OnceLock::new(),
             timers: OwnTimers::default(),
+            grant: owner.slot.grant.get().cloned(),
         };
         let kind = kind_of::<A>();
         metrics::counter!("umbel_actors_started_total", "actor" => kind).increment(1);
@@ -417,7 +419,9 @@ impl<A: Actor<Msg: Message>> Drop for Managed<A> {
         // runs at every end.
         self.context.system.record_end();
         if let Some(incarnation) = self.incarnation.get() {
-            let (why, unread, watchers) = incarnation.finish(Exit::Killed);
+            let is_fenced = self.context.is_fenced();
+            let exit = if is_fenced { Exit::Failed(LEASE_LOST.to_owned()) } else { Exit::Killed };
+            let (why, unread, watchers) = incarnation.finish(exit);
             self.slot.clear(incarnation);
             // Dead letters go to subscribers, whose code may panic. The watchers must be notified
             // in any case.

@@ -69,6 +69,10 @@ pub trait Message: ractor::Message {
     /// ractor's trait has to account for the mailbox.
     #[doc(hidden)]
     const CODEC: Option<Codec<Self>>;
+
+    /// Records the epoch of the holder to which the message is about to be sent.
+    #[doc(hidden)]
+    fn set_epoch(&mut self, _: u64) {}
 }
 
 /// A message that can be sent to another node: `#[derive(Message, Serialize, Deserialize)]

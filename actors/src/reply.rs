@@ -296,6 +296,8 @@ impl Pending for Relay {
     }
 
     fn fail(&self, why: Unanswered) {
+        // The actor that passed the reply on was fenced, not the caller.
+        let why = if why == Unanswered::Fenced { Unanswered::Dropped } else { why };
         if !self.done.swap(true, Ordering::AcqRel) {
             self.answers.refuse(self.correlation, why);
         }

@@ -5,8 +5,8 @@ mod deliver;
 mod incarnation;
 mod listeners;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use ractor::ActorId;
@@ -23,6 +23,7 @@ use crate::gate::EnterError;
 use crate::hooks;
 use crate::message::Message;
 use crate::outgoing::{Outgoing, Sender};
+use crate::owned::Grant;
 use crate::reply;
 use crate::restart_buffer::RestartBuffer;
 use crate::retained_mailbox::RetainedMailbox;
@@ -36,6 +37,8 @@ pub(crate) struct Slot<M: Message> {
     /// The name of the actor in its system, or the name of its type.
     pub(crate) label: Arc<str>,
     pub(crate) system: WeakSystem,
+    /// The right to run, if the cluster owns the actor.
+    pub(crate) grant: OnceLock<Arc<Grant>>,
     current: Current<Incarnation<M>>,
     /// The unread messages for the next incarnation, if the actor keeps them.
     retained: Option<Arc<RetainedMailbox<M>>>,
@@ -73,6 +76,7 @@ impl<M: Message> Slot<M> {
             label,
             system,
             current: Current::empty(),
+            grant: OnceLock::new(),
             retained: keep_unread.then(RetainedMailbox::new),
             restart_buffer: RestartBuffer::new(),
             gone: AtomicBool::new(false),

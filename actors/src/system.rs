@@ -21,6 +21,7 @@ use crate::address::Address;
 use crate::buggify::Points;
 use crate::clock::Clock;
 use crate::dead_letter::{DeadLetter, DeadLetterReason, Unread};
+use crate::hooks;
 use crate::kind::kind_of;
 use crate::managed::{Mailbox, Managed};
 use crate::message::Message;
@@ -202,6 +203,10 @@ impl System {
             Some(name) => self.named_slot(name, false)?,
             None => self.slot(kind_of::<A>(), false),
         };
+        if parent.cell.get_id() != self.inner.root.get_id() {
+            // The children of an owned actor share its right to run.
+            hooks::with_grant(|grant| drop(owner.slot.grant.set(grant.clone())));
+        }
         let address = Address::local(owner.slot.clone());
         let mut mailbox = self.mailbox(options.mailbox_capacity, options.throughput);
         mailbox.parent_is_stopping = parent.is_stopping.clone();

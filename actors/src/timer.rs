@@ -120,6 +120,8 @@ impl System {
             Err(TellError::Full(_)) => "its mailbox was full",
             Err(TellError::Restarting(_)) => "it was being restarted",
             Err(TellError::Closed(_)) => "it had stopped",
+            Err(TellError::NoOwner(_)) => "it had no owner",
+            Err(TellError::Fenced(_)) => "the sender had lost its lease",
             Err(TellError::Unreachable { .. }) => "its node was unreachable",
             Err(TellError::Unencodable { .. } | TellError::TooManyAsks { .. }) => {
                 "the message could not be encoded"

@@ -17,6 +17,7 @@ use umbel_derive::DebugAsDisplay;
 
 use crate::codec::{EncodeError, Limits};
 pub use crate::envelope::{Charge, Credit, current_trace, published};
+use crate::owned::Whereabouts;
 use crate::trace::TraceContext;
 use crate::watch::Watch;
 
@@ -62,6 +63,12 @@ pub trait Wire: Send + Sync {
     /// # Errors
     /// Returns an error if no node can have this name.
     fn import(&self, path: &ActorPath) -> Result<Imported, WireError>;
+
+    /// Resolves the path of an actor that the cluster owns. Returns `None` for all other paths.
+    #[doc(hidden)]
+    fn locate(&self, _path: &ActorPath) -> Option<Arc<Whereabouts>> {
+        None
+    }
 
     /// Registers an ask in the message, and returns its correlation id.
     ///
@@ -309,6 +316,10 @@ pub enum Unanswered {
     /// not handled.
     #[error("the deadline passed before the request was taken")]
     Expired,
+    /// The sender is an owned actor, and the receiving node has heard from a later holder of its
+    /// name. The request was not handled.
+    #[error("the sender no longer holds its name")]
+    Fenced,
 }
 
 impl Unanswered {

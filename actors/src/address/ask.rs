@@ -10,9 +10,11 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{Address, RemoteActor, Target};
 use crate::envelope::Refused;
-use crate::error::AskError;
+use crate::error::{AskError, TellError};
+use crate::hooks;
 use crate::message::Message;
 use crate::outgoing::Outgoing;
+use crate::owned::Whereabouts;
 use crate::reply::{Reply, ReplyCell};
 use crate::slot::{Offer, Slot};
 
@@ -49,6 +51,9 @@ where
 
     #[inline]
     fn put(&mut self, request: Q, cx: &mut Context<'_>) -> Poll<Result<T, AskError>> {
+        if hooks::is_fenced() {
+            return Poll::Ready(Err(AskError::Fenced));
+        }
         let cell = &*self.cell.insert(ReplyCell::new(self.within, cx));
         let mut message = Outgoing::new(request(Reply::local(cell.clone())));
         match &self.address.target {
@@ -65,6 +70,10 @@ where
                     self.go_on(Box::pin(rest), cx)
                 }
             },
+            Target::Owned(owned) => {
+                let rest = follow(owned, message.back(), cell.clone());
+                self.go_on(Box::pin(rest), cx)
+            }
             Target::Remote(remote) => {
                 let rest = tell(remote, message.back(), cell.clone());
                 self.go_on(Box::pin(rest), cx)
@@ -151,7 +160,7 @@ impl<M: Message, T, Q> Drop for Ask<'_, M, T, Q> {
 }
 
 /// Returns a timer of the current runtime, or of `runtime` on a thread without one.
-fn time_out(until: Instant, runtime: Option<&Handle>) -> Sleep {
+pub(super) fn time_out(until: Instant, runtime: Option<&Handle>) -> Sleep {
     let lent = runtime.filter(|_| Handle::try_current().is_err());
     let _entered = lent.map(Handle::enter);
     sleep_until(until)
@@ -189,6 +198,30 @@ async fn tell<M: Message, T: Send + 'static>(
     tokio::select! {
         biased;
         sent = remote.tell(message) => sent?,
+        () = time_out.as_mut() => return Err(AskError::NoRoom(within)),
+    }
+    tokio::select! {
+        biased;
+        outcome = poll_fn(|cx| cell.poll(cx)) => outcome,
+        () = time_out => Err(AskError::TimedOut(within)),
+    }
+}
+
+/// Sends a request to the holder of an owned actor and waits for the answer.
+async fn follow<M: Message, T: Send + 'static>(
+    owned: &Whereabouts,
+    message: M,
+    cell: Arc<ReplyCell<T>>,
+) -> Result<T, AskError> {
+    let within = cell.within();
+    let mut time_out = pin!(time_out(cell.until(), Some(&owned.runtime)));
+    tokio::select! {
+        biased;
+        sent = owned.send(message, &cell) => sent.map_err(|why| match why {
+            TellError::Restarting(_) => AskError::Restarting,
+            TellError::Full(_) => AskError::AskedItself,
+            why => why.into(),
+        })?,
         () = time_out.as_mut() => return Err(AskError::NoRoom(within)),
     }
     tokio::select! {

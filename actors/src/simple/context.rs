@@ -36,6 +36,16 @@ impl<A: Actor> Context<A> {
         &self.system
     }
 
+    /// Returns the epoch of an actor that the cluster owns, such as a singleton, and of its
+    /// children. Returns `None` for all other actors.
+    ///
+    /// Each later holder of the name has a higher epoch. Pass it to other systems, so that they can
+    /// reject the writes of a former holder.
+    #[must_use]
+    pub fn epoch(&self) -> Option<u64> {
+        self.address.epoch()
+    }
+
     /// Stops the actor when the current hook has returned. It handles no further message.
     pub fn stop(&self) {
         self.address.stop();

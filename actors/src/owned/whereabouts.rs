@@ -1,0 +1,108 @@
+//! The target of an address that follows its actor from node to node.
+
+use std::any::Any;
+use std::borrow::Cow;
+use std::fmt;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+
+use crate::address::Address;
+use crate::message::Message;
+use crate::wire::{ActorPath, Imported};
+
+/// The changing location of an owned actor.
+#[derive(Debug)]
+pub struct Whereabouts {
+    pub(crate) path: ActorPath,
+    /// Maximum time that a sender waits for a holder that it can reach.
+    pub(crate) patience: Duration,
+    pub(crate) runtime: Handle,
+    pub(crate) location: watch::Sender<Location>,
+}
+
+/// The location of an owned actor, as far as this node knows it.
+#[derive(Clone, Debug)]
+pub enum Location {
+    /// The actor runs.
+    At(Arc<Residence>),
+    /// The actor is starting or moving. Senders wait.
+    Pending,
+    /// There is no majority, or no node offers the actor.
+    NoOwner,
+    /// The actor has ended for good.
+    Gone,
+}
+
+/// An owned actor on one node, under one epoch. Each sender holds it while it sends.
+pub struct Residence {
+    epoch: u64,
+    path: ActorPath,
+    actor: Imported,
+    /// The `Address<M>` that the first sender has made.
+    typed: OnceLock<Box<dyn Any + Send + Sync>>,
+    in_use: watch::Sender<()>,
+}
+
+impl Whereabouts {
+    /// Creates the whereabouts of the actor whose addresses travel as `path`.
+    #[must_use]
+    pub fn new(path: ActorPath, patience: Duration, runtime: Handle) -> Arc<Self> {
+        Arc::new(Self { path, patience, runtime, location: watch::Sender::new(Location::Pending) })
+    }
+
+    /// Returns the current location.
+    #[inline]
+    #[must_use]
+    pub fn get(&self) -> Location {
+        self.location.borrow().clone()
+    }
+
+    /// Sets the location and wakes the waiting senders. Returns the previous one.
+    pub fn replace(&self, location: Location) -> Location {
+        self.location.send_replace(location)
+    }
+}
+
+impl Residence {
+    /// Creates the residence of the actor that `path` was resolved to.
+    #[must_use]
+    pub fn new(epoch: u64, path: ActorPath, actor: Imported) -> Arc<Self> {
+        let (typed, in_use) = Default::default();
+        Arc::new(Self { epoch, path, actor, typed, in_use })
+    }
+
+    /// Returns the epoch.
+    #[inline]
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// Waits until all senders have finished that found the actor here. The residence must no
+    /// longer be a [`Location`].
+    pub async fn vacated(self: Arc<Self>) {
+        let mut in_use = self.in_use.subscribe();
+        drop(self);
+        // Nothing is ever sent, so this returns when the last sender drops the residence.
+        let _ = in_use.changed().await;
+    }
+
+    /// Returns the plain address of the actor, or `None` if it takes messages of another type.
+    pub(crate) fn address<M: Message>(&self) -> Option<Cow<'_, Address<M>>> {
+        if let Some(address) = self.typed.get().and_then(|typed| typed.downcast_ref()) {
+            return Some(Cow::Borrowed(address));
+        }
+        let address = Address::of(self.path.clone(), self.actor.clone())?;
+        self.typed.get_or_init(|| Box::new(address.clone()));
+        Some(Cow::Owned(address))
+    }
+}
+
+impl fmt::Debug for Residence {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} under epoch {}", self.path, self.epoch)
+    }
+}
