@@ -276,7 +276,7 @@ impl NodeBuilder {
         }
         profile = profile.version(&self.version)?;
         let system = self.system.unwrap_or_else(|| System::new(identity.node.as_str()));
-        let context = NodeContext::new(system.clone(), identity, self.config);
+        let context = NodeContext::new(system.clone(), identity, profile.clone(), self.config);
         if let Some(advertise) = advertise {
             context.set_listen(advertise);
         }

@@ -12,12 +12,13 @@ use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use umbel_actors::codec::CODEC_ID;
+use umbel_actors::owned::Whereabouts;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
 use umbel_actors::{DeadLetter, System, Traces};
 use umbel_protocol::{
     CodecId, Control, Endpoint, Identity, Incarnation, InterestInput, MemberEvent, MemberState,
-    NodeId, NodeName, Registry, RegistryInput, RegistryMessage, ReplicaError, ReplicaEvent,
-    ReplicaLimits, ReplicaMessage, ReplicaOutput, Terms, VersionRange,
+    NodeId, NodeName, Profile, Registry, RegistryInput, RegistryMessage, ReplicaError,
+    ReplicaEvent, ReplicaLimits, ReplicaMessage, ReplicaOutput, Terms, VersionRange,
 };
 
 use self::interests::Interests;
@@ -26,8 +27,10 @@ use self::pending_pings::PendingPings;
 
 use crate::config::NodeConfig;
 use crate::extension::{ExtensionName, PacketError};
+use crate::fences::Fences;
 use crate::lane::{ControlMessage, ControlSender, LaneHost, OpenAsks, Publication};
 use crate::members::Members;
+use crate::owner::Owner;
 use crate::peer::Peer;
 use crate::refusals::Refusals;
 use crate::registry::{CheckedActors, Watchers};
@@ -84,6 +87,9 @@ pub(crate) struct NodeContext {
     /// dropped.
     pub(crate) sinks: Mutex<BTreeMap<String, Weak<dyn Sink>>>,
     pub(crate) losses: Losses,
+    pub(crate) profile: Profile,
+    pub(crate) fences: Fences,
+    pub(crate) owner: RwLock<Option<Weak<dyn Owner>>>,
 }
 
 #[derive(Default)]
@@ -94,7 +100,12 @@ struct PeerTable {
 }
 
 impl NodeContext {
-    pub(crate) fn new(system: System, identity: Identity, config: NodeConfig) -> Arc<Self> {
+    pub(crate) fn new(
+        system: System,
+        identity: Identity,
+        profile: Profile,
+        config: NodeConfig,
+    ) -> Arc<Self> {
         // Use microseconds: two processes that are started together with the same name by mistake
         // could share a millisecond. Each would then take the other for itself.
         let started = system.clock().now().as_micros();
@@ -126,6 +137,9 @@ impl NodeContext {
             links_changed: watch::Sender::new(0),
             sinks: Mutex::default(),
             losses: Losses::default(),
+            profile,
+            fences: Fences::default(),
+            owner: RwLock::default(),
         })
     }
 
@@ -189,6 +203,18 @@ impl NodeContext {
         let peer = Peer::new(id.clone());
         table.peers.insert(id.clone(), Arc::downgrade(&peer));
         peer
+    }
+
+    /// Resolves an exported actor of this or another node.
+    pub(crate) fn import_from(&self, node: &NodeId, actor: u64) -> Imported {
+        if *node == **self.me.load() {
+            return self.actor(actor).map_or(Imported::Gone, Imported::Here);
+        }
+        Imported::There(self.peer(node))
+    }
+
+    pub(crate) fn owner(&self) -> Option<Arc<dyn Owner>> {
+        self.owner.read().as_ref()?.upgrade()
     }
 
     pub(crate) fn add_link(&self, peer: &NodeId, control: ControlSender) {
@@ -350,10 +376,15 @@ impl LaneHost for NodeContext {
     fn import(&self, path: &ActorPath) -> Result<Imported, WireError> {
         let name = NodeName::new(&path.node).map_err(|why| WireError::BadNode(why.to_string()))?;
         let id = NodeId { name, incarnation: Incarnation(path.incarnation) };
-        if id == **self.me.load() {
-            return Ok(self.actor(path.actor).map_or(Imported::Gone, Imported::Here));
-        }
-        Ok(Imported::There(self.peer(&id)))
+        Ok(self.import_from(&id, path.actor))
+    }
+
+    fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {
+        self.owner()?.locate(path)
+    }
+
+    fn fences(&self) -> Option<&Fences> {
+        Some(&self.fences)
     }
 
     fn actor(&self, id: u64) -> Option<Arc<dyn Deliver>> {

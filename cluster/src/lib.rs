@@ -71,6 +71,7 @@ mod config;
 mod context;
 mod coordinator;
 mod extension;
+mod fences;
 #[cfg(test)]
 mod frozen;
 #[doc(hidden)]
@@ -80,6 +81,7 @@ mod lane;
 mod log_throttle;
 mod members;
 mod node;
+mod owner;
 mod peer;
 mod refusals;
 mod registry;
@@ -96,6 +98,8 @@ pub use extension::{ExtendError, Extension, ExtensionHandle, PacketError};
 pub use lane::{OpenAsks, Unsent};
 pub use members::{MemberChange, MemberWatch};
 pub use node::Node;
+#[doc(hidden)]
+pub use owner::Owner;
 pub use registry::{
     ByKey, Candidate, Change, Changes, Discovery, HealthCheck, Instance, LeastLoaded, LocalFirst,
     Offer, Pick, RESOLVE_DEADLINE, Random, RegisterError, ResolveError, RoundRobin,

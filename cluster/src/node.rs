@@ -307,6 +307,9 @@ impl Node {
     ///    [`AskError::LinkLost`].
     /// 4. Shuts the system down as [`System::shutdown`] does, with the rest of `deadline`.
     ///
+    /// A node with singletons or entities first moves them to other nodes, for at most half of
+    /// `deadline`. The steps above share the rest.
+    ///
     /// In a hook of one of the node's own actors, this method returns at once with an empty report,
     /// and the node leaves in the background. The actor can thus finish its work and answer. Use
     /// [`System::stopped`] in `main` to wait for the end.
@@ -322,11 +325,14 @@ impl Node {
     async fn leave_and_wait(&self, deadline: Duration) -> ShutdownReport {
         let begun = Instant::now();
         let left = || deadline.saturating_sub(begun.elapsed());
+        if let Some(owner) = self.context().owner() {
+            let _ = tokio::time::timeout(deadline / 2, owner.hand_over()).await;
+        }
         if let Some(acceptor) = &self.inner.acceptor {
             acceptor.abort();
         }
         self.context().withdraw();
-        let _ = tokio::time::timeout(deadline / 2, self.context().wait_until_quiet()).await;
+        let _ = tokio::time::timeout(left() / 2, self.context().wait_until_quiet()).await;
         let _ = self.inner.coordinator.ask_within(left(), Coordinate::Leave).await;
         self.system().shutdown(left()).await
     }

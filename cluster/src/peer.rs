@@ -89,6 +89,12 @@ impl Peer {
         }
     }
 
+    pub(crate) async fn flush_large_messages(&self, actor: u64) {
+        if let Some(link) = self.link.load_full() {
+            link.data.flush_large_messages(actor).await;
+        }
+    }
+
     /// Returns the number of asks pending on the link, or none if no link is up.
     pub(crate) fn open_asks(&self) -> OpenAsks {
         self.link.load().as_ref().map_or_else(OpenAsks::default, |link| link.data.open_asks())

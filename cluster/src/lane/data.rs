@@ -1,11 +1,13 @@
 //! The lane for messages between actors.
 
+mod answers;
+
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use tokio::time::Instant;
 use umbel_actors::codec::{self, EncodeError, Limits};
+use umbel_actors::owned::{Stamp, Whereabouts};
 use umbel_actors::wire::{
     self, ActorPath, Answers, Deliver, Encode, Imported, Pending, RouteError, Unanswered, Wire,
     WireError,
@@ -14,7 +16,6 @@ use umbel_actors::{TraceContext, Traces};
 
 use super::asks::{ASKS_MAX, OpenAsks, OwnAsks, PeersAsks};
 use super::bulk::{Bulk, LargeMessage};
-use super::delivery;
 use super::driver::{Driver, LaneEnd};
 use super::encoded_asks::EncodedAsks;
 use super::frame::{self, ASKS_PER_MESSAGE_MAX, Header, LENGTH_BYTES, Place};
@@ -122,6 +123,9 @@ impl DataLane {
         let Scratch { payload, asked, fields } = &mut *scratch;
         fields.clear();
         asked.put_fields(fields);
+        if let Some(stamp) = Stamp::current() {
+            frame::put_stamp(fields, stamp);
+        }
         self.put_trace(fields, trace, |fields| {
             Header { asks: &asked.ids, fields }.bytes_max() + payload.len()
         });
@@ -292,6 +296,11 @@ impl DataLane {
         }
     }
 
+    /// Waits until the large messages that are now in transfer to an actor have arrived.
+    pub(crate) async fn flush_large_messages(&self, actor: u64) {
+        self.send_pauses.wait_for_flows(&Target::Actor(actor), || self.outbox.is_closed()).await;
+    }
+
     pub(super) fn unreachable(&self) -> RouteError {
         RouteError::Unreachable(self.peer.to_string())
     }
@@ -412,6 +421,10 @@ impl Wire for DataLane {
         self.host.import(path)
     }
 
+    fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {
+        self.host.locate(path)
+    }
+
     fn expect_answer(&self, pending: Arc<dyn Pending>) -> Result<u64, WireError> {
         let too_many = WireError::TooManyAsks { max: ASKS_MAX };
         ASKED.with_borrow_mut(|asked| {
@@ -441,56 +454,6 @@ impl Wire for DataLane {
             Some(lane) if self.peers_asks.find(correlation).is_some() => Ok(lane),
             _ => Err(WireError::UnknownCorrelation(correlation)),
         }
-    }
-}
-
-impl Answers for DataLane {
-    fn answer(&self, correlation: u64, encode: Encode<'_>) {
-        let Some(lane) = self.me.upgrade() else { return };
-        let wire: Arc<dyn Wire> = lane;
-        if self.outbox.is_overfull() {
-            return self.send_refusal(correlation, &Unanswered::Overloaded);
-        }
-        let sent = self.encode(&wire, encode, None, |header, payload| {
-            let is_large = self.bulk.is_for(payload.len(), header.bytes_max() + payload.len());
-            if is_large && self.bulk.is_overfull() {
-                self.roll_back(header.asks);
-                return self.send_refusal(correlation, &Unanswered::Overloaded);
-            }
-            if !self.peers_asks.close(correlation) {
-                return self.roll_back(header.asks);
-            }
-            if is_large {
-                let mut head = Vec::new();
-                frame::answer(&mut head, correlation, header, &[]);
-                head.drain(..LENGTH_BYTES);
-                return self.bulk.answer(head, std::mem::take(payload), header.asks.to_vec());
-            }
-            self.exempt(|buffer| {
-                frame::answer(buffer, correlation, header, payload);
-            });
-        });
-        if let Err(why) = sent {
-            self.send_refusal(correlation, &Unanswered::Unencodable(why.to_string()));
-        }
-    }
-
-    fn refuse(&self, correlation: u64, why: Unanswered) {
-        if !delivery::is_delivering() {
-            self.send_refusal(correlation, &why);
-        }
-    }
-
-    fn is_cancelled(&self, correlation: u64) -> bool {
-        self.peers_asks.find(correlation).is_none() || self.outbox.is_closed()
-    }
-
-    fn until(&self, correlation: u64) -> Option<Instant> {
-        self.peers_asks.find(correlation).flatten()
-    }
-
-    fn on_cancel(&self, correlation: u64, cancel: Box<dyn FnOnce() + Send>) {
-        self.peers_asks.on_cancel(correlation, cancel);
     }
 }
 

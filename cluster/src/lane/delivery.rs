@@ -5,11 +5,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use umbel_actors::codec;
+use umbel_actors::owned::Stamp;
 use umbel_actors::wire::{self, Charge, Deliver, Unanswered};
 use umbel_actors::{DeadLetter, DeadLetterReason, TraceContext};
 
 use super::data::DataLane;
 use super::frame::Asks;
+use super::host::LaneHost;
 
 thread_local! {
     /// True while this thread delivers a message.
@@ -68,6 +70,19 @@ pub(super) fn deliver_to(
     DELIVERING.set(true);
     let _delivered = Delivered;
     receiver.deliver(payloads, schema, lane.limits, charge, trace)
+}
+
+/// Delivers one message, unless it has a stamp and the node has heard from a later holder.
+pub(super) fn fenced(
+    fence: Option<(Arc<dyn LaneHost>, Stamp)>,
+    deliver: impl FnOnce() -> Vec<Unanswered>,
+) -> Vec<Unanswered> {
+    match fence.as_ref().and_then(|(host, stamp)| Some((host.fences()?, *stamp))) {
+        None => deliver(),
+        Some((fences, stamp)) => {
+            fences.pass(stamp, deliver).unwrap_or_else(|| vec![Unanswered::Fenced])
+        }
+    }
 }
 
 /// Passes an answer to the ask that is waiting for it.

@@ -13,7 +13,7 @@ use super::asks::BadAsk;
 use super::bulk::TransferError;
 use super::data::{DataLane, encoded};
 use super::delivery::{
-    complete_ask, deliver_to, published, refusal, report_undeliverable, trace_of,
+    complete_ask, deliver_to, fenced, published, refusal, report_undeliverable, trace_of,
 };
 use super::frame::{self, Asks, Frame, FrameError, LENGTH_BYTES};
 use super::frame_batch::FrameBatch;
@@ -224,7 +224,7 @@ impl Driver {
         bytes: usize,
         batch: &mut Option<FrameBatch<'a>>,
     ) -> Result<(), LaneEnd> {
-        if let Frame::Message { actor, schema, asks, trace, payload } = frame
+        if let Frame::Message { actor, schema, asks, trace, stamp: None, payload } = frame
             && asks.is_empty()
             && (trace.is_none() || self.lane.traces.is_none())
         {
@@ -243,7 +243,7 @@ impl Driver {
         // Borrow instead of cloning the `Arc`, which would cost two atomic operations per frame.
         let lane = &self.lane;
         match frame {
-            Frame::Message { actor, schema, asks, trace, payload } => {
+            Frame::Message { actor, schema, asks, trace, stamp, payload } => {
                 let charged = self.receive(bytes)?;
                 let outdated = !self.open_asks(asks)?;
                 let charge = self.accounts.charge(actor, charged);
@@ -253,7 +253,9 @@ impl Driver {
                     Err(Unanswered::Dropped)
                 } else {
                     let trace = trace_of(&self.lane, trace);
-                    let undelivered = self.deliver(actor, schema, &[payload], charge, trace);
+                    let fence = stamp.map(|stamp| (self.lane.host.clone(), stamp));
+                    let undelivered =
+                        fenced(fence, || self.deliver(actor, schema, &[payload], charge, trace));
                     undelivered.into_iter().next().map_or(Ok(()), Err)
                 };
                 if let Err(why) = delivered {

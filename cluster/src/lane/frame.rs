@@ -27,13 +27,15 @@
 //! | 1 deadlines | for each correlation id, in order, a `var`: 0 if the ask has no known deadline, otherwise one more than the microseconds that were left when the frame was written |
 //! | 2 trace | the trace that the message or publication continues: trace id (16), span id (8), flags (1), all big endian, and `tracestate`; an invalid trace is ignored |
 //! | 3 place | the place of a publication: its series, and its number among all publications of the publisher's node to the topic in this series, each a `var` |
+//! | 4 stamp | the grant of an owned sender: the hash of its name (8), and its epoch as a `var` |
 
 mod header;
 
 use thiserror::Error;
+use umbel_actors::owned::Stamp;
 
 pub(crate) use self::header::{
-    Ask, Asks, Header, Place, next_field, put_deadlines, put_trace, skip_field,
+    Ask, Asks, Header, Place, next_field, put_deadlines, put_stamp, put_trace, skip_field,
 };
 use self::header::{Fields, asks, fields, flags};
 
@@ -66,6 +68,8 @@ pub(crate) enum Frame<'a> {
         asks: Asks<'a>,
         /// The bytes of a trace context.
         trace: Option<&'a [u8]>,
+        /// The grant of the sender, if the cluster owns it.
+        stamp: Option<Stamp>,
         payload: &'a [u8],
     },
     Answer {
@@ -147,8 +151,8 @@ impl<'a> Frame<'a> {
                 let actor = var(rest)?;
                 let schema = u32::from_le_bytes(array(rest)?);
                 let mut asks = asks(flags, rest)?;
-                let Fields { trace, .. } = fields(flags, rest, &mut asks)?;
-                Self::Message { actor, schema, asks, trace, payload: rest }
+                let Fields { trace, stamp, .. } = fields(flags, rest, &mut asks)?;
+                Self::Message { actor, schema, asks, trace, stamp, payload: rest }
             }
             ANSWER => {
                 let flags = flags(rest)?;
@@ -166,7 +170,7 @@ impl<'a> Frame<'a> {
                 let name = take(rest, length)?;
                 let topic = std::str::from_utf8(name).map_err(|_| FrameError::Topic)?;
                 let schema = u32::from_le_bytes(array(rest)?);
-                let Fields { trace, place } = fields(flags, rest, &mut Asks::default())?;
+                let Fields { trace, place, .. } = fields(flags, rest, &mut Asks::default())?;
                 Self::Publication { topic, schema, trace, place, payload: rest }
             }
             UNDELIVERED => Self::Undelivered { actor: var(rest)?, why: rest },

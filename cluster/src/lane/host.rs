@@ -3,10 +3,12 @@
 use std::sync::Arc;
 
 use umbel_actors::codec::Limits;
+use umbel_actors::owned::Whereabouts;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
 use umbel_actors::{DeadLetter, Traces};
 
 use super::frame::Place;
+use crate::fences::Fences;
 
 /// The services of its node that a lane uses.
 pub(crate) trait LaneHost: Send + Sync + 'static {
@@ -15,6 +17,16 @@ pub(crate) trait LaneHost: Send + Sync + 'static {
 
     /// Resolves a path that a peer sent.
     fn import(&self, path: &ActorPath) -> Result<Imported, WireError>;
+
+    /// Resolves the path of an actor that the cluster owns.
+    fn locate(&self, _: &ActorPath) -> Option<Arc<Whereabouts>> {
+        None
+    }
+
+    /// Returns the fences against former holders of owned names.
+    fn fences(&self) -> Option<&Fences> {
+        None
+    }
 
     /// Returns a reachable actor of this node by its id.
     fn actor(&self, id: u64) -> Option<Arc<dyn Deliver>>;

@@ -106,6 +106,21 @@ impl SendPauses {
         }
     }
 
+    /// Waits until each flow to `target` that is paused now was seen resumed, or until `closed`
+    /// returns true.
+    pub(crate) async fn wait_for_flows(&self, target: &Target, closed: impl Fn() -> bool) {
+        let mut flows = self.state.lock().flows.clone();
+        loop {
+            let mut changed = pin!(self.changed.notified());
+            changed.as_mut().enable();
+            flows.retain(|flow| flow.target == *target && self.state.lock().flows.contains(flow));
+            if flows.is_empty() || closed() {
+                return;
+            }
+            changed.await;
+        }
+    }
+
     /// Pauses sending to an actor whose share of the lane is used up, as requested by the peer.
     pub(crate) fn pause(&self, actor: u64) -> Result<(), TooManyPaused> {
         let mut state = self.state.lock();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use umbel_actors::owned::Whereabouts;
 use umbel_actors::wire::{
     self, ActorPath, Answers, Charge, Deliver, Imported, Pending, Wire, WireError,
 };
@@ -144,6 +145,10 @@ impl Wire for PublicWire {
 
     fn import(&self, path: &ActorPath) -> Result<Imported, WireError> {
         self.0.import(path)
+    }
+
+    fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {
+        self.0.locate(path)
     }
 
     fn expect_answer(&self, _: Arc<dyn Pending>) -> Result<u64, WireError> {

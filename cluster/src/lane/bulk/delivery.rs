@@ -40,7 +40,7 @@ pub(super) fn deliver(
     let until = |ask: &Ask| ask.deadline_from(started);
     let frame = frame.expect("the head was validated before");
     wire::scope(wire, || match frame {
-        Frame::Message { actor, schema, asks, trace, payload } => {
+        Frame::Message { actor, schema, asks, trace, stamp, payload } => {
             let receiver = lane.host.actor(actor).ok_or(Unanswered::NoSuchActor)?;
             let (mut waits, now) = (asks, Instant::now());
             if !asks.is_empty() && waits.all(|ask| until(&ask).is_some_and(|until| until <= now)) {
@@ -49,7 +49,9 @@ pub(super) fn deliver(
             open_asks(lane, asks, until)?;
             let trace = delivery::trace_of(lane, trace);
             let undelivered =
-                delivery::deliver_to(lane, &receiver, schema, &[payload], charge, trace);
+                delivery::fenced(stamp.map(|stamp| (lane.host.clone(), stamp)), || {
+                    delivery::deliver_to(lane, &receiver, schema, &[payload], charge, trace)
+                });
             undelivered.into_iter().next().map_or(Ok(()), Err).inspect_err(|_| {
                 // The sender receives the reason over this lane and fails the asks itself.
                 asks.for_each(|ask| {

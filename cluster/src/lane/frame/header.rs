@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use umbel_actors::TraceContext;
+use umbel_actors::owned::Stamp;
 
-use super::{ASKS_PER_MESSAGE_MAX, FrameError, byte, put_var, take, var};
+use super::{ASKS_PER_MESSAGE_MAX, FrameError, array, byte, put_var, take, var};
 
 pub(super) const ASKS: u8 = 1;
 pub(super) const FIELDS: u8 = 2;
@@ -13,6 +14,7 @@ pub(super) const FIELDS: u8 = 2;
 pub(super) const DEADLINES: u8 = 1;
 pub(super) const TRACE: u8 = 2;
 pub(super) const PLACE: u8 = 3;
+const STAMP: u8 = 4;
 
 /// The header fields of a frame, except those about its asks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -20,6 +22,7 @@ pub(super) struct Fields<'a> {
     /// The bytes of a trace context.
     pub(super) trace: Option<&'a [u8]>,
     pub(super) place: Option<Place>,
+    pub(super) stamp: Option<Stamp>,
 }
 
 /// The position of a publication among all publications of its node to the topic.
@@ -166,6 +169,13 @@ pub(crate) fn put_trace(into: &mut Vec<u8>, trace: &TraceContext) {
     trace.write(into);
 }
 
+/// Appends the field with the grant of an owned sender.
+pub(crate) fn put_stamp(into: &mut Vec<u8>, stamp: Stamp) {
+    into.extend([STAMP, 8 + var_bytes(stamp.epoch) as u8]);
+    into.extend(stamp.name.to_le_bytes());
+    put_var(into, stamp.epoch);
+}
+
 impl Place {
     /// Returns the encoded header field.
     pub(crate) fn field(self) -> Vec<u8> {
@@ -224,6 +234,10 @@ pub(super) fn fields<'a>(
                 asks.deadlines = bytes;
             }
             TRACE if known.trace.is_none() => known.trace = Some(bytes),
+            STAMP if known.stamp.is_none() => {
+                let name = u64::from_le_bytes(array(&mut numbers).map_err(invalid)?);
+                known.stamp = Some(Stamp { name, epoch: var(&mut numbers).map_err(invalid)? });
+            }
             PLACE if known.place.is_none() => {
                 let series = var(&mut numbers).map_err(invalid)?;
                 let series = u32::try_from(series).map_err(|_| FrameError::Field(tag))?;

@@ -30,7 +30,7 @@ proptest! {
         let header = Header { asks: &ids, fields: &fields };
         let length = message(&mut bytes, actor, schema, header, &payload);
         prop_assert!(length <= LENGTH_BYTES + header.bytes_max() + payload.len());
-        let Frame::Message { actor: a, schema: s, asks: read, trace: None, payload: p } =
+        let Frame::Message { actor: a, schema: s, asks: read, trace: None, stamp: None, payload: p } =
             Frame::read(body(&bytes)).unwrap() else { panic!() };
         let written: Vec<_> = ids.into_iter().zip(remaining)
             .map(|(correlation, remaining)| Ask { correlation, remaining })

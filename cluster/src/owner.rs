@@ -1,0 +1,57 @@
+//! The interface between a node and `umbel-ownership`.
+
+use std::sync::{Arc, Weak};
+
+use futures_util::future::BoxFuture;
+use umbel_actors::owned::{Stamp, Whereabouts};
+use umbel_actors::wire::{ActorPath, Imported};
+use umbel_protocol::{ClusterName, NodeId, Profile};
+
+use crate::node::Node;
+
+/// The part of a node that runs owned actors.
+pub trait Owner: Send + Sync + 'static {
+    /// Resolves the path of an owned actor. Returns `None` for all other paths.
+    fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>>;
+
+    /// Moves the owned actors to other nodes, because this one leaves.
+    fn hand_over(&self) -> BoxFuture<'_, ()>;
+}
+
+#[doc(hidden)]
+impl Node {
+    /// Sets the part of this node that runs owned actors.
+    pub fn set_owner(&self, owner: Weak<dyn Owner>) {
+        *self.context().owner.write() = Some(owner);
+    }
+
+    /// Returns the name of the cluster.
+    #[must_use]
+    pub fn cluster(&self) -> &ClusterName {
+        &self.context().identity.cluster
+    }
+
+    /// Returns the roles and the version of this node.
+    #[must_use]
+    pub fn profile(&self) -> &Profile {
+        &self.context().profile
+    }
+
+    /// Resolves an exported actor of any node.
+    #[must_use]
+    pub fn import(&self, node: &NodeId, actor: u64) -> (ActorPath, Imported) {
+        let (name, incarnation) = (node.name.as_str().into(), node.incarnation.0);
+        (ActorPath { node: name, incarnation, actor }, self.context().import_from(node, actor))
+    }
+
+    /// Rejects all further messages from earlier holders of a name.
+    pub fn fence(&self, stamp: Stamp) {
+        self.context().fences.pass(stamp, || ());
+    }
+
+    /// Waits until the large messages that are now in transfer to an actor have arrived. Small
+    /// messages of other senders could overtake them.
+    pub async fn flush_large_messages(&self, node: &NodeId, actor: u64) {
+        self.context().peer(node).flush_large_messages(actor).await;
+    }
+}
