@@ -1,0 +1,41 @@
+//! The decisions of ownership in an Umbel cluster as pure state machines. `umbel-ownership` carries
+//! them out, and programs use that crate.
+//!
+//! | machine | runs on | decides |
+//! |---|---|---|
+//! | [`Grants`] | every node | which node holds which name or shard, under which epoch |
+//! | [`Tenure`] | every node | until when this node may act |
+//! | [`Leases`] | the leader | which renewals are confirmed, and which sessions expire |
+//! | [`Plan`] | the leader | which node should hold which name or shard |
+//! | [`Electorate`] | the leader | which nodes should vote |
+//!
+//! # Why two nodes never act under one name
+//! A node acts until 0.95 leases after it *sent* its newest confirmed renewal. A leader expires the
+//! session one lease after it last *received* a renewal, or after the start of its reign. It confirms
+//! a renewal only after a majority has shown that no later reign had begun when the renewal arrived.
+//! So every leader counts from a later moment than the node, and for longer. The margin covers clocks
+//! whose rates differ by up to 5 %.
+//!
+//! Times are durations since any fixed moment of the caller's monotonic clock.
+
+mod command;
+mod electorate;
+mod grants;
+mod leases;
+mod plan;
+mod row;
+mod session;
+mod tenure;
+#[cfg(test)]
+mod tests;
+
+pub use command::{Changed, Command, Ending, Refusal};
+pub use electorate::{Electorate, Voters};
+pub use grants::{
+    ARGUMENT_BYTES_MAX, Grants, KINDS_MAX, RESTARTS_MAX, ROWS_MAX, SESSIONS_MAX, SHARDS_MAX,
+};
+pub use leases::{Leases, Verdict};
+pub use plan::Plan;
+pub use row::{Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row};
+pub use session::{Enrolment, Session, SessionId};
+pub use tenure::{Renewal, Tenure};

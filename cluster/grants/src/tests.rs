@@ -1,0 +1,227 @@
+//! The rules of the machines, one at a time. The scenario `leases` runs them together under faults.
+
+use std::time::Duration;
+
+use umbel_protocol::{Incarnation, NodeId, Profile};
+
+use crate::*;
+
+const LEASE: Duration = Duration::from_secs(4);
+
+fn secs(seconds: f64) -> Duration {
+    Duration::from_secs_f64(seconds)
+}
+
+fn name(text: &str) -> Name {
+    Name::new(text).unwrap()
+}
+
+#[derive(Default)]
+struct Cluster {
+    table: Grants,
+    plan: Plan,
+}
+
+impl Cluster {
+    fn apply(&mut self, command: Command) -> Result<Changed, Refusal> {
+        self.table.apply(self.table.index() + 1, command)
+    }
+
+    /// Adds a node that offers the kind `k` and 16 shards. Its role is its name.
+    fn join(&mut self, node: &str, version: &str) -> SessionId {
+        let profile = Profile::default().version(version).unwrap().role(node).unwrap();
+        let node = NodeId { name: node.parse().unwrap(), incarnation: Incarnation(1) };
+        self.apply(Command::Enrol(Enrolment { node, profile, lease: LEASE, inbox: 0 })).unwrap();
+        let session = SessionId(self.table.index());
+        for kind in [Kind::Actor(name("k")), Kind::Entities(name("e"), 16)] {
+            self.apply(Command::Offer { session, kind }).unwrap();
+        }
+        session
+    }
+
+    /// Carries out the plan until it is empty. Returns the number of moves.
+    fn settle(&mut self, seconds: f64) -> usize {
+        let mut moves = 0;
+        loop {
+            let responsive = self.table.sessions().keys().copied().collect();
+            let mut commands = self.plan.step(secs(seconds), &self.table, &responsive);
+            for (key, row) in self.table.rows().clone() {
+                match row.grant {
+                    Some(Grant { epoch, actor: None, .. }) => {
+                        commands.push(Command::Opened { key, epoch, actor: 1 });
+                    }
+                    Some(Grant { epoch, moving: Some(_), .. }) => {
+                        moves += 1;
+                        commands.push(Command::Yield { key, epoch });
+                    }
+                    _ => {}
+                }
+            }
+            if commands.is_empty() {
+                return moves;
+            }
+            commands.into_iter().for_each(|command| drop(self.apply(command).unwrap()));
+        }
+    }
+
+    fn loads(&self) -> Vec<usize> {
+        let grants = || self.table.rows().values().filter_map(|row| row.grant);
+        let load = |id: &SessionId| grants().filter(|grant| grant.session == *id).count();
+        self.table.sessions().keys().map(load).collect()
+    }
+
+    fn spawn(&mut self, policy: Policy) -> Result<Changed, Refusal> {
+        self.apply(Command::Spawn { name: name("x"), kind: name("k"), arguments: vec![], policy })
+    }
+
+    /// Returns the grant of the spawned actor, when everything is placed.
+    fn spawned(&mut self) -> Option<Grant> {
+        self.settle(0.0);
+        self.table.holder(&name("x").into()).map(|(_, grant)| grant)
+    }
+
+    fn end(&mut self, ending: Ending) {
+        let epoch = self.spawned().unwrap().epoch;
+        self.apply(Command::Ended { key: name("x").into(), epoch, ending }).unwrap();
+    }
+}
+
+#[test]
+fn shards_are_balanced_by_the_fewest_moves_ten_seconds_after_a_join() {
+    let mut cluster = Cluster::default();
+    cluster.join("a", "");
+    cluster.settle(0.0);
+    cluster.join("b", "");
+    cluster.join("c", "");
+    assert_eq!(cluster.settle(1.0) + cluster.settle(10.9), 0);
+    assert_eq!(cluster.settle(11.0), 10);
+    assert_eq!(cluster.loads(), [6, 5, 5]);
+    assert_eq!(cluster.settle(99.0), 0);
+}
+
+#[test]
+fn during_an_upgrade_shards_move_only_to_newer_nodes() {
+    let mut cluster = Cluster::default();
+    let session = cluster.join("a", "1.9");
+    cluster.settle(0.0);
+    cluster.join("b", "1.9");
+    cluster.join("c", "v1.10-beta");
+    cluster.apply(Command::Drain { session }).unwrap();
+    assert_eq!(cluster.settle(0.0), 16);
+    cluster.apply(Command::Close { session }).unwrap();
+    assert_eq!(cluster.settle(1.0) + cluster.settle(99.0), 0);
+    assert_eq!(cluster.loads(), [0, 16]);
+}
+
+#[test]
+fn each_restart_type_returns_after_the_ends_that_otp_names() {
+    let endings = [Some(Ending::Stopped), Some(Ending::Failed { at: secs(0.0) }), None];
+    for (restart, expected) in [
+        (Restart::Permanent, [true, true, true]),
+        (Restart::Transient, [false, true, true]),
+        (Restart::Temporary, [false, false, false]),
+    ] {
+        let returns = endings.map(|ending| {
+            let mut cluster = Cluster::default();
+            let session = cluster.join("a", "");
+            cluster.spawn(Policy { restart, ..Policy::default() }).unwrap();
+            cluster.settle(0.0);
+            cluster.join("b", "");
+            match ending {
+                Some(ending) => cluster.end(ending),
+                None => drop(cluster.apply(Command::Close { session })),
+            }
+            cluster.spawned().is_some()
+        });
+        assert_eq!(returns, expected, "{restart:?}");
+    }
+}
+
+#[test]
+fn a_failed_actor_changes_its_node_until_its_intensity_is_exceeded() {
+    let mut cluster = Cluster::default();
+    let (a, b) = (cluster.join("a", ""), cluster.join("b", ""));
+    cluster.spawn(Policy { intensity: Some((1, secs(10.0))), ..Policy::default() }).unwrap();
+    for (at, next) in [(0.0, Some(b)), (11.0, Some(a)), (12.0, None)] {
+        cluster.end(Ending::Failed { at: secs(at) });
+        assert_eq!(cluster.spawned().map(|grant| grant.session), next);
+    }
+}
+
+#[test]
+fn an_actor_with_a_role_runs_only_on_a_node_that_has_it() {
+    let mut cluster = Cluster::default();
+    cluster.join("a", "2");
+    let policy = Policy { role: Some("b".try_into().unwrap()), ..Policy::default() };
+    assert_eq!(cluster.spawn(policy.clone()), Err(Refusal::NotOffered));
+    let b = cluster.join("b", "1");
+    cluster.spawn(policy).unwrap();
+    assert_eq!(cluster.spawned().unwrap().session, b);
+}
+
+#[test]
+fn commands_beyond_the_bounds_of_the_table_are_refused() {
+    let mut cluster = Cluster::default();
+    let session = cluster.join("a", "");
+    let mut offer = |text: &str, shards| {
+        cluster.apply(Command::Offer { session, kind: Kind::Entities(name(text), shards) }).err()
+    };
+    assert_eq!(offer("e", 32), Some(Refusal::Shards(16)));
+    for shards in [0, 3, 2 * SHARDS_MAX] {
+        assert_eq!(offer("f", shards), Some(Refusal::Invalid));
+    }
+    assert_eq!((0..16).find_map(|n| offer(&n.to_string(), SHARDS_MAX)), Some(Refusal::Full));
+    let claim = |token: u64| Command::Claim { name: name(&token.to_string()), session, token };
+    assert_eq!((0..).find_map(|token| cluster.apply(claim(token)).err()), Some(Refusal::Full));
+    assert_eq!(cluster.table.rows().len(), ROWS_MAX);
+}
+
+#[test]
+fn a_lease_counts_from_the_sending_and_never_returns_after_its_lapse() {
+    let mut tenure = Tenure::new(secs(0.0), LEASE);
+    let first = tenure.renew(secs(0.0)).unwrap();
+    assert_eq!(tenure.acts_until(), Duration::ZERO);
+    tenure.confirmed(secs(0.5), first);
+    assert_eq!((tenure.acts_until(), tenure.wakes_at()), (secs(3.8), secs(1.0)));
+    let second = tenure.renew(secs(3.0)).unwrap();
+    tenure.confirmed(secs(3.8), second);
+    assert!(tenure.has_lapsed(secs(3.8)));
+}
+
+#[test]
+fn an_expiry_is_final_in_its_reign_and_void_in_the_next() {
+    let mut cluster = Cluster::default();
+    let session = cluster.join("a", "");
+    let mut leases = Leases::new(0);
+    assert_eq!(leases.expire(secs(50.0), &cluster.table), []);
+    let expire = leases.expire(secs(54.0), &cluster.table).remove(0);
+    assert_eq!(leases.renew(secs(54.0), &cluster.table, session), Verdict::Lapsed);
+    cluster.apply(Command::Lead { group: 1 }).unwrap();
+    assert_eq!(leases.renew(secs(54.0), &cluster.table, session), Verdict::Deposed);
+    assert_eq!(cluster.apply(expire), Err(Refusal::Outdated));
+}
+
+/// Returns one voter for each letter. A capital is the same node with another disk.
+fn voters(letters: &str) -> Voters {
+    let voter = |it: char| (it.to_lowercase().to_string().parse().unwrap(), u64::from(it));
+    letters.chars().map(voter).collect()
+}
+
+#[test]
+fn the_leader_keeps_an_odd_number_of_voters_and_replaces_lost_ones() {
+    let mut electorate = Electorate::durable("b".parse().unwrap());
+    for (now, current, present, count, expected) in [
+        (0.0, "b", "ab", None, "b"),
+        (0.0, "b", "abc", None, "abc"),
+        (0.0, "abc", "abCd", None, "abC"),
+        (0.0, "abc", "abcde", Some(5), "abcde"),
+        (0.0, "abc", "abcdefghij", None, "abcde"),
+        (0.0, "abc", "abc", Some(1), "b"),
+        (0.0, "abc", "abd", None, "abc"),
+        (600.0, "abc", "ab", None, "abc"),
+        (600.0, "abc", "abd", None, "abd"),
+    ] {
+        let chosen = electorate.step(secs(now), &voters(current), &voters(present), count);
+        assert_eq!(chosen, voters(expected), "{current} among {present}");
+    }
+}
