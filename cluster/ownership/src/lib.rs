@@ -1,7 +1,79 @@
-//! Ownership in a cluster: a majority of voters decides which node owns what.
+//! Actors that a cluster owns: each runs on one node at a time, and starts on another when that dies.
 //!
-//! This crate is under construction. So far it has the [`quorum`], which replicates a table over
-//! three or five nodes.
+//! ```no_run
+//! # use serde::{Deserialize, Serialize};
+//! # use umbel_actors::simple::{Actor, ActorResult, Context};
+//! # use umbel_actors::{Message, Reply};
+//! # use umbel_cluster::Node;
+//! # use umbel_ownership::Ownership;
+//! #[derive(Message, Serialize, Deserialize)]
+//! #[message(remote)]
+//! struct Next(Reply<u64>);
+//!
+//! #[derive(Default)]
+//! struct Tickets(u64);
+//!
+//! impl Actor for Tickets {
+//!     type Message = Next;
+//!
+//!     async fn handle(&mut self, Next(reply): Next, _: &mut Context<Self>) -> ActorResult {
+//!         self.0 += 1;
+//!         reply.send(self.0);
+//!         Ok(())
+//!     }
+//! }
+//!
+//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+//! let node = Node::dev("a").listen("127.0.0.1:7401").start().await?;
+//! let owned = Ownership::start(&node).await?;
+//! // Every node makes this call, and one of them runs the actor.
+//! let tickets = owned.singleton("tickets", Tickets::default).await?;
+//! println!("{}", tickets.ask(Next).await?);
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! | start here | for |
+//! |---|---|
+//! | [`Ownership::singleton`] | one actor for the whole cluster |
+//! | [`Ownership::claim`] | an actor on this node, under a name that no other one has |
+//! | [`Ownership::spawn`] | an actor on any node that has room, with a restart policy |
+//! | [`Ownership::entities`] | millions of small states, each started by its first message |
+//! | [`Ownership::builder`] | voters and disks in production |
+//!
+//! A few voters decide by Raft which node holds what. Every node has a copy of their table, so messages
+//! go directly to the holder. A node that reaches no majority stops its owned actors before they start
+//! elsewhere. The page `docs/ownership.md` of the repository has the guarantees and the failures.
 
+mod builder;
+mod entities;
+mod error;
+mod follower;
+mod holding;
+mod holdings;
+mod inbox;
+mod leader;
+mod leave;
+mod links;
+mod ownership;
+mod packet;
+mod placed;
 #[doc(hidden)]
 pub mod quorum;
+mod replicated;
+mod requests;
+mod root;
+mod routes;
+mod session;
+mod shared;
+mod supervised;
+mod task;
+mod voter;
+
+pub use builder::OwnershipBuilder;
+pub use entities::{
+    Entities, Entity, EntityContext, EntityOptions, KeyChanges, KeyStore, KeyStoreError,
+};
+pub use error::{OwnershipError, StartError};
+pub use ownership::{Holder, Ownership};
+pub use placed::{Kind, Ownable, Placed};

@@ -21,8 +21,9 @@ use umbel_actors::System;
 use umbel_actors::storage::{Storage, StoragePath};
 
 mod callers;
+mod election;
 mod error;
-mod format;
+pub(crate) mod format;
 mod group;
 mod kept;
 mod leadership;
@@ -56,10 +57,6 @@ const PART_BYTES: u64 = 16 * 1024;
 
 /// Interval at which the leader contacts the other voters. Also their time to answer.
 const HEARTBEAT: Duration = Duration::from_millis(250);
-
-/// Time after which a voter that does not hear from a leader begins an election, at least and at
-/// most.
-const ELECTION: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
 
 /// Time in which a voter must store a part of a snapshot.
 const PART_TIMEOUT: Duration = Duration::from_secs(2);
@@ -131,8 +128,10 @@ impl<T: Table> Quorum<T> {
         let config = Config {
             cluster_name: cluster.clone(),
             heartbeat_interval: millis(HEARTBEAT),
-            election_timeout_min: millis(ELECTION.0),
-            election_timeout_max: millis(ELECTION.1),
+            enable_elect: false,
+            election_timeout_min: millis(election::VOTE_TIMEOUT),
+            // openraft refuses votes for this long after it has heard a leader.
+            election_timeout_max: millis(election::SILENCE),
             install_snapshot_timeout: millis(PART_TIMEOUT),
             snapshot_max_chunk_size: PART_BYTES,
             snapshot_policy: SnapshotPolicy::Never,
@@ -144,7 +143,7 @@ impl<T: Table> Quorum<T> {
         let log = Log::open(storage, path, owner).await?;
         let machine = Machine::open(table, log.clone())?;
         let state = machine.state().clone();
-        let peers = Peers::new(wire, log.voter(), system.random());
+        let peers = Peers::new(wire, log.clone(), system.random());
         let raft = Raft::new(log.voter(), Arc::new(config), peers.clone(), log.clone(), machine);
         let raft = runtime::within(system, raft).await;
         let stopped = |why: Fatal<u64>| StartError::Stopped(why.to_string());
@@ -155,6 +154,7 @@ impl<T: Table> Quorum<T> {
         let (doubts, doubted) = mpsc::channel(CALLERS_MAX);
         let (led, leadership) = watch::channel((&*raft.metrics().borrow()).into());
         let mut tasks = JoinSet::new();
+        tasks.spawn(election::run(raft.clone(), peers.clone(), system.clone()));
         tasks.spawn(callers::propose(raft.clone(), proposed));
         tasks.spawn(callers::confirm(raft.clone(), doubted));
         tasks.spawn(leadership::follow(raft.metrics(), led));
@@ -175,6 +175,12 @@ impl<T: Table> Quorum<T> {
         let members = metrics.borrow().membership_config.membership().clone();
         let voter = |id| Some(Voter { id, node: members.get_node(&id)?.addr.clone() });
         members.voter_ids().filter_map(voter).collect()
+    }
+
+    /// Returns whether a change of the voters has begun and is not complete.
+    #[must_use]
+    pub fn is_changing(&self) -> bool {
+        self.raft.metrics().borrow().membership_config.membership().get_joint_config().len() > 1
     }
 
     /// Forms a group of these voters.
@@ -271,6 +277,7 @@ impl<T: Table> Quorum<T> {
     pub async fn stop(&self) {
         // A failed voter has stopped already.
         let _ = self.raft.shutdown().await;
+        self.peers.fail_all();
         self.log.close().await;
     }
 }

@@ -20,20 +20,20 @@ const VERSION: u8 = 1;
 
 /// The reason why bytes were not read.
 #[derive(Debug, Error)]
-pub(super) enum Unreadable {
+pub(crate) enum Unreadable {
     #[error("format {0:?} is unknown: use the release that wrote it")]
     Version(Option<u8>),
     #[error(transparent)]
     Value(#[from] DecodeError),
 }
 
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     let mut bytes = vec![VERSION];
     codec::encode(value, &mut bytes, usize::MAX).expect("the types of this module can be encoded");
     bytes
 }
 
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unreadable> {
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unreadable> {
     match bytes.split_first() {
         Some((&VERSION, value)) => Ok(codec::decode(value, Limits::default())?),
         other => Err(Unreadable::Version(other.map(|(version, _)| *version))),

@@ -8,8 +8,10 @@ use openraft::raft::{
 use openraft::{Raft, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 
+use super::election::is_leaderless;
 use super::format::{Applied, Ballot, Line, Position};
 use super::group::Group;
+use super::peers::Peers;
 
 /// A packet from one voter to another.
 #[derive(Debug, Serialize, Deserialize)]
@@ -49,6 +51,8 @@ pub(super) enum Request {
         part: Vec<u8>,
         is_last: bool,
     },
+    /// Asks whether the voter would vote for a log that ends here. Changes nothing.
+    PreVote { last: Option<Position> },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -71,12 +75,30 @@ pub(super) enum Answer {
     Restart,
     /// The voter has stopped.
     Stopped,
+    PreVoted {
+        is_granted: bool,
+    },
+}
+
+impl Answer {
+    /// Returns whether the voter has accepted the sender as its leader, or has voted for it.
+    pub(super) fn accepts_sender(&self) -> bool {
+        match self {
+            Self::Appended | Self::AppendedTo(_) | Self::Conflict | Self::Received(_) => true,
+            Self::Voted { is_granted, .. } => *is_granted,
+            Self::Outvoted(_) | Self::Restart | Self::Stopped | Self::PreVoted { .. } => false,
+        }
+    }
 }
 
 impl Request {
     /// Lets the voter of this node handle the request.
-    pub(super) async fn serve(self, raft: &Raft<Group>) -> Answer {
+    pub(super) async fn serve(self, raft: &Raft<Group>, peers: &Peers) -> Answer {
         match self {
+            Self::PreVote { last } => {
+                let is_granted = is_leaderless(raft, peers) && last >= peers.last().await;
+                Answer::PreVoted { is_granted }
+            }
             Self::Append { leader, after, entries, committed } => {
                 let request = AppendEntriesRequest {
                     vote: leader.into(),

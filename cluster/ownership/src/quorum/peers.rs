@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use openraft::error::{
     InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, SnapshotMismatch,
@@ -14,13 +15,16 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
 };
+use openraft::storage::RaftLogStorage;
 use openraft::{BasicNode, Raft, SnapshotSegmentId};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::{Semaphore, oneshot};
+use tokio::time::Instant;
 
-use super::format::{decode, encode};
+use super::format::{Position, decode, encode};
 use super::group::Group;
+use super::log::Log;
 use super::packet::{Answer, Body, Packet, Request};
 use super::{HEARTBEAT, Wire};
 
@@ -35,6 +39,9 @@ pub(super) struct Peers(Arc<Inner>);
 struct Inner {
     wire: Box<dyn Wire>,
     me: u64,
+    log: Log,
+    /// The last time at which this voter followed a leader or voted for a candidate.
+    followed_at: Mutex<Instant>,
     /// The number of the next request. The first one is random, so that no answer to an earlier
     /// incarnation of this voter fits.
     next: AtomicU64,
@@ -43,10 +50,12 @@ struct Inner {
 }
 
 impl Peers {
-    pub(super) fn new(wire: impl Wire, me: u64, first: u64) -> Self {
+    pub(super) fn new(wire: impl Wire, log: Log, first: u64) -> Self {
         Self(Arc::new(Inner {
             wire: Box::new(wire),
-            me,
+            me: log.voter(),
+            log,
+            followed_at: Mutex::new(Instant::now()),
             next: AtomicU64::new(first),
             waiting: Mutex::default(),
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
@@ -72,10 +81,35 @@ impl Peers {
         let Ok(permit) = self.0.requests.clone().try_acquire_owned() else { return };
         let (peers, raft, node) = (self.clone(), raft.clone(), node.to_owned());
         tokio::spawn(async move {
-            let answer = request.serve(&raft).await;
+            let answer = request.serve(&raft, &peers).await;
+            if answer.accepts_sender() {
+                *peers.0.followed_at.lock() = Instant::now();
+            }
             peers.send(&node, from, number, Body::Answer(answer));
             drop(permit);
         });
+    }
+
+    /// Fails the requests that wait for an answer, so that their tasks end with the voter.
+    pub(super) fn fail_all(&self) {
+        self.0.waiting.lock().clear();
+    }
+
+    /// Returns the time since this voter last followed a leader or voted for a candidate.
+    pub(super) fn silence(&self) -> Duration {
+        self.0.followed_at.lock().elapsed()
+    }
+
+    /// Returns the position of the last entry in this voter's log.
+    pub(super) async fn last(&self) -> Option<Position> {
+        self.0.log.clone().get_log_state().await.ok()?.last_log_id.map(Into::into)
+    }
+
+    /// Returns the id of another voter if it would vote for this one. The caller limits the time.
+    pub(super) async fn pre_vote(&self, voter: u64, node: &BasicNode) -> Option<u64> {
+        let peer = self.clone().new_client(voter, node).await;
+        let answer = peer.ask(Request::PreVote { last: self.last().await }).await;
+        matches!(answer, Ok(Answer::PreVoted { is_granted: true })).then_some(voter)
     }
 
     fn send(&self, node: &str, to: u64, number: u64, body: Body) -> bool {

@@ -1,0 +1,157 @@
+//! Configures and starts the ownership of a node.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::time::{sleep, timeout};
+use umbel_actors::storage::Storage;
+use umbel_cluster::{ExtendError, Node};
+use umbel_protocol::NodeName;
+
+use crate::error::StartError;
+use crate::links::Links;
+use crate::ownership::Ownership;
+use crate::root;
+use crate::shared::Shared;
+use crate::voter::Voter;
+
+/// Interval at which a starting node logs what it waits for.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The configuration of an [`Ownership`].
+#[derive(Debug)]
+#[must_use = "a builder does nothing until `start`"]
+pub struct OwnershipBuilder {
+    node: Node,
+    voters: Vec<String>,
+    storage: Option<Arc<dyn Storage>>,
+    lease: Duration,
+    start_within: Duration,
+}
+
+impl OwnershipBuilder {
+    pub(crate) fn new(node: &Node) -> Self {
+        let (lease, start_within) = (Duration::from_secs(4), Duration::from_secs(60));
+        Self { node: node.clone(), voters: Vec::new(), storage: None, lease, start_within }
+    }
+
+    /// Names the 1, 3 or 5 nodes that form the quorum, the same on every node. It is formed once, when
+    /// all of them run with empty disks. Afterwards a majority is enough.
+    pub fn voters<S: Into<String>>(self, nodes: impl IntoIterator<Item = S>) -> Self {
+        Self { voters: nodes.into_iter().map(Into::into).collect(), ..self }
+    }
+
+    /// Sets the storage for the file `ownership.journal`. It must survive restarts. Each named voter
+    /// needs one, and any other node that has one can become a voter.
+    pub fn storage(self, storage: Arc<dyn Storage>) -> Self {
+        Self { storage: Some(storage), ..self }
+    }
+
+    /// Sets the time after the death of this node in which its actors start elsewhere, from 1 s to
+    /// 60 s. Below 3 s, an election can outlast it and restart this node's actors. Default: 4 s.
+    pub fn lease(self, lease: Duration) -> Self {
+        Self { lease, ..self }
+    }
+
+    /// Sets the time for which [`start`](Self::start) waits for the voters. Default: 60 s.
+    pub fn start_within(self, start_within: Duration) -> Self {
+        Self { start_within, ..self }
+    }
+
+    /// Starts the ownership, and waits until this node has a lease. It runs until the node stops.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`].
+    pub async fn start(self) -> Result<Ownership, StartError> {
+        let first_voters = self.check()?;
+        let Self { node, storage, lease, start_within, .. } = self;
+        let links = Links::new(node.id().name, node.system().random());
+        let handle = node.extend(links.clone()).await.map_err(|why| match why {
+            ExtendError::NameTaken(_) => StartError::AlreadyStarted,
+            _ => StartError::Stopping,
+        })?;
+        let (runtime, (state, changed)) = (Handle::current(), Default::default());
+        let shared = Arc::new(Shared { node, lease, first_voters, runtime, links, state, changed });
+        let voter = match storage {
+            Some(storage) => Some(Voter::start(&shared, storage).await?),
+            None if shared.is_dev() => Some(Voter::temporary(&shared).await?),
+            None => None,
+        };
+        let (started, outcome) = oneshot::channel();
+        let mut root = tokio::spawn(root::run(shared.clone(), handle, voter, outcome));
+        let has_lease = tokio::select! {
+            biased;
+            _ = &mut root => return Err(StartError::Stopping),
+            waited = timeout(start_within, wait_for_lease(&shared)) => waited.is_ok(),
+        };
+        if !has_lease {
+            let why = missing_voters(&shared);
+            drop(started);
+            let _ = root.await;
+            return Err(StartError::NoQuorum { waited: start_within, why });
+        }
+        let _ = started.send(());
+        for peer in shared.node.linked().iter().filter(|it| !shared.links.reaches(it.name.as_str()))
+        {
+            tracing::warn!(target: "umbel", %peer, "a node is too old for ownership: it reaches only plain actors");
+        }
+        Ok(Ownership::new(shared))
+    }
+
+    /// Checks the settings, and returns the first voters.
+    fn check(&self) -> Result<BTreeSet<NodeName>, StartError> {
+        if !(Duration::from_secs(1)..=Duration::from_secs(60)).contains(&self.lease) {
+            return Err(StartError::Lease(self.lease));
+        }
+        let voters = self.voters.iter().map(NodeName::new).collect::<Result<BTreeSet<_>, _>>()?;
+        match voters.len() {
+            0 if self.node.cluster().as_str() != "dev" || self.storage.is_some() => {
+                Err(StartError::NoVoters)
+            }
+            count @ (2 | 4 | 6..) => Err(StartError::VoterCount(count)),
+            _ if voters.contains(&self.node.id().name) && self.storage.is_none() => {
+                Err(StartError::NoStorage)
+            }
+            _ => Ok(voters),
+        }
+    }
+}
+
+async fn wait_for_lease(shared: &Shared) {
+    loop {
+        tokio::select! {
+            biased;
+            _ = shared.until(|state| state.session()) => return,
+            () = sleep(PROGRESS_INTERVAL) => {}
+        }
+        tracing::warn!(target: "umbel", "waiting for the voters: {}", missing_voters(shared));
+    }
+}
+
+/// Explains why there is no quorum.
+fn missing_voters(shared: &Shared) -> String {
+    let (linked, present) = (shared.node.linked(), shared.links.present());
+    let is_formed = present.values().any(|status| status.has_log || status.group.is_some());
+    let trouble = |voter: &NodeName| {
+        let trouble = match present.get(voter) {
+            Some(status) if status.disk.is_none() => "has no disk that works",
+            Some(status) if is_formed && !status.has_log => "has an empty disk",
+            Some(_) => return None,
+            None if shared.links.reaches(voter.as_str()) => "has not started its ownership",
+            None if linked.iter().any(|peer| peer.name == *voter) => "is too old for ownership",
+            None => "is not linked",
+        };
+        Some(format!("voter {voter} {trouble}"))
+    };
+    let mut troubles: Vec<_> = shared.first_voters.iter().filter_map(trouble).collect();
+    let rule = if is_formed {
+        "a majority of the voters must run with their disks"
+    } else {
+        "the first start needs all voters, and the same list of them on every node"
+    };
+    troubles.push(rule.to_owned());
+    troubles.join("; ")
+}

@@ -1,0 +1,215 @@
+//! The work of the leader: it answers requests, expires sessions, places actors and keeps the voters.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, timeout};
+use umbel_cluster::PacketError;
+use umbel_grants::{Command, Electorate, Leases, Plan, Refusal, Verdict, Voters};
+use umbel_protocol::NodeName;
+
+use crate::links::{Call, Links};
+use crate::packet::{Answer, Packet, Reign, Request};
+use crate::quorum::format::{decode, encode};
+use crate::quorum::{Quorum, Undecided, Voter};
+use crate::replicated::Replicated;
+use crate::shared::Shared;
+use crate::task::{Task, on_drop};
+
+/// Interval of the checks of leases and voters.
+const TICK: Duration = Duration::from_millis(100);
+
+/// Interval at which the plan is made although nothing has changed.
+const PLAN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum number of requests in progress. Renewals may exceed it by as many again.
+const REQUESTS_MAX: usize = 4096;
+
+/// Time for a new voter to get the table.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+struct Leader<'a> {
+    links: &'a Arc<Links>,
+    quorum: &'a Arc<Quorum<Replicated>>,
+    reign: Reign,
+    since: Instant,
+    leases: Mutex<Leases>,
+}
+
+/// Leads the group until another reign begins.
+pub(crate) async fn run(shared: &Shared, quorum: &Arc<Quorum<Replicated>>) {
+    let links = &shared.links;
+    let group = shared.node.system().clock().now().as_micros() as u64;
+    let Ok((number, _)) = quorum.propose(encode(&Command::Lead { group })).await else { return };
+    let group = quorum.read(|table| table.grants.group()).unwrap_or(group);
+    tracing::info!(target: "umbel", node = %links.me, "this node leads the voters");
+    let (calls, called) = mpsc::channel(REQUESTS_MAX);
+    links.receivers.write().leader = Some((group, calls));
+    links.update(|status| status.group = status.group.or(Some(group)));
+    let _resign = on_drop(|| links.update(|it| (it.leads, it.voters) = Default::default()));
+    let (reign, leases) = (Reign { group, number }, Mutex::new(Leases::new(number)));
+    let leader = Leader { links, quorum, reign, since: Instant::now(), leases };
+    let electorate = if shared.is_dev() { Electorate::temporary } else { Electorate::durable };
+    tokio::select! {
+        biased;
+        () = leader.keep_voters(electorate(links.me.clone())) => {}
+        () = leader.announce() => {}
+        () = leader.place() => {}
+        () = leader.serve(called) => {}
+    }
+}
+
+impl Leader<'_> {
+    /// Announces the reign while a majority is linked. Returns when it has ended.
+    async fn announce(&self) {
+        while self.quorum.read(|table| table.grants.reign()) == self.reign.number {
+            let voters = self.quorum.voters();
+            let linked = voters.iter().filter(|voter| self.links.reaches(&voter.node)).count();
+            let leads = 2 * linked > voters.len() || self.quorum.is_changing();
+            self.links.update(|status| status.leads = leads.then_some(self.reign));
+            self.tick().await;
+        }
+    }
+
+    /// Waits for the next tick. All loops share it, so an idle leader wakes only once for them.
+    async fn tick(&self) {
+        let into_tick = self.since.elapsed().as_nanos() % TICK.as_nanos();
+        sleep(TICK - Duration::from_nanos(into_tick as u64)).await;
+    }
+
+    async fn serve(&self, mut calls: mpsc::Receiver<Call>) {
+        let mut running = FuturesUnordered::new();
+        let mut feeds = BTreeMap::<_, Task>::new();
+        loop {
+            let Call { from, id, request } = tokio::select! {
+                biased;
+                Some(()) = running.next() => continue,
+                Some(call) = calls.recv() => call,
+                else => return,
+            };
+            if let Request::Follow(after) = request {
+                feeds.retain(|_, feed| !feed.is_finished());
+                feeds.insert(from.clone(), self.feed(from, after));
+                continue;
+            }
+            let reply = move |answer| drop(self.links.send(&from, Packet::Answer { id, answer }));
+            let factor = if matches!(request, Request::Renew(_)) { 2 } else { 1 };
+            if running.len() < factor * REQUESTS_MAX {
+                running.push(async move { reply(self.answer(request).await) });
+            } else {
+                reply(Answer::NotExecuted);
+            }
+        }
+    }
+
+    async fn answer(&self, request: Request) -> Answer {
+        if let Request::Propose(command) = request {
+            return match self.quorum.propose(command).await {
+                Ok((index, refusal)) => match decode(&refusal) {
+                    Ok(None) => Answer::Done(index),
+                    Ok(Some(why)) => Answer::Refused(why),
+                    Err(_) => Answer::Unknown,
+                },
+                Err(Undecided::TooLong { .. }) => Answer::Refused(Refusal::Invalid),
+                Err(Undecided::NotLeader(_) | Undecided::Stopped) => Answer::NotExecuted,
+                Err(Undecided::Unknown) => Answer::Unknown,
+            };
+        }
+        if self.quorum.confirm().await.is_err() {
+            return Answer::NotExecuted;
+        }
+        self.quorum.read(|Replicated { grants, .. }| {
+            let Request::Renew(session) = request else { return Answer::Done(grants.index()) };
+            match self.leases.lock().renew(self.since.elapsed(), grants, session) {
+                Verdict::Confirmed => Answer::Done(grants.index()),
+                Verdict::Lapsed => Answer::Refused(Refusal::Outdated),
+                Verdict::Deposed => Answer::NotExecuted,
+            }
+        })
+    }
+
+    /// Sends a node all updates of the table after an index, for as long as it is linked.
+    fn feed(&self, to: NodeName, mut after: u64) -> Task {
+        let (links, quorum, group) = (self.links.clone(), self.quorum.clone(), self.reign.group);
+        Task::spawn(async move {
+            let mut applied = quorum.read(|table| table.applied.subscribe());
+            loop {
+                let updates;
+                (updates, after) = quorum.read(|table| table.updates(after));
+                if updates.is_empty() && applied.changed().await.is_err() {
+                    return;
+                }
+                for update in updates {
+                    while let Err(why) =
+                        links.send(&to, Packet::Update { group, update: update.clone() })
+                    {
+                        if why != PacketError::Full {
+                            return;
+                        }
+                        sleep(TICK).await;
+                    }
+                }
+            }
+        })
+    }
+
+    /// Expires sessions and carries out the plan.
+    async fn place(&self) {
+        let mut replan = self.quorum.read(|table| table.replan.subscribe());
+        let (mut plan, mut planned_for, mut due) = (Plan::default(), None, Duration::ZERO);
+        loop {
+            let now = self.since.elapsed();
+            let commands = self.quorum.read(|Replicated { grants, .. }| {
+                let mut leases = self.leases.lock();
+                let mut commands = leases.expire(now, grants);
+                let mut responsive = leases.responsive(now, grants);
+                let node = |id: &_| grants.sessions()[id].enrolment.node.name.as_str();
+                responsive.retain(|id| self.links.reaches(node(id)));
+                if now >= due || planned_for.as_ref() != Some(&responsive) {
+                    commands.extend(plan.step(now, grants, &responsive));
+                    (planned_for, due) = (Some(responsive), now + PLAN_INTERVAL);
+                }
+                commands
+            });
+            // The next round repeats a command that has failed.
+            let proposals: Vec<_> =
+                commands.iter().map(|it| self.quorum.propose(encode(it))).collect();
+            join_all(proposals).await;
+            tokio::select! {
+                biased;
+                Ok(()) = replan.changed() => due = Duration::ZERO,
+                () = self.tick() => {}
+            }
+        }
+    }
+
+    async fn keep_voters(&self, mut electorate: Electorate) {
+        loop {
+            let voter = |Voter { id, node }| Some((node.parse().ok()?, id));
+            let current: Voters = self.quorum.voters().into_iter().filter_map(voter).collect();
+            self.links.update(|status| status.voters = current.keys().cloned().collect());
+            self.tick().await;
+            let mut present = self.links.present();
+            present.retain(|_, it| it.group == Some(self.reign.group) && !it.is_leaving);
+            let present =
+                present.into_iter().filter_map(|(node, it)| Some((node, it.disk?))).collect();
+            let count = self.quorum.read(|table| table.grants.voter_count());
+            let wanted = electorate.step(self.since.elapsed(), &current, &present, count);
+            if wanted != current || self.quorum.is_changing() {
+                let voter =
+                    |(node, id): (&NodeName, &u64)| Voter { id: *id, node: node.to_string() };
+                let voters: Vec<_> = wanted.iter().map(voter).collect();
+                if timeout(CHANGE_TIMEOUT, self.quorum.change_voters(voters)).await == Ok(Ok(())) {
+                    let voters: Vec<_> = wanted.keys().map(NodeName::as_str).collect();
+                    tracing::info!(target: "umbel", ?voters, "the voters have changed");
+                }
+            }
+        }
+    }
+}

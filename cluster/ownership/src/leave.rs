@@ -1,0 +1,67 @@
+//! The hand-over of a node that leaves its cluster.
+
+use std::time::Duration;
+
+use tokio::time::timeout;
+use umbel_grants::{Command, Grants, SessionId};
+
+use crate::shared::Shared;
+
+/// Time for which a leaving node waits for the end of an election.
+const ELECTION: Duration = Duration::from_secs(2);
+
+/// Moves everything that can move, stops the rest, and closes the session. The caller limits the time.
+pub(crate) async fn hand_over(shared: &Shared) {
+    tokio::select! {
+        biased;
+        () = give_up_everything(shared) => {}
+        () = leaderless(shared) => {}
+    }
+    shared.links.update(|status| status.is_leaving = true);
+}
+
+async fn give_up_everything(shared: &Shared) {
+    let links = &shared.links;
+    let Some(session) = shared.state.lock().session() else { return };
+    let Ok(index) = links.decide(Command::Drain { session }).await else { return };
+    shared
+        .until(|it| (it.table.index() >= index && !has_moves(&it.table, session)).then_some(()))
+        .await;
+    if let Some(holdings) = &mut shared.state.lock().holdings {
+        holdings.close();
+    }
+    shared.until(|state| state.holdings.as_ref().is_none_or(|it| it.is_idle()).then_some(())).await;
+    links.update(|status| status.is_leaving = true);
+    let _ = links.decide(Command::Close { session }).await;
+    if shared.is_dev() {
+        // The disk ends with this node, so another one must take over its vote.
+        let votes = || links.status_of_leader().is_some_and(|it| it.voters.contains(&links.me));
+        let others_stay = || links.present().values().any(|status| !status.is_leaving);
+        shared.until(|_| (!votes() || !others_stay()).then_some(())).await;
+    }
+}
+
+/// Returns whether rows will still move from or to a session.
+fn has_moves(table: &Grants, session: SessionId) -> bool {
+    table.rows().values().any(|row| {
+        let Some(grant) = row.grant else { return false };
+        // If this node leads, the next holder needs it to open the row without an election.
+        let is_opening = grant.follows.is_some() && grant.actor.is_none();
+        let will_move =
+            || grant.moving.is_some() || (row.outlives_its_node() && table.is_offered(row));
+        is_opening
+            || grant.moving.is_some_and(|moving| moving.to == session)
+            || (grant.session == session && will_move())
+    })
+}
+
+/// Returns when there has been no leader for longer than an election takes.
+async fn leaderless(shared: &Shared) {
+    let mut leader = shared.links.leader.subscribe();
+    loop {
+        let _ = leader.wait_for(Option::is_none).await;
+        if timeout(ELECTION, leader.wait_for(Option::is_some)).await.is_err() {
+            return;
+        }
+    }
+}

@@ -1,0 +1,371 @@
+//! The handle through which a program has the cluster own its actors.
+
+use std::fmt;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::time::{Instant, timeout};
+use umbel_actors::{Address, RemoteMessage, codec};
+use umbel_cluster::Node;
+use umbel_grants::{
+    self as grants, ARGUMENT_BYTES_MAX, Command, Grants, Key, Name, Refusal, SessionId,
+};
+use umbel_protocol::NodeId;
+
+use crate::builder::OwnershipBuilder;
+use crate::entities::{Entities, Entity, EntityOptions, ShardRunner};
+use crate::error::{OwnershipError, StartError};
+use crate::holding::Runner;
+use crate::packet::{Answer, Request};
+use crate::placed::{ActorRunner, Kind, Ownable, Placed};
+use crate::shared::Shared;
+use crate::task::on_drop;
+
+/// A node's access to the actors that its cluster owns. See the [crate](crate) for an example.
+///
+/// Cheap to clone. Dropping it stops nothing. Each step of a request waits for the voters for at most
+/// the lease plus 6 s.
+#[derive(Clone)]
+pub struct Ownership {
+    shared: Arc<Shared>,
+}
+
+/// The node that holds a name or a shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Holder {
+    /// The node.
+    pub node: NodeId,
+    /// The number of its grant. Each later holder has a higher one.
+    pub epoch: u64,
+}
+
+impl Holder {
+    pub(crate) fn of(table: &Grants, key: &Key) -> Option<Self> {
+        table.holder(key).map(|(node, grant)| Self { node: node.clone(), epoch: grant.epoch })
+    }
+}
+
+impl Ownership {
+    /// Starts the ownership of a [development node](Node::dev). It joins the quorum of its peers, or
+    /// forms one after two seconds. Nothing is kept when all nodes end.
+    ///
+    /// # Errors
+    /// Returns [`StartError::NoVoters`] for any other node: use [`Ownership::builder`].
+    pub async fn start(node: &Node) -> Result<Self, StartError> {
+        Self::builder(node).start().await
+    }
+
+    /// Returns a builder for the ownership of a production node.
+    pub fn builder(node: &Node) -> OwnershipBuilder {
+        OwnershipBuilder::new(node)
+    }
+
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        Self { shared }
+    }
+
+    /// Returns the address of an actor that runs on exactly one of the nodes that make this call.
+    ///
+    /// `make` is called for each start. The address stays valid when the actor changes its node. A
+    /// second call on one node keeps the first `make`.
+    ///
+    /// # Errors
+    /// Returns [`OwnershipError::Taken`] if a claimed or spawned actor has the name.
+    pub async fn singleton<O: Ownable<Form>, Form>(
+        &self,
+        name: &str,
+        make: impl Fn() -> O + Send + Sync + 'static,
+    ) -> Result<Address<O::Message>, OwnershipError> {
+        let name = checked(name)?;
+        let runner = ActorRunner::new(move |()| make());
+        let index = self.add(grants::Kind::Singleton(name.clone()), runner).await?;
+        Ok(self.address(name.into(), index))
+    }
+
+    /// Starts an actor on this node, unless its name is taken anywhere in the cluster.
+    ///
+    /// The actor is never restarted. Its name becomes free when it or its node ends.
+    ///
+    /// # Errors
+    /// Returns [`OwnershipError::Taken`] with the holder if the name is in use.
+    pub async fn claim<O: Ownable<Form>, Form>(
+        &self,
+        name: &str,
+        actor: O,
+    ) -> Result<Address<O::Message>, OwnershipError> {
+        let (shared, name, session) = (&self.shared, checked(name)?, self.session().await?);
+        let actor = Mutex::new(Some(actor));
+        let runner = ActorRunner::new(move |()| actor.lock().take().expect("it starts only once"));
+        let token = shared.node.system().random();
+        shared.state.lock().runners.claimed.insert(token, runner.clone());
+        let _claiming = on_drop(|| drop(shared.state.lock().runners.claimed.remove(&token)));
+        let index =
+            self.create(&name, Command::Claim { name: name.clone(), session, token }).await?;
+        let key = Key::from(name);
+        let started = shared.until(|state| {
+            let is_lost = state.session() != Some(session) || has_ended(&state.table, &key, index);
+            let lost = || is_lost.then(|| Err("it has lost its name".to_owned()));
+            runner.first_start.get().cloned().or_else(lost)
+        });
+        self.in_time(started, OwnershipError::Unknown)
+            .await?
+            .map_err(OwnershipError::NotStarted)?;
+        Ok(self.address(key, index))
+    }
+
+    /// Lets the cluster run actors of a kind on this node. `make` is called for each start.
+    ///
+    /// # Errors
+    /// Returns an [`OwnershipError`].
+    pub async fn offer<A: DeserializeOwned, O: Ownable<Form>, Form>(
+        &self,
+        kind: &Kind<A, O::Message>,
+        make: impl Fn(A) -> O + Send + Sync + 'static,
+    ) -> Result<(), OwnershipError> {
+        self.add(grants::Kind::Actor(checked(kind.name)?), ActorRunner::new(make)).await.map(drop)
+    }
+
+    /// Has the cluster start an actor on a node that [offers](Self::offer) its kind, and keep it running.
+    ///
+    /// The actor outlives the calling node, and restarts of the whole cluster: end it by
+    /// [`stop`](Self::stop). The encoded arguments may have 4 KiB. Messages wait until it has started.
+    ///
+    /// # Errors
+    /// Returns [`OwnershipError::Taken`] if the name is in use, and [`OwnershipError::NotOffered`] if no
+    /// node can run the actor.
+    pub async fn spawn<A: Serialize, M: RemoteMessage>(
+        &self,
+        kind: &Kind<A, M>,
+        arguments: A,
+        placed: Placed,
+    ) -> Result<Address<M>, OwnershipError> {
+        let (name, kind, policy) = (checked(&placed.name)?, checked(kind.name)?, placed.policy()?);
+        let mut encoded = Vec::new();
+        codec::encode(&arguments, &mut encoded, ARGUMENT_BYTES_MAX)
+            .map_err(|why| OwnershipError::invalid("arguments", why))?;
+        let spawn = Command::Spawn { name: name.clone(), kind, arguments: encoded, policy };
+        let index = self.create(&name, spawn).await?;
+        Ok(self.address(name.into(), index))
+    }
+
+    /// Returns the entities of a name. They are spread over the nodes that make this call.
+    ///
+    /// # Errors
+    /// Returns an [`OwnershipError`].
+    pub async fn entities<E: Entity>(&self, name: &str) -> Result<Entities<E>, OwnershipError> {
+        self.entities_with(name, EntityOptions::new()).await
+    }
+
+    /// Returns entities as [`Ownership::entities`] does, with options. A second call on one node keeps
+    /// the first options.
+    ///
+    /// # Errors
+    /// Returns [`OwnershipError::Shards`] if the entities already have another number of shards.
+    pub async fn entities_with<E: Entity>(
+        &self,
+        name: &str,
+        options: EntityOptions<E>,
+    ) -> Result<Entities<E>, OwnershipError> {
+        let (name, shards) = (checked(name)?, options.check()?);
+        let index = self
+            .add(grants::Kind::Entities(name.clone(), shards), ShardRunner::new(options))
+            .await?;
+        Ok(Entities::new(&self.shared, name, shards, index))
+    }
+
+    /// Returns the entities of a name without running any on this node, or `None` if no node has
+    /// declared them.
+    ///
+    /// # Errors
+    /// Returns [`OwnershipError::NoQuorum`] if no majority answers.
+    pub async fn find_entities<E: Entity>(
+        &self,
+        name: &str,
+    ) -> Result<Option<Entities<E>>, OwnershipError> {
+        let name = checked(name)?;
+        let (shards, index) = self.read(|table| (table.shards(&name), table.index())).await?;
+        Ok((shards > 0).then(|| Entities::new(&self.shared, name, shards, index)))
+    }
+
+    /// Returns the address of the singleton, claimed or spawned actor with this name, if there is one.
+    ///
+    /// # Errors
+    /// Returns [`OwnershipError::NoQuorum`] if no majority answers.
+    pub async fn find<M: RemoteMessage>(
+        &self,
+        name: &str,
+    ) -> Result<Option<Address<M>>, OwnershipError> {
+        let key = Key::from(checked(name)?);
+        Ok(self.created(&key).await?.map(|index| self.address(key, index)))
+    }
+
+    /// Returns the holder of a name. The answer includes every change that was complete before the call.
+    ///
+    /// # Errors
+    /// Returns [`OwnershipError::NoQuorum`] if no majority answers.
+    pub async fn holder(&self, name: &str) -> Result<Option<Holder>, OwnershipError> {
+        let key = Key::from(checked(name)?);
+        self.read(|table| Holder::of(table, &key)).await
+    }
+
+    /// Stops the actor with this name on any node, and waits until the name is free. Returns `false` if
+    /// there was none. A singleton returns when a node declares it, or gets a new lease after a lapse.
+    ///
+    /// # Errors
+    /// Returns [`OwnershipError::NoQuorum`] or [`OwnershipError::Unknown`] if no majority answers.
+    pub async fn stop(&self, name: &str) -> Result<bool, OwnershipError> {
+        let key = Key::from(checked(name)?);
+        let Some(created) = self.created(&key).await? else { return Ok(false) };
+        let stopped = async {
+            // A refusal means that the actor has already ended.
+            let _ =
+                self.shared.links.decide(Command::Stop { name: key.name.clone(), created }).await;
+            self.shared.until(|state| has_ended(&state.table, &key, created).then_some(true)).await
+        };
+        self.in_time(stopped, OwnershipError::Unknown).await
+    }
+
+    /// Returns whether this node has a lease. Without one it neither runs nor reaches owned actors.
+    #[must_use]
+    pub fn has_lease(&self) -> bool {
+        self.shared.state.lock().session().is_some()
+    }
+
+    /// Returns the name of the node that leads the voters, if this node reaches one.
+    #[must_use]
+    pub fn leader(&self) -> Option<String> {
+        self.shared.links.leader.borrow().as_ref().map(|(node, _)| node.to_string())
+    }
+
+    /// Returns the names of the voters. Empty if this node reaches no leader.
+    #[must_use]
+    pub fn voters(&self) -> Vec<String> {
+        let status = self.shared.links.status_of_leader().unwrap_or_default();
+        status.voters.iter().map(ToString::to_string).collect()
+    }
+
+    /// Sets the number of voters to 1, 3 or 5. The leader chooses them among the nodes with a storage, as
+    /// soon as there are enough.
+    ///
+    /// # Errors
+    /// Returns [`OwnershipError::Unknown`] if no majority answers.
+    pub async fn set_voter_count(&self, count: u8) -> Result<(), OwnershipError> {
+        let decided = self.shared.links.decide(Command::Voters { count });
+        let decided = self.in_time(decided, OwnershipError::Unknown).await?;
+        decided
+            .map(drop)
+            .map_err(|_| OwnershipError::invalid("number of voters", "choose 1, 3 or 5"))
+    }
+
+    /// Offers a kind in this and all later sessions. Returns an index at which its rows existed.
+    async fn add(
+        &self,
+        kind: grants::Kind,
+        runner: Arc<dyn Runner>,
+    ) -> Result<u64, OwnershipError> {
+        let shared = &self.shared;
+        let known = shared
+            .state
+            .lock()
+            .runners
+            .offered
+            .entry(kind.clone())
+            .or_insert(runner.clone())
+            .clone();
+        if known.messages() != runner.messages() {
+            return Err(OwnershipError::OtherType(kind.name().to_string()));
+        }
+        let offered = async {
+            let mut lapsed = None;
+            loop {
+                let session =
+                    shared.until(|it| it.session().filter(|id| Some(*id) != lapsed)).await;
+                match shared.links.decide(Command::Offer { session, kind: kind.clone() }).await {
+                    Ok(index) => {
+                        shared.catch_up(index).await;
+                        return Ok(index);
+                    }
+                    Err(Refusal::Outdated) => lapsed = Some(session),
+                    Err(why) => return Err(why),
+                }
+            }
+        };
+        self.in_time(offered, OwnershipError::Unknown).await?.map_err(|why| {
+            if Arc::ptr_eq(&known, &runner) {
+                shared.state.lock().runners.offered.remove(&kind);
+            }
+            match (why, &kind) {
+                (Refusal::Shards(existing), grants::Kind::Entities(name, wanted)) => {
+                    OwnershipError::Shards { name: name.to_string(), existing, wanted: *wanted }
+                }
+                (why, _) => OwnershipError::refused(kind.name(), why),
+            }
+        })
+    }
+
+    /// Proposes a command that creates the row of a name. Returns its index.
+    async fn create(&self, name: &Name, command: Command) -> Result<u64, OwnershipError> {
+        match self.shared.links.decide_once(command, Instant::now() + self.shared.patience()).await
+        {
+            Answer::Done(index) => Ok(index),
+            Answer::Refused(why) => Err(OwnershipError::refused(name, why)),
+            Answer::NotExecuted => Err(OwnershipError::NoQuorum),
+            Answer::Unknown => Err(OwnershipError::Unknown),
+        }
+    }
+
+    /// Reads the table when it has all commands that were committed before this call.
+    async fn read<R>(&self, read: impl FnOnce(&Grants) -> R) -> Result<R, OwnershipError> {
+        let current = async {
+            let index = self.shared.links.insist(|| Request::Index).await;
+            self.shared.catch_up(index.map_err(|_| OwnershipError::NoQuorum)?).await;
+            Ok(read(&self.shared.state.lock().table))
+        };
+        self.in_time(current, OwnershipError::NoQuorum).await?
+    }
+
+    async fn created(&self, key: &Key) -> Result<Option<u64>, OwnershipError> {
+        self.read(|table| table.rows().get(key).map(|row| row.created)).await
+    }
+
+    async fn session(&self) -> Result<SessionId, OwnershipError> {
+        self.in_time(self.shared.until(|state| state.session()), OwnershipError::NoQuorum).await
+    }
+
+    async fn in_time<F: Future>(
+        &self,
+        work: F,
+        late: OwnershipError,
+    ) -> Result<F::Output, OwnershipError> {
+        timeout(self.shared.patience(), work).await.map_err(|_| late)
+    }
+
+    fn address<M: RemoteMessage>(&self, key: Key, since: u64) -> Address<M> {
+        Address::owned(self.shared.whereabouts(key, since))
+    }
+}
+
+fn checked(name: &str) -> Result<Name, OwnershipError> {
+    if name.is_empty() {
+        return Err(OwnershipError::invalid("name", "it is empty"));
+    }
+    Name::new(name).map_err(|why| OwnershipError::invalid("name", why))
+}
+
+/// Returns whether the row that was created at this index has been removed.
+fn has_ended(table: &Grants, key: &Key, created: u64) -> bool {
+    table.index() >= created && table.rows().get(key).is_none_or(|row| row.created != created)
+}
+
+impl fmt::Debug for Ownership {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Ownership")
+            .field("node", &self.shared.links.me)
+            .field("has_lease", &self.has_lease())
+            .field("leader", &self.leader())
+            .finish()
+    }
+}

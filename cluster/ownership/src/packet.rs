@@ -1,0 +1,70 @@
+//! The packets that the nodes of an ownership exchange.
+
+use serde::{Deserialize, Serialize};
+use umbel_grants::{Refusal, SessionId};
+use umbel_protocol::NodeName;
+
+/// A packet from one node to another, or to itself.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Packet {
+    Status(Status),
+    Request { group: u64, id: u64, request: Request },
+    Answer { id: u64, answer: Answer },
+    Update { group: u64, update: Update },
+}
+
+/// The state of a node, which it announces after each change and once a second.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Status {
+    /// The id of the node's disk, if it has one that works.
+    pub(crate) disk: Option<u64>,
+    /// True if the disk has the log of a group.
+    pub(crate) has_log: bool,
+    /// The group whose table the node follows.
+    pub(crate) group: Option<u64>,
+    /// The index of the node's copy of the table.
+    pub(crate) index: u64,
+    pub(crate) leads: Option<Reign>,
+    /// The voters, if the node leads them.
+    pub(crate) voters: Vec<NodeName>,
+    pub(crate) is_leaving: bool,
+}
+
+/// The time in which one node leads a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reign {
+    /// The id of the group: the time at which it was formed, in microseconds.
+    pub(crate) group: u64,
+    pub(crate) number: u64,
+}
+
+/// A request to the leader.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Executes an encoded command.
+    Propose(Vec<u8>),
+    Renew(SessionId),
+    /// Asks for an index that includes every command that is committed now.
+    Index,
+    /// Asks for all updates of the table after this index. It has no answer.
+    Follow(u64),
+}
+
+/// An answer of the leader.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    /// The request has succeeded at this index of the table.
+    Done(u64),
+    Refused(Refusal),
+    /// The node does not lead, or is busy. The request was and will not be executed.
+    NotExecuted,
+    /// The request may have been executed, or may be later.
+    Unknown,
+}
+
+/// A part of the table, from the leader.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Update {
+    Commands { after: u64, commands: Vec<Vec<u8>> },
+    Snapshot { index: u64, offset: u64, part: Vec<u8>, is_last: bool },
+}

@@ -1,0 +1,91 @@
+//! The runner of singletons, claimed names and spawned actors.
+
+use std::any::TypeId;
+use std::sync::{Arc, OnceLock};
+
+use futures_util::future::BoxFuture;
+use serde::de::DeserializeOwned;
+use umbel_actors::codec::{self, DecodeError, Limits};
+use umbel_actors::owned::{Grant, Stamp};
+use umbel_actors::supervision::contained;
+use umbel_actors::{Address, ChildSpec, RemoteMessage, Restart, System, rendezvous};
+use umbel_grants::{self as grants, Purpose};
+
+use super::Ownable;
+use crate::holding::{Holding, Runner, States};
+use crate::supervised::Supervised;
+use crate::task::on_drop;
+
+/// A function that declares an actor, from its name and its encoded arguments.
+type Declare<M> =
+    dyn Fn(&System, String, Vec<u8>) -> Result<ChildSpec<Address<M>>, DecodeError> + Send + Sync;
+
+/// The runner of one kind of actors.
+pub(crate) struct ActorRunner<M: RemoteMessage> {
+    declare: Box<Declare<M>>,
+    /// The outcome of the first start, for the caller of a claim.
+    pub(crate) first_start: OnceLock<Result<(), String>>,
+}
+
+impl<M: RemoteMessage> ActorRunner<M> {
+    pub(crate) fn new<A: DeserializeOwned, O: Ownable<Form, Message = M>, Form>(
+        make: impl Fn(A) -> O + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let make = Arc::new(make);
+        let declare = move |system: &System, name, arguments: Vec<u8>| {
+            let (make, decode) =
+                (make.clone(), move || codec::decode(&arguments, Limits::default()));
+            decode()?;
+            Ok(O::declare(system, name, move || make(decode().expect("they were decoded before"))))
+        };
+        Arc::new(Self { declare: Box::new(declare), first_start: OnceLock::new() })
+    }
+
+    async fn hold(&self, holding: &Holding) -> Result<(), String> {
+        let Holding { shared, key, row, epoch, lease, .. } = holding;
+        // Another group counts its epochs anew.
+        let group = shared.state.lock().table.group().unwrap_or_default();
+        let name = rendezvous::place(key.name.as_str().as_bytes()) ^ rendezvous::mixed(group);
+        let stamp = Stamp { name, epoch: *epoch };
+        shared.node.fence(stamp);
+        let grant = Grant::new(lease.clone(), Some(stamp));
+        let _revoke = on_drop(|| grant.revoke());
+        let arguments = match &row.purpose {
+            Purpose::Claimed { .. } => Vec::new(),
+            Purpose::Placed { arguments, .. } => arguments.clone(),
+        };
+        let restart = match row.policy.restart {
+            grants::Restart::Permanent => Restart::Permanent,
+            grants::Restart::Transient => Restart::Transient,
+            grants::Restart::Temporary => Restart::Temporary,
+        };
+        let system = shared.node.system();
+        let child = contained::run(|| (self.declare)(system, format!("{key}@{epoch}"), arguments))?;
+        let child = child.map_err(|why| format!("its arguments cannot be decoded: {why}"))?;
+        let started = tokio::select! {
+            biased;
+            _ = holding.next_order() => return Ok(()),
+            started = Supervised::start(system, child, restart, grant.clone()) => started,
+        };
+        self.first_start.get_or_init(|| started.as_ref().map(drop).map_err(String::clone));
+        shared.changed.send_replace(());
+        let (actor, events) = started?;
+        let deadline = tokio::select! {
+            biased;
+            ended = actor.ended(events) => return ended,
+            deadline = holding.serve(actor.id) => deadline,
+        };
+        actor.finish(deadline).await;
+        Ok(())
+    }
+}
+
+impl<M: RemoteMessage> Runner for ActorRunner<M> {
+    fn run<'a>(&'a self, holding: &'a Holding, _: States) -> BoxFuture<'a, Result<States, String>> {
+        Box::pin(async { self.hold(holding).await.map(|()| States::new()) })
+    }
+
+    fn messages(&self) -> TypeId {
+        TypeId::of::<M>()
+    }
+}

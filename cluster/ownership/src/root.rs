@@ -1,0 +1,101 @@
+//! The task that runs all parts of a node's ownership.
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep};
+use umbel_cluster::ExtensionHandle;
+use umbel_grants::Grants;
+
+use crate::packet::Status;
+use crate::shared::Shared;
+use crate::task::on_drop;
+use crate::voter::Voter;
+use crate::{follower, inbox, session, supervised};
+
+/// Interval at which a node looks for the leader of another group.
+const RIVAL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Runs until the node stops, or until the sender of `started` is dropped unused.
+pub(crate) async fn run(
+    shared: Arc<Shared>,
+    handle: ExtensionHandle,
+    mut voter: Option<Voter>,
+    started: oneshot::Receiver<()>,
+) {
+    let system = shared.node.system();
+    let Ok(inbox) = inbox::start(&shared).await else { return };
+    shared.node.set_owner(Arc::<Shared>::downgrade(&shared));
+    *shared.links.handle.write() = Some(handle);
+    let _end = on_drop(|| {
+        inbox.stop();
+        shared.links.handle.write().take();
+        // The user's constructors may hold the ownership, which would then never be freed.
+        let runners = std::mem::take(&mut shared.state.lock().runners);
+        drop(runners);
+    });
+    let mut stopped = pin!(async {
+        tokio::select! {
+            biased;
+            () = system.stopped() => {}
+            Err(_) = started => {}
+        }
+    });
+    loop {
+        let vote = async {
+            let Some(voter) = &mut voter else { return pending().await };
+            voter.run(&shared).await;
+        };
+        // In random order: a busy part could use up the task's budget before each later one.
+        let yields = tokio::select! {
+            () = &mut stopped => false,
+            () = session::run(&shared, supervised::export(system, &inbox)) => false,
+            () = shared.links.run() => false,
+            () = follower::run(&shared) => false,
+            () = vote => false,
+            () = outranked(&shared) => true,
+        };
+        if let Some(voter) = voter.take() {
+            voter.stop().await;
+        }
+        if !yields {
+            return;
+        }
+        tracing::warn!(target: "umbel", "this development node gives up its quorum and joins another one");
+        shared.state.lock().table = Grants::default();
+        shared.links.update(|it| *it = Status { is_leaving: it.is_leaving, ..Status::default() });
+        // Without a disk the node still works, and does not vote.
+        voter = Voter::temporary(&shared).await.ok();
+    }
+}
+
+/// Returns when a development node meets a group that is older than its own, or that has outlived
+/// it. Any other node only reports a second group.
+async fn outranked(shared: &Shared) {
+    let (mut led_at, mut reported) = (Instant::now(), None);
+    loop {
+        sleep(RIVAL_INTERVAL).await;
+        if shared.links.leader.borrow().is_some() {
+            led_at = Instant::now();
+        }
+        let Some(own) = shared.links.own().group else { continue };
+        let leaders = shared.links.present().into_iter();
+        let groups = leaders.filter_map(|(node, status)| Some((status.leads?.group, node)));
+        let Some((group, leader)) = groups.filter(|(group, _)| *group != own).min() else {
+            continue;
+        };
+        if shared.is_dev() {
+            if group < own || leader == shared.links.me || led_at.elapsed() > shared.lease {
+                return;
+            }
+        } else if reported.replace(group) != Some(group) {
+            tracing::error!(
+                target: "umbel", %leader,
+                "a second quorum exists, so owned actors can run twice: name the same voters on every node"
+            );
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The task that keeps a node's session and its lease.
+
+use std::future::pending;
+use std::sync::Arc;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use tokio::time::{Instant, sleep, sleep_until};
+use umbel_actors::owned::Lease;
+use umbel_grants::{Changed, Command, Enrolment, SessionId, Tenure};
+use umbel_protocol::NodeId;
+
+use crate::holdings::Holdings;
+use crate::packet::{Answer, Request};
+use crate::shared::Shared;
+use crate::task::on_drop;
+
+/// Opens a session, and another one whenever it has lapsed, until the node leaves.
+pub(crate) async fn run(shared: &Arc<Shared>, inbox: u64) {
+    while !shared.links.own().is_leaving {
+        let (node, profile) = (shared.node.id(), shared.node.profile().clone());
+        let enrolment = Enrolment { node: node.clone(), profile, lease: shared.lease, inbox };
+        match shared.links.decide(Command::Enrol(enrolment)).await {
+            Ok(index) => keep(shared, SessionId(index), &node).await,
+            Err(why) => {
+                tracing::error!(target: "umbel", %why, "the voters refused a session for this node");
+                sleep(shared.lease).await;
+            }
+        }
+    }
+    pending().await
+}
+
+/// Runs this node's actors until the session lapses.
+async fn keep(shared: &Arc<Shared>, session: SessionId, node: &NodeId) {
+    let origin = Instant::now();
+    let lease = Lease::new(origin);
+    let set = |holdings| {
+        shared.update(|state| {
+            state.holdings = holdings;
+            Changed::AnyRow
+        });
+    };
+    let _end = on_drop(|| set(None));
+    let serve = async {
+        shared.until(|it| (lease.is_valid() && it.table.index() >= session.0).then_some(())).await;
+        set(Some(Holdings::new(session, lease.clone())));
+        let kinds: Vec<_> = shared.state.lock().runners.offered.keys().cloned().collect();
+        for kind in kinds {
+            let offer = Command::Offer { session, kind: kind.clone() };
+            if let Err(why) = shared.links.decide(offer).await {
+                tracing::warn!(target: "umbel", ?kind, %why, "this node cannot offer a kind again");
+            }
+        }
+        pending().await
+    };
+    tokio::select! {
+        biased;
+        () = renew(shared, session, node, (origin, &lease)) => {}
+        () = serve => {}
+    }
+    if !shared.links.own().is_leaving {
+        tracing::warn!(target: "umbel", %node, "this node has lost its lease: it kills its owned actors");
+    }
+}
+
+/// Renews the lease until it lapses, or until the node is another incarnation. Other nodes then no
+/// longer reach the actors of this session.
+async fn renew(
+    shared: &Shared,
+    session: SessionId,
+    node: &NodeId,
+    (origin, lease): (Instant, &Lease),
+) {
+    let mut tenure = Tenure::new(origin.elapsed(), shared.lease);
+    let mut renewals = FuturesUnordered::new();
+    while !tenure.has_lapsed(origin.elapsed()) && shared.node.id() == *node {
+        if let Some(renewal) = tenure.renew(origin.elapsed()) {
+            renewals
+                .push(async move { (renewal, shared.links.ask(Request::Renew(session)).await) });
+        }
+        tokio::select! {
+            biased;
+            Some((renewal, answer)) = renewals.next() => match answer {
+                Answer::Done(_) => {
+                    tenure.confirmed(origin.elapsed(), renewal);
+                    lease.set_end(tenure.acts_until());
+                }
+                Answer::Refused(_) => return,
+                Answer::NotExecuted | Answer::Unknown => {}
+            },
+            () = sleep_until(origin + tenure.wakes_at()) => {}
+        }
+    }
+}

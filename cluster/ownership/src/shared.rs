@@ -1,0 +1,136 @@
+//! The state that all parts of a node's ownership share.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use umbel_actors::owned::Whereabouts;
+use umbel_actors::wire::ActorPath;
+use umbel_cluster::{Node, Owner};
+use umbel_grants::{Changed, Grants, Key, Kind, SessionId};
+use umbel_protocol::NodeName;
+
+use crate::holding::Runner;
+use crate::holdings::Holdings;
+use crate::leave;
+use crate::links::Links;
+use crate::routes::{self, Routes, View};
+
+/// Interval at which a condition is checked again although the state has not changed. It may depend
+/// on the links.
+const RECHECK: Duration = Duration::from_millis(50);
+
+/// The state that all parts of a node's ownership share.
+pub(crate) struct Shared {
+    pub(crate) node: Node,
+    pub(crate) lease: Duration,
+    /// The nodes that form the quorum. Empty on a development node.
+    pub(crate) first_voters: BTreeSet<NodeName>,
+    pub(crate) runtime: Handle,
+    pub(crate) links: Arc<Links>,
+    pub(crate) state: Mutex<State>,
+    pub(crate) changed: watch::Sender<()>,
+}
+
+/// The copy of the table, and everything that follows it.
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) table: Grants,
+    /// Present while this node has a lease.
+    pub(crate) holdings: Option<Holdings>,
+    pub(crate) routes: Routes,
+    pub(crate) runners: Runners,
+}
+
+/// The actors that this node can run.
+#[derive(Default)]
+pub(crate) struct Runners {
+    pub(crate) offered: BTreeMap<Kind, Arc<dyn Runner>>,
+    /// The actors of the claims in progress, by their tokens.
+    pub(crate) claimed: BTreeMap<u64, Arc<dyn Runner>>,
+}
+
+impl State {
+    pub(crate) fn session(&self) -> Option<SessionId> {
+        self.holdings.as_ref().map(|holdings| holdings.session)
+    }
+}
+
+impl Shared {
+    pub(crate) fn is_dev(&self) -> bool {
+        self.first_voters.is_empty()
+    }
+
+    /// Returns the time for which a caller waits. It is enough for an election and an expiry.
+    pub(crate) fn patience(&self) -> Duration {
+        self.lease + Duration::from_secs(6)
+    }
+
+    pub(crate) fn index(&self) -> u64 {
+        self.state.lock().table.index()
+    }
+
+    /// Changes the state, and makes routes and actors agree with the affected rows.
+    pub(crate) fn update(self: &Arc<Self>, change: impl FnOnce(&mut State) -> Changed) {
+        let mut state = self.state.lock();
+        let changed = change(&mut state);
+        let State { table, holdings, routes, runners } = &mut *state;
+        let mut keys = BTreeSet::new();
+        match changed {
+            Changed::NoRow => {}
+            Changed::Row(key) => keys.extend([key]),
+            Changed::AnyRow => {
+                holdings.take_if(|it| !table.sessions().contains_key(&it.session));
+                let held = holdings.iter().flat_map(Holdings::keys);
+                keys.extend(table.rows().keys().chain(routes.keys()).chain(held).cloned());
+            }
+        }
+        let view = View { shared: self, table, has_lease: holdings.is_some() };
+        for key in keys {
+            let left = routes.follow(&view, &key);
+            if let Some(holdings) = holdings {
+                holdings.mark(self, table, &key, left);
+                holdings.follow(self, table, &key, runners);
+            }
+        }
+        drop(state);
+        self.changed.send_replace(());
+    }
+
+    /// Waits until `check` returns a value.
+    pub(crate) async fn until<R>(&self, mut check: impl FnMut(&State) -> Option<R>) -> R {
+        let mut changed = self.changed.subscribe();
+        loop {
+            if let Some(value) = check(&self.state.lock()) {
+                return value;
+            }
+            let _ = timeout(RECHECK, changed.changed()).await;
+        }
+    }
+
+    /// Waits until the copy of the table has the command with this index.
+    pub(crate) async fn catch_up(&self, index: u64) {
+        self.until(|state| (state.table.index() >= index).then_some(())).await;
+    }
+
+    /// Returns the whereabouts of a row that existed at the index `since`.
+    pub(crate) fn whereabouts(&self, key: Key, since: u64) -> Arc<Whereabouts> {
+        let State { table, holdings, routes, .. } = &mut *self.state.lock();
+        routes.get(&View { shared: self, table, has_lease: holdings.is_some() }, key, since)
+    }
+}
+
+impl Owner for Shared {
+    fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {
+        routes::parse(path).map(|(key, since)| self.whereabouts(key, since))
+    }
+
+    fn hand_over(&self) -> BoxFuture<'_, ()> {
+        Box::pin(leave::hand_over(self))
+    }
+}
