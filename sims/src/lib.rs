@@ -57,12 +57,16 @@ mod fault;
 mod host;
 mod invariants;
 mod judge;
+#[cfg(feature = "command")]
+mod leases;
 mod machine;
 mod mutant;
 mod network;
 #[cfg(feature = "command")]
 mod office;
 mod outcome;
+#[cfg(feature = "command")]
+mod owners;
 mod progress;
 mod record;
 mod run;

@@ -57,6 +57,20 @@ pub enum Mutant {
     Uncontained,
     /// A full queue of events loses the oldest one, although its publisher is told of no loss.
     DropsEvents,
+    /// A task of an owned actor acts after the actor's end.
+    Zombie,
+    /// All holders of a name use the same epoch.
+    SameEpoch,
+    /// An owned actor sends late messages without its stamp.
+    NoFence,
+    /// A node answers with the holder that it has read before.
+    StaleRead,
+    /// A spawned actor is not started again when its node dies.
+    StaysDown,
+    /// A sender swaps two messages to an entity.
+    Reorders,
+    /// Entities leave their states behind when they move.
+    Amnesia,
 }
 
 impl Mutant {
@@ -109,6 +123,13 @@ impl Mutant {
     /// additions.
     pub const OF_RELOAD: [Self; 4] = [Self::Abrupt, Self::Rash, Self::Leftover, Self::DropsEvents];
 
+    /// The mutants of the application of owned actors under faults.
+    pub const OF_OWNERSHIP: [Self; 5] =
+        [Self::Zombie, Self::SameEpoch, Self::NoFence, Self::StaleRead, Self::StaysDown];
+
+    /// The mutants of the application of owned actors during planned moves.
+    pub const OF_SHARDING: [Self; 2] = [Self::Reorders, Self::Amnesia];
+
     /// Returns the name of the invariant that must catch this mutant.
     #[must_use]
     pub fn caught_by(self) -> &'static str {
@@ -129,6 +150,13 @@ impl Mutant {
             Self::Abrupt => "sure-calls",
             Self::Rash => "old-serves",
             Self::Leftover => "no-leftovers",
+            Self::Zombie => "one-holder",
+            Self::SameEpoch => "epochs-grow",
+            Self::NoFence => "fenced",
+            Self::StaleRead => "names-linearizable",
+            Self::StaysDown => "returns",
+            Self::Reorders => "order-kept",
+            Self::Amnesia => "nothing-lost",
         }
     }
 }

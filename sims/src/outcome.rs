@@ -104,7 +104,7 @@ impl fmt::Display for Outcome {
             "FAIL {scenario} seed={seed} invariant={invariant} at={at_seconds:.3}s trace={trace}"
         )?;
         writeln!(f, "  {what}")?;
-        if self.scenario != Decisions::NAME {
+        if ![Decisions::NAME, "leases"].contains(&scenario.as_str()) {
             let faults = serde_json::to_string(&self.faults).map_err(|_| fmt::Error)?;
             writeln!(f, "faults: {faults}")?;
         }

@@ -13,7 +13,10 @@ use crate::decisions::{self, Decisions};
 use crate::fault::{Faults, Planned};
 use crate::mutant::Mutant;
 use crate::outcome::Outcome;
+use crate::twice;
 use crate::world::World;
+#[cfg(feature = "command")]
+use crate::{leases, owners};
 
 /// A scenario, which is run with many seeds.
 #[derive(Clone, Copy, Debug)]
@@ -28,7 +31,13 @@ pub struct Scenario {
 #[derive(Clone, Copy, Debug)]
 enum Kind {
     Decisions(Option<decisions::Mutant>),
-    World { world: fn(u64) -> World, mutants: &'static [Mutant], planted: Option<Mutant> },
+    #[cfg(feature = "command")]
+    Leases(Option<leases::Mutant>),
+    World {
+        world: fn(u64) -> World,
+        mutants: &'static [Mutant],
+        planted: Option<Mutant>,
+    },
 }
 
 /// Options of a run.
@@ -71,6 +80,24 @@ pub fn scenarios() -> Vec<Scenario> {
             about: "the cluster's state machines alone: three to five nodes, 20 seconds, up to twelve faults",
             kind: Kind::Decisions(None),
         },
+        #[cfg(feature = "command")]
+        Scenario {
+            name: owners::OWNERSHIP,
+            about: "three whole nodes for 15 seconds, a singleton, a unique name, entities; five faults",
+            kind: Kind::of(owners::ownership, &Mutant::OF_OWNERSHIP),
+        },
+        #[cfg(feature = "command")]
+        Scenario {
+            name: owners::SHARDING,
+            about: "the same application while nodes leave and return; no message may be lost",
+            kind: Kind::of(owners::sharding, &Mutant::OF_SHARDING),
+        },
+        #[cfg(feature = "command")]
+        Scenario {
+            name: leases::NAME,
+            about: "the state machines of ownership alone: pauses, drifting clocks, deposed leaders",
+            kind: Kind::Leases(None),
+        },
     ]
 }
 
@@ -92,6 +119,8 @@ impl Scenario {
     pub fn mutants(&self) -> Vec<String> {
         match self.kind {
             Kind::Decisions(_) => named(&decisions::Mutant::ALL),
+            #[cfg(feature = "command")]
+            Kind::Leases(_) => named(&leases::Mutant::ALL),
             Kind::World { mutants, .. } => named(mutants),
         }
     }
@@ -102,6 +131,8 @@ impl Scenario {
         let at = self.mutants().iter().position(|mutant| mutant == name)?;
         match &mut self.kind {
             Kind::Decisions(planted) => *planted = Some(decisions::Mutant::ALL[at]),
+            #[cfg(feature = "command")]
+            Kind::Leases(planted) => *planted = Some(leases::Mutant::ALL[at]),
             Kind::World { mutants, planted, .. } => *planted = Some(mutants[at]),
         }
         Some(self)
@@ -125,8 +156,8 @@ impl Scenario {
         match self.world(seed, options) {
             Some(world) => world.run(),
             None => {
-                let outcome = self.decisions(options.keep_lines).run(seed);
-                if outcome.ok { outcome } else { self.decisions(true).run(seed) }
+                let outcome = self.run_machines(seed, options.keep_lines);
+                if outcome.ok { outcome } else { self.run_machines(seed, true) }
             }
         }
     }
@@ -136,7 +167,7 @@ impl Scenario {
     pub fn run_once(&self, seed: u64, options: &Options) -> Outcome {
         match self.world(seed, options) {
             Some(world) => world.run_once(),
-            None => self.decisions(options.keep_lines).run(seed),
+            None => self.run_machines(seed, options.keep_lines),
         }
     }
 
@@ -145,7 +176,7 @@ impl Scenario {
     pub fn run_twice(&self, seed: u64, options: &Options) -> Outcome {
         match self.world(seed, options) {
             Some(world) => world.run_twice(),
-            None => self.decisions(options.keep_lines).run_twice(seed),
+            None => twice::twice(options.keep_lines, |it| self.run_machines(seed, it.keep_lines)),
         }
     }
 
@@ -161,12 +192,17 @@ impl Scenario {
         Some(if options.keep_lines { world.keep_lines() } else { world })
     }
 
-    fn decisions(&self, keep_lines: bool) -> Decisions {
+    /// Runs a scenario of state machines alone.
+    fn run_machines(&self, seed: u64, keep_lines: bool) -> Outcome {
+        #[cfg(feature = "command")]
+        if let Kind::Leases(mutant) = self.kind {
+            return leases::run(seed, mutant, keep_lines);
+        }
         let mut decisions = Decisions::new();
         if let Kind::Decisions(Some(mutant)) = self.kind {
             decisions = decisions.mutant(mutant);
         }
-        if keep_lines { decisions.keep_lines() } else { decisions }
+        if keep_lines { decisions.keep_lines() } else { decisions }.run(seed)
     }
 }
 

@@ -67,6 +67,34 @@ fn every_mutant_of_services_and_modules_is_caught_by_its_invariant() {
     all_are_caught("reload", &umbel_sims::Mutant::OF_RELOAD);
 }
 
+#[cfg(feature = "command")]
+#[test]
+fn every_mutant_of_owned_actors_is_caught_by_its_invariant() {
+    all_are_caught("ownership", &umbel_sims::Mutant::OF_OWNERSHIP);
+    all_are_caught("sharding", &umbel_sims::Mutant::OF_SHARDING);
+}
+
+#[cfg(feature = "command")]
+#[test]
+fn every_mutant_of_leases_is_caught_by_its_invariant() {
+    let leases = Scenario::named("leases").expect("it is in the list");
+    for mutant in leases.mutants() {
+        let invariant = match mutant.as_str() {
+            "ReusedEpoch" => "epochs-grow",
+            "ForgottenGrant" => "returns",
+            "LostYield" | "PingPong" => "moves-end",
+            _ => "one-holder",
+        };
+        let scenario = leases.mutant(&mutant).expect("it has it");
+        let seed = (0..500).find(|seed| {
+            let outcome = scenario.run_once(*seed, &Options::default());
+            outcome.violations.iter().any(|one| one.invariant == invariant)
+        });
+        let seed = seed.unwrap_or_else(|| panic!("{mutant} is never caught by {invariant}"));
+        println!("{mutant}: {invariant}, seed {seed}");
+    }
+}
+
 #[test]
 fn planted_randomness_is_caught_by_running_a_seed_twice() {
     let scenario = Decisions::new().mutant(Mutant::HashOrder);

@@ -1,0 +1,173 @@
+//! One process of the scenario `leases`: a thin shell around the state machines.
+
+use std::time::Duration;
+
+use umbel_grants::{
+    Command, Enrolment, Grants, Key, Kind, Leases, Name, Plan, Renewal, SessionId, Tenure, Verdict,
+};
+use umbel_protocol::{NodeId, Profile};
+
+use super::Mutant;
+
+const LEASE: Duration = Duration::from_secs(4);
+
+/// Interval at which a node proposes all commands that its table still lacks.
+const PROPOSE_INTERVAL: Duration = Duration::from_millis(250);
+
+/// One process.
+pub(super) struct Node {
+    id: NodeId,
+    mutant: Option<Mutant>,
+    pub(super) table: Grants,
+    session: Option<(SessionId, Tenure)>,
+    /// The number of sessions that have ended. The node finds its next one by it.
+    lapses: u64,
+    reign: Option<(u64, Leases, Plan)>,
+    proposes_at: Duration,
+    pub(super) is_leaving: bool,
+}
+
+impl Node {
+    pub(super) fn new(id: NodeId, mutant: Option<Mutant>) -> Self {
+        let (table, session, lapses, reign, proposes_at, is_leaving) = Default::default();
+        Self { id, mutant, table, session, lapses, reign, proposes_at, is_leaving }
+    }
+
+    /// Applies the next command of the log.
+    pub(super) fn apply(&mut self, clock: Duration, command: &Command) {
+        let index = self.table.index() + 1;
+        match command {
+            Command::Lead { group } => {
+                let is_own = *group == self.id.incarnation.0;
+                self.reign = is_own.then(|| (index, Leases::new(index), Plan::default()));
+            }
+            Command::Enrol(it) if it.node == self.id && it.inbox == self.lapses => {
+                self.session.get_or_insert_with(|| (SessionId(index), Tenure::new(clock, LEASE)));
+            }
+            _ => {}
+        }
+        let _ = self.table.apply(index, command.clone());
+    }
+
+    /// Returns the command that begins a reign of this process.
+    pub(super) fn lead(&self) -> Command {
+        Command::Lead { group: self.id.incarnation.0 }
+    }
+
+    /// Returns the reign that this node believes to have.
+    pub(super) fn reign(&self) -> Option<u64> {
+        self.reign.as_ref().map(|(reign, ..)| *reign)
+    }
+
+    /// Returns the session if this node may act.
+    pub(super) fn lease(&self, clock: Duration) -> Option<SessionId> {
+        self.session.as_ref().filter(|(_, tenure)| clock < tenure.acts_until()).map(|(id, _)| *id)
+    }
+
+    /// Returns the rows for which this node acts, with their epochs.
+    pub(super) fn acts(&self, session: SessionId) -> impl Iterator<Item = (&Key, u64)> {
+        self.table.rows().iter().filter_map(move |(key, row)| {
+            let grant = row.grant?;
+            match (grant.moving, self.mutant) {
+                (Some(it), Some(Mutant::EagerShard)) if it.to == session => Some((key, it.index)),
+                _ if grant.session != session || grant.moving.is_some() => None,
+                (_, Some(Mutant::ReusedEpoch)) => Some((key, row.created)),
+                _ => Some((key, grant.epoch)),
+            }
+        })
+    }
+
+    /// Returns a renewal if one is due.
+    pub(super) fn renewal(&mut self, clock: Duration) -> Option<(SessionId, Renewal)> {
+        self.lapses += u64::from(self.session.take_if(|(_, it)| it.has_lapsed(clock)).is_some());
+        let (session, tenure) = self.session.as_mut()?;
+        Some((*session, tenure.renew(clock)?))
+    }
+
+    /// Returns whether this node, as the leader, confirms a renewal.
+    pub(super) fn confirms(&mut self, clock: Duration, session: SessionId) -> bool {
+        let clock = self.clock_of_leases(clock);
+        let Some((_, leases, _)) = &mut self.reign else { return false };
+        leases.renew(clock, &self.table, session) == Verdict::Confirmed
+    }
+
+    pub(super) fn confirmed(&mut self, clock: Duration, session: SessionId, mut renewal: Renewal) {
+        if self.mutant == Some(Mutant::LateStop) {
+            renewal.sent = clock;
+        }
+        if let Some((_, tenure)) = self.session.as_mut().filter(|(own, _)| *own == session) {
+            tenure.confirmed(clock, renewal);
+        }
+    }
+
+    /// Returns the commands that this node proposes now.
+    pub(super) fn proposals(&mut self, clock: Duration) -> Vec<Command> {
+        let counted = self.clock_of_leases(clock);
+        let leases = self.reign.as_mut().map(|(_, leases, _)| leases);
+        let mut commands = leases.map(|it| it.expire(counted, &self.table)).unwrap_or_default();
+        if clock >= self.proposes_at {
+            self.proposes_at = clock + PROPOSE_INTERVAL;
+            self.plan(clock, &mut commands);
+            self.hold(clock, &mut commands);
+        }
+        commands.retain(|command| match (command, self.mutant) {
+            (Command::Yield { .. }, Some(Mutant::LostYield)) => false,
+            (Command::Assign { .. }, Some(Mutant::ForgottenGrant)) => clock < LEASE,
+            _ => true,
+        });
+        commands
+    }
+
+    fn plan(&mut self, clock: Duration, commands: &mut Vec<Command>) -> Option<()> {
+        let counted = self.clock_of_leases(clock);
+        let (_, leases, plan) = self.reign.as_mut()?;
+        let responsive = leases.responsive(counted, &self.table);
+        commands.extend(plan.step(clock, &self.table, &responsive));
+        if self.mutant == Some(Mutant::PingPong) {
+            let (key, row) = self.table.rows().first_key_value()?;
+            let grant = row.grant?;
+            let to = responsive.into_iter().find(|session| *session != grant.session)?;
+            commands.push(Command::Move { key: key.clone(), epoch: grant.epoch, to });
+        }
+        Some(())
+    }
+
+    fn hold(&mut self, clock: Duration, commands: &mut Vec<Command>) -> Option<()> {
+        if self.session.is_none() {
+            let (node, profile) = (self.id.clone(), Profile::default());
+            commands.push(Command::Enrol(Enrolment {
+                node,
+                profile,
+                lease: LEASE,
+                inbox: self.lapses,
+            }));
+        }
+        let session = self.lease(clock)?;
+        let known = self.table.sessions().get(&session)?;
+        if known.kinds.len() < 2 {
+            let kinds = [Kind::Singleton(Name::cut("one")), Kind::Entities(Name::cut("many"), 8)];
+            commands.extend(kinds.map(|kind| Command::Offer { session, kind }));
+        }
+        let mut is_needed = false;
+        for (key, row) in self.table.rows() {
+            let Some(grant) = row.grant.filter(|grant| grant.session == session) else { continue };
+            is_needed |= known.is_leaving && self.table.is_offered(row);
+            if grant.actor.is_none() {
+                commands.push(Command::Opened { key: key.clone(), epoch: grant.epoch, actor: 1 });
+            } else if grant.moving.is_some() {
+                commands.push(Command::Yield { key: key.clone(), epoch: grant.epoch });
+            }
+        }
+        if known.is_leaving && !is_needed {
+            (self.session, self.lapses, self.is_leaving) = (None, self.lapses + 1, false);
+            commands.push(Command::Close { session });
+        } else if self.is_leaving && !known.is_leaving {
+            commands.push(Command::Drain { session });
+        }
+        Some(())
+    }
+
+    fn clock_of_leases(&self, clock: Duration) -> Duration {
+        if self.mutant == Some(Mutant::EarlyExpiry) { 2 * clock } else { clock }
+    }
+}
