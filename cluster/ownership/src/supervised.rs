@@ -50,7 +50,7 @@ impl<M: RemoteMessage> Supervised<M> {
             .events_kept(8)
             .child(child.restart(restart).backoff(BACKOFF));
         let events = supervisor.events();
-        let supervisor = system.supervise(supervisor).await.map_err(|why| why.to_string())?;
+        let supervisor = system.supervise(supervisor).await.map_err(|why| format!("{why:?}"))?;
         Ok((Self { id: export(system, &address), address, supervisor, restart }, events))
     }
 

@@ -1,0 +1,11 @@
+//! Tests of ownership. Most run on a paused clock and a network in memory. Those in `processes` run on
+//! real ones.
+
+mod actors;
+mod cluster;
+mod entities;
+mod fencing;
+mod placed;
+#[cfg(unix)]
+mod processes;
+mod voters;
