@@ -7,6 +7,9 @@
 //! | `dependency.rs` | a dependency that fails and recovers, while the rest of the tree keeps serving |
 //! | `pool.rs` | a connection pool built on a dynamic supervisor, with probes; actors of ractor's trait |
 //! | `two_nodes.rs` | two nodes over mutual TLS: ask, registry, topics, and a node that is refused |
+//! | `singleton.rs` | one actor for the whole cluster, which moves when its node leaves |
+//! | `entities.rs` | up to a million entities that start by their first message, and move with their states |
+//! | `elsewhere.rs` | an actor that is spawned on another node, and returns after that node's death |
 //! | `bank.rs` | a bank on three nodes, tested by simulation: the bug that it finds, and the fix |
 //! | `services.rs` | a service called from another node, with a bounded queue, a fallback and a breaker |
 //! | `ractor_cluster.rs` | a program written for ractor_cluster on Umbel's links; it continues after its peer is killed |
@@ -24,5 +27,6 @@ pub mod readme {}
 #[doc = include_str!("../docs/changing-messages.md")]
 #[doc = include_str!("../docs/kubernetes.md")]
 #[doc = include_str!("../docs/operations.md")]
+#[doc = include_str!("../docs/ownership.md")]
 #[doc = include_str!("../docs/ractor.md")]
 pub mod pages {}

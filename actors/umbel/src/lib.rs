@@ -45,6 +45,7 @@
 //! | feature | adds |
 //! |---|---|
 //! | `cluster` | nodes that reach each other's actors over mutual TLS, with a registry and topics |
+//! | `ownership` | singletons, unique names, remote spawn and sharded entities, each on one node at a time |
 //! | `services` | typed methods behind a queue and workers, called by name, with retries and middleware |
 //! | `modules` | parts of a program that are loaded, reloaded and unloaded while the others run |
 //! | `http` | an HTTP server whose routes can change while it runs |
@@ -176,6 +177,9 @@ pub use umbel_http as http;
 #[cfg(feature = "modules")]
 #[doc(inline)]
 pub use umbel_modules as modules;
+#[cfg(feature = "ownership")]
+#[doc(inline)]
+pub use umbel_ownership as ownership;
 #[cfg(feature = "ractor-cluster")]
 #[doc(inline)]
 pub use umbel_ractor_cluster as ractor_cluster;

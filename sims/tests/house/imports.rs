@@ -34,6 +34,7 @@ const ALL: &[&str] = &[
     "umbel-ractor-cluster",
     "umbel-cluster-services",
     "umbel-cluster-modules",
+    "umbel-grants",
     "umbel-ownership",
     "umbel",
     "umbel-cli",
@@ -163,9 +164,18 @@ const TABLE: &[Member] = &[
         others: None,
     },
     Member {
+        name: "umbel-grants",
+        folder: "cluster/grants",
+        ours: &["umbel-protocol", "umbel-derive"],
+        ours_in_tests: &[],
+        // Pure, like the protocol.
+        others: Some(&["serde", "thiserror"]),
+    },
+    Member {
         name: "umbel-ownership",
         folder: "cluster/ownership",
         ours: &[
+            "umbel-grants",
             "umbel-cluster",
             "umbel-protocol",
             "umbel-actors",
@@ -187,6 +197,7 @@ const TABLE: &[Member] = &[
             "umbel-derive",
             "umbel-http",
             "umbel-modules",
+            "umbel-ownership",
             "umbel-ractor-cluster",
             "umbel-services",
             "umbel-telemetry",
