@@ -15,6 +15,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::runtime::Handle;
 
 use self::ask::Ask;
+use self::owned::Turn;
 use crate::envelope::Refused;
 use crate::error::{AskError, TellError};
 use crate::hooks;
@@ -112,7 +113,7 @@ impl<M: Message> Address<M> {
             }
             Target::Remote(remote) => remote.tell(message).await,
             // Boxed, so that the futures of other tells stay small.
-            Target::Owned(owned) => Box::pin(owned.send(message, &Tell)).await,
+            Target::Owned(owned) => Box::pin(owned.send(message, &Tell, Turn::Tell)).await,
         }
     }
 
@@ -379,7 +380,7 @@ impl<M: Message> PartialEq for Address<M> {
         match (&self.target, &other.target) {
             (Target::Local(a), Target::Local(b)) => Arc::ptr_eq(a, b),
             (Target::Remote(a), Target::Remote(b)) => a.path == b.path,
-            (Target::Owned(a), Target::Owned(b)) => a.path.node == b.path.node,
+            (Target::Owned(a), Target::Owned(b)) => a.name == b.name,
             _ => false,
         }
     }
@@ -392,7 +393,7 @@ impl<M: Message> Hash for Address<M> {
         match &self.target {
             Target::Local(slot) => slot.id.hash(state),
             Target::Remote(remote) => remote.path.hash(state),
-            Target::Owned(owned) => owned.path.node.hash(state),
+            Target::Owned(owned) => owned.name.hash(state),
         }
     }
 }
@@ -402,7 +403,7 @@ impl<M: Message> fmt::Display for Address<M> {
         match &self.target {
             Target::Local(slot) => write!(f, "{}/{}", slot.label, slot.id),
             Target::Remote(remote) => remote.path.fmt(f),
-            Target::Owned(owned) => owned.path.node.fmt(f),
+            Target::Owned(owned) => owned.name.fmt(f),
         }
     }
 }
@@ -417,7 +418,7 @@ impl<M: RemoteMessage> Serialize for Address<M> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let path = match &self.target {
             Target::Remote(remote) => remote.path.clone(),
-            Target::Owned(owned) => owned.path.clone(),
+            Target::Owned(owned) => owned.path(),
             Target::Local(slot) => {
                 wire::with(|wire| wire.export(slot.clone())).ok_or_else(|| {
                     S::Error::custom("an address can travel only in a message to an actor")

@@ -2,6 +2,7 @@
 //! that follow an actor from node to node.
 
 mod grant;
+mod held_back;
 mod whereabouts;
 
 pub use self::grant::{Grant, Lease, Stamp};
@@ -10,7 +11,7 @@ use crate::reply;
 use crate::wire::Unanswered;
 
 /// The reason with which an actor fails when its grant has ended.
-pub(crate) const LEASE_LOST: &str = "lease lost";
+pub const LEASE_LOST: &str = "lease lost";
 
 /// Drops a message that was not handled. Its callers get [`AskError::NoSuchActor`].
 ///

@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use super::{Address, RemoteActor, Target};
+use super::{Address, RemoteActor, Target, Turn};
 use crate::envelope::Refused;
 use crate::error::{AskError, TellError};
 use crate::hooks;
@@ -209,7 +209,7 @@ async fn tell<M: Message, T: Send + 'static>(
 
 /// Sends a request to the holder of an owned actor and waits for the answer.
 async fn follow<M: Message, T: Send + 'static>(
-    owned: &Whereabouts,
+    owned: &Arc<Whereabouts>,
     message: M,
     cell: Arc<ReplyCell<T>>,
 ) -> Result<T, AskError> {
@@ -217,7 +217,7 @@ async fn follow<M: Message, T: Send + 'static>(
     let mut time_out = pin!(time_out(cell.until(), Some(&owned.runtime)));
     tokio::select! {
         biased;
-        sent = owned.send(message, &cell) => sent.map_err(|why| match why {
+        sent = owned.send(message, &cell, Turn::Ask) => sent.map_err(|why| match why {
             TellError::Restarting(_) => AskError::Restarting,
             TellError::Full(_) => AskError::AskedItself,
             why => why.into(),

@@ -1,12 +1,16 @@
 //! Sending to an actor that the cluster owns.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::Instant;
+use futures_util::FutureExt;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, timeout_at};
 
 use super::ask::time_out;
 use super::{Address, Target};
+use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::error::TellError;
 use crate::hooks;
 use crate::message::{Message, RemoteMessage};
@@ -14,9 +18,21 @@ use crate::outgoing::{Outgoing, Sender, Tell};
 use crate::owned::{Grant, Location, Whereabouts};
 use crate::slot::Offer;
 use crate::watch::{Exit, Watch};
+use crate::wire::Unanswered;
 
 /// Interval between two attempts to reach a holder that has not changed. Its link may return.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The position of a message in relation to those that are held back.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Turn {
+    /// Behind them. It joins them if a move takes long.
+    Tell,
+    /// Behind them.
+    Ask,
+    /// The first of them.
+    HeldBack,
+}
 
 impl<M: RemoteMessage> Address<M> {
     /// Creates an address that follows an owned actor.
@@ -53,36 +69,78 @@ impl<M: Message> Address<M> {
         if hooks::is_fenced() {
             return Err(TellError::Fenced(message));
         }
-        whereabouts.send(message, &Tell).await
+        whereabouts.send(message, &Tell, Turn::Tell).await
     }
 }
 
 impl Whereabouts {
     /// Sends a message to the current holder, or waits for the next one.
     pub(super) async fn send<M: Message>(
-        &self,
+        self: &Arc<Self>,
         mut message: M,
         sender: &(impl Sender + Sync),
+        turn: Turn,
     ) -> Result<(), TellError<M>> {
         // Set up after the first failure, because most messages need neither.
         let mut waiting = None;
         loop {
-            let why = match self.attempt(message, sender).await {
+            let is_next = turn == Turn::HeldBack || self.held_back.is_empty();
+            let sent = if is_next {
+                self.attempt(message, sender).await
+            } else {
+                Err(TellError::Restarting(message))
+            };
+            let why = match sent {
                 Err(why @ (TellError::Restarting(_) | TellError::Unreachable { .. })) => why,
                 sent => return sent,
             };
-            let now = Instant::now();
-            match &mut waiting {
-                None => waiting = Some((self.location.subscribe(), now + self.patience)),
-                Some((_, until)) if now >= *until => return Err(why),
-                Some((location, _)) => tokio::select! {
-                    biased;
-                    _ = location.changed() => {}
-                    () = Box::pin(time_out(now + RETRY_INTERVAL, Some(&self.runtime))) => {}
-                },
+            let Some((location, since)) = &mut waiting else {
+                (waiting, message) =
+                    (Some((self.location.subscribe(), Instant::now())), why.into_message());
+                continue;
+            };
+            let waited = Instant::elapsed(since);
+            if waited >= self.patience {
+                return Err(why);
             }
             message = why.into_message();
+            if turn == Turn::Tell && (!is_next || waited >= RETRY_INTERVAL) {
+                let Err(refused) = self.hold_back(message) else { return Ok(()) };
+                message = refused;
+            }
+            tokio::select! {
+                biased;
+                _ = watch::Receiver::changed(location) => {}
+                () = Box::pin(time_out(*since + waited + RETRY_INTERVAL, Some(&self.runtime))) => {}
+            }
         }
+    }
+
+    /// Keeps a message until the move has ended. Returns it if there is no move, or no room.
+    fn hold_back<M: Message>(self: &Arc<Self>, message: M) -> Result<(), M> {
+        if !matches!(self.get(), Location::Moving) {
+            return Err(message);
+        }
+        let (this, until) = (self.clone(), Instant::now() + 2 * self.patience);
+        let send = |message| async move {
+            let send = async { this.send(message, &Tell, Turn::HeldBack).await.is_ok() };
+            // The user's `Serialize` or `Drop` must not end the task that sends the others.
+            if !matches!(
+                AssertUnwindSafe(timeout_at(until, send)).catch_unwind().await,
+                Ok(Ok(true))
+            ) {
+                let why = DeadLetterReason::Refused(Unanswered::NoSuchActor);
+                this.system.dead_letter(DeadLetter::new(this.name.clone(), M::NAME, 1, why));
+            }
+        };
+        if self.held_back.push(message, |message| send(message).boxed())? {
+            let this = self.clone();
+            self.runtime.spawn(async move {
+                this.held_back.flush().await;
+                this.location.send_modify(|_| {});
+            });
+        }
+        Ok(())
     }
 
     async fn attempt<M: Message>(
@@ -111,8 +169,14 @@ impl Whereabouts {
         }
     }
 
-    pub(super) fn try_tell<M: Message>(&self, mut message: M) -> Result<(), TellError<M>> {
+    pub(super) fn try_tell<M: Message>(
+        self: &Arc<Self>,
+        mut message: M,
+    ) -> Result<(), TellError<M>> {
         let location = self.get();
+        if matches!(location, Location::Moving) || self.holds_back() {
+            return self.hold_back(message).map_err(TellError::Restarting);
+        }
         let Location::At(residence) = &location else { return Err(absent(&location, message)) };
         let Some(address) = residence.address() else { return Err(TellError::Closed(message)) };
         message.set_epoch(residence.epoch());
@@ -123,19 +187,46 @@ impl Whereabouts {
         })
     }
 
+    /// Watches the actor, or the next one if it is starting or moving.
     pub(super) fn watch<M: Message>(&self) -> Watch {
-        if let Location::At(residence) = self.get()
-            && let Some(address) = residence.address::<M>()
-        {
-            return address.watch();
+        let mut location = self.location.subscribe();
+        if let Some(watch) = watch_at::<M>(&self.get()) {
+            return watch;
         }
-        Watch::ended(Exit::NoSuchActor)
+        let (mut ended, exit) = oneshot::channel();
+        self.runtime.spawn(async move {
+            let next = async {
+                loop {
+                    location.changed().await.ok()?;
+                    let watch = watch_at::<M>(&location.borrow());
+                    if let Some(watch) = watch {
+                        return Some(watch.await);
+                    }
+                }
+            };
+            tokio::select! {
+                biased;
+                () = ended.closed() => {}
+                exit = next => drop(ended.send(exit.unwrap_or(Exit::NoSuchActor))),
+            }
+        });
+        Watch::new(exit, Exit::NoSuchActor)
     }
+}
+
+/// Returns a watch, unless the actor is starting or moving.
+fn watch_at<M: Message>(location: &Location) -> Option<Watch> {
+    let address = match location {
+        Location::Pending | Location::Moving => return None,
+        Location::At(residence) => residence.address::<M>(),
+        Location::NoOwner | Location::Gone => None,
+    };
+    Some(address.map_or_else(|| Watch::ended(Exit::NoSuchActor), |address| address.watch()))
 }
 
 fn absent<M>(location: &Location, message: M) -> TellError<M> {
     match location {
-        Location::At(_) | Location::Pending => TellError::Restarting(message),
+        Location::At(_) | Location::Pending | Location::Moving => TellError::Restarting(message),
         Location::NoOwner => TellError::NoOwner(message),
         Location::Gone => TellError::Closed(message),
     }

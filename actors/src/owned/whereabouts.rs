@@ -3,20 +3,26 @@
 use std::any::Any;
 use std::borrow::Cow;
 use std::fmt;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
+use super::held_back::HeldBack;
 use crate::address::Address;
 use crate::message::Message;
+use crate::system::System;
 use crate::wire::{ActorPath, Imported};
 
 /// The changing location of an owned actor.
-#[derive(Debug)]
 pub struct Whereabouts {
-    pub(crate) path: ActorPath,
+    /// The name in the actor's path, in the place of a node's.
+    pub(crate) name: Arc<str>,
+    since: AtomicU64,
+    pub(crate) system: System,
+    pub(crate) held_back: HeldBack,
     /// Maximum time that a sender waits for a holder that it can reach.
     pub(crate) patience: Duration,
     pub(crate) runtime: Handle,
@@ -28,8 +34,10 @@ pub struct Whereabouts {
 pub enum Location {
     /// The actor runs.
     At(Arc<Residence>),
-    /// The actor is starting or moving. Senders wait.
+    /// The actor is starting. Senders wait.
     Pending,
+    /// The actor is finishing its work before a planned move. Tells can be held back.
+    Moving,
     /// There is no majority, or no node offers the actor.
     NoOwner,
     /// The actor has ended for good.
@@ -47,10 +55,33 @@ pub struct Residence {
 }
 
 impl Whereabouts {
-    /// Creates the whereabouts of the actor whose addresses travel as `path`.
+    /// Creates the whereabouts of the actor whose addresses travel under `name`.
     #[must_use]
-    pub fn new(path: ActorPath, patience: Duration, runtime: Handle) -> Arc<Self> {
-        Arc::new(Self { path, patience, runtime, location: watch::Sender::new(Location::Pending) })
+    pub fn new(name: Arc<str>, system: System, patience: Duration, runtime: Handle) -> Arc<Self> {
+        let (since, held_back) = Default::default();
+        let location = watch::Sender::new(Location::Pending);
+        Arc::new(Self { name, since, system, held_back, patience, runtime, location })
+    }
+
+    /// Returns an index of the cluster's table at which the actor existed. An older copy cannot know it.
+    #[must_use]
+    pub fn since(&self) -> u64 {
+        self.since.load(Ordering::Relaxed)
+    }
+
+    /// Records an index at which the actor existed.
+    pub fn existed_at(&self, index: u64) {
+        self.since.fetch_max(index, Ordering::Relaxed);
+    }
+
+    /// Returns whether accepted messages still wait on this node.
+    #[must_use]
+    pub fn holds_back(&self) -> bool {
+        !self.held_back.is_empty()
+    }
+
+    pub(crate) fn path(&self) -> ActorPath {
+        ActorPath { node: self.name.clone(), incarnation: self.since(), actor: 0 }
     }
 
     /// Returns the current location.

@@ -158,6 +158,7 @@ impl Grants {
             }
             Command::Opened { key, epoch, actor } => {
                 self.grant(&key, epoch)?.actor.get_or_insert(actor);
+                self.rows.entry(key.clone()).and_modify(|row| row.failed_on = None);
                 Ok(Changed::Row(key))
             }
             Command::Ended { key, epoch, ending } => {
@@ -201,7 +202,7 @@ impl Grants {
             Kind::Actor(_) => {}
             Kind::Singleton(name) => {
                 let known = self.rows.get(&name.clone().into());
-                if known.is_none_or(|known| known.purpose != row.purpose) {
+                if known.is_none_or(|known| known.is_stopping || known.purpose != row.purpose) {
                     self.create(name.clone(), row)?;
                 }
             }

@@ -4,6 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use umbel_protocol::NodeName;
+
 use crate::command::Command;
 use crate::grants::Grants;
 use crate::row::{Grant, Key, Name, Row};
@@ -11,6 +13,8 @@ use crate::session::{Session, SessionId};
 
 /// Time without a change of the nodes after which shards are rebalanced.
 const CALM: Duration = Duration::from_secs(10);
+/// Time for which no shard is rebalanced to a node on which one has failed.
+const QUARANTINE: Duration = Duration::from_secs(600);
 /// Maximum number of concurrent moves for rebalancing, in the cluster and at one node.
 const MOVES_MAX: (usize, usize) = (8, 2);
 /// Maximum number of concurrent moves from a node that leaves. It has a deadline to meet.
@@ -23,6 +27,7 @@ const ASSIGNMENTS_MAX: usize = 512;
 pub struct Plan {
     responsive: BTreeSet<SessionId>,
     changed_at: Duration,
+    failed_at: BTreeMap<NodeName, Duration>,
 }
 
 impl Plan {
@@ -35,7 +40,7 @@ impl Plan {
         responsive: &BTreeSet<SessionId>,
     ) -> Vec<Command> {
         if self.responsive != *responsive {
-            *self = Self { responsive: responsive.clone(), changed_at: now };
+            (self.responsive, self.changed_at) = (responsive.clone(), now);
         }
         let mut draft = Draft::new(table, responsive);
         let rows = || table.rows().iter();
@@ -50,7 +55,12 @@ impl Plan {
         }
         let is_calm = now.saturating_sub(self.changed_at) >= CALM
             && table.sessions().iter().all(|(id, it)| responsive.contains(id) && !it.is_leaving);
+        self.failed_at.retain(|_, at| now.saturating_sub(*at) < QUARANTINE);
+        self.failed_at.extend(shards().filter_map(|(_, row)| Some((row.failed_on.clone()?, now))));
         if is_calm {
+            draft
+                .candidates
+                .retain(|_, it| !self.failed_at.contains_key(&it.session.enrolment.node.name));
             for (key, row) in shards() {
                 draft.rebalance(key, row);
             }

@@ -25,7 +25,7 @@ pub struct Row {
     pub grant: Option<Grant>,
     /// True if the row is removed when its grant ends.
     pub is_stopping: bool,
-    /// The node on which the actor failed last.
+    /// The node on which the actor has failed, until it runs again.
     pub failed_on: Option<NodeName>,
     /// The times of the failures within the period of the intensity.
     failures: Vec<Duration>,

@@ -100,6 +100,18 @@ fn shards_are_balanced_by_the_fewest_moves_ten_seconds_after_a_join() {
 }
 
 #[test]
+fn a_node_on_which_a_shard_has_failed_gets_none_back_for_ten_minutes() {
+    let mut cluster = Cluster::default();
+    cluster.join("a", "");
+    cluster.join("b", "");
+    cluster.settle(0.0);
+    let key = Key { name: name("e"), shard: Some(0) };
+    let epoch = cluster.table.holder(&key).unwrap().1.epoch;
+    cluster.apply(Command::Ended { key, epoch, ending: Ending::Failed { at: secs(0.0) } }).unwrap();
+    assert_eq!([0.0, 599.0, 600.0].map(|now| cluster.settle(now)), [0, 0, 1]);
+}
+
+#[test]
 fn during_an_upgrade_shards_move_only_to_newer_nodes() {
     let mut cluster = Cluster::default();
     let session = cluster.join("a", "1.9");

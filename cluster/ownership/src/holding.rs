@@ -19,11 +19,14 @@ const MARKERS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time from the start of a move after which work that still runs is killed.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Minimum duration of a tenure that fails. It slows down an actor that can start nowhere.
-const FAILED_TENURE_MIN: Duration = Duration::from_secs(1);
+/// Delay of a start that follows a failure. It slows down an actor that can start nowhere.
+const BACKOFF: Duration = Duration::from_millis(500);
 
 /// The encoded states of entities, each with its key.
 pub(crate) type States = Vec<Vec<u8>>;
+
+/// The states for the next holder, `None` if the actor has stopped by itself, or the reason of a failure.
+pub(crate) type Outcome = Result<Option<States>, String>;
 
 /// A grant that this node holds.
 pub(crate) struct Holding {
@@ -48,13 +51,9 @@ pub(crate) enum Order {
 
 /// The code that runs the actor of a holding.
 pub(crate) trait Runner: Send + Sync {
-    /// Starts the actor, calls [`Holding::serve`], and stops the actor. Returns the states for the
-    /// next holder, or the reason of a failure. Dropping the future kills the actor.
-    fn run<'a>(
-        &'a self,
-        holding: &'a Holding,
-        states: States,
-    ) -> BoxFuture<'a, Result<States, String>>;
+    /// Starts the actor, calls [`Holding::serve`], and stops the actor.
+    /// Dropping the future kills the actor.
+    fn run<'a>(&'a self, holding: &'a Holding, states: States) -> BoxFuture<'a, Outcome>;
 
     /// Returns the type of the actor's messages.
     fn messages(&self) -> TypeId;
@@ -63,28 +62,28 @@ pub(crate) trait Runner: Send + Sync {
 impl Holding {
     /// Runs the actor and reports its end. There is no runner if the caller of a claim has given up.
     pub(crate) async fn run(self, runner: Option<Arc<dyn Runner>>, states: States) {
-        let (key, epoch, since) = (self.key.clone(), self.epoch, Instant::now());
+        let (key, epoch) = (self.key.clone(), self.epoch);
+        if self.row.failed_on.is_some() {
+            sleep(BACKOFF).await;
+        }
         let outcome = match runner {
             Some(runner) => runner.run(&self, states).await,
-            None => Ok(States::new()),
+            None => Ok(None),
         };
         // The end of the node or of its lease is not the actor's. A lapse aborts this task.
         while !self.lease.is_valid() {
-            sleep(FAILED_TENURE_MIN).await;
+            sleep(BACKOFF).await;
         }
         let (system, order) = (self.shared.node.system(), *self.orders.borrow());
         let command = match (outcome, order) {
             _ if order == Order::Close || system.is_stopping() => return,
-            (Ok(states), Order::Move(moving)) => {
+            (Ok(Some(states)), Order::Move(moving)) => {
                 self.send_ahead(moving, states).await;
                 Command::Yield { key, epoch }
             }
             (Ok(_), _) => Command::Ended { key, epoch, ending: Ending::Stopped },
             (Err(why), _) => {
                 tracing::error!(target: "umbel", name = %key, why, "an owned actor has failed on this node");
-                if self.row.outlives_its_node() {
-                    sleep(FAILED_TENURE_MIN.saturating_sub(since.elapsed())).await;
-                }
                 Command::Ended { key, epoch, ending: Ending::Failed { at: system.clock().now() } }
             }
         };

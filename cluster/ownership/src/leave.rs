@@ -10,6 +10,9 @@ use crate::shared::Shared;
 /// Time for which a leaving node waits for the end of an election.
 const ELECTION: Duration = Duration::from_secs(2);
 
+/// Time for which a leaving node waits for the start of the actors that have moved.
+const OPENING: Duration = Duration::from_millis(500);
+
 /// Moves everything that can move, stops the rest, and closes the session. The caller limits the time.
 pub(crate) async fn hand_over(shared: &Shared) {
     tokio::select! {
@@ -31,6 +34,9 @@ async fn give_up_everything(shared: &Shared) {
         holdings.close();
     }
     shared.until(|state| state.holdings.as_ref().is_none_or(|it| it.is_idle()).then_some(())).await;
+    // If this node leads, the next holders need it to open their rows without an election.
+    let _ = timeout(OPENING, shared.until(|state| (!is_opening(&state.table)).then_some(()))).await;
+    shared.until(|state| (!state.routes.hold_back()).then_some(())).await;
     links.update(|status| status.is_leaving = true);
     let _ = links.decide(Command::Close { session }).await;
     if shared.is_dev() {
@@ -45,14 +51,19 @@ async fn give_up_everything(shared: &Shared) {
 fn has_moves(table: &Grants, session: SessionId) -> bool {
     table.rows().values().any(|row| {
         let Some(grant) = row.grant else { return false };
-        // If this node leads, the next holder needs it to open the row without an election.
-        let is_opening = grant.follows.is_some() && grant.actor.is_none();
         let will_move =
             || grant.moving.is_some() || (row.outlives_its_node() && table.is_offered(row));
-        is_opening
-            || grant.moving.is_some_and(|moving| moving.to == session)
+        grant.moving.is_some_and(|moving| moving.to == session)
             || (grant.session == session && will_move())
     })
+}
+
+fn is_opening(table: &Grants) -> bool {
+    table
+        .rows()
+        .values()
+        .filter_map(|row| row.grant)
+        .any(|it| it.follows.is_some() && it.actor.is_none())
 }
 
 /// Returns when there has been no leader for longer than an election takes.

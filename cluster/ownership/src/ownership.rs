@@ -73,7 +73,8 @@ impl Ownership {
     /// second call on one node keeps the first `make`.
     ///
     /// # Errors
-    /// Returns [`OwnershipError::Taken`] if a claimed or spawned actor has the name.
+    /// Returns [`OwnershipError::Taken`] if a claimed or spawned actor has the name, or if the
+    /// singleton is being [stopped](Self::stop).
     pub async fn singleton<O: Ownable<Form>, Form>(
         &self,
         name: &str,
@@ -148,6 +149,8 @@ impl Ownership {
             .map_err(|why| OwnershipError::invalid("arguments", why))?;
         let spawn = Command::Spawn { name: name.clone(), kind, arguments: encoded, policy };
         let index = self.create(&name, spawn).await?;
+        // An older copy of the table could still have the previous actor of this name.
+        self.in_time(self.shared.catch_up(index), OwnershipError::Unknown).await?;
         Ok(self.address(name.into(), index))
     }
 

@@ -12,15 +12,9 @@ use crate::shared::Shared;
 /// The whereabouts that addresses on this node refer to.
 #[derive(Default)]
 pub(crate) struct Routes {
-    routes: BTreeMap<Key, Route>,
+    routes: BTreeMap<Key, Arc<Whereabouts>>,
     /// Number of routes at which those without an address are removed.
     sweep_at: usize,
-}
-
-struct Route {
-    whereabouts: Arc<Whereabouts>,
-    /// An index at which the row existed. An older copy of the table cannot know it.
-    since: u64,
 }
 
 /// The facts from which locations follow.
@@ -40,29 +34,38 @@ impl Routes {
         self.routes.keys()
     }
 
+    /// Returns whether accepted messages still wait for the end of a move.
+    pub(crate) fn hold_back(&self) -> bool {
+        self.routes.values().any(|route| route.holds_back())
+    }
+
     pub(crate) fn get(&mut self, view: &View<'_>, key: Key, since: u64) -> Arc<Whereabouts> {
         if self.routes.len() >= self.sweep_at.max(64) {
-            self.routes.retain(|_, route| Arc::strong_count(&route.whereabouts) > 1);
+            self.routes.retain(|_, route| Arc::strong_count(route) > 1);
             self.sweep_at = 2 * self.routes.len();
         }
         let route = self.routes.entry(key.clone()).or_insert_with(|| {
-            let path = ActorPath { node: format!("={key}").into(), incarnation: since, actor: 0 };
-            let (patience, runtime) = (view.shared.patience(), view.shared.runtime.clone());
-            Route { whereabouts: Whereabouts::new(path, patience, runtime), since }
+            let Shared { node, runtime, .. } = view.shared;
+            Whereabouts::new(
+                format!("={key}").into(),
+                node.system().clone(),
+                view.shared.patience(),
+                runtime.clone(),
+            )
         });
-        route.since = route.since.max(since);
-        let whereabouts = route.whereabouts.clone();
+        route.existed_at(since);
+        let whereabouts = route.clone();
         self.follow(view, &key);
         whereabouts
     }
 
     /// Makes a route agree with the table. Returns the residence that it has left.
     pub(crate) fn follow(&self, view: &View<'_>, key: &Key) -> Option<Arc<Residence>> {
-        let Route { whereabouts, since } = self.routes.get(key)?;
+        let whereabouts = self.routes.get(key)?;
         let View { shared, table, has_lease } = view;
         let location = match (table.rows().get(key), table.holder(key)) {
             _ if !has_lease => Location::NoOwner,
-            (None, _) if table.index() >= *since => Location::Gone,
+            (None, _) if table.index() >= whereabouts.since() => Location::Gone,
             (Some(row), None) if !table.is_offered(row) => Location::NoOwner,
             (_, Some((node, Grant { epoch, actor: Some(actor), moving: None, .. }))) => {
                 if matches!(whereabouts.get(), Location::At(it) if it.epoch() == epoch) {
@@ -71,6 +74,7 @@ impl Routes {
                 let (path, actor) = shared.node.import(node, actor);
                 Location::At(Residence::new(epoch, path, actor))
             }
+            (_, Some((_, Grant { moving: Some(_), .. }))) => Location::Moving,
             _ => Location::Pending,
         };
         let Location::At(left) = whereabouts.replace(location) else { return None };

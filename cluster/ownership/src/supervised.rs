@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use umbel_actors::owned::Grant;
 use umbel_actors::supervision::{EventKind, EventStream, Observed};
 use umbel_actors::{
@@ -73,11 +73,25 @@ impl<M: RemoteMessage> Supervised<M> {
         }
     }
 
-    /// Lets the actor empty its mailbox, and stops it. Kills it at the deadline.
-    pub(crate) async fn finish(&self, deadline: Instant) {
-        while self.address.depth() > Some(0) && Instant::now() + STOP_TIME_MIN < deadline {
-            sleep(Duration::from_millis(1)).await;
-        }
+    /// Waits until the actor has handled its mailbox, and leaves time for its stop before the deadline.
+    pub(crate) async fn drain(&self, deadline: Instant) {
+        let actor = self.address.deliver().expect("the actor is local");
+        let drained = async {
+            loop {
+                let was_empty = actor.depth() == 0;
+                actor.clone().gets_on().await;
+                // Also lets an actor end that has stopped itself in its last message.
+                sleep(Duration::from_millis(1)).await;
+                if was_empty && actor.takes_messages() {
+                    return;
+                }
+            }
+        };
+        let _ = timeout_at(deadline - STOP_TIME_MIN, drained).await;
+    }
+
+    /// Stops the actor, and kills it at the deadline.
+    pub(crate) async fn stop(&self, deadline: Instant) {
         self.supervisor.stop_within(deadline.saturating_duration_since(Instant::now())).await;
     }
 }

@@ -9,4 +9,5 @@ mod journal;
 mod mutants;
 mod quorum;
 mod regressions;
+mod voters;
 mod world;

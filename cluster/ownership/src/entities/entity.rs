@@ -67,7 +67,8 @@ impl<E: Entity> EntityContext<'_, E> {
     /// all others go on. Several waits of one call run concurrently.
     ///
     /// Give `work` a deadline: if 4,096 messages queue up behind waits, the other entities wait too.
-    /// `work` is cancelled if the node loses its lease, or if it delays a move for 5 s.
+    /// If none ends for 10 s then, or if `work` delays a move for 5 s, it is cancelled and the entity
+    /// is dropped. Entities that wait to send to each other can block in this way under overload.
     pub fn wait<W>(
         &mut self,
         work: W,

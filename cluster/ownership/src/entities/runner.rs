@@ -20,7 +20,7 @@ use super::remembered::Unsaved;
 use super::shard::{Seed, Shard};
 use super::worker::Worker;
 use super::{Entity, EntityOptions};
-use crate::holding::{Holding, Runner, States};
+use crate::holding::{Holding, Outcome, Runner, States};
 use crate::supervised::Supervised;
 
 /// Time in which the changes of remembered entities are collected.
@@ -60,7 +60,7 @@ impl<E: Entity> ShardRunner<E> {
         Arc::new(Self { options: Arc::new(options), workers, revivals })
     }
 
-    async fn hold(&self, holding: &Holding, states: States) -> Result<States, String> {
+    async fn hold(&self, holding: &Holding, states: States) -> Outcome {
         let (number, epoch) = (holding.key.shard.unwrap_or_default(), holding.epoch);
         let worker = self.worker(holding, number % self.options.workers).await?;
         let seed = Seed::new(holding.shared.node.system().random());
@@ -83,7 +83,7 @@ impl<E: Entity> ShardRunner<E> {
         let states = convert(holding, entities, codec.map(|codec| codec.encode));
         served?;
         open.save().await?;
-        Ok(states)
+        Ok(Some(states))
     }
 
     /// Returns a worker of the holding's session, and starts it if necessary.
@@ -198,11 +198,7 @@ fn convert<A, B>(
 }
 
 impl<E: Entity> Runner for ShardRunner<E> {
-    fn run<'a>(
-        &'a self,
-        holding: &'a Holding,
-        states: States,
-    ) -> BoxFuture<'a, Result<States, String>> {
+    fn run<'a>(&'a self, holding: &'a Holding, states: States) -> BoxFuture<'a, Outcome> {
         Box::pin(self.hold(holding, states))
     }
 

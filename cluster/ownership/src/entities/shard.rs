@@ -79,9 +79,20 @@ impl<E: Entity> Shard<E> {
         self.idle.extend(entities.into_iter().map(|(key, entity)| (key, Idle { entity, used })));
     }
 
-    /// Returns the entities that do not wait. The others are in the middle of their work.
+    /// Drops the waiting entities, which are in the middle of their work, and refuses their messages.
+    pub(super) fn cancel_waits(&mut self, host: &ShardHost<E>, why: &str) {
+        if !self.waiting.is_empty() {
+            let (entities, count) = (&host.name, self.waiting.len());
+            tracing::error!(target: "umbel", %entities, count, "waiting entities are dropped: {why}");
+        }
+        self.queued = 0;
+        for (_, Waiting { entity, first, queue, .. }) in self.waiting.drain() {
+            contained::discard(entity);
+            first.into_iter().chain(queue).for_each(|message| host.refuse(message));
+        }
+    }
+
     pub(super) fn into_entities(self) -> impl Iterator<Item = (E::Key, E)> {
-        self.waiting.into_values().for_each(contained::discard);
         self.idle.into_iter().map(|(key, idle)| (key, idle.entity))
     }
 
@@ -107,12 +118,14 @@ impl<E: Entity> Shard<E> {
     pub(super) fn revive(&mut self, host: &ShardHost<E>, key: E::Key) {
         let has_changed = self.unsaved.as_ref().is_some_and(|unsaved| unsaved.contains(&key));
         if !(has_changed || self.idle.contains_key(&key) || self.waiting.contains_key(&key)) {
+            host.check_lease();
             self.start(host, key, None);
         }
     }
 
     /// Continues an entity whose waits have ended, and delivers the messages behind it.
     pub(super) fn resume(&mut self, host: &ShardHost<E>, Resumed { key, outcome, .. }: Resumed<E>) {
+        host.check_lease();
         let Some(Waiting { mut entity, mut first, mut queue, stops, .. }) =
             self.waiting.remove(&key)
         else {
@@ -134,6 +147,7 @@ impl<E: Entity> Shard<E> {
                 return waiting.queue.append(&mut queue);
             }
             let Some(message) = queue.pop_front() else { return };
+            host.check_lease();
             self.deliver(host, key.clone(), message);
         }
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use umbel_actors::owned::{self, Lease};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::wire::Unanswered;
@@ -28,6 +28,9 @@ use crate::task::Task;
 
 /// Number of waiting entities and of messages behind them at which the worker takes no more.
 const BACKLOG_MAX: usize = 4096;
+
+/// Time after which such a worker cancels the waits if none has ended. They may wait for its mailbox.
+const STALL_MAX: Duration = Duration::from_secs(10);
 
 /// Number of sweeps within the time for which an entity may be idle.
 const SWEEPS: u32 = 4;
@@ -102,9 +105,9 @@ impl<E: Entity> Worker<E> {
     }
 
     pub(super) fn close(&mut self, number: u16) -> Option<Shard<E>> {
+        self.with(number, |shard, host| shard.cancel_waits(host, "their shard must move"));
         let shard = self.shards[usize::from(number)].take()?;
         self.idle -= shard.idle();
-        self.backlog -= shard.backlog();
         Some(shard)
     }
 
@@ -158,16 +161,17 @@ impl<E: Entity> Worker<E> {
         }
     }
 
-    #[cold]
-    fn refuse(&self, message: E::Message) {
-        owned::refuse(message);
-        let why = DeadLetterReason::Undeliverable(Unanswered::NoSuchActor);
-        self.host.system.dead_letter(DeadLetter::new(
-            self.host.name.as_str(),
-            E::Message::NAME,
-            1,
-            why,
-        ));
+    /// Resumes entities until there is room for another message.
+    async fn work_off_backlog(&mut self) {
+        while self.backlog >= BACKLOG_MAX {
+            if let Ok(Some(resumed)) = timeout(STALL_MAX, self.resumed.recv()).await {
+                self.resume(resumed);
+                continue;
+            }
+            for number in 0..self.host.options.shards {
+                self.with(number, |shard, host| shard.cancel_waits(host, "they block all others"));
+            }
+        }
     }
 }
 
@@ -190,13 +194,11 @@ impl<E: Entity> Actor for Worker<E> {
             Mail::Message { shard, epoch, key, message } if self.holds(shard, epoch) => {
                 self.with(shard, |shard, host| shard.deliver(host, key, message));
             }
-            Mail::Message { message, .. } => self.refuse(message),
+            Mail::Message { message, .. } => self.host.refuse(message),
             Mail::Call(call) => call(self),
         }
-        while self.backlog >= BACKLOG_MAX
-            && let Some(resumed) = self.resumed.recv().await
-        {
-            self.resume(resumed);
+        if self.backlog >= BACKLOG_MAX {
+            Box::pin(self.work_off_backlog()).await;
         }
         Ok(())
     }
@@ -210,6 +212,21 @@ async fn request_sweeps<E: Entity>(worker: Address<Mail<E>>, period: Duration) {
 }
 
 impl<E: Entity> ShardHost<E> {
+    /// Fails the worker if the lease has ended. One message of the worker can run many of entities.
+    pub(super) fn check_lease(&self) {
+        if !self.lease.is_valid() {
+            std::panic::resume_unwind(Box::new(owned::LEASE_LOST));
+        }
+    }
+
+    /// Drops a message without handling it.
+    #[cold]
+    pub(super) fn refuse(&self, message: E::Message) {
+        owned::refuse(message);
+        let why = DeadLetterReason::Undeliverable(Unanswered::NoSuchActor);
+        self.system.dead_letter(DeadLetter::new(self.name.as_str(), E::Message::NAME, 1, why));
+    }
+
     /// Runs the waits of an entity while the lease is valid, and then has the worker resume it.
     pub(super) fn wait(
         &self,
@@ -222,7 +239,7 @@ impl<E: Entity> ShardHost<E> {
         let worker = self.worker.clone().expect("a worker starts before its entities");
         let mut work = AssertUnwindSafe(join_all(work)).catch_unwind();
         Task::spawn(async move {
-            let lapsed = || Poll::Ready(Err(Box::new("lease lost") as _));
+            let lapsed = || Poll::Ready(Err(Box::new(owned::LEASE_LOST) as _));
             let outcome =
                 poll_fn(|cx| if lease.is_valid() { work.poll_unpin(cx) } else { lapsed() }).await;
             // Both fail only if the worker has ended.

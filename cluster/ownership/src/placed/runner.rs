@@ -12,7 +12,7 @@ use umbel_actors::{Address, ChildSpec, RemoteMessage, Restart, System, rendezvou
 use umbel_grants::{self as grants, Purpose};
 
 use super::Ownable;
-use crate::holding::{Holding, Runner, States};
+use crate::holding::{Holding, Outcome, Runner, States};
 use crate::supervised::Supervised;
 use crate::task::on_drop;
 
@@ -41,7 +41,7 @@ impl<M: RemoteMessage> ActorRunner<M> {
         Arc::new(Self { declare: Box::new(declare), first_start: OnceLock::new() })
     }
 
-    async fn hold(&self, holding: &Holding) -> Result<(), String> {
+    async fn hold(&self, holding: &Holding) -> Outcome {
         let Holding { shared, key, row, epoch, lease, .. } = holding;
         // Another group counts its epochs anew.
         let group = shared.state.lock().table.group().unwrap_or_default();
@@ -64,25 +64,30 @@ impl<M: RemoteMessage> ActorRunner<M> {
         let child = child.map_err(|why| format!("its arguments cannot be decoded: {why}"))?;
         let started = tokio::select! {
             biased;
-            _ = holding.next_order() => return Ok(()),
+            _ = holding.next_order() => return Ok(None),
             started = Supervised::start(system, child, restart, grant.clone()) => started,
         };
         self.first_start.get_or_init(|| started.as_ref().map(drop).map_err(String::clone));
         shared.changed.send_replace(());
         let (actor, events) = started?;
+        let drained = async {
+            let deadline = holding.serve(actor.id).await;
+            actor.drain(deadline).await;
+            deadline
+        };
         let deadline = tokio::select! {
             biased;
-            ended = actor.ended(events) => return ended,
-            deadline = holding.serve(actor.id) => deadline,
+            ended = actor.ended(events) => return ended.map(|()| None),
+            deadline = drained => deadline,
         };
-        actor.finish(deadline).await;
-        Ok(())
+        actor.stop(deadline).await;
+        Ok(Some(States::new()))
     }
 }
 
 impl<M: RemoteMessage> Runner for ActorRunner<M> {
-    fn run<'a>(&'a self, holding: &'a Holding, _: States) -> BoxFuture<'a, Result<States, String>> {
-        Box::pin(async { self.hold(holding).await.map(|()| States::new()) })
+    fn run<'a>(&'a self, holding: &'a Holding, _: States) -> BoxFuture<'a, Outcome> {
+        Box::pin(self.hold(holding))
     }
 
     fn messages(&self) -> TypeId {

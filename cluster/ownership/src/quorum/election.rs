@@ -28,6 +28,12 @@ pub(super) async fn run(raft: Raft<Group>, peers: Peers, system: System) {
     loop {
         let jitter = Duration::from_millis(50 + system.random() % 300);
         sleep(SILENCE.saturating_sub(peers.silence()) + jitter).await;
+        if blocks_election(&raft) {
+            peers.mute(true);
+            sleep(2 * SILENCE).await;
+            peers.mute(false);
+            sleep(SILENCE).await;
+        }
         if !is_leaderless(&raft, &peers) {
             continue;
         }
@@ -44,6 +50,17 @@ pub(super) async fn run(raft: Raft<Group>, peers: Peers, system: System) {
 /// Returns whether this voter neither leads nor hears a leader.
 pub(super) fn is_leaderless(raft: &Raft<Group>, peers: &Peers) -> bool {
     peers.silence() >= SILENCE && raft.metrics().borrow().state != ServerState::Leader
+}
+
+/// Returns whether this voter leads without a majority, and could still have a follower. That one
+/// would refuse the pre-votes of the others for ever, unless the leader is silent for a while.
+fn blocks_election(raft: &Raft<Group>) -> bool {
+    let metrics = raft.metrics();
+    let metrics = metrics.borrow();
+    let is_stale = |millis| Duration::from_millis(millis) > SILENCE;
+    metrics.state == ServerState::Leader
+        && metrics.membership_config.voter_ids().count() > 3
+        && metrics.millis_since_quorum_ack.is_some_and(is_stale)
 }
 
 async fn would_win(raft: &Raft<Group>, peers: &Peers) -> bool {

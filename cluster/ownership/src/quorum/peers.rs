@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft::error::{
@@ -40,6 +40,7 @@ struct Inner {
     wire: Box<dyn Wire>,
     me: u64,
     log: Log,
+    is_muted: AtomicBool,
     /// The last time at which this voter followed a leader or voted for a candidate.
     followed_at: Mutex<Instant>,
     /// The number of the next request. The first one is random, so that no answer to an earlier
@@ -54,6 +55,7 @@ impl Peers {
         Self(Arc::new(Inner {
             wire: Box::new(wire),
             me: log.voter(),
+            is_muted: AtomicBool::new(false),
             log,
             followed_at: Mutex::new(Instant::now()),
             next: AtomicU64::new(first),
@@ -90,6 +92,11 @@ impl Peers {
         });
     }
 
+    /// Sets whether requests fail instead of being sent.
+    pub(super) fn mute(&self, is_muted: bool) {
+        self.0.is_muted.store(is_muted, Ordering::Relaxed);
+    }
+
     /// Fails the requests that wait for an answer, so that their tasks end with the voter.
     pub(super) fn fail_all(&self) {
         self.0.waiting.lock().clear();
@@ -114,7 +121,9 @@ impl Peers {
 
     fn send(&self, node: &str, to: u64, number: u64, body: Body) -> bool {
         let packet = Packet { to, from: self.0.me, number, body };
-        self.0.wire.send(node, encode(&packet))
+        let is_muted =
+            matches!(packet.body, Body::Request(_)) && self.0.is_muted.load(Ordering::Relaxed);
+        !is_muted && self.0.wire.send(node, encode(&packet))
     }
 }
 

@@ -19,6 +19,7 @@ pub(crate) enum Order {
     Forward(Address<Order>, Reply<(String, u64)>),
     Hang(Reply<()>),
     Fail,
+    Work(Duration),
     Stop,
 }
 
@@ -39,6 +40,7 @@ impl Actor for Scout {
             }
             Order::Forward(other, reply) => drop(other.tell(Order::Where(reply)).await),
             Order::Hang(_reply) => std::future::pending().await,
+            Order::Work(time) => tokio::time::sleep(time).await,
             Order::Fail => return Err("as ordered".into()),
             Order::Stop => context.stop(),
         }

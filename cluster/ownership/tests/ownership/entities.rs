@@ -153,3 +153,30 @@ async fn remembered_entities_start_on_the_next_holder_at_a_bounded_rate() {
     until(async || starts.load(Ordering::Relaxed) == 5000).await;
     assert!((450..700).contains(&since.elapsed().as_millis()), "{:?}", since.elapsed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn waits_that_block_their_worker_are_cancelled() {
+    let lists = alone::<List>(EntityOptions::new()).await;
+    for key in 0..4096 {
+        lists.tell(key, Note::AddAfter(3600 * SECOND, 0)).await.unwrap();
+    }
+    assert_eq!(lists.ask_within(11 * SECOND, 0, Note::Read).await, Ok(vec![]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn tells_do_not_wait_for_a_slow_move_and_keep_their_order() {
+    let (_cluster, [a, b, _c]) = Cluster::of_three().await;
+    let options = || EntityOptions::<List>::new().shards(1).move_states();
+    let on_b = b.owned.entities_with("lists", options()).await.unwrap();
+    on_b.tell(0, Note::AddAfter(3 * SECOND, 0)).await.unwrap();
+    let on_a = a.owned.entities_with("lists", options()).await.unwrap();
+    let send = async {
+        sleep(SECOND).await;
+        for number in 1..1000 {
+            timeout(SECOND, on_b.tell(0, add(number))).await.unwrap().unwrap();
+        }
+        on_b.try_tell(0, add(1000)).unwrap();
+    };
+    tokio::join!(b.leave(), send);
+    assert_eq!(on_a.ask(0, Note::Read).await, Ok((0..=1000).collect()));
+}

@@ -140,3 +140,17 @@ async fn names_and_arguments_beyond_their_limits_are_refused() {
         assert!(matches!(why, OwnershipError::Invalid { what, .. } if what == expected), "{why}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_job_that_finishes_during_its_move_does_not_run_again() {
+    let (_cluster, [a, b, _c]) = Cluster::of_three().await;
+    b.owned.offer(&SCOUT, Scout).await.unwrap();
+    let job =
+        a.owned.spawn(&SCOUT, false, Placed::named("x").restart(Restart::Transient)).await.unwrap();
+    let end = job.watch();
+    job.tell(Order::Work(SECOND)).await.unwrap();
+    job.tell(Order::Stop).await.unwrap();
+    a.owned.offer(&SCOUT, Scout).await.unwrap();
+    b.leave().await;
+    assert!(end.await.is_normal() && job.is_gone());
+}

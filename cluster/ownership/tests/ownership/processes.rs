@@ -173,6 +173,7 @@ async fn an_older_holder_refuses_only_the_variant_that_it_does_not_know() {
         Forward(Address<Order>, Reply<(String, u64)>),
         Hang(Reply<()>),
         Fail,
+        Work(Duration),
         Stop,
         #[message(since = "2")]
         Rest(Reply<()>),
