@@ -229,7 +229,7 @@ const TABLE: &[Member] = &[
     Member { name: "umbel-sims", folder: "sims", ours: ALL, ours_in_tests: ALL, others: None },
     Member {
         name: TESTKIT,
-        folder: "testkit",
+        folder: "sims/testkit",
         ours: &[
             "umbel-supervision",
             "umbel-actors",
