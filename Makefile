@@ -32,6 +32,7 @@ bench:
 	$(CARGO) bench -p umbel-supervision -- --json
 	$(CARGO) bench -p umbel-cluster --bench remote -- --json
 	$(CARGO) bench -p umbel-cluster --bench registry
+	$(CARGO) bench -p umbel-ownership --bench ownership -- --json
 	$(CARGO) bench -p umbel-cluster-services --bench services -- --json
 
 # Needs cargo-deny. Advisories need a network: `cargo deny check`.

@@ -1,0 +1,254 @@
+//! Measures entities and claims. All nodes run in this process, over mutual TLS and real files.
+//!
+//! ```sh
+//! cargo bench -p umbel-ownership --bench ownership
+//! ```
+
+use std::io::Write;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
+use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::storage::DirStorage;
+use umbel_actors::{Address, Message, Reply};
+use umbel_cluster::{Authority, IssueOptions, Node};
+use umbel_ownership::{Entities, Entity, EntityContext, EntityOptions, Ownership};
+use umbel_testkit::harness::{self, Case, Latencies, Options, Sample, Stopwatch};
+
+const NODES: [&str; 3] = ["a", "b", "c"];
+const MILLION: u64 = 1_000_000;
+
+#[derive(Message, Serialize, Deserialize)]
+#[message(remote)]
+enum Count {
+    Add(u64),
+    Total(Reply<u64>),
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Counter(u64);
+
+impl Counter {
+    fn count(&mut self, message: Count) {
+        match message {
+            Count::Add(number) => self.0 += number,
+            Count::Total(reply) => reply.send(self.0),
+        }
+    }
+}
+
+impl Entity for Counter {
+    type Key = u64;
+    type Message = Count;
+
+    fn handle(&mut self, message: Count, _: &mut EntityContext<'_, Self>) {
+        self.count(message);
+    }
+}
+
+impl Actor for Counter {
+    type Message = Count;
+
+    async fn handle(&mut self, message: Count, _: &mut Context<Self>) -> ActorResult {
+        self.count(message);
+        Ok(())
+    }
+}
+
+fn main() {
+    let about = "Measures entities and claims, beside plain actors and the disk. An operation of `idle` \
+                 is one millisecond of one node. One of `rebalance` is an ask while a third node joins.";
+    let cases = vec![
+        case("activate", "umbel", MILLION, activate).apart(),
+        case("remote_tell", "umbel", 2 * MILLION, tell_entities),
+        case("remote_tell", "plain", 2 * MILLION, tell_plain),
+        case("remote_ask", "umbel", 10_000, |ops| async move {
+            let cluster = Cluster::start().await;
+            let counters = cluster.remote_entities(MILLION).await;
+            timed(ops, 1, |key| counters.ask(key, Count::Total)).await
+        }),
+        case("remote_ask", "plain", 10_000, |ops| async move {
+            let counter = remote_actor().await;
+            timed(ops, 1, |_| counter.ask(Count::Total)).await
+        }),
+        case("claim", "umbel", 300, |ops| claim(ops, 1)),
+        case("claim", "fdatasync", 300, |ops| async move {
+            let file = tempfile::tempfile().expect("a file");
+            timed(ops, 1, |_| {
+                std::future::ready((&file).write_all(&[0; 64]).and_then(|()| file.sync_data()))
+            })
+            .await
+        }),
+        case("claims_of_64_callers", "umbel", 6_400, |ops| claim(ops, 64)),
+        case("idle", "umbel", 9_000, |ops| idle(Cluster::start(), ops)),
+        case("idle", "plain", 9_000, |ops| idle(nodes(), ops)),
+        case("rebalance", "umbel", MILLION, rebalance),
+    ];
+    harness::run(&Options::from_args(about, &[]), cases);
+}
+
+/// Returns a case whose rounds each run in a task of a new runtime.
+fn case<F>(bench: &'static str, peer: &'static str, ops: u64, round: fn(u64) -> F) -> Case
+where
+    F: Future<Output = Sample> + Send + 'static,
+{
+    Case::new(bench, peer, json!({}), ops, move |ops| {
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        runtime.block_on(runtime.spawn(round(ops))).expect("the round succeeds")
+    })
+}
+
+async fn nodes() -> Vec<Node> {
+    let authority = Authority::create("bench".parse().expect("a name")).expect("an authority");
+    let mut nodes = Vec::new();
+    for name in NODES {
+        let credentials = authority.issue(&name.parse().expect("a name"), &IssueOptions::new());
+        let node = Node::builder().credentials(credentials.expect("a certificate"));
+        let node = node.listen("127.0.0.1:0").join(nodes.iter().filter_map(Node::address));
+        nodes.push(node.start().await.expect("the node starts"));
+    }
+    nodes
+}
+
+struct Cluster(Vec<(Ownership, TempDir)>);
+
+impl Cluster {
+    async fn start() -> Self {
+        let voters = nodes().await.into_iter().map(async |node| {
+            let disk = TempDir::new().expect("a directory");
+            let storage = Arc::new(DirStorage::open(disk.path()).await.expect("it is free"));
+            let owned = Ownership::builder(&node).voters(NODES).storage(storage).start();
+            (owned.await.expect("a quorum"), disk)
+        });
+        Self(join_all(voters).await)
+    }
+
+    async fn entities(&self, node: usize) -> Entities<Counter> {
+        let options = EntityOptions::new().move_states();
+        self.0[node].0.entities_with("counters", options).await.expect("entities")
+    }
+
+    /// Starts entities on one node, and returns the handle of another one.
+    async fn remote_entities(&self, count: u64) -> Entities<Counter> {
+        add(&self.entities(0).await, count).await;
+        self.0[1].0.find_entities("counters").await.expect("a quorum").expect("entities")
+    }
+}
+
+async fn remote_actor() -> Address<Count> {
+    let nodes = nodes().await;
+    let counter = nodes[0].system().start(Counter(0)).await.expect("it starts");
+    nodes[0].register("counter", &counter).await.expect("it is registered");
+    nodes[1].resolve("counter").await.expect("it is found")
+}
+
+/// Sends messages to up to a million entities of one node, and waits until they are handled.
+async fn add(counters: &Entities<Counter>, messages: u64) {
+    for number in 0..messages {
+        counters.tell(number % MILLION, Count::Add(1)).await.expect("it is sent");
+    }
+    counters.ask(0, Count::Total).await.expect("an answer");
+}
+
+async fn activate(ops: u64) -> Sample {
+    let cluster = Cluster::start().await;
+    let counters = cluster.entities(0).await;
+    add(&counters, 1).await;
+    let (before, watch) = (resident_bytes(), Stopwatch::start());
+    add(&counters, ops).await;
+    let sample = watch.stop().sample(ops, Latencies::new());
+    if let Some((before, after)) = before.zip(resident_bytes()) {
+        eprintln!("{} bytes an entity", after.saturating_sub(before) / ops);
+    }
+    sample
+}
+
+fn resident_bytes() -> Option<u64> {
+    let status = std::fs::read_to_string("/proc/self/status").ok()?;
+    Some(status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse::<u64>().ok()? << 10)
+}
+
+async fn tell_entities(ops: u64) -> Sample {
+    let cluster = Cluster::start().await;
+    let counters = cluster.remote_entities(ops.min(MILLION)).await;
+    let watch = Stopwatch::start();
+    add(&counters, ops).await;
+    watch.stop().sample(ops, Latencies::new())
+}
+
+async fn tell_plain(ops: u64) -> Sample {
+    let counter = remote_actor().await;
+    let watch = Stopwatch::start();
+    for _ in 0..ops {
+        counter.tell(Count::Add(1)).await.expect("it is sent");
+    }
+    assert_eq!(counter.ask(Count::Total).await, Ok(ops));
+    watch.stop().sample(ops, Latencies::new())
+}
+
+async fn claim(ops: u64, callers: u64) -> Sample {
+    let cluster = Cluster::start().await;
+    let owned = &cluster.0[1].0;
+    timed(ops, callers, |name| async move { owned.claim(&name.to_string(), Counter(0)).await })
+        .await
+}
+
+async fn idle(nodes: impl Future, ops: u64) -> Sample {
+    let _nodes = nodes.await;
+    sleep(Duration::from_secs(1)).await;
+    let watch = Stopwatch::start();
+    sleep(Duration::from_millis(ops / NODES.len() as u64)).await;
+    watch.stop().sample(ops, Latencies::new())
+}
+
+/// Asks entities from the arrival of a third node until it has its share. None may fail.
+async fn rebalance(count: u64) -> Sample {
+    let cluster = Cluster::start().await;
+    let counters = cluster.remote_entities(count).await;
+    let share = |node| {
+        counters.holders().iter().flatten().filter(|it| it.node.name.as_str() == node).count()
+    };
+    cluster.entities(1).await;
+    while share("b") < 128 {
+        sleep(Duration::from_millis(100)).await;
+    }
+    cluster.entities(2).await;
+    let (since, watch, mut latencies) = (Instant::now(), Stopwatch::start(), Latencies::new());
+    let (mut asks, mut longest) = (0, Duration::ZERO);
+    while asks % 64 != 1 || share("c") < 85 {
+        let asked = Instant::now();
+        assert_eq!(counters.ask(asks % count, Count::Total).await, Ok(1));
+        latencies.record(asked.elapsed());
+        (asks, longest) = (asks + 1, longest.max(asked.elapsed()));
+    }
+    eprintln!("85 shards moved in {:.1?}; the longest ask took {longest:.1?}", since.elapsed());
+    watch.stop().sample(asks, latencies)
+}
+
+/// Runs operations, which get their numbers, from several callers.
+async fn timed<T, E: std::fmt::Debug, F>(
+    ops: u64,
+    callers: u64,
+    operation: impl Fn(u64) -> F,
+) -> Sample
+where
+    F: Future<Output = Result<T, E>>,
+{
+    let (watch, operation, mut all) = (Stopwatch::start(), &operation, Latencies::new());
+    let callers = (0..callers).map(|caller| async move {
+        let mut latencies = Latencies::new();
+        for number in (caller..ops).step_by(callers as usize) {
+            let since = Instant::now();
+            operation(number).await.expect("the operation succeeds");
+            latencies.record(since.elapsed());
+        }
+        latencies
+    });
+    join_all(callers).await.iter().for_each(|latencies| all.add(latencies));
+    watch.stop().sample(ops, all)
+}
