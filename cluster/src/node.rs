@@ -334,7 +334,11 @@ impl Node {
         self.context().withdraw();
         let _ = tokio::time::timeout(left() / 2, self.context().wait_until_quiet()).await;
         let _ = self.inner.coordinator.ask_within(left(), Coordinate::Leave).await;
-        self.system().shutdown(left()).await
+        let report = self.system().shutdown(left()).await;
+        if let Some(owner) = self.context().owner() {
+            let _ = tokio::time::timeout(left(), owner.ended()).await;
+        }
+        report
     }
 }
 

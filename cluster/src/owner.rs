@@ -16,6 +16,9 @@ pub trait Owner: Send + Sync + 'static {
 
     /// Moves the owned actors to other nodes, because this one leaves.
     fn hand_over(&self) -> BoxFuture<'_, ()>;
+
+    /// Waits until this part has closed its files, after the system has stopped.
+    fn ended(&self) -> BoxFuture<'_, ()>;
 }
 
 #[doc(hidden)]

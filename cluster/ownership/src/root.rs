@@ -36,6 +36,7 @@ pub(crate) async fn run(
         // The user's constructors may hold the ownership, which would then never be freed.
         let runners = std::mem::take(&mut shared.state.lock().runners);
         drop(runners);
+        shared.changed.send_replace(());
     });
     let mut stopped = pin!(async {
         tokio::select! {

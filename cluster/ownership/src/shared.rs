@@ -133,4 +133,8 @@ impl Owner for Shared {
     fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(leave::hand_over(self))
     }
+
+    fn ended(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.until(|_| self.links.handle.read().is_none().then_some(())))
+    }
 }

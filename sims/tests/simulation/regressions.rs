@@ -70,3 +70,14 @@ fn a_node_that_leaves_keeps_no_task_of_services_and_modules() {
     holds("services", 47, Some(vec![(1345, Fault::Leave { node: 0, down_ms: 1 })]));
     holds("reload", 6, Some(vec![(5412, Fault::Leave { node: 0, down_ms: 1 })]));
 }
+
+#[cfg(feature = "command")]
+#[test]
+fn a_voter_with_a_slow_disk_has_closed_its_file_when_its_node_has_left() {
+    let slow = Fault::DiskSlow { node: 1, extra_ms: 103, ms: 2928 };
+    holds(
+        "ownership",
+        255,
+        Some(vec![(12633, slow), (14463, Fault::Leave { node: 1, down_ms: 1 })]),
+    );
+}
