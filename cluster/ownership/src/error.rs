@@ -35,6 +35,15 @@ pub enum StartError {
     /// The voter's file cannot be used. Its content is kept.
     #[error("cannot use the disk of this voter: {0}")]
     Storage(#[source] Box<dyn Error + Send + Sync>),
+    /// The voter's file is damaged. It was not changed.
+    #[error(
+        "`ownership.journal` is damaged at byte {at_bytes}: if a majority of the voters is healthy, move \
+         it away and start again; never restore it from a backup"
+    )]
+    Damaged {
+        /// The offset of the first record that cannot be read.
+        at_bytes: u64,
+    },
     /// The node already has an ownership.
     #[error("this node already has an ownership: clone that one")]
     AlreadyStarted,

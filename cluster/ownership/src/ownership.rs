@@ -195,6 +195,8 @@ impl Ownership {
 
     /// Returns the address of the singleton, claimed or spawned actor with this name, if there is one.
     ///
+    /// `M` is not checked here. Asks of another type fail with `Undecodable`, or with `Closed` on the holder.
+    ///
     /// # Errors
     /// Returns [`OwnershipError::NoQuorum`] if no majority answers.
     pub async fn find<M: RemoteMessage>(

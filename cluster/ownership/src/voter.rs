@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
-use umbel_actors::storage::{DirStorage, Storage};
+use umbel_actors::storage::{DirStorage, JournalError, Storage};
 use umbel_protocol::NodeName;
 
 use crate::error::StartError;
@@ -124,7 +124,13 @@ async fn open(
         entries_kept: 1000,
     };
     let quorum = Quorum::start(node.system(), options, Replicated::default(), links.clone());
-    let quorum = Arc::new(quorum.await.map_err(StartError::storage)?);
+    let quorum = Arc::new(quorum.await.map_err(|why| match why {
+        // The journal's own text advises a backup, with which a voter would forget its promises.
+        quorum::StartError::Journal(JournalError::Damaged { at_bytes, .. }) => {
+            StartError::Damaged { at_bytes }
+        }
+        why => StartError::storage(why),
+    })?);
     links.receivers.write().voter = Arc::downgrade(&quorum);
     let (disk, has_log) = (Some(quorum.id()), !quorum.voters().is_empty());
     links.update(|status| (status.disk, status.has_log) = (disk, has_log));

@@ -66,7 +66,11 @@ impl<E: Entity> ShardRunner<E> {
         let seed = Seed::new(holding.shared.node.system().random());
         let unsaved = self.options.store.as_ref().map(|_| Unsaved::new(seed.clone()));
         let codec = self.options.codec.as_ref();
-        let mut entities = convert(holding, states, codec.map(|codec| codec.decode));
+        let decode = match codec {
+            Some(codec) => codec.decode,
+            None => |_| Err("this node lacks the option `move_states`".to_owned()),
+        };
+        let mut entities = convert(holding, states, Some(decode));
         entities
             .retain_mut(|(_, entity)| contained::run(|| (self.options.prepare)(entity)).is_ok());
         let shard = Shard::new(number, epoch, seed.clone(), unsaved.clone());

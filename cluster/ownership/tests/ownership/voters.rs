@@ -116,6 +116,17 @@ async fn development_nodes_hand_their_votes_over_until_one_is_left() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_damaged_file_is_refused_with_a_warning_against_backups() {
+    let cluster = Cluster::new();
+    let builder = cluster.builder(&cluster.node("a", &[]).await).await.voters(["a"]);
+    let mut file = include_bytes!("format-1.journal").to_vec();
+    file.truncate(file.len() - 200);
+    std::fs::write(cluster.disk("a").join("ownership.journal"), file).unwrap();
+    let why = builder.start().await.unwrap_err().to_string();
+    assert!(why.ends_with("never restore it from a backup"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_file_of_a_voter_in_format_1_opens_whole() {
     let cluster = Cluster::new();
     let a = cluster.node("a", &[]).await;
