@@ -279,10 +279,15 @@ impl DataLane {
 
     #[inline]
     fn look_for_room(&self, target: impl FnOnce() -> Target) -> Result<(), RouteError> {
+        // Checked before the encoding, which uses up the replies in a message. The sender could not pass
+        // it to another node then.
+        if self.outbox.is_closed() {
+            return Err(self.unreachable());
+        }
         if self.outbox.has_room() && !self.send_pauses.is_paused(target) {
             return Ok(());
         }
-        Err(if self.outbox.is_closed() { self.unreachable() } else { RouteError::Full })
+        Err(RouteError::Full)
     }
 
     /// Waits until sending to `target` may succeed again, or the lane is closed.

@@ -17,6 +17,8 @@ pub(crate) use umbel_actors::wire::MESSAGE_COSTS_BYTES;
 #[derive(Debug)]
 pub(crate) struct Outbox {
     state: Mutex<State>,
+    /// Written under the lock.
+    closed: AtomicBool,
     overflowed: AtomicBool,
     /// Bytes charged since the lane opened. Written under the lock.
     charged: AtomicU64,
@@ -33,7 +35,6 @@ struct State {
     waker: Option<Waker>,
     /// Wakes the lane's task while it is blocked in a write.
     blocked: Option<Waker>,
-    closed: bool,
 }
 
 /// The lane is closed, and nothing was appended.
@@ -47,6 +48,7 @@ impl Outbox {
     pub(crate) fn new(backlog_max: usize) -> Self {
         Self {
             state: Mutex::default(),
+            closed: AtomicBool::new(false),
             overflowed: AtomicBool::new(false),
             charged: AtomicU64::new(0),
             granted: AtomicU64::new(0),
@@ -82,7 +84,7 @@ impl Outbox {
 
     fn append(&self, charge: bool, write: impl FnOnce(&mut Vec<u8>)) -> Result<usize, LaneClosed> {
         let mut state = self.state.lock();
-        if state.closed {
+        if self.is_closed() {
             return Err(LaneClosed);
         }
         let before = state.buffer.len();
@@ -97,7 +99,7 @@ impl Outbox {
         // limit. Only a peer that keeps granting credit but reads nothing exceeds the limit below.
         let most = if charge { 4 * self.backlog_max } else { 2 * self.backlog_max };
         if bytes > most {
-            state.closed = true;
+            self.closed.store(true, Ordering::Release);
             self.overflowed.store(true, Ordering::Release);
             waker = waker.or_else(|| state.blocked.take());
             self.room.notify_waiters();
@@ -158,7 +160,7 @@ impl Outbox {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.state.lock().closed
+        self.closed.load(Ordering::Acquire)
     }
 
     /// Sets the number of bytes that the receiver has granted in total. A lower number than before
@@ -186,7 +188,7 @@ impl Outbox {
     pub(crate) fn close(&self) {
         let waker = {
             let mut state = self.state.lock();
-            state.closed = true;
+            self.closed.store(true, Ordering::Release);
             state.waker.take()
         };
         self.room.notify_waiters();

@@ -559,6 +559,16 @@ async fn losing_a_lane_fails_its_pending_asks_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_closed_lane_does_not_encode_a_message() {
+    let mut bench = open_default();
+    bench.send(&credit(u64::MAX)).await;
+    bench.lane.close();
+    let wire: Arc<dyn Wire> = bench.lane.clone();
+    let sent = bench.lane.try_send(&wire, ACTOR, 0, &mut |_, _| panic!("it was encoded"));
+    assert!(matches!(sent, Err(RouteError::Unreachable(_))));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_closed_lane_writes_its_queue_and_rejects_new_messages() {
     let mut bench = open_default();
     bench.send(&credit(u64::MAX)).await;
