@@ -14,6 +14,7 @@ use umbel_protocol::NodeName;
 use crate::error::StartError;
 use crate::links::Links;
 use crate::ownership::Ownership;
+use crate::probe::Probe;
 use crate::root;
 use crate::shared::Shared;
 use crate::voter::Voter;
@@ -30,12 +31,20 @@ pub struct OwnershipBuilder {
     storage: Option<Arc<dyn Storage>>,
     lease: Duration,
     start_within: Duration,
+    probe: Option<Box<dyn Probe>>,
 }
 
 impl OwnershipBuilder {
     pub(crate) fn new(node: &Node) -> Self {
         let (lease, start_within) = (Duration::from_secs(4), Duration::from_secs(60));
-        Self { node: node.clone(), voters: Vec::new(), storage: None, lease, start_within }
+        Self {
+            node: node.clone(),
+            voters: Vec::new(),
+            storage: None,
+            lease,
+            start_within,
+            probe: None,
+        }
     }
 
     /// Names the 1, 3 or 5 nodes that form the quorum, the same on every node. It is formed once, when
@@ -61,20 +70,27 @@ impl OwnershipBuilder {
         Self { start_within, ..self }
     }
 
+    /// Lets a simulation look inside.
+    #[doc(hidden)]
+    pub fn probe(self, probe: impl Probe) -> Self {
+        Self { probe: Some(Box::new(probe)), ..self }
+    }
+
     /// Starts the ownership, and waits until this node has a lease. It runs until the node stops.
     ///
     /// # Errors
     /// Returns a [`StartError`].
     pub async fn start(self) -> Result<Ownership, StartError> {
         let first_voters = self.check()?;
-        let Self { node, storage, lease, start_within, .. } = self;
+        let Self { node, storage, lease, start_within, probe, .. } = self;
         let links = Links::new(node.id().name, node.system().random());
         let handle = node.extend(links.clone()).await.map_err(|why| match why {
             ExtendError::NameTaken(_) => StartError::AlreadyStarted,
             _ => StartError::Stopping,
         })?;
         let (runtime, (state, changed)) = (Handle::current(), Default::default());
-        let shared = Arc::new(Shared { node, lease, first_voters, runtime, links, state, changed });
+        let shared =
+            Arc::new(Shared { node, lease, first_voters, runtime, links, state, changed, probe });
         let voter = match storage {
             Some(storage) => Some(Voter::start(&shared, storage).await?),
             None if shared.is_dev() => Some(Voter::temporary(&shared).await?),

@@ -77,7 +77,11 @@ fn apply(shared: &Arc<Shared>, update: Update, download: &mut Download) {
                     let index = state.table.index().saturating_add(1);
                     replicated::apply(&mut state.table, index, command).unwrap_or(Changed::NoRow)
                 });
+                if let Some(probe) = &shared.probe {
+                    probe.applied(&shared.state.lock().table, decode(command).ok());
+                }
             }
+            shared.probe_voter();
         }
         Update::Snapshot { index, offset, part, is_last } => {
             if offset == 0 {

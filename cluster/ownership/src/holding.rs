@@ -11,6 +11,7 @@ use umbel_actors::owned::Lease;
 use umbel_grants::{Command, Ending, Key, Move, Row, SessionId};
 
 use crate::inbox;
+use crate::probe::Safeguard;
 use crate::shared::Shared;
 
 /// Maximum time for which a move waits for the last messages of the other nodes.
@@ -98,7 +99,9 @@ impl Holding {
         let _ = self.shared.links.decide(opened).await;
         let order = self.next_order().await;
         let deadline = Instant::now() + MOVE_TIMEOUT;
-        if let Order::Move(moving) = order {
+        if let Order::Move(moving) = order
+            && !self.shared.omits(Safeguard::Markers)
+        {
             let _ = timeout(MARKERS_TIMEOUT, self.wait_for_markers(moving)).await;
         }
         deadline

@@ -16,6 +16,7 @@ use umbel_protocol::NodeName;
 
 use crate::links::{Call, Links};
 use crate::packet::{Answer, Packet, Reign, Request};
+use crate::probe::Probe;
 use crate::quorum::format::{decode, encode};
 use crate::quorum::{Quorum, Undecided, Voter};
 use crate::replicated::Replicated;
@@ -60,7 +61,7 @@ pub(crate) async fn run(shared: &Shared, quorum: &Arc<Quorum<Replicated>>) {
         biased;
         () = leader.keep_voters(electorate(links.me.clone())) => {}
         () = leader.announce() => {}
-        () = leader.place() => {}
+        () = leader.place(shared.probe.as_deref()) => {}
         () = leader.serve(called) => {}
     }
 }
@@ -160,7 +161,7 @@ impl Leader<'_> {
     }
 
     /// Expires sessions and carries out the plan.
-    async fn place(&self) {
+    async fn place(&self, probe: Option<&dyn Probe>) {
         let mut replan = self.quorum.read(|table| table.replan.subscribe());
         let (mut plan, mut planned_for, mut due) = (Plan::default(), None, Duration::ZERO);
         loop {
@@ -175,6 +176,7 @@ impl Leader<'_> {
                     commands.extend(plan.step(now, grants, &responsive));
                     (planned_for, due) = (Some(responsive), now + PLAN_INTERVAL);
                 }
+                probe.inspect(|probe| probe.planned(grants, &mut commands));
                 commands
             });
             // The next round repeats a command that has failed.

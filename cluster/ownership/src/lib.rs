@@ -59,6 +59,8 @@ mod ownership;
 mod packet;
 mod placed;
 #[doc(hidden)]
+pub mod probe;
+#[doc(hidden)]
 pub mod quorum;
 mod replicated;
 mod requests;

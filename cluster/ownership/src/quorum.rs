@@ -38,7 +38,7 @@ mod tests;
 mod wire;
 
 pub use error::{ChangeError, FormError, NotLeader, StartError, Undecided};
-pub use leadership::Leadership;
+pub use leadership::{Leadership, Progress};
 pub use table::Table;
 pub use wire::{PACKET_BYTES_MAX, Wire};
 
@@ -233,6 +233,12 @@ impl<T: Table> Quorum<T> {
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.leadership.clone()
+    }
+
+    /// Returns the place of this voter in the log.
+    #[must_use]
+    pub fn progress(&self) -> Progress {
+        (&*self.raft.metrics().borrow()).into()
     }
 
     /// Passes this voter's copy of the table to `look`. It may lack the newest commands: call

@@ -19,6 +19,7 @@ use crate::holding::Runner;
 use crate::holdings::Holdings;
 use crate::leave;
 use crate::links::Links;
+use crate::probe::{Probe, Safeguard};
 use crate::routes::{self, Routes, View};
 
 /// Interval at which a condition is checked again although the state has not changed. It may depend
@@ -35,6 +36,7 @@ pub(crate) struct Shared {
     pub(crate) links: Arc<Links>,
     pub(crate) state: Mutex<State>,
     pub(crate) changed: watch::Sender<()>,
+    pub(crate) probe: Option<Box<dyn Probe>>,
 }
 
 /// The copy of the table, and everything that follows it.
@@ -69,6 +71,20 @@ impl Shared {
     /// Returns the time for which a caller waits. It is enough for an election and an expiry.
     pub(crate) fn patience(&self) -> Duration {
         self.lease + Duration::from_secs(6)
+    }
+
+    /// Returns whether a simulation has planted the lack of a safeguard.
+    pub(crate) fn omits(&self, safeguard: Safeguard) -> bool {
+        self.probe.as_ref().is_some_and(|probe| probe.omits(safeguard))
+    }
+
+    /// Shows the state of this node's voter to the probe, if there are both.
+    pub(crate) fn probe_voter(&self) {
+        if let Some(probe) = &self.probe
+            && let Some(voter) = self.links.receivers.read().voter.upgrade()
+        {
+            probe.voter(voter.progress());
+        }
     }
 
     pub(crate) fn index(&self) -> u64 {

@@ -83,6 +83,7 @@ impl Voter {
         self.form(shared).await;
         let mut leadership = self.quorum.leadership();
         while let Ok(term) = leadership.wait_for(|it| it.is_here).await.map(|it| it.term) {
+            shared.probe_voter();
             tokio::select! {
                 biased;
                 _ = leadership.wait_for(|it| !it.is_here || it.term != term) => {}
@@ -115,13 +116,15 @@ async fn open(
     storage: &Arc<dyn Storage>,
 ) -> Result<Arc<Quorum<Replicated>>, StartError> {
     let Shared { node, links, .. } = shared;
+    let is_short = node.system().buggify("ownership.voter.short-log");
+    let (log_bytes_max, entries_kept) = if is_short { (1 << 10, 2) } else { (8 << 20, 1000) };
     let options = VoterOptions {
         storage: storage.clone(),
         path: FILE.parse().expect("the name of the file is valid"),
         cluster: node.cluster().to_string(),
         node: links.me.to_string(),
-        log_bytes_max: 8 << 20,
-        entries_kept: 1000,
+        log_bytes_max,
+        entries_kept,
     };
     let quorum = Quorum::start(node.system(), options, Replicated::default(), links.clone());
     let quorum = Arc::new(quorum.await.map_err(|why| match why {
@@ -132,6 +135,7 @@ async fn open(
         why => StartError::storage(why),
     })?);
     links.receivers.write().voter = Arc::downgrade(&quorum);
+    shared.probe_voter();
     let (disk, has_log) = (Some(quorum.id()), !quorum.voters().is_empty());
     links.update(|status| (status.disk, status.has_log) = (disk, has_log));
     Ok(quorum)

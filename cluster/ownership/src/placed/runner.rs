@@ -13,6 +13,7 @@ use umbel_grants::{self as grants, Purpose};
 
 use super::Ownable;
 use crate::holding::{Holding, Outcome, Runner, States};
+use crate::probe::Safeguard;
 use crate::supervised::Supervised;
 use crate::task::on_drop;
 
@@ -45,6 +46,7 @@ impl<M: RemoteMessage> ActorRunner<M> {
         let Holding { shared, key, row, epoch, lease, .. } = holding;
         // Another group counts its epochs anew.
         let group = shared.state.lock().table.group().unwrap_or_default();
+        let group = if shared.omits(Safeguard::Fence) { *epoch } else { group };
         let name = rendezvous::place(key.name.as_str().as_bytes()) ^ rendezvous::mixed(group);
         let stamp = Stamp { name, epoch: *epoch };
         shared.node.fence(stamp);

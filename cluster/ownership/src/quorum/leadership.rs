@@ -1,5 +1,6 @@
 use openraft::error::Fatal;
 use openraft::{BasicNode, RaftMetrics};
+use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::Voter;
@@ -19,7 +20,31 @@ pub struct Leadership {
     pub fault: Option<String>,
 }
 
+/// The place of a voter in the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// The id of the voter.
+    pub voter: u64,
+    /// The term that the voter leads, if any.
+    pub leads: Option<u64>,
+    /// The index of the last entry.
+    pub last: Option<u64>,
+    /// The index and the term of the last applied entry.
+    pub applied: Option<(u64, u64)>,
+}
+
 type Metrics = RaftMetrics<u64, BasicNode>;
+
+impl From<&Metrics> for Progress {
+    fn from(metrics: &Metrics) -> Self {
+        Self {
+            voter: metrics.id,
+            leads: (metrics.current_leader == Some(metrics.id)).then_some(metrics.current_term),
+            last: metrics.last_log_index,
+            applied: metrics.last_applied.map(|id| (id.index, id.leader_id.term)),
+        }
+    }
+}
 
 impl From<&Metrics> for Leadership {
     fn from(metrics: &Metrics) -> Self {

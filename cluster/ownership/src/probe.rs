@@ -1,0 +1,31 @@
+//! The simulation's access to the inside of an ownership.
+
+use std::fmt;
+
+use umbel_grants::{Command, Grants};
+
+use crate::quorum::Progress;
+
+/// A test's observer of one node. It can also plant bugs, which the invariants must then catch.
+pub trait Probe: fmt::Debug + Send + Sync + 'static {
+    /// Receives the node's copy of the table after a command. `None` stands for an unreadable one.
+    fn applied(&self, table: &Grants, command: Option<Command>);
+
+    /// Receives the state of the node's voter: at its start, at its election, and after commands.
+    fn voter(&self, progress: Progress);
+
+    /// Changes the commands that the leader is about to propose.
+    fn planned(&self, table: &Grants, commands: &mut Vec<Command>);
+
+    /// Returns whether the node works without a safeguard.
+    fn omits(&self, safeguard: Safeguard) -> bool;
+}
+
+/// A step of the protocol that a [`Probe`] can leave out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Safeguard {
+    /// A move waits for the last messages of all nodes.
+    Markers,
+    /// All holders of a name pass the same fence.
+    Fence,
+}
