@@ -48,6 +48,7 @@ use kept::Owner;
 use log::Log;
 use machine::{Machine, State};
 use peers::Peers;
+use runtime::Scope;
 
 /// Maximum length of a command: 16 KiB.
 pub const COMMAND_BYTES_MAX: usize = 16 * 1024;
@@ -98,6 +99,7 @@ pub struct VoterOptions {
 /// again in the same process.
 pub struct Quorum<T> {
     raft: Raft<Group>,
+    scope: Scope,
     log: Log,
     peers: Peers,
     state: Arc<RwLock<State<T>>>,
@@ -145,7 +147,8 @@ impl<T: Table> Quorum<T> {
         let state = machine.state().clone();
         let peers = Peers::new(wire, log.clone(), system.random());
         let raft = Raft::new(log.voter(), Arc::new(config), peers.clone(), log.clone(), machine);
-        let raft = runtime::within(system, raft).await;
+        let scope = Scope::new(system);
+        let raft = scope.run(raft).await;
         let stopped = |why: Fatal<u64>| StartError::Stopped(why.to_string());
         let raft = raft.map_err(stopped)?;
         // The metrics are empty until openraft handles its first request.
@@ -159,7 +162,7 @@ impl<T: Table> Quorum<T> {
         tasks.spawn(callers::confirm(raft.clone(), doubted));
         tasks.spawn(leadership::follow(raft.metrics(), led));
         tasks.spawn(compact(raft.clone(), log.grown_bytes(), log_bytes_max));
-        Ok(Self { raft, log, peers, state, proposals, doubts, leadership, _tasks: tasks })
+        Ok(Self { raft, scope, log, peers, state, proposals, doubts, leadership, _tasks: tasks })
     }
 
     /// Returns the id of this voter.
@@ -283,8 +286,9 @@ impl<T: Table> Quorum<T> {
     pub async fn stop(&self) {
         // A failed voter has stopped already.
         let _ = self.raft.shutdown().await;
-        self.peers.fail_all();
         self.log.close().await;
+        self.scope.abort();
+        self.peers.fail_all();
     }
 }
 

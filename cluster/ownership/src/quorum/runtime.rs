@@ -2,26 +2,47 @@
 //!
 //! So a simulation determines the timeouts of elections, and repeats a run exactly.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::TokioOneShotSender;
 use openraft::{AsyncRuntime, TokioInstant, TokioRuntime};
+use parking_lot::Mutex;
 use rand_core_06::{Error, RngCore, impls};
+use tokio::task::AbortHandle;
 use tokio::task::futures::TaskLocalFuture;
 use umbel_actors::System;
 
 tokio::task_local! {
-    /// The system of the voter whose task is running. openraft's functions have no argument for it.
-    static SYSTEM: System;
+    /// The scope of the voter whose task is running. openraft's functions have no argument for it.
+    static SCOPE: Scope;
 }
 
-/// Runs `future` in the context of a system. All code that starts tasks of openraft needs it.
-pub(super) fn within<F: Future>(system: &System, future: F) -> TaskLocalFuture<System, F> {
-    SYSTEM.scope(system.clone(), future)
+/// The system of one voter, and the tasks that openraft has started for it.
+#[derive(Clone)]
+pub(super) struct Scope {
+    system: System,
+    tasks: Arc<Mutex<Vec<AbortHandle>>>,
 }
 
-fn current() -> System {
-    SYSTEM.try_with(System::clone).expect("openraft's tasks run in the context of a system")
+impl Scope {
+    pub(super) fn new(system: &System) -> Self {
+        Self { system: system.clone(), tasks: Arc::default() }
+    }
+
+    /// Runs `future` in this scope. All code that starts tasks of openraft needs one.
+    pub(super) fn run<F: Future>(&self, future: F) -> TaskLocalFuture<Self, F> {
+        SCOPE.scope(self.clone(), future)
+    }
+
+    /// Aborts all tasks. openraft's shutdown leaves some, such as a sender of a snapshot in its back-off.
+    pub(super) fn abort(&self) {
+        self.tasks.lock().drain(..).for_each(|task| task.abort());
+    }
+
+    fn current() -> Self {
+        SCOPE.try_with(Self::clone).expect("openraft's tasks run in the scope of a voter")
+    }
 }
 
 /// The runtime of all voters.
@@ -45,7 +66,12 @@ impl AsyncRuntime for SystemRuntime {
         T: Future + Send + 'static,
         T::Output: Send + 'static,
     {
-        tokio::spawn(within(&current(), future))
+        let scope = Scope::current();
+        let task = tokio::spawn(scope.run(future));
+        let mut tasks = scope.tasks.lock();
+        tasks.retain(|task| !task.is_finished());
+        tasks.push(task.abort_handle());
+        task
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -75,7 +101,7 @@ impl AsyncRuntime for SystemRuntime {
     }
 
     fn thread_rng() -> Self::ThreadLocalRng {
-        SystemRandom(current())
+        SystemRandom(Scope::current().system)
     }
 
     fn oneshot<T: Send>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>) {
