@@ -93,3 +93,6 @@ impl Table for Replicated {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests;
