@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use umbel_actors::{Address, AskError, Message, Reply, TellError};
 use umbel_ownership::Placed;
 
-use self::voters::Voters;
+use self::voters::{Beat, Voters};
 use crate::actors::{Note, Order, SCOUT, add};
 use crate::cluster::{SECOND, VOTERS, until};
 
@@ -115,6 +115,8 @@ async fn in_a_minority_owned_actors_stop_and_plain_ones_go_on() {
     assert!(matches!(voters.lists.tell(0, add(1)).await, Err(TellError::NoOwner(Note::Add(1, _)))));
     let plain = voters.node.resolve::<Order>(&holder).await.unwrap();
     assert_eq!(plain.ask(Order::Where).await, Ok((holder.clone(), 0)));
+    let mut beats = voters.node.topic::<Beat>(&holder).unwrap().subscribe().unwrap();
+    until(async || beats.try_recv().is_some()).await;
     others().for_each(|name| voters.signal(name, Signal::CONT));
     until(async || voters.one.ask(Order::Where).await.is_ok_and(|(_, next)| next > epoch)).await;
 }
@@ -182,4 +184,25 @@ async fn an_older_holder_refuses_only_the_variant_that_it_does_not_know() {
     let one = voters.owned.find::<Order>("one").await.unwrap().unwrap();
     assert!(matches!(one.ask_within(LONG, Order::Rest).await, Err(AskError::Undecodable(_))));
     one.ask_within(LONG, Order::Where).await.unwrap();
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_voter_with_a_broken_disk_stops_voting_until_the_disk_works_again() {
+    let voters = Voters::start().await;
+    let decides = async || voters.owned.set_voter_count(3).await.is_ok();
+    let mut leader = None;
+    until(async || {
+        leader = voters.owned.leader();
+        leader.is_some()
+    })
+    .await;
+    let broken = leader.unwrap();
+    voters.break_disk(&broken, true);
+    until(decides).await;
+    assert_ne!(voters.owned.leader().as_ref(), Some(&broken));
+    until(async || voters.one.ask(Order::Where).await.is_ok()).await;
+    voters.break_disk(&broken, false);
+    voters.signal(VOTERS.into_iter().find(|name| *name != broken).unwrap(), Signal::KILL);
+    until(decides).await;
 }

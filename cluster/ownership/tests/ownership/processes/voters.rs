@@ -6,9 +6,11 @@ use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
 use rustix::process::{Pid, Signal, kill_process};
+use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
-use umbel_actors::Address;
+use tokio::signal::unix;
 use umbel_actors::storage::DirStorage;
+use umbel_actors::{Address, Message};
 use umbel_cluster::{Authority, IssueOptions, Node};
 use umbel_ownership::{Entities, EntityOptions, Ownership};
 
@@ -30,6 +32,11 @@ pub(super) struct Voters {
 }
 
 struct Process(Child);
+
+/// A publication that each voter repeats on the topic of its name.
+#[derive(Clone, Message, Serialize, Deserialize)]
+#[message(remote)]
+pub(super) struct Beat;
 
 impl Voters {
     /// Starts the voters, each of which runs the calling test up to this call.
@@ -54,6 +61,15 @@ impl Voters {
 
     pub(super) fn signal(&self, name: &str, signal: Signal) {
         kill_process(Pid::from_child(&self.processes[name].0), signal).unwrap();
+    }
+
+    /// Makes all writes of a voter to files fail, or work again.
+    #[cfg(target_os = "linux")]
+    pub(super) fn break_disk(&self, name: &str, is_broken: bool) {
+        use rustix::process::{Resource, getrlimit, prlimit};
+        let mut limit = getrlimit(Resource::Fsize);
+        limit.current = if is_broken { Some(0) } else { limit.current };
+        prlimit(Some(Pid::from_child(&self.processes[name].0)), Resource::Fsize, limit).unwrap();
     }
 
     /// Waits for the end of a voter, and starts it again.
@@ -105,6 +121,8 @@ async fn vote(name: &str, seed: &str, directory: &Path) {
         let _ = std::io::stdin().read_line(&mut String::new());
         std::process::exit(1);
     });
+    // Without a handler, a write beyond the limit of a file would end the process.
+    let _handler = unix::signal(Signal::XFSZ.as_raw().into()).unwrap();
     let signal = tokio::spawn(umbel_actors::Signal::next());
     let node = node(name, Some(seed), directory).await;
     std::fs::create_dir_all(directory.join(name)).unwrap();
@@ -118,6 +136,12 @@ async fn vote(name: &str, seed: &str, directory: &Path) {
         .unwrap();
     node.wait_for_peers(3, 30 * SECOND).await;
     node.register(name, &node.system().start(Scout(false)).await.unwrap()).await.unwrap();
+    let topic = node.topic(name).unwrap();
+    tokio::spawn(async move {
+        while topic.publish(Beat).await.is_ok() {
+            tokio::time::sleep(SECOND / 10).await;
+        }
+    });
     signal.await.unwrap().unwrap();
     node.leave(30 * SECOND).await;
 }
