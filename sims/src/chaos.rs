@@ -15,6 +15,7 @@ mod faults;
 mod machine;
 mod node;
 mod ordeal;
+mod owned;
 mod peace;
 mod proxies;
 mod screen;
@@ -38,6 +39,7 @@ pub use self::node::{NODE_COMMAND, NodeArgs};
 use self::ordeal::{Ordeal, Plan};
 use self::screen::Screen;
 use self::tally::Tally;
+use crate::owners::VOTERS;
 
 /// The name of the run in reports.
 const NAME: &str = "chaos";
@@ -66,12 +68,14 @@ What --json prints, as one object:
   sent, received, heard                messages, and publications by subscribers
   asked, answered, wrong, failed       questions, those that failed by reason
   renewed, restarted                   nodes that went on as another life; restarts by supervisors
+  owned                                with --owned, the events of owned actors that were judged
   violations                           what did not hold; the run ends with the first
 
 Status: 0 all held, 1 something did not, 2 usage, 128+N ended by signal N.
 
 Examples:
   umbel-sim chaos --minutes 10
+  umbel-sim chaos --minutes 30 --owned
   umbel-sim chaos --seconds 30 --nodes 5 --seed 7 --json
   RUST_LOG=umbel=debug umbel-sim chaos   with the nodes' logs among the last lines of a failure";
 
@@ -88,6 +92,9 @@ pub struct ChaosArgs {
     /// Number of nodes, each a process of its own: 2 to 9
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(2..=9))]
     nodes: u16,
+    /// Also run a singleton, a unique name and entities, on three nodes or more
+    #[arg(long)]
+    owned: bool,
     /// Seed of the faults [default: another one each time]
     #[arg(long, value_name = "K")]
     seed: Option<u64>,
@@ -123,6 +130,11 @@ impl ChaosArgs {
     /// thread ends.
     #[must_use]
     pub fn run(self) -> ExitCode {
+        if self.owned && usize::from(self.nodes) < VOTERS.len() {
+            let _ =
+                writeln!(io::stderr(), "error: --owned has three voters: use --nodes 3 or more");
+            return ExitCode::from(2);
+        }
         let runtime = Builder::new_multi_thread().worker_threads(WORKERS).enable_all().build();
         let done =
             runtime.map_err(ChaosError::from).and_then(|runtime| runtime.block_on(self.endure()));
@@ -142,6 +154,7 @@ impl ChaosArgs {
         let minutes = self.minutes.unwrap_or(10);
         Plan {
             nodes: usize::from(self.nodes),
+            owned: self.owned,
             seed: self.seed.unwrap_or_else(|| WallClock.now().as_micros() as u64),
             lasts: Duration::from_secs(self.seconds.unwrap_or(minutes * 60)),
             settles_within: Duration::from_secs(self.settles_within),

@@ -311,7 +311,7 @@ impl Machine {
             drop(woken);
             return false;
         };
-        if process.rests(now) {
+        if process.rests(now, end - now) {
             return false;
         }
         let woken = self.shared.network().deliver(self.number);
@@ -357,7 +357,7 @@ impl Ailments {
 
 impl Process {
     /// Returns whether the process gets no time at the moment.
-    fn rests(&mut self, now: Duration) -> bool {
+    fn rests(&mut self, now: Duration, step: Duration) -> bool {
         if self.paused_until.is_some_and(|until| until > now) {
             return true;
         }
@@ -367,7 +367,8 @@ impl Process {
         if self.slow.take_if(|(_, until)| *until <= now).is_some() {
             self.awake_since = now;
         }
-        self.slow.is_some_and(|(turn, _)| !now.as_millis().is_multiple_of(turn.as_millis().max(1)))
+        self.slow
+            .is_some_and(|(turn, _)| now.as_millis() % turn.as_millis().max(1) >= step.as_millis())
     }
 
     /// Returns whether the node has left. Records what it leaves behind.

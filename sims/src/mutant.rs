@@ -70,7 +70,31 @@ pub enum Mutant {
     /// A sender swaps two messages to an entity.
     Reorders,
     /// Entities leave their states behind when they move.
+    LosesStates,
+    /// The store of remembered entities returns none.
     Amnesia,
+    /// A leader expires a session whose lease is still valid.
+    EarlyExpiry,
+    /// A leader completes a move before the holder has yielded.
+    EagerShard,
+    /// A move does not wait for the last messages of the other nodes.
+    NoMarkers,
+    /// Receivers do not compare the epochs of two holders.
+    ForgetfulFence,
+    /// A leader assigns the singleton only at first.
+    ForgottenGrant,
+    /// A leader moves shards although they are balanced.
+    PingPong,
+    /// A leader never expires a session that holds nothing.
+    Hoard,
+    /// The cluster restarts an actor more often than its intensity allows.
+    Tireless,
+    /// A newer version of a message has its variants in another order.
+    ShuffledVariants,
+    /// A voter loses the second half of its log when it restarts.
+    VoterForgets,
+    /// A voter returns with its old id and an empty log.
+    ReturningVoter,
 }
 
 impl Mutant {
@@ -124,11 +148,27 @@ impl Mutant {
     pub const OF_RELOAD: [Self; 4] = [Self::Abrupt, Self::Rash, Self::Leftover, Self::DropsEvents];
 
     /// The mutants of the application of owned actors under faults.
-    pub const OF_OWNERSHIP: [Self; 5] =
-        [Self::Zombie, Self::SameEpoch, Self::NoFence, Self::StaleRead, Self::StaysDown];
+    pub const OF_OWNERSHIP: [Self; 15] = [
+        Self::EagerShard,
+        Self::Zombie,
+        Self::SameEpoch,
+        Self::NoFence,
+        Self::StaleRead,
+        Self::StaysDown,
+        Self::Amnesia,
+        Self::EarlyExpiry,
+        Self::ForgetfulFence,
+        Self::ForgottenGrant,
+        Self::Hoard,
+        Self::Tireless,
+        Self::ShuffledVariants,
+        Self::VoterForgets,
+        Self::ReturningVoter,
+    ];
 
     /// The mutants of the application of owned actors during planned moves.
-    pub const OF_SHARDING: [Self; 2] = [Self::Reorders, Self::Amnesia];
+    pub const OF_SHARDING: [Self; 4] =
+        [Self::Reorders, Self::LosesStates, Self::NoMarkers, Self::PingPong];
 
     /// Returns the name of the invariant that must catch this mutant.
     #[must_use]
@@ -140,7 +180,7 @@ impl Mutant {
             Self::StoppedClock => "lives-grow",
             Self::OldNews => "down-is-final",
             Self::MixedAnswers | Self::NoDeadlines | Self::PicksAbsent => "asks-end",
-            Self::Roomy | Self::LeakedTasks => "bounds",
+            Self::Roomy | Self::LeakedTasks | Self::Hoard => "bounds",
             Self::LeftTask => "tasks-end",
             Self::HearsOn => "silence",
             Self::Lenient => "intensity",
@@ -150,13 +190,19 @@ impl Mutant {
             Self::Abrupt => "sure-calls",
             Self::Rash => "old-serves",
             Self::Leftover => "no-leftovers",
-            Self::Zombie => "one-holder",
+            Self::Zombie | Self::EarlyExpiry => "one-holder",
             Self::SameEpoch => "epochs-grow",
-            Self::NoFence => "fenced",
+            Self::NoFence | Self::ForgetfulFence => "fenced",
             Self::StaleRead => "names-linearizable",
-            Self::StaysDown => "returns",
+            Self::StaysDown | Self::ForgottenGrant => "returns",
             Self::Reorders => "order-kept",
-            Self::Amnesia => "nothing-lost",
+            Self::LosesStates | Self::NoMarkers => "nothing-lost",
+            Self::Amnesia => "remembered",
+            Self::EagerShard => "entity-once",
+            Self::PingPong => "moves-end",
+            Self::Tireless => "policy",
+            Self::ShuffledVariants => "understood",
+            Self::VoterForgets | Self::ReturningVoter => "raft",
         }
     }
 }

@@ -21,10 +21,6 @@ use crate::shared::Shared;
 use crate::standing::Standing;
 use crate::world::{Workload, World};
 
-/// The step of the world's clock: one millisecond, like tokio's timers. No packet is faster, so
-/// within a step no machine depends on another.
-const STEP: Duration = Duration::from_millis(1);
-
 /// Interval between two checks of the invariants.
 const LOOK: Duration = Duration::from_millis(100);
 
@@ -142,7 +138,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Runs one millisecond: each machine in turn, then the invariants.
+    /// Runs one step: each machine in turn, then the invariants.
     fn step(&mut self) {
         self.shared.network().set_now(self.now);
         while let Some((at, machine)) = self.restarts.first().copied()
@@ -151,7 +147,7 @@ impl<'a> Run<'a> {
             self.restarts.pop_first();
             self.machines[machine].start(self.runtimes);
         }
-        let end = self.now + STEP;
+        let end = self.now + self.world.step;
         for number in 0..self.machines.len() {
             self.progress.begins(self.now, number);
             if self.machines[number].work(self.now, end) {

@@ -83,7 +83,7 @@ pub fn scenarios() -> Vec<Scenario> {
         #[cfg(feature = "command")]
         Scenario {
             name: owners::OWNERSHIP,
-            about: "three whole nodes for 15 seconds, a singleton, a unique name, entities; five faults",
+            about: "three whole nodes for ten seconds, a singleton, a unique name, entities; five faults",
             kind: Kind::of(owners::ownership, &Mutant::OF_OWNERSHIP),
         },
         #[cfg(feature = "command")]

@@ -47,6 +47,9 @@ pub struct World {
     pub(crate) programs: Vec<Program>,
     pub(crate) clients: Vec<Workload>,
     pub(crate) faults: Faults,
+    /// The step of the world's clock, a divisor of 100 ms. A packet arrives in a later step than it was
+    /// sent in, so within a step no machine depends on another. A longer step is a slower network.
+    pub(crate) step: Duration,
     pub(crate) lasts: Duration,
     pub(crate) settles_within: Duration,
     pub(crate) checks: Vec<Check>,
@@ -72,6 +75,7 @@ impl World {
             programs: Vec::new(),
             clients: Vec::new(),
             faults: Faults::Random(4),
+            step: Duration::from_millis(1),
             lasts: Duration::from_secs(10),
             settles_within: Duration::from_secs(40),
             checks: Vec::new(),

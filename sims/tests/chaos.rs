@@ -96,7 +96,8 @@ impl Done {
 
 #[test]
 fn real_nodes_recover_from_fifteen_seconds_of_faults() {
-    let done = Run::start(&["--seconds", "15", "--seed", "5", "--json"]).finish(|_, _| {});
+    let done =
+        Run::start(&["--seconds", "15", "--seed", "5", "--owned", "--json"]).finish(|_, _| {});
     assert!(done.status.success(), "{:?} {:?}", done.out, done.told);
     let [object] = done.out.as_slice() else { panic!("{:?}", done.out) };
     let object: serde_json::Value = serde_json::from_str(object).unwrap();
@@ -107,6 +108,9 @@ fn real_nodes_recover_from_fifteen_seconds_of_faults() {
     assert!(faults.values().filter_map(serde_json::Value::as_u64).sum::<u64>() >= 5, "{object}");
     for counted in ["sent", "received", "answered", "heard", "connections", "records"] {
         assert!(object[counted].as_u64().unwrap() > 0, "{counted}: {object}");
+    }
+    for counted in ["handled", "operations", "elections"] {
+        assert!(object["owned"][counted].as_u64().unwrap() > 0, "{counted}: {object}");
     }
     assert!(!object["recoveries_seconds"].as_array().unwrap().is_empty(), "{object}");
 }
@@ -191,6 +195,7 @@ fn a_panic_leaves_no_process_and_no_directory() {
 fn invalid_arguments_are_refused_with_the_valid_range() {
     for (arguments, says) in [
         (["--nodes", "1"].as_slice(), "2..=9"),
+        (&["--owned", "--nodes", "2"], "--nodes 3 or more"),
         (&["--minutes", "0"], "1..=1440"),
         (&["--minutes", "1", "--seconds", "1"], "cannot be used with"),
     ] {

@@ -1,7 +1,7 @@
 //! The processes of a run, each of which is a node.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -81,6 +81,10 @@ impl Crew {
         Ok((Self { program, authority, directory, chance, started: 0, heard }, hearing))
     }
 
+    pub(super) fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
     /// Starts the node of a machine. `calm` says whether its talker starts in a quiet period. Call
     /// this on a thread that lives as long as the process: the kernel takes the end of the thread
     /// for the end of the parent.
@@ -89,6 +93,7 @@ impl Crew {
         machine: usize,
         proxies: &Proxies,
         calm: bool,
+        owned: bool,
     ) -> Result<Process, CrewError> {
         self.started += 1;
         let number = self.started;
@@ -108,6 +113,8 @@ impl Crew {
                 .map(|seed| proxies.advertised(seed).to_owned())
                 .collect(),
             calm,
+            process: number,
+            owned: owned.then(|| self.directory().to_owned()),
         };
         let plan = serde_json::to_string(&plan).expect("a plan is plain data");
         let mut child = Command::new(&self.program)

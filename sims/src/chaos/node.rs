@@ -23,6 +23,7 @@ use umbel_protocol::NodeName;
 
 use super::bounds::{GOODBYE, TASKS_GONE_WITHIN, TELLS_EVERY, TICK};
 use super::doors::Doors;
+use super::owned::Owned;
 use super::told::{Order, Told, line};
 use crate::cast::{self, Calm, CastError, Recorder, Staging};
 use crate::record::Record;
@@ -69,6 +70,10 @@ pub(super) struct NodePlan {
     pub(super) join: Vec<String>,
     /// True if its talker starts in a quiet period.
     pub(super) calm: bool,
+    /// The number of the process in its run.
+    pub(super) process: u32,
+    /// The directory of the run, if the node runs owned actors.
+    pub(super) owned: Option<PathBuf>,
 }
 
 fn plan(text: &str) -> Result<NodePlan, String> {
@@ -209,6 +214,11 @@ async fn be(plan: NodePlan) -> Result<(), NodeError> {
     let mut tasks = JoinSet::new();
     tasks.spawn(tap(node.clone(), recorder.clone(), None));
     tasks.spawn(stand(node.clone(), plan.machine, teller.clone()));
+    let mut owned = None;
+    if let Some(directory) = &plan.owned {
+        let opened = Owned::open(directory, (plan.machine, plan.process)).await?;
+        tasks.spawn(owned.insert(opened).clone().run(node.clone()));
+    }
     let stopped = node.system().stopped();
     tokio::pin!(stopped);
     loop {
@@ -219,9 +229,12 @@ async fn be(plan: NodePlan) -> Result<(), NodeError> {
         };
         match order {
             Some(Order::Ask { number, players }) => {
-                let (node, teller) = (node.clone(), teller.clone());
+                let (node, teller, owned) = (node.clone(), teller.clone(), owned.clone());
                 tasks.spawn(async move {
-                    let trouble = all_answer(&node, players).await.err();
+                    let mut trouble = all_answer(&node, players).await.err();
+                    if let (None, Some(owned)) = (&trouble, owned) {
+                        trouble = owned.trouble().await;
+                    }
                     teller.tell(&Told::Asked { number, trouble });
                 });
             }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior};
 use umbel_protocol::Load;
@@ -11,6 +12,7 @@ use super::crew::{Crew, CrewError, Heard, What};
 use super::faults::{Faults, kind};
 use super::machine::{End, Machine};
 use super::node::name;
+use super::owned::Listener;
 use super::peace::{Peace, Step};
 use super::proxies::Proxies;
 use super::screen::Screen;
@@ -19,7 +21,7 @@ use super::told::{Order, Told};
 use crate::cast::{self, PLAYERS};
 use crate::chance::Chance;
 use crate::fault::Fault;
-use crate::invariants::disagreement;
+use crate::invariants::{Limits, disagreement};
 use crate::judge::Judge;
 use crate::record::{Record, Recorded};
 use crate::standing::Standing;
@@ -28,6 +30,8 @@ use crate::standing::Standing;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Plan {
     pub(super) nodes: usize,
+    /// True if the nodes also run owned actors.
+    pub(super) owned: bool,
     pub(super) seed: u64,
     /// Duration of the faults, including the periods of peace.
     pub(super) lasts: Duration,
@@ -50,6 +54,7 @@ pub(super) struct Ordeal {
     orders: u64,
     trouble_told_at: Duration,
     judge: Judge,
+    owned: Option<Listener>,
     tally: Tally,
     screen: Screen,
 }
@@ -76,6 +81,9 @@ impl Ordeal {
         let faults = Faults::new(Chance::new(chance.next()), plan.nodes);
         let (crew, heard) = Crew::new(chance)?;
         let proxies = Proxies::open(plan.nodes).await?;
+        let owned = if plan.owned { Some(Listener::open(crew.directory()).await?) } else { None };
+        // The owned actors send to one more registered actor.
+        let entries_per_life = cast::LIMITS.entries_per_life + u64::from(plan.owned);
         let (seed, nodes) = (plan.seed, plan.nodes);
         Ok(Self {
             plan,
@@ -90,7 +98,8 @@ impl Ordeal {
             phase: Phase::Peace(Peace::new(plan.nodes, Duration::ZERO, plan.settles_within, 0)),
             orders: 0,
             trouble_told_at: Duration::ZERO,
-            judge: Judge::new(&[], cast::LIMITS).slack(SLACK),
+            judge: Judge::new(&[], Limits { entries_per_life, ..cast::LIMITS }).slack(SLACK),
+            owned,
             tally: Tally { scenario: super::NAME, seed, nodes, ..Tally::default() },
             screen,
         })
@@ -108,6 +117,11 @@ impl Ordeal {
             let heard = tokio::select! {
                 biased;
                 _ = tick.tick() => None,
+                Some(violation) = OptionFuture::from(self.owned.as_mut().map(Listener::violation)) => {
+                    let (invariant, what) = violation?;
+                    self.report(invariant, what);
+                    break;
+                }
                 heard = self.heard.recv() => heard,
             };
             let now = self.began.elapsed();
@@ -135,6 +149,7 @@ impl Ordeal {
     pub(super) fn finish(mut self) -> Tally {
         self.tally.seconds = self.began.elapsed().as_secs_f64();
         self.tally.connections = self.proxies.connections();
+        self.tally.owned = self.owned.map(|owned| owned.counts);
         self.tally.violations = self.judge.into_violations();
         self.tally.ok = self.tally.violations.is_empty();
         self.tally
@@ -266,7 +281,7 @@ impl Ordeal {
 
     fn start(&mut self, number: usize) -> Result<(), CrewError> {
         let calm = matches!(self.phase, Phase::Peace(_));
-        let process = self.crew.start(number, &self.proxies, calm)?;
+        let process = self.crew.start(number, &self.proxies, calm, self.plan.owned)?;
         self.machines[number].start(process, self.now);
         self.tally.processes += 1;
         let (me, id) = (name(number), self.machines[number].process_id().unwrap_or_default());

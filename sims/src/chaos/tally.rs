@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::Serialize;
 
+use super::owned::Counts;
 use crate::outcome::Violation;
 use crate::record::{Conclusion, Record};
 
@@ -42,6 +43,8 @@ pub(super) struct Tally {
     pub(super) failed: BTreeMap<String, u64>,
     /// Number of restarts by supervisors.
     pub(super) restarted: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) owned: Option<Counts>,
     pub(super) violations: Vec<Violation>,
 }
 
@@ -105,6 +108,13 @@ impl fmt::Display for Tally {
         )?;
         for (why, count) in &self.failed {
             writeln!(f, "  {count:>6} {why}")?;
+        }
+        if let Some(Counts { handled, operations, commands, elections, expiries }) = self.owned {
+            writeln!(
+                f,
+                "owned actors: {handled} messages, {operations} operations on one name, {commands} commands, \
+                 {elections} elections, {expiries} expired leases"
+            )?;
         }
         let recoveries: Vec<_> =
             self.recoveries_seconds.iter().map(|seconds| format!("{seconds:.1}")).collect();

@@ -72,6 +72,9 @@ impl MachineClock {
 
 impl State {
     fn at(&self, world: Duration) -> Duration {
+        if self.millionths == 0 {
+            return self.anchor.1 + world.saturating_sub(self.anchor.0);
+        }
         let since = world.saturating_sub(self.anchor.0).as_nanos() as i128;
         let passed = since + since * i128::from(self.millionths) / 1_000_000;
         self.anchor.1 + Duration::from_nanos(passed.max(0) as u64)

@@ -8,12 +8,11 @@ use umbel_actors::{Message, Reply};
 use umbel_cluster::Node;
 use umbel_ownership::{Entity, EntityContext};
 
-use super::PAUSE;
-use super::history::{History, Process};
-use crate::host::Host;
+use super::application::LOCK;
+use super::{Event, PAUSE, Process, Stage};
 use crate::mutant::Mutant;
 
-/// The registered name of the client's [`Sink`].
+/// The registered name of the [`Sink`].
 pub(super) const SINK: &str = "sink";
 
 #[derive(Message, Serialize, Deserialize)]
@@ -26,14 +25,18 @@ pub(super) enum Signal {
 /// An owned actor that acts ten times a second.
 #[derive(Clone)]
 pub(super) struct Beacon {
-    host: Host,
+    stage: Stage,
     node: Node,
     name: &'static str,
 }
 
 impl Beacon {
-    pub(super) fn new(host: &Host, node: &Node, name: &'static str) -> Self {
-        Self { host: host.clone(), node: node.clone(), name }
+    pub(super) fn new(stage: &Stage, node: &Node, name: &'static str) -> Self {
+        Self { stage: stage.clone(), node: node.clone(), name }
+    }
+
+    fn act(&self, epoch: u64) {
+        self.stage.report(Event::Acts { name: self.name.to_owned(), epoch });
     }
 
     fn notify_sink(&self, epoch: u64) {
@@ -47,25 +50,20 @@ impl Actor for Beacon {
     type Message = Signal;
 
     async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
-        self.host.note(format_args!("{} starts under epoch {:?}", self.name, context.epoch()));
         context.send_interval(PAUSE, || Signal::Tick);
         self.handle(Signal::Tick, context).await
     }
 
     async fn handle(&mut self, signal: Signal, context: &mut Context<Self>) -> ActorResult {
         let epoch = context.epoch().ok_or("an owned actor has an epoch")?;
-        let mutant = self.host.mutant();
-        act(&self.host, self.name, if mutant == Some(Mutant::SameEpoch) { 1 } else { epoch });
+        let mutant = self.stage.mutant;
+        self.act(if mutant == Some(Mutant::SameEpoch) && self.name != LOCK { 1 } else { epoch });
         if let Some(mutant @ (Mutant::Zombie | Mutant::NoFence)) = mutant {
             // A task has neither the lease nor the stamp of its actor.
             let beacon = self.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_secs(1)).await;
-                if mutant == Mutant::Zombie {
-                    act(&beacon.host, beacon.name, epoch)
-                } else {
-                    beacon.notify_sink(epoch)
-                }
+                if mutant == Mutant::Zombie { beacon.act(epoch) } else { beacon.notify_sink(epoch) }
             });
         }
         match signal {
@@ -76,19 +74,36 @@ impl Actor for Beacon {
     }
 }
 
+/// An owned actor that fails at each start, with its name.
+pub(super) struct Dud(pub(super) Stage, pub(super) String);
+
+impl Actor for Dud {
+    type Message = Signal;
+
+    async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
+        let epoch = context.epoch().ok_or("an owned actor has an epoch")?;
+        self.0.report(Event::Fails { name: self.1.clone(), epoch });
+        Err("a dud never starts".into())
+    }
+
+    async fn handle(&mut self, _: Signal, _: &mut Context<Self>) -> ActorResult {
+        Ok(())
+    }
+}
+
 /// A message of an owned actor: its name and its epoch.
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
 pub(super) struct Effect(String, u64);
 
 /// A plain actor that receives the messages of all beacons.
-pub(super) struct Sink(pub(super) Host);
+pub(super) struct Sink(pub(super) Stage);
 
 impl Actor for Sink {
     type Message = Effect;
 
     async fn handle(&mut self, Effect(name, epoch): Effect, _: &mut Context<Self>) -> ActorResult {
-        self.0.oracle::<History>().lock().applies(name, epoch);
+        self.0.report(Event::Effect { name, epoch });
         Ok(())
     }
 }
@@ -105,7 +120,7 @@ pub(super) enum Count {
 pub(super) struct Counter {
     total: u64,
     #[serde(skip)]
-    pub(super) host: Option<Host>,
+    pub(super) stage: Option<Stage>,
 }
 
 impl Entity for Counter {
@@ -113,11 +128,11 @@ impl Entity for Counter {
     type Message = Count;
 
     fn handle(&mut self, message: Count, context: &mut EntityContext<'_, Self>) {
-        let (host, key) = (self.host.as_ref().expect("the counter was prepared"), *context.key());
-        act(host, &format!("entity {key}"), context.epoch());
+        let (stage, key) = (self.stage.as_ref().expect("the counter was prepared"), *context.key());
+        let (epoch, total) = (context.epoch(), self.total);
         match message {
             Count::Add { sender, number } => {
-                host.oracle::<History>().lock().receives(key, sender, number);
+                stage.report(Event::Counts { key, epoch, total, sender, number });
                 if number.is_multiple_of(5) {
                     context
                         .wait(tokio::time::sleep(PAUSE / 5), |counter, (), _| counter.total += 1);
@@ -125,11 +140,7 @@ impl Entity for Counter {
                     self.total += 1;
                 }
             }
-            Count::Total(reply) => reply.send(self.total),
+            Count::Total(reply) => reply.send(total),
         }
     }
-}
-
-fn act(host: &Host, name: &str, epoch: u64) {
-    host.oracle::<History>().lock().acts(name, epoch, (host.number(), host.life()));
 }

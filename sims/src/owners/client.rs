@@ -1,78 +1,126 @@
-//! The client of the scenarios `ownership` and `sharding`. It neither votes nor runs owned actors.
+//! The client of the scenarios `ownership` and `sharding`. It neither votes nor runs owned actors, and
+//! is of a newer version than the other nodes.
 
 use std::collections::BTreeMap;
-use std::error::Error;
+use std::sync::OnceLock;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
-use umbel_actors::{Address, Restart};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, sleep_until};
+use umbel_actors::{Address, AskError, Message, Reply, Restart};
 use umbel_cluster::Node;
 use umbel_ownership::{Entities, Ownership, OwnershipError, Placed};
 
-use super::actors::{Count, Counter, SINK, Signal, Sink};
-use super::history::History;
-use super::{BEACON, COUNTERS, KEYS, PAUSE, SINGLETON, SPAWNED, persist};
+use super::actors::{Counter, Signal};
+use super::application::{BEACON, COUNTERS, Checked, DUD, RESTARTS, SINGLETON, SPAWNED, sum};
+use super::deadline::within;
+use super::{History, PAUSE, Stage, VOTERS, alarms, persist};
 use crate::host::Host;
 use crate::mutant::Mutant;
 
-/// Time after the faults within which all actors answer, and the shards are balanced. Links can take
-/// half of it to return.
-const SETTLED_WITHIN: Duration = Duration::from_secs(30);
+/// The next version of [`Signal`].
+#[derive(Message, Serialize, Deserialize)]
+#[message(remote, name = "Signal")]
+enum Newer {
+    Tick,
+    Ping(Reply<()>),
+    #[message(since = "2")]
+    Rest,
+}
 
-type Checked<T> = Result<T, Box<dyn Error + Send + Sync>>;
+/// A next version that breaks the rules.
+#[derive(Message, Serialize, Deserialize)]
+#[message(remote, name = "Signal")]
+enum Shuffled {
+    Ping(Reply<()>),
+    Tick,
+}
 
 struct Client {
-    beacons: Vec<Address<Signal>>,
+    host: Host,
+    owned: Ownership,
+    beacons: Vec<Address<Newer>>,
     counters: Entities<Counter>,
 }
 
-/// Checks that everything answers after the faults.
+/// Checks that everything runs again after the faults.
 pub(super) async fn after_faults(host: Host, node: Node) -> Checked<()> {
-    let client = Client::start(&host, &node).await?;
-    host.wait_for_end_of_faults().await;
-    if timeout(SETTLED_WITHIN, persist(&host, || client.ask_all())).await.is_err() {
-        let what = format!("not all actors answer: {:?}", client.ask_all().await);
-        host.oracle::<History>().lock().report("returns", what);
+    let (client, alarms, dud) = (OnceLock::new(), OnceLock::new(), OnceLock::new());
+    let dud_at = Instant::now() + PAUSE * (node.system().random() % 70) as u32;
+    let set_up = async {
+        let started = Client::start(&host, &node).await;
+        let client = client.get_or_init(|| started);
+        let stage = Stage::simulated(&host);
+        let _ = alarms.set(persist(&stage, || alarms::set(&host, &client.owned)).await);
+        sleep_until(dud_at).await;
+        let _ = dud.set(persist(&stage, || client.spawn_dud(node.system().random())).await);
+    };
+    let history = host.oracle::<History>();
+    let checks = async {
+        // A lease, and 3 s.
+        within(&host, ("returns", 7), || async { ready(&client)?.ask_all().await.map(drop) }).await;
+        within(&host, ("remembered", 10), || async { alarms::check(&host, ready(&alarms)?) }).await;
+        let sessions = || async {
+            let sessions = history.lock().sessions;
+            require(sessions <= VOTERS.len() + 1, format!("the table has {sessions} sessions"))
+        };
+        within(&host, ("bounds", 10), sessions).await;
+        let is_given_up = || async {
+            let (name, dud) = ready(&dud)?;
+            let tenures = history.lock().failures.get(name).map_or(0, |epochs| epochs.len());
+            require(
+                dud.is_gone() && tenures > RESTARTS as usize,
+                format!("{name} has had {tenures} tenures"),
+            )
+        };
+        within(&host, ("policy", 15), is_given_up).await;
+    };
+    tokio::join!(set_up, checks);
+    Ok(())
+}
+
+/// Checks that no ask fails and no message is lost, until the shards rest after the faults.
+pub(super) async fn without_losses(host: Host, node: Node) -> Checked<()> {
+    let (client, history) = (Client::start(&host, &node).await, host.oracle::<History>());
+    let asks = async {
+        loop {
+            client.ask_all().await?;
+            sleep(PAUSE).await;
+        }
+    };
+    let total = tokio::select! {
+        biased;
+        failed = asks => failed,
+        () = within(&host, ("moves-end", 30), || client.shards_rest()) => client.ask_all().await,
+    };
+    let mut history = history.lock();
+    match (total, history.sent) {
+        (Ok(total), sent) if total == sent => {}
+        (Ok(total), sent) => {
+            history.report("nothing-lost", format!("{total} of {sent} messages count"))
+        }
+        (Err(why), _) => history.report("nothing-lost", format!("an ask has failed: {why}")),
     }
     Ok(())
 }
 
-/// Checks that no ask fails and no message is lost, until the shards are balanced after the faults.
-pub(super) async fn without_losses(host: Host, node: Node) -> Checked<()> {
-    let (client, history) = (Client::start(&host, &node).await?, host.oracle::<History>());
-    let mut faults_at = Instant::now();
-    loop {
-        if !host.faults_are_over() {
-            faults_at = Instant::now();
-        }
-        let is_done = faults_at.elapsed() > 10 * PAUSE && client.is_balanced();
-        let total = client.ask_all().await;
-        let sent = history.lock().sent;
-        let (invariant, what) = match total {
-            Err(why) => ("nothing-lost", format!("an ask has failed: {why}")),
-            Ok(total) if is_done && total == sent => return Ok(()),
-            Ok(total) if is_done => ("nothing-lost", format!("{total} of {sent} messages count")),
-            Ok(_) if faults_at.elapsed() > SETTLED_WITHIN => {
-                ("moves-end", format!("the shards are on {:?}", client.counters.holders()))
-            }
-            Ok(_) => {
-                sleep(PAUSE).await;
-                continue;
-            }
-        };
-        history.lock().report(invariant, what);
-        return Ok(());
-    }
+fn ready<T>(part: &OnceLock<T>) -> Checked<&T> {
+    Ok(part.get().ok_or("the client is still starting")?)
+}
+
+fn require(holds: bool, otherwise: String) -> Checked<()> {
+    if holds { Ok(()) } else { Err(otherwise.into()) }
 }
 
 impl Client {
-    async fn start(host: &Host, node: &Node) -> Checked<Self> {
-        node.register(SINK, &node.system().start(Sink(host.clone())).await?).await?;
-        let owned = Ownership::builder(node).voters(["n0", "n1", "n2"]).start().await?;
-        Ok(persist(host, || Self::find(host, &owned)).await)
+    async fn start(host: &Host, node: &Node) -> Self {
+        let stage = Stage::simulated(host);
+        let builder = || Ownership::builder(node).voters(VOTERS).probe(stage.clone());
+        let owned = persist(&stage, || builder().start()).await;
+        persist(&stage, || Self::find(host.clone(), owned.clone())).await
     }
 
-    async fn find(host: &Host, owned: &Ownership) -> Checked<Self> {
+    async fn find(host: Host, owned: Ownership) -> Checked<Self> {
         let is_mortal = host.mutant() == Some(Mutant::StaysDown);
         let restart = if is_mortal { Restart::Temporary } else { Restart::Transient };
         match owned.spawn(&BEACON, (), Placed::named(SPAWNED).restart(restart)).await {
@@ -84,27 +132,49 @@ impl Client {
             beacons.push(owned.find(name).await?.ok_or("a beacon is missing")?);
         }
         let counters = owned.find_entities(COUNTERS).await?.ok_or("the counters are missing")?;
-        Ok(Self { beacons, counters })
+        Ok(Self { host, owned, beacons, counters })
+    }
+
+    /// Spawns an actor that fails on every node. Each attempt needs a number of its own, because one
+    /// without an answer may have had its effect.
+    async fn spawn_dud(&self, number: u64) -> Checked<(String, Address<Signal>)> {
+        let restarts = RESTARTS + u32::from(self.host.mutant() == Some(Mutant::Tireless));
+        let name = format!("dud {number:x}");
+        let placed = Placed::named(&name).intensity(restarts, Duration::from_secs(3600));
+        Ok((name.clone(), self.owned.spawn(&DUD, name, placed).await?))
     }
 
     /// Asks every actor and entity. Returns the sum of the counters.
     async fn ask_all(&self) -> Checked<u64> {
+        if self.host.mutant() == Some(Mutant::ShuffledVariants)
+            && let Some(beacon) = self.owned.find(SINGLETON).await?
+        {
+            self.understood(beacon.ask(Shuffled::Ping).await)?;
+        }
         for beacon in &self.beacons {
-            beacon.ask(Signal::Ping).await?;
+            // The holder drops this message, and must go on.
+            beacon.tell(Newer::Rest).await?;
+            self.understood(beacon.ask(Newer::Ping).await)?;
         }
-        let mut sum = 0;
-        for key in 0..KEYS {
-            sum += self.counters.ask(key, Count::Total).await?;
-        }
-        Ok(sum)
+        sum(&self.counters).await
     }
 
-    /// Returns whether each of the three nodes has two or three of the eight shards.
-    fn is_balanced(&self) -> bool {
-        let mut loads = BTreeMap::<_, usize>::new();
-        for holder in self.counters.holders().into_iter().flatten() {
-            *loads.entry(holder.node).or_default() += 1;
+    fn understood(&self, answer: Result<(), AskError>) -> Checked<()> {
+        if let Err(why @ AskError::Undecodable(_)) = &answer {
+            self.host.oracle::<History>().lock().report("understood", why.to_string());
         }
-        loads.len() == 3 && loads.values().all(|load| (2..=3).contains(load))
+        Ok(answer?)
+    }
+
+    /// Checks that each node has two or three of the eight shards, and keeps them for two seconds.
+    async fn shards_rest(&self) -> Checked<()> {
+        let (holders, mut loads) = (self.counters.holders(), BTreeMap::<_, usize>::new());
+        for holder in holders.iter().flatten() {
+            *loads.entry(&holder.node).or_default() += 1;
+        }
+        let is_balanced = loads.len() == 3 && loads.values().all(|load| (2..=3).contains(load));
+        require(is_balanced, format!("the loads are {loads:?}"))?;
+        sleep(20 * PAUSE).await;
+        require(self.counters.holders() == holders, "shards still move".to_owned())
     }
 }

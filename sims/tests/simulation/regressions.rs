@@ -75,9 +75,13 @@ fn a_node_that_leaves_keeps_no_task_of_services_and_modules() {
 #[test]
 fn a_voter_with_a_slow_disk_has_closed_its_file_when_its_node_has_left() {
     let slow = Fault::DiskSlow { node: 1, extra_ms: 103, ms: 2928 };
-    holds(
-        "ownership",
-        255,
-        Some(vec![(12633, slow), (14463, Fault::Leave { node: 1, down_ms: 1 })]),
-    );
+    holds("ownership", 255, Some(vec![(7633, slow), (9463, Fault::Leave { node: 1, down_ms: 1 })]));
+}
+
+#[cfg(feature = "command")]
+#[test]
+fn a_leader_that_leaves_keeps_no_task_of_openraft() {
+    let faults =
+        vec![(868, Fault::Blackhole { a: 0, b: 1 }), (1258, Fault::Leave { node: 0, down_ms: 1 })];
+    holds("ownership", 542, Some(faults));
 }
