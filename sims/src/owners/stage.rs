@@ -40,7 +40,7 @@ pub(crate) enum Event {
     },
     /// An operation on the lock begins.
     Invoked,
-    /// That operation has found the lock under this epoch, or free.
+    /// The operation has found the lock under this epoch, or free.
     Returned(Option<u64>),
     /// An actor that cannot start tries to.
     Fails {
