@@ -1,0 +1,74 @@
+//! The description of a process to start.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+/// The description of an isolated process.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Spec {
+    /// The kind of work that the process does.
+    pub role: Role,
+    /// Its limits.
+    pub quota: Quota,
+    /// Its host name. Needs namespaces.
+    pub hostname: String,
+    /// The directory from which it gets `/usr`, `/bin` and `/lib`. Needs namespaces, unless it is `/`.
+    pub root: PathBuf,
+    /// More paths that it can read, each with its path inside. Without namespaces they keep their paths.
+    pub readable: Vec<(PathBuf, PathBuf)>,
+    /// More lines of its `/etc/hosts`. Needs namespaces.
+    pub hosts: String,
+    /// Whether it can be [frozen](crate::Process::freeze), which makes its start slower.
+    pub is_freezable: bool,
+}
+
+impl Spec {
+    /// Creates a description with the default limits.
+    #[must_use]
+    pub fn new(role: Role) -> Self {
+        Self {
+            role,
+            quota: Quota::default(),
+            hostname: "sandbox".into(),
+            root: "/".into(),
+            readable: Vec::new(),
+            hosts: String::new(),
+            is_freezable: false,
+        }
+    }
+}
+
+/// The kind of work that a process does, which determines its permissions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Role {
+    /// An interpreter in the application's binary. It can compute, and use its open descriptors.
+    Engine,
+    /// A task that starts untrusted programs by [`Inside::command`](crate::Inside::command).
+    Program,
+    /// A trusted task that starts a container runtime or a hypervisor. Needs namespaces.
+    ///
+    /// It keeps the application's user and files. The guest's files are in `root` of its working
+    /// directory.
+    Runtime,
+}
+
+/// The limits of a process and its descendants.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Quota {
+    /// Memory, files in `/tmp` included. Without a cgroup, the address space of each process.
+    pub memory_bytes: u64,
+    /// The size of all files.
+    pub disk_bytes: u64,
+    /// The number of processes and threads.
+    pub processes: u64,
+    /// The number of cores. Needs a cgroup.
+    pub cpu: f64,
+}
+
+impl Default for Quota {
+    fn default() -> Self {
+        Self { memory_bytes: 256 << 20, disk_bytes: 64 << 20, processes: 64, cpu: 1.0 }
+    }
+}

@@ -1,0 +1,140 @@
+//! The system calls for which no library has a safe function.
+
+// All unsafe code of isolation is in this file. Each block gives its reason.
+#![allow(unsafe_code)]
+
+use std::ffi::CString;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::Command;
+
+use libc::{c_int, c_long};
+use rustix::net::{AddressFamily, SocketType};
+use rustix::process::Pid;
+
+fn check(result: impl Into<c_long>) -> io::Result<c_long> {
+    let result = result.into();
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
+}
+
+/// Returns whether the program is set-user-id, or has file capabilities.
+pub(crate) fn is_privileged_binary() -> bool {
+    // SAFETY: the call takes no pointer.
+    unsafe { libc::getauxval(libc::AT_SECURE) != 0 }
+}
+
+/// Closes inherited descriptors and sets up signals. The caller must never return to `main`.
+pub(crate) fn take_over_process() -> io::Result<()> {
+    // SAFETY: no handler is installed. No code that owns one of the descriptors runs again.
+    unsafe {
+        libc::signal(libc::SIGPIPE, libc::SIG_IGN);
+        libc::signal(libc::SIGCHLD, libc::SIG_DFL);
+        check(libc::syscall(libc::SYS_close_range, 3, u32::MAX, 0)).map(drop)
+    }
+}
+
+/// Forks into new namespaces. Returns `None` in the child.
+pub(crate) fn fork(namespaces: c_int) -> io::Result<Option<Pid>> {
+    if std::fs::read_dir("/proc/self/task")?.count() > 1 {
+        return Err(io::Error::other(
+            "a thread runs already: call enter() before any thread starts",
+        ));
+    }
+    let flags = c_long::from(namespaces | libc::SIGCHLD);
+    // SAFETY: the process has one thread, so no lock is held. The child gets a copy of the stack.
+    let pid = check(unsafe {
+        libc::syscall(libc::SYS_clone, flags, 0_usize, 0_usize, 0_usize, 0_usize)
+    })?;
+    Ok(Pid::from_raw(pid as i32))
+}
+
+/// Hides the host's cgroup paths.
+pub(crate) fn unshare_cgroups() -> io::Result<()> {
+    // SAFETY: the call takes no pointer, and does not change the descriptor table.
+    check(unsafe { libc::unshare(libc::CLONE_NEWCGROUP) }).map(drop)
+}
+
+/// Ends the process without the application's exit handlers.
+pub(crate) fn exit(status: c_int) -> ! {
+    // SAFETY: the call has no preconditions.
+    unsafe { libc::_exit(status) }
+}
+
+/// Returns the kernel's version of Landlock.
+pub(crate) fn landlock_version() -> io::Result<u32> {
+    // SAFETY: with flag 1, the kernel expects a null pointer and only returns the version.
+    check(unsafe { libc::syscall(libc::SYS_landlock_create_ruleset, 0_usize, 0_usize, 1) })
+        .map(|version| version as u32)
+}
+
+/// Makes a mount and all mounts below it read-only.
+pub(crate) fn make_read_only(path: &Path) -> io::Result<()> {
+    let path = CString::new(path.as_os_str().as_bytes())?;
+    let set = libc::MOUNT_ATTR_RDONLY | libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV;
+    let attributes: [u64; 4] = [set, 0, 0, 0];
+    // SAFETY: both pointers outlive the call, and the array has the layout of `mount_attr`.
+    check(unsafe {
+        libc::syscall(
+            libc::SYS_mount_setattr,
+            libc::AT_FDCWD,
+            path.as_ptr(),
+            libc::AT_RECURSIVE,
+            attributes.as_ptr(),
+            size_of_val(&attributes),
+        )
+    })
+    .map(drop)
+}
+
+/// Brings up the loopback interface.
+pub(crate) fn loopback_up() -> io::Result<()> {
+    let socket = rustix::net::socket(AddressFamily::INET, SocketType::DGRAM, None)?;
+    // SAFETY: zeros are a valid `ifreq`, which is the argument that this request takes.
+    unsafe {
+        let mut request: libc::ifreq = std::mem::zeroed();
+        request.ifr_name[..2].copy_from_slice(&[b'l' as _, b'o' as _]);
+        request.ifr_ifru.ifru_flags = libc::IFF_UP as _;
+        check(libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS as _, &raw const request))
+            .map(drop)
+    }
+}
+
+/// Runs `prepare` just before the command's program. Only for workers, which have one thread.
+pub(crate) fn before_exec(
+    command: &mut Command,
+    prepare: impl Fn() -> io::Result<()> + Send + Sync + 'static,
+) {
+    // SAFETY: after a fork of a process with one thread no lock is held, so `prepare` may allocate.
+    unsafe { command.pre_exec(prepare) };
+}
+
+/// Signals all other processes of the PID namespace. Does nothing unless the caller is its init.
+pub(crate) fn signal_namespace(signal: c_int) {
+    if rustix::process::getpid().is_init() {
+        // SAFETY: the call takes no pointer.
+        unsafe { libc::kill(-1, signal) };
+    }
+}
+
+/// Returns the hard `RLIMIT_RSS` of a process.
+pub(crate) fn resident_limit(pid: Pid) -> Option<u64> {
+    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: the new limit may be null, and the old one points to a live value.
+    let result = unsafe {
+        libc::prlimit(pid.as_raw_pid(), libc::RLIMIT_RSS, std::ptr::null(), &raw mut limit)
+    };
+    (result == 0).then_some(limit.rlim_max)
+}
+
+/// Returns the most memory that this process has used.
+pub(crate) fn peak_memory_bytes() -> u64 {
+    // SAFETY: zeros are a valid `rusage`, and the pointer is to a live value.
+    unsafe {
+        let mut usage: libc::rusage = std::mem::zeroed();
+        libc::getrusage(libc::RUSAGE_SELF, &raw mut usage);
+        usage.ru_maxrss as u64 * 1024
+    }
+}
