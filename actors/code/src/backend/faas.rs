@@ -1,0 +1,134 @@
+//! The backend that sends code to an HTTP server.
+
+use std::error::Error;
+use std::time::Duration;
+
+use reqwest::{Client, StatusCode, Url};
+use serde::de::DeserializeOwned;
+use umbel_secret::Secret;
+use umbel_services::Executed;
+
+use super::{Answer, Backend};
+use crate::code::QUEUE_WAIT;
+use crate::format::{RunAnswer, Validation};
+use crate::{CodeOptions, Done, Language, Output, Run, RunError, Streams, SyntaxError};
+
+const RETRIES: u32 = 3;
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+const CONNECT_WITHIN: Duration = Duration::from_secs(5);
+const ANSWER_BYTES_MAX: usize = 5 << 20;
+
+pub(crate) struct Faas {
+    client: Client,
+    url: Url,
+    token: Option<Secret>,
+    time: Duration,
+}
+
+impl Faas {
+    pub(crate) fn new(
+        language: Language,
+        url: &Secret,
+        options: &CodeOptions,
+    ) -> Result<Self, RunError> {
+        let url =
+            Url::parse(url.expose()).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        let url = url.ok_or_else(|| {
+            RunError::Invalid(format!(
+                "the FaaS URL for {language} must have the form http://host:port"
+            ))
+        })?;
+        let client = Client::builder()
+            .connect_timeout(CONNECT_WITHIN)
+            .redirect(reqwest::redirect::Policy::none());
+        Ok(Self {
+            client: client.build().map_err(lost)?,
+            url,
+            token: options.faas_token.clone(),
+            time: options.limits.time,
+        })
+    }
+
+    /// Posts a request. Repeats it only if the server has certainly not executed it.
+    async fn post<T: DeserializeOwned>(
+        &self,
+        route: &str,
+        run: Run,
+    ) -> Result<(StatusCode, T), RunError> {
+        let time = run.time(self.time);
+        let (run, mut url) = (run.timeout(time), self.url.clone());
+        url.set_path(&format!(
+            "{}/{route}",
+            self.url.path().trim_end_matches('/').trim_end_matches("/run_code")
+        ));
+        let mut retries = 0..RETRIES;
+        let mut response = loop {
+            let mut request = self
+                .client
+                .post(url.clone())
+                .json(&run)
+                .timeout(time + QUEUE_WAIT + CONNECT_WITHIN);
+            if let Some(token) = &self.token {
+                request = request.bearer_auth(token.expose());
+            }
+            let refusal = match request.send().await {
+                Ok(response) if matches!(response.status().as_u16(), 429 | 503) => RunError::Busy,
+                Err(why) if why.is_connect() => lost(why),
+                response => break response.map_err(lost)?,
+            };
+            retries.next().ok_or(refusal)?;
+            tokio::time::sleep(RETRY_AFTER).await;
+        };
+        let (status, mut body) = (response.status(), Vec::new());
+        let has_outcome = matches!(status.as_u16(), 200 | 408);
+        let executed =
+            if status.is_client_error() && !has_outcome { Executed::No } else { Executed::Unknown };
+        let failed = |reason| RunError::Unreachable { reason, executed };
+        while let Some(chunk) = response.chunk().await.map_err(lost)? {
+            body.extend_from_slice(&chunk);
+            if body.len() > ANSWER_BYTES_MAX {
+                return Err(failed("its answer is longer than 5 MiB".into()));
+            }
+        }
+        match serde_json::from_slice(&body) {
+            Ok(answer) if has_outcome => Ok((status, answer)),
+            _ if status == StatusCode::UNAUTHORIZED => {
+                Err(failed("it wants another token: set UMBEL_FAAS_TOKEN".into()))
+            }
+            _ => {
+                let text = String::from_utf8_lossy(&body[..body.len().min(300)]);
+                Err(failed(format!("it answered /{route} with {status}: {text:?}")))
+            }
+        }
+    }
+}
+
+impl Backend for Faas {
+    fn run(&self, run: Run, streams: Streams) -> Answer<'_, Done> {
+        Box::pin(async {
+            let (status, mut answer) = self.post::<RunAnswer>("run_code", run).await?;
+            answer.metadata.timed_out |= status == StatusCode::REQUEST_TIMEOUT;
+            let done = answer.done().ok_or_else(|| RunError::Unreachable {
+                reason: "its answer has no `output`".into(),
+                executed: Executed::Unknown,
+            })?;
+            if let Some(live) = streams.output {
+                let _ = live.send(Output::Stdout(done.stdout.clone().into()));
+                let _ = live.send(Output::Stderr(done.stderr.clone().into()));
+            }
+            Ok(done)
+        })
+    }
+
+    fn validate(&self, run: Run) -> Answer<'_, Option<SyntaxError>> {
+        Box::pin(async { Ok(self.post::<Validation>("validate_code", run).await?.1.syntax_error) })
+    }
+}
+
+fn lost(why: reqwest::Error) -> RunError {
+    let executed =
+        if why.is_connect() || why.is_builder() { Executed::No } else { Executed::Unknown };
+    let why = why.without_url();
+    let cause = std::iter::successors(why.source(), |&why| why.source()).last();
+    RunError::Unreachable { reason: cause.unwrap_or(&why).to_string(), executed }
+}

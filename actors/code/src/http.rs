@@ -1,0 +1,200 @@
+//! The HTTP service.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Bytes;
+use axum::extract::{DefaultBodyLimit, FromRequest, Request, State};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use serde_json::{Map, Value, json};
+use thiserror::Error;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use umbel_derive::DebugAsDisplay;
+use umbel_http::{Bearer, BearerError, HttpOptions, HttpServer, Metrics, Routes, StartError};
+use umbel_secret::Secret;
+
+use crate::code::QUEUE_WAIT;
+use crate::format::{self, Validation};
+use crate::{Code, Ended, Run, RunError};
+
+const BODY_BYTES_MAX: usize = 4 << 20;
+
+/// The time for which one health check answers all requests. `/health` needs no token.
+const HEALTH_LASTS: Duration = Duration::from_secs(1);
+
+/// The options of [`Code::serve`].
+#[derive(Debug)]
+pub struct ServeOptions {
+    /// The address to listen on. Default: `127.0.0.1:8000`.
+    pub listen: String,
+    /// The bearer token for running and validating code. Required except on loopback.
+    pub token: Option<Secret>,
+    /// The content of `/metrics`. Default: the server installs a recorder, unless the process has one.
+    pub metrics: Option<Metrics>,
+}
+
+impl Default for ServeOptions {
+    fn default() -> Self {
+        Self { listen: "127.0.0.1:8000".into(), token: None, metrics: None }
+    }
+}
+
+/// Error returned when the HTTP service did not start.
+#[derive(DebugAsDisplay, Error)]
+#[non_exhaustive]
+pub enum ServeError {
+    /// The address is not on loopback, and there is no token.
+    #[error("other machines could run code at {0}: set a token, or listen on 127.0.0.1")]
+    NoToken(String),
+    /// The token is unusable.
+    #[error(transparent)]
+    Token(#[from] BearerError),
+    /// The server cannot listen.
+    #[error(transparent)]
+    Listen(#[from] StartError),
+}
+
+struct Service {
+    code: Code,
+    health: Mutex<Option<(Instant, StatusCode, Value)>>,
+}
+
+impl Code {
+    /// Serves `POST /run_code`, `POST /validate_code`, `GET /health` and `GET /metrics`.
+    ///
+    /// # Errors
+    /// Returns an error if the address is unusable, or needs a token.
+    pub async fn serve(&self, options: ServeOptions) -> Result<HttpServer, ServeError> {
+        let bearer = options.token.map(Bearer::new).transpose()?;
+        let is_local = options.listen.starts_with("localhost:")
+            || options
+                .listen
+                .parse()
+                .is_ok_and(|address: std::net::SocketAddr| address.ip().is_loopback());
+        if bearer.is_none() && !is_local {
+            return Err(ServeError::NoToken(options.listen));
+        }
+        let service = Arc::new(Service { code: self.clone(), health: Mutex::default() });
+        let routes = Routes::new();
+        for (path, handler, bearer) in [
+            ("/run_code", post(run), &bearer),
+            ("/validate_code", post(validate), &bearer),
+            ("/health", get(health), &None),
+        ] {
+            let mut router =
+                Router::new().route("/", handler).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+            if let Some(bearer) = bearer {
+                router = router.layer(bearer.clone());
+            }
+            routes
+                .mount(path, router.with_state(service.clone()))
+                .expect("the paths are valid and distinct")
+                .keep();
+        }
+        let deadline = self.options().limits.time + 2 * QUEUE_WAIT;
+        let mut server = HttpServer::builder(routes)
+            .listen(options.listen)
+            .options(HttpOptions { deadline, ..HttpOptions::default() });
+        if let Some(metrics) = options.metrics.or_else(|| Metrics::install().ok()) {
+            server = server.metrics(metrics);
+        }
+        Ok(server.start().await?)
+    }
+}
+
+async fn run(State(service): State<Arc<Service>>, request: Request) -> Result<Response, Refusal> {
+    let run = parse(request).await?;
+    let language = run.language.trim().to_ascii_lowercase();
+    let done = service.code.run(run).await?;
+    let mut answer = format::answer(service.code.system().random(), &language, &done);
+    if done.ended != Ended::TimedOut {
+        return Ok(Json(answer).into_response());
+    }
+    answer["error"] = "Execution timeout".into();
+    answer["details"] =
+        format!("the code was stopped after {} ms", done.duration.as_millis()).into();
+    Ok((StatusCode::REQUEST_TIMEOUT, Json(answer)).into_response())
+}
+
+async fn validate(
+    State(service): State<Arc<Service>>,
+    request: Request,
+) -> Result<Json<Validation>, Refusal> {
+    let run = parse(request).await?;
+    let syntax_error = service.code.validate(&run.language, &run.code).await?;
+    Ok(Json(Validation { valid: syntax_error.is_none(), syntax_error }))
+}
+
+async fn health(State(service): State<Arc<Service>>) -> (StatusCode, Json<Value>) {
+    let mut last = service.health.lock().await;
+    if let Some((at, status, answer)) = &*last
+        && at.elapsed() < HEALTH_LASTS
+    {
+        return (*status, Json(answer.clone()));
+    }
+    let checks = service.code.health().await;
+    let (status, word) = match checks.values().filter(|check| check.is_ok()).count() {
+        0 => (StatusCode::SERVICE_UNAVAILABLE, "unhealthy"),
+        healthy if healthy < checks.len() => (StatusCode::OK, "degraded"),
+        _ => (StatusCode::OK, "healthy"),
+    };
+    let languages = checks.into_iter().map(|(language, check)| {
+        (
+            language.to_string(),
+            check.map_or_else(
+                |why| json!({ "error": why }),
+                |runtime| json!({ "runtime": runtime }),
+            ),
+        )
+    });
+    let layers = service.code.isolation().map(|layers| layers.names());
+    let answer = json!({ "status": word, "languages": Map::from_iter(languages), "isolation_layers": layers });
+    *last = Some((Instant::now(), status, answer.clone()));
+    (status, Json(answer))
+}
+
+async fn parse(request: Request) -> Result<Run, Refusal> {
+    // Any web page can post to a server on loopback.
+    if request.headers().contains_key(header::ORIGIN) {
+        return Err(Refusal(
+            StatusCode::FORBIDDEN,
+            "Forbidden",
+            "requests of web pages are refused".into(),
+        ));
+    }
+    let body = Bytes::from_request(request, &()).await;
+    let body = body.map_err(|why| Refusal(why.status(), "Unreadable request", why.body_text()))?;
+    let run: Run = serde_json::from_slice(&body)
+        .map_err(|why| Refusal(StatusCode::BAD_REQUEST, "Invalid JSON format", why.to_string()))?;
+    if run.code.is_empty() { Err(RunError::Empty.into()) } else { Ok(run) }
+}
+
+/// An error answer: its status, `error` and `details`.
+struct Refusal(StatusCode, &'static str, String);
+
+impl From<RunError> for Refusal {
+    fn from(why: RunError) -> Self {
+        let (status, error) = match why {
+            RunError::Empty => (StatusCode::BAD_REQUEST, "Missing required parameter: code"),
+            RunError::UnknownLanguage(_) => (StatusCode::BAD_REQUEST, "Unsupported language"),
+            RunError::TooLong(_) => (StatusCode::PAYLOAD_TOO_LARGE, "Request too large"),
+            RunError::Busy => (StatusCode::TOO_MANY_REQUESTS, "Too many requests"),
+            RunError::Closed => (StatusCode::SERVICE_UNAVAILABLE, "Shutting down"),
+            _ => (StatusCode::INTERNAL_SERVER_ERROR, "Execution failed"),
+        };
+        Self(status, error, why.to_string())
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let Self(status, error, details) = self;
+        let retry =
+            (status == StatusCode::TOO_MANY_REQUESTS).then_some([(header::RETRY_AFTER, "1")]);
+        (status, retry, Json(json!({ "error": error, "details": details }))).into_response()
+    }
+}

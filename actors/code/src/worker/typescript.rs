@@ -1,0 +1,70 @@
+//! Parsing of JavaScript and TypeScript, and the removal of types.
+
+use std::path::Path;
+
+use oxc_allocator::Allocator;
+use oxc_codegen::Codegen;
+use oxc_diagnostics::Diagnostics;
+use oxc_parser::Parser;
+use oxc_semantic::SemanticBuilder;
+use oxc_span::SourceType;
+use oxc_transformer::{TransformOptions, Transformer};
+
+use super::Job;
+use super::javascript::Source;
+use crate::SyntaxError;
+
+/// Returns the code as JavaScript. Plain JavaScript stays as it is, so that its lines do.
+pub(super) fn translate(job: &Job) -> Result<Source, SyntaxError> {
+    let (allocator, code) = (Allocator::default(), job.code.as_str());
+    let parse = |kind| Parser::new(&allocator, code, kind).parse();
+    if !job.is_typescript {
+        let plain = parse(SourceType::unambiguous());
+        if !plain.diagnostics.has_errors() {
+            check(
+                code,
+                &SemanticBuilder::new()
+                    .with_check_syntax_error(true)
+                    .build(&plain.program)
+                    .diagnostics,
+            )?;
+            return Ok(Source {
+                text: code.into(),
+                is_module: plain.module_record.has_module_syntax,
+                has_moved: false,
+            });
+        }
+    }
+    let mut parsed = parse(SourceType::ts().with_unambiguous(true));
+    if parsed.diagnostics.has_errors() {
+        // Some uses of `await` at the top level parse only in a module.
+        parsed = parse(SourceType::ts().with_module(true));
+    }
+    check(code, &parsed.diagnostics)?;
+    let analysis = SemanticBuilder::new()
+        .with_check_syntax_error(true)
+        .with_enum_eval(true)
+        .build(&parsed.program);
+    check(code, &analysis.diagnostics)?;
+    let scoping = analysis.semantic.into_scoping();
+    let transformer =
+        Transformer::new(&allocator, Path::new("script.ts"), &TransformOptions::default());
+    check(code, &transformer.build_with_scoping(scoping, &mut parsed.program).diagnostics)?;
+    Ok(Source {
+        text: Codegen::new().build(&parsed.program).code,
+        is_module: parsed.program.source_type.is_module(),
+        has_moved: true,
+    })
+}
+
+fn check(code: &str, diagnostics: &Diagnostics) -> Result<(), SyntaxError> {
+    let Some(error) = diagnostics.errors().next() else { return Ok(()) };
+    // Earlier labels point to related places, such as an opening bracket.
+    let offset = error.labels.iter().map(|label| label.offset()).max().unwrap_or(0);
+    let before = &code[..code.floor_char_boundary(offset as usize)];
+    Err(SyntaxError {
+        line: before.split('\n').count() as u32,
+        column: before.chars().rev().take_while(|letter| *letter != '\n').count() as u32 + 1,
+        message: error.message.chars().take(500).collect(),
+    })
+}
