@@ -1,0 +1,121 @@
+//! The bodies of requests, and of error answers.
+
+use std::collections::BTreeMap;
+
+use axum::body::Bytes;
+use axum::extract::{FromRequest, Request};
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use umbel_http::Problem;
+use utoipa::ToSchema;
+
+use crate::{Keep, Level, SandboxError, Template};
+
+#[derive(Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({ "agent_id": "ada", "template_name": "basic-agent" })))]
+pub(super) struct Agent {
+    pub(super) agent_id: String,
+    pub(super) template_name: String,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({ "agent_id": "ada", "template_name": "basic-agent" })))]
+pub(super) struct NewSandbox {
+    pub(super) agent_id: String,
+    pub(super) template_name: String,
+    /// Default: the template's level.
+    pub(super) isolation_level: Option<Level>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({ "keep": "files" })))]
+pub(super) struct Hibernation {
+    /// Default: `memory`.
+    pub(super) keep: Option<Keep>,
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({ "command": ["echo", "hello"] })))]
+pub(super) struct NewCommand {
+    /// The program and its arguments.
+    pub(super) command: Vec<String>,
+    #[serde(default)]
+    pub(super) env: BTreeMap<String, String>,
+    #[serde(default)]
+    pub(super) stdin: String,
+    /// Default: 25,000.
+    pub(super) timeout_ms: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(examples(json!({ "name": "tiny", "template": { "resources": { "memory_gb": 0.25 } } })))]
+pub(super) struct NamedTemplate {
+    pub(super) name: String,
+    pub(super) template: Template,
+}
+
+/// A body of JSON, whatever its content type is. An empty body is an empty object.
+pub(super) struct Body<T>(pub(super) T);
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
+    type Rejection = Refusal;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Refusal> {
+        let bytes = Bytes::from_request(request, state)
+            .await
+            .map_err(|why| Problem::new(why.status()).detail(why.body_text()))?;
+        let mut json =
+            serde_json::Deserializer::from_slice(if bytes.is_empty() { b"{}" } else { &bytes });
+        let value = serde_path_to_error::deserialize(&mut json)
+            .map_err(|why| SandboxError::Invalid(why.to_string()))?;
+        json.end().map_err(|why| SandboxError::Invalid(why.to_string()))?;
+        Ok(Self(value))
+    }
+}
+
+/// An error answer.
+pub(super) struct Refusal(Box<Problem>);
+
+impl From<Problem> for Refusal {
+    fn from(problem: Problem) -> Self {
+        Self(problem.into())
+    }
+}
+
+impl From<SandboxError> for Refusal {
+    fn from(why: SandboxError) -> Self {
+        let problem = match &why {
+            SandboxError::Invalid(_) => Problem::new(StatusCode::BAD_REQUEST),
+            SandboxError::UnknownTemplate { known, .. } => {
+                Problem::new(StatusCode::NOT_FOUND).with("templates", json!(known))
+            }
+            SandboxError::WrongState { state, .. } => {
+                Problem::new(StatusCode::CONFLICT).with("state", json!(state))
+            }
+            SandboxError::NameTaken(_) | SandboxError::InUse => Problem::new(StatusCode::CONFLICT),
+            SandboxError::Full { .. } => Problem::new(StatusCode::TOO_MANY_REQUESTS),
+            SandboxError::Unsupported(_) => Problem::new(StatusCode::NOT_IMPLEMENTED),
+            SandboxError::Audit(_) => Problem::new(StatusCode::SERVICE_UNAVAILABLE),
+            SandboxError::Failed(_) | SandboxError::Unreachable(_) => {
+                Problem::new(StatusCode::INTERNAL_SERVER_ERROR)
+            }
+        };
+        problem.detail(why.to_string()).into()
+    }
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        let retry = (self.0.status() == StatusCode::TOO_MANY_REQUESTS)
+            .then_some([(header::RETRY_AFTER, "1")]);
+        (retry, *self.0).into_response()
+    }
+}

@@ -1,0 +1,253 @@
+//! The live processes of a sandbox, from a start or resume to the next hibernation or the end.
+
+mod image;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::net::unix::pipe;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+use umbel_confine::{Process, Role, Spec, Started, Status, Usage, frame};
+
+pub(crate) use self::image::Image;
+use crate::command::OUTPUT_BYTES_MAX;
+use crate::link::{Item, Link, Program, Request, Setup, Side};
+use crate::network::Guard;
+use crate::sandboxes::Shared;
+use crate::{Command, Done, Exit, Keep, Level, Network, SandboxError, Template};
+
+/// Maximum time of a step that changes a sandbox's state.
+pub(crate) const STEP_WITHIN: Duration = Duration::from_secs(60);
+/// The time between SIGTERM and SIGKILL, and the longest wait for the kill.
+const GRACE: Duration = Duration::from_secs(5);
+const LOG_BYTES_MAX: u64 = 2048;
+
+/// The parts of a sandbox that all its instances have in common.
+pub(crate) struct Plan {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) id: String,
+    pub(crate) hostname: String,
+    pub(crate) template_name: String,
+    pub(crate) template: Template,
+    pub(crate) guard: Arc<Guard>,
+}
+
+/// A started sandbox. Dropping it kills all its processes.
+pub(crate) struct Instance {
+    process: Process,
+    link: Arc<Link>,
+    launcher: Option<tokio::sync::Mutex<UnixStream>>,
+    /// The first errors that the init process or its launcher has printed.
+    log: Arc<Mutex<Vec<u8>>>,
+    limit_bytes: u64,
+    _tasks: JoinSet<()>,
+}
+
+impl Instance {
+    /// Starts a sandbox, anew or from an image, and returns when its init process has answered.
+    pub(crate) async fn start(plan: &Plan, image: Option<&Image>) -> Result<Self, SandboxError> {
+        let Plan { shared, template, guard, hostname, .. } = plan;
+        let (level, quota, forwards) =
+            (template.isolation, template.resources.quota(), guard.policy.forwards());
+        let mut spec = Spec::new(Role::Program);
+        (spec.quota, spec.hostname, spec.is_freezable) = (quota, hostname.clone(), true);
+        spec.hosts = forwards
+            .iter()
+            .map(|forward| format!("{} {}\n", forward.inside.ip(), forward.name))
+            .collect();
+        if let Some(root) = &template.root {
+            spec.root = root
+                .canonicalize()
+                .map_err(|why| SandboxError::Invalid(format!("root {}: {why}", root.display())))?;
+        }
+        let memory = image.filter(|image| image.keep == Keep::Memory).map(Image::path);
+        let launch = shared.support.launch(level, &mut spec, memory)?;
+        let Started { process, mut channel, stdin, stdout, stderr } =
+            shared.host.start(spec).await?;
+        if let Some(launch) = &launch {
+            frame::send(&mut channel, launch).await?;
+        }
+        let (link, incoming, carrying) = Link::new(Side::Application, stdout, stdin);
+        let (mut tasks, log) = (JoinSet::new(), Arc::default());
+        tasks.spawn(carrying);
+        tasks.spawn(guard.clone().serve(incoming));
+        tasks.spawn(keep_log(stderr, Arc::clone(&log)));
+        let launcher = launch.map(|_| channel.into());
+        let instance =
+            Self { process, link, launcher, log, limit_bytes: quota.memory_bytes, _tasks: tasks };
+        if memory.is_some() {
+            return instance.ask(Request::Ping).await.map(|()| instance);
+        }
+        let setup = Setup {
+            env: [("HOSTNAME".into(), hostname.clone())]
+                .into_iter()
+                .chain(template.env.clone())
+                .collect(),
+            forwards: (template.network != Network::None).then_some(forwards),
+            processes: (level != Level::Process).then_some(quota.processes),
+            memory_bytes: (level == Level::Vm).then_some(quota.memory_bytes),
+        };
+        instance.ask(Request::Setup(setup)).await?;
+        if let Some(image) = image {
+            instance.unpack(image).await?;
+        }
+        Ok(instance)
+    }
+
+    pub(crate) async fn ask(&self, request: Request) -> Result<(), SandboxError> {
+        match timeout(STEP_WITHIN, self.link.open(request).receive()).await {
+            Ok(Some(Item::Done)) => Ok(()),
+            Ok(other) => Err(self.failure(other).await),
+            Err(_) => Err(SandboxError::failed("the sandbox did not answer within 60 s")),
+        }
+    }
+
+    async fn failure(&self, item: Option<Item>) -> SandboxError {
+        match item {
+            Some(Item::Failed(why)) => SandboxError::Failed(why),
+            _ if self.link.is_closed() => self.death().await,
+            _ => SandboxError::failed("the sandbox's init process gave no valid answer"),
+        }
+    }
+
+    /// Waits until the instance is unusable, and returns the reason. The future does not keep it alive.
+    pub(crate) fn death(&self) -> impl Future<Output = SandboxError> + Send + use<> {
+        let (link, ended, log) = (self.link.clone(), self.process.ended(), self.log.clone());
+        async move {
+            link.closed().await;
+            let status = timeout(GRACE, ended)
+                .await
+                .map_or("broke its link".into(), |status| status.to_string());
+            let reason =
+                format!("the sandbox {status}: {}", String::from_utf8_lossy(&log.lock()).trim());
+            SandboxError::failed(reason.trim_end_matches(": "))
+        }
+    }
+
+    pub(crate) fn is_alive(&self) -> bool {
+        !self.link.is_closed()
+    }
+
+    pub(crate) fn usage(&self) -> Usage {
+        self.process.usage().unwrap_or_default()
+    }
+
+    pub(crate) async fn run(
+        &self,
+        command: Command,
+        agent_id: Option<String>,
+    ) -> Result<Done, SandboxError> {
+        let program =
+            Program { arguments: command.arguments, env: command.env, agent_id, is_trusted: false };
+        let (began, kills) = (Instant::now(), self.process.memory_kills());
+        let mut output = Output { stdout: Vec::new(), stderr: Vec::new(), room: OUTPUT_BYTES_MAX };
+        let out_of_memory = Exit::OutOfMemory { limit_bytes: self.limit_bytes };
+        let exit =
+            match timeout(command.timeout, self.execute(program, &*command.stdin, &mut output))
+                .await
+            {
+                Ok(Ok(Exit::Code(1..) | Exit::Signal(_)))
+                    if self.process.memory_kills() > kills =>
+                {
+                    out_of_memory
+                }
+                Ok(Err(_))
+                    if self.process.has_ended()
+                        && self.process.ended().await == Status::OutOfMemory =>
+                {
+                    out_of_memory
+                }
+                Ok(exit) => exit?,
+                Err(_) => Exit::TimedOut,
+            };
+        let [stdout, stderr] = [output.stdout, output.stderr]
+            .map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+        Ok(Done {
+            stdout,
+            stderr,
+            exit,
+            cut: exit == Exit::OutputCut,
+            duration_ms: began.elapsed().as_millis() as u64,
+        })
+    }
+
+    /// Runs a program. Dropping the future kills it.
+    async fn execute(
+        &self,
+        program: Program,
+        stdin: impl AsyncRead + Unpin,
+        output: &mut Output<impl AsyncWrite + Unpin>,
+    ) -> Result<Exit, SandboxError> {
+        let stream = self.link.open(Request::Run(program));
+        let receiving = async {
+            loop {
+                let (bytes, is_stdout) = match stream.receive().await {
+                    Some(Item::Data(bytes)) => (bytes, true),
+                    Some(Item::Stderr(bytes)) => (bytes, false),
+                    Some(Item::Exit(exit)) => return Ok(exit),
+                    other => return Err(self.failure(other).await),
+                };
+                let kept = &bytes[..bytes.len().min(output.room)];
+                output.room -= kept.len();
+                if is_stdout {
+                    output.stdout.write_all(kept).await?;
+                } else if output.stderr.len() < OUTPUT_BYTES_MAX {
+                    output.stderr.extend_from_slice(kept);
+                }
+                if kept.len() < bytes.len() {
+                    return Ok(Exit::OutputCut);
+                }
+            }
+        };
+        // A program may end without reading its input.
+        let sending = async {
+            stream
+                .write_from(stdin)
+                .await
+                .err()
+                .filter(|why| why.kind() != std::io::ErrorKind::BrokenPipe)
+        };
+        tokio::select! {
+            exit = receiving => exit,
+            Some(why) = sending => Err(why.into()),
+        }
+    }
+
+    pub(crate) async fn pause(&self) -> Result<(), SandboxError> {
+        if self.process.freeze().await? { Ok(()) } else { self.ask(Request::Stop).await }
+    }
+
+    pub(crate) async fn thaw(&self) -> Result<(), SandboxError> {
+        if self.process.thaw()? { Ok(()) } else { self.ask(Request::Continue).await }
+    }
+
+    /// Asks all processes to end, and kills those that have not after 5 s.
+    pub(crate) async fn terminate(&self) {
+        let _ = self.process.thaw();
+        let _ = timeout(GRACE, self.ask(Request::Terminate)).await;
+        self.kill().await;
+    }
+
+    pub(crate) async fn kill(&self) {
+        let _ = timeout(GRACE, self.process.kill()).await;
+    }
+}
+
+/// The destination of a program's output, and the number of bytes that still fit.
+struct Output<W> {
+    stdout: W,
+    stderr: Vec<u8>,
+    room: usize,
+}
+
+async fn keep_log(stderr: pipe::Receiver, log: Arc<Mutex<Vec<u8>>>) {
+    let (mut first, mut chunk) = (stderr.take(LOG_BYTES_MAX), Vec::new());
+    while let Ok(1..) = first.read_buf(&mut chunk).await {
+        log.lock().append(&mut chunk);
+    }
+    let _ = tokio::io::copy(&mut first.into_inner(), &mut tokio::io::sink()).await;
+}

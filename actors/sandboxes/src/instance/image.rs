@@ -1,0 +1,119 @@
+//! Hibernation: the state of a sandbox in files of the host.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use tempfile::TempDir;
+use tokio::fs::File;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::time::timeout;
+use umbel_confine::frame;
+
+use super::{Instance, Output, Plan, STEP_WITHIN};
+use crate::link::{Program, Request};
+use crate::{Exit, Keep, SandboxError};
+
+const ARCHIVE: &str = "files.tar";
+
+/// The state of a hibernated sandbox. Dropping it removes its files.
+///
+/// An image does not outlive its application, so it has no version. Only the sandbox parses it.
+pub(crate) struct Image {
+    pub(super) keep: Keep,
+    directory: TempDir,
+}
+
+impl Image {
+    pub(super) fn path(&self) -> &Path {
+        self.directory.path()
+    }
+}
+
+impl Instance {
+    /// Saves the sandbox and ends its processes. After an error they continue, if they are alive.
+    pub(crate) async fn hibernate(&self, plan: &Plan, keep: Keep) -> Result<Image, SandboxError> {
+        let mut builder = tempfile::Builder::new();
+        builder.prefix("image-").permissions(Permissions::from_mode(0o700));
+        let image = Image { keep, directory: builder.tempdir_in(plan.shared.host.directory())? };
+        let (saved, undo) = match keep {
+            Keep::Files => (
+                self.pack(&image, plan.template.resources.quota().disk_bytes).await,
+                Request::Continue,
+            ),
+            Keep::Memory => (self.checkpoint(&image).await, Request::Ping),
+        };
+        if let Err(why) = saved {
+            let _ = self.ask(undo).await;
+            return Err(SandboxError::Failed(format!("cannot hibernate: {why}")));
+        }
+        self.kill().await;
+        let directory = image.path().to_owned();
+        // The image is complete, so a failure to free its cache must not discard it.
+        let _ = tokio::task::spawn_blocking(move || evict(&directory)).await;
+        Ok(image)
+    }
+
+    async fn checkpoint(&self, image: &Image) -> Result<(), SandboxError> {
+        // runsc ends the sandbox even if it cannot write the image.
+        let disk = rustix::fs::statvfs(image.path()).map_err(SandboxError::failed)?;
+        if disk.f_bavail.saturating_mul(disk.f_frsize) < self.usage().memory_bytes {
+            return Err(SandboxError::failed(
+                "the disk has no room for the image: free some, or set UMBEL_SANDBOX_DIR",
+            ));
+        }
+        self.ask(Request::MaySleep).await?;
+        self.ask(Request::Sleep).await?;
+        let mut launcher =
+            self.launcher.as_ref().expect("only containers keep their memory").lock().await;
+        frame::send(&mut *launcher, &image.path()).await?;
+        let failure: Option<String> = frame::receive(&mut *launcher, 4096).await?;
+        failure.map_or(Ok(()), |why| Err(SandboxError::Failed(why)))
+    }
+
+    async fn pack(&self, image: &Image, disk_bytes: u64) -> Result<(), SandboxError> {
+        self.ask(Request::Stop).await?;
+        let stdout = File::create(image.path().join(ARCHIVE)).await?;
+        // The headers of many small files can be as large as their content.
+        let output =
+            Output { stdout, stderr: Vec::new(), room: 2 * disk_bytes as usize + (1 << 20) };
+        self.tar("--create --sparse --format=posix .", tokio::io::empty(), output).await
+    }
+
+    pub(super) async fn unpack(&self, image: &Image) -> Result<(), SandboxError> {
+        let archive = File::open(image.path().join(ARCHIVE)).await?;
+        let output = Output { stdout: tokio::io::sink(), stderr: Vec::new(), room: usize::MAX };
+        self.tar("--extract --same-permissions --strip-components=1", archive, output).await
+    }
+
+    async fn tar(
+        &self,
+        flags: &str,
+        stdin: impl AsyncRead + Unpin,
+        mut output: Output<impl AsyncWrite + Unpin>,
+    ) -> Result<(), SandboxError> {
+        let arguments =
+            ["tar", "--file=-"].into_iter().chain(flags.split(' ')).map(String::from).collect();
+        let program = Program { arguments, is_trusted: true, ..Program::default() };
+        match timeout(STEP_WITHIN, self.execute(program, stdin, &mut output))
+            .await
+            .unwrap_or(Ok(Exit::TimedOut))?
+        {
+            Exit::Code(0) => Ok(output.stdout.flush().await?),
+            exit => Err(SandboxError::Failed(format!(
+                "tar ended with {exit:?}: {:.500}",
+                String::from_utf8_lossy(&output.stderr).trim()
+            ))),
+        }
+    }
+}
+
+/// Writes the files of a directory to the disk, and removes them from the page cache.
+fn evict(directory: &Path) -> std::io::Result<()> {
+    for entry in fs::read_dir(directory)? {
+        let file = fs::File::open(entry?.path())?;
+        file.sync_data()?;
+        rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,148 @@
+//! Isolation levels, and the host's support for them.
+
+mod container;
+pub(crate) mod launcher;
+mod vm;
+
+use std::path::{Path, PathBuf};
+use std::{env, fmt};
+
+use serde::{Deserialize, Serialize};
+use umbel_confine::{IsolationLayers, Role, Spec};
+
+use self::container::Runsc;
+use self::launcher::Launch;
+use self::vm::Qemu;
+use crate::template::tools::NEED_A_CGROUP;
+use crate::{Network, SandboxError, SandboxesOptions, Template};
+
+/// The path of the application's binary in a container or virtual machine.
+const INIT: &str = "/.umbel/init";
+
+/// The boundary between a sandbox and its host.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "http", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Level {
+    /// Isolated processes on the host's kernel.
+    #[default]
+    Process,
+    /// A container on gVisor's kernel, `runsc`. It can hibernate with its memory.
+    Container,
+    /// A virtual machine in QEMU.
+    Vm,
+}
+
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
+
+/// The levels that a host has. It prints one line for each, with the way to get a missing one.
+#[derive(Clone, Debug)]
+pub struct HostSupport {
+    layers: IsolationLayers,
+    container: Result<Runsc, SandboxError>,
+    vm: Result<Qemu, SandboxError>,
+}
+
+impl HostSupport {
+    pub(crate) async fn find(layers: &IsolationLayers, options: &SandboxesOptions) -> Self {
+        let needs = |level: Level| {
+            move |what| SandboxError::Unsupported(format!("level {level} needs {what}"))
+        };
+        let base = if layers.namespaces {
+            Ok(())
+        } else {
+            Err("namespaces: run as root, or permit user namespaces".to_owned())
+        };
+        let container = async {
+            base.clone()?;
+            Runsc::find(layers).await
+        };
+        Self {
+            layers: layers.clone(),
+            container: container.await.map_err(needs(Level::Container)),
+            vm: base.and_then(|()| Qemu::find(options)).map_err(needs(Level::Vm)),
+        }
+    }
+
+    /// Returns the layers of the level `process`.
+    #[must_use]
+    pub fn layers(&self) -> &IsolationLayers {
+        &self.layers
+    }
+
+    /// Returns the names of a level's layers.
+    ///
+    /// # Errors
+    /// Returns [`SandboxError::Unsupported`] if the host lacks the level.
+    pub fn level(&self, level: Level) -> Result<Vec<String>, SandboxError> {
+        let first = match level {
+            Level::Process => return Ok(self.layers.names()),
+            Level::Container => self.container.clone().map(|_| "gVisor")?,
+            Level::Vm => self.vm.clone().map(|_| "QEMU")?,
+        };
+        let outer = self.layers.names().into_iter().filter(|name| !name.starts_with("Landlock"));
+        Ok([first.to_owned()].into_iter().chain(outer).collect())
+    }
+
+    /// Refuses a template that the host cannot enforce. Returns the names of its layers.
+    pub(crate) fn check(&self, template: &Template) -> Result<Vec<String>, SandboxError> {
+        let names = self.level(template.isolation)?;
+        if !self.layers.namespaces && (template.network != Network::None || template.root.is_some())
+        {
+            let why =
+                "`network` and `root` need namespaces: run as root, or permit user namespaces";
+            return Err(SandboxError::Unsupported(why.into()));
+        }
+        match template.tools.iter().find(|tool| NEED_A_CGROUP.contains(&tool.as_str())) {
+            Some(tool) if template.isolation == Level::Process && self.layers.cgroup.is_none() => {
+                Err(SandboxError::Unsupported(format!(
+                    "only a cgroup can limit the memory of {tool}: run as root, or set UMBEL_CGROUP"
+                )))
+            }
+            _ => Ok(names),
+        }
+    }
+
+    /// Adapts a process to a level. Returns what its launcher starts, if the level has one.
+    pub(crate) fn launch(
+        &self,
+        level: Level,
+        spec: &mut Spec,
+        image: Option<&Path>,
+    ) -> Result<Option<Launch>, SandboxError> {
+        let launch = match level {
+            Level::Process => return Ok(None),
+            Level::Container => self.container.clone()?.launch(spec, image),
+            Level::Vm => self.vm.clone()?.launch(spec),
+        };
+        let binary = env::current_exe().ok().filter(|path| path.exists());
+        let binary = binary.ok_or_else(|| {
+            SandboxError::failed("the program's file was replaced or removed: restart the program")
+        })?;
+        spec.role = Role::Runtime;
+        spec.readable.push((binary, INIT.into()));
+        Ok(Some(launch))
+    }
+}
+
+impl fmt::Display for HostSupport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "level process: {}", self.layers)?;
+        [Level::Container, Level::Vm].into_iter().try_for_each(|level| match self.level(level) {
+            Ok(names) => write!(f, "\nlevel {level}: {}", names.join(", ")),
+            Err(why) => write!(f, "\n{why}"),
+        })
+    }
+}
+
+fn find_program(name: &str) -> Option<String> {
+    let paths = env::var_os("PATH").unwrap_or("/usr/local/bin:/usr/bin".into());
+    let found: PathBuf = env::split_paths(&paths)
+        .map(|path| path.join(name))
+        .find(|path| path.is_absolute() && path.is_file())?;
+    found.into_os_string().into_string().ok()
+}

@@ -1,0 +1,75 @@
+//! The level `container`: gVisor's `runsc`.
+
+use std::path::Path;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::process::Command;
+use umbel_confine::{IsolationLayers, Spec, Task};
+
+use super::launcher::{Input, Launch};
+use super::{INIT, find_program};
+use crate::init::TASK;
+
+/// The id of every container. Each has its own state directory and namespaces.
+pub(super) const ID: &str = "sandbox";
+
+/// The memory for gVisor itself, in addition to the sandbox's limit.
+const OWN_MEMORY_BYTES: u64 = 128 << 20;
+
+#[derive(Clone, Debug)]
+pub(super) struct Runsc {
+    program: String,
+    platform: &'static str,
+}
+
+impl Runsc {
+    pub(super) async fn find(layers: &IsolationLayers) -> Result<Self, String> {
+        let program = find_program("runsc").ok_or("runsc: apt-get install runsc")?;
+        if !rustix::process::geteuid().is_root() || layers.cgroup.is_none() {
+            return Err("root and a cgroup: run as root, or use level vm".into());
+        }
+        let output = Command::new(&program).args(["help", "platforms"]).kill_on_drop(true).output();
+        let Ok(Ok(output)) = tokio::time::timeout(Duration::from_secs(30), output).await else {
+            return Err(format!("a working {program}: apt-get install --reinstall runsc"));
+        };
+        let has_systrap = String::from_utf8_lossy(&output.stdout).contains("systrap");
+        Ok(Self { program, platform: if has_systrap { "systrap" } else { "ptrace" } })
+    }
+
+    pub(super) fn launch(self, spec: &mut Spec, image: Option<&Path>) -> Launch {
+        let tmpfs = |path, bytes: u64| json!({ "destination": path, "type": "tmpfs", "source": "tmpfs", "options": ["mode=1777", format!("size={bytes}")] });
+        let config = json!({
+            "ociVersion": "1.0.2",
+            "hostname": spec.hostname,
+            "root": { "path": "root", "readonly": true },
+            "process": {
+                "args": [INIT],
+                "env": [format!("{}={}", Task::GUEST_VARIABLE, TASK.name), "HOME=/tmp"],
+                "cwd": "/",
+                "user": { "uid": 65_534, "gid": 65_534 },
+                "capabilities": {},
+                "noNewPrivileges": true,
+            },
+            "mounts": [tmpfs("/tmp", spec.quota.disk_bytes), tmpfs("/run/umbel", 4096)],
+            "linux": {},
+        });
+        spec.quota.memory_bytes += OWN_MEMORY_BYTES;
+        // gVisor needs several of the host's threads for each process, and limits processes itself.
+        spec.quota.processes = spec.quota.processes * 16 + 512;
+        let start = match image {
+            Some(image) => {
+                vec!["restore".into(), format!("--image-path={}", image.display()), ID.into()]
+            }
+            None => vec!["run".into(), ID.into()],
+        };
+        let flags =
+            ["--root=state", "--network=none", "--ignore-cgroups", "--platform", self.platform];
+        Launch {
+            program: self.program,
+            flags: flags.map(String::from).into(),
+            start,
+            input: Input::Config(config.to_string()),
+        }
+    }
+}

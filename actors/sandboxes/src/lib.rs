@@ -1,0 +1,69 @@
+//! Sandboxes for untrusted programs, with templates, warm pools, hibernation and an audit log.
+//!
+//! ```
+//! use umbel_actors::System;
+//! use umbel_sandboxes::{Create, Exit, Keep, Sandboxes, SandboxesOptions, Template};
+//!
+//! # #[tokio::main(flavor = "current_thread")]
+//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let system = System::new("agents");
+//! let sandboxes = Sandboxes::start(&system, SandboxesOptions::from_env()?).await?;
+//! sandboxes.templates().register("small", Template::from_toml("resources.memory_gb = 0.25")?)?;
+//!
+//! let sandbox = sandboxes.create(Create::new("ada").template("small")).await?;
+//! sandbox.run(["sh", "-c", "echo tea > notes"]).await?;
+//! sandbox.hibernate(Keep::Files).await?;
+//! let done = sandbox.run(["cat", "notes"]).await?; // resumes the sandbox
+//! assert_eq!((done.stdout.as_str(), done.exit), ("tea\n", Exit::Code(0)));
+//! sandbox.terminate().await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! | start here | for |
+//! |---|---|
+//! | [`Sandboxes`], [`Create`], [`SandboxesOptions`] | creating and finding sandboxes |
+//! | [`SandboxRef`], [`Command`], [`State`] | running commands, pausing, hibernating |
+//! | [`Template`], [`Level`], [`Network`] | isolation, limits and network lists |
+//! | [`Sandboxes::pool`], [`Sandboxes::acquire`] | warm pools |
+//! | [`Schedule`] | cleaning up idle sandboxes |
+//! | [`Sandboxes::audit`] | the audit log |
+//! | `Sandboxes::mount`, with the feature `http` | the REST API |
+//!
+//! The manual is `docs/sandboxes.md` in the repository. On other systems than Linux this crate is empty.
+
+#![cfg(target_os = "linux")]
+
+mod audit;
+mod command;
+mod error;
+#[cfg(feature = "http")]
+mod http;
+mod init;
+mod instance;
+mod level;
+mod link;
+mod network;
+mod options;
+mod pool;
+mod sandbox;
+mod sandboxes;
+mod schedule;
+mod table;
+mod template;
+mod view;
+
+pub use audit::{AuditQuery, AuditRecord};
+pub use command::{Command, Done, Exit};
+pub use error::SandboxError;
+pub use init::enter;
+pub use level::{HostSupport, Level};
+pub use network::Network;
+pub use options::{Create, SandboxesOptions, Tools};
+pub use pool::{PoolOptions, PoolView};
+pub use sandbox::{Keep, SandboxRef, State};
+pub use sandboxes::Sandboxes;
+pub use schedule::Schedule;
+pub use template::{Resources, Template, Templates};
+pub use umbel_confine::{HostOptions, Isolation, IsolationLayers};
+pub use view::SandboxView;

@@ -1,0 +1,171 @@
+//! Warm pools: running sandboxes that wait for an agent. None returns to a pool after its use.
+
+mod fill;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::time::Instant;
+use umbel_actors::Message;
+use umbel_actors::simple::{Actor, ActorResult, Context};
+
+pub(crate) use self::fill::Pool;
+use crate::sandboxes::Shared;
+use crate::table::Table;
+use crate::{AuditRecord, Create, SandboxError, SandboxRef, Template};
+
+const SIZE_MAX: usize = 200;
+/// The head start of an acquired sandbox's first command over the start of its replacement.
+const REFILL_AFTER: Duration = Duration::from_millis(50);
+
+/// The options of a warm pool.
+#[derive(Clone, Copy, Debug)]
+pub struct PoolOptions {
+    pub(crate) size: usize,
+}
+
+impl PoolOptions {
+    /// Returns the options of a pool that keeps `size` sandboxes ready, at most 200.
+    #[must_use]
+    pub fn min(size: usize) -> Self {
+        Self { size }
+    }
+}
+
+/// The status of a warm pool.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct PoolView {
+    /// The number of sandboxes that it keeps.
+    pub size: usize,
+    /// The number of sandboxes that are ready.
+    pub ready: usize,
+    /// The number of sandboxes that are starting.
+    pub starting: usize,
+    /// The error of the last start, if it has failed.
+    pub reason: Option<String>,
+}
+
+pub(crate) fn check(shared: &Shared, template: &Template, size: usize) -> Result<(), SandboxError> {
+    if size > SIZE_MAX {
+        return Err(SandboxError::full("sandboxes in a pool", SIZE_MAX));
+    }
+    shared.support.check(template).map(drop)
+}
+
+pub(crate) fn resize(shared: &Shared, template: &str, size: usize) {
+    let Table { pools, entries, .. } = &mut *shared.table.lock();
+    for entry in pools
+        .entry(template.into())
+        .or_default()
+        .resize(size)
+        .iter()
+        .filter_map(|id| entries.get(id))
+    {
+        entry.sandbox.address.stop();
+    }
+    shared.refill.notify_one();
+    shared.filled.notify_waiters();
+}
+
+pub(crate) async fn filled(shared: &Shared, template: &str) -> Result<(), SandboxError> {
+    loop {
+        let changed = shared.filled.notified();
+        if let Some(outcome) = shared.table.lock().pools.get(template).and_then(Pool::outcome) {
+            return outcome;
+        }
+        changed.await;
+    }
+}
+
+/// Hands the oldest ready sandbox to an agent, if there is one of the wanted level.
+pub(crate) fn take(
+    shared: &Shared,
+    create: &Create,
+    by: &Arc<str>,
+) -> Result<Option<SandboxRef>, SandboxError> {
+    let Table { pools, entries, .. } = &mut *shared.table.lock();
+    let Some(pool) = pools.get_mut(&create.template) else { return Ok(None) };
+    let is_alive = |id: &String| {
+        entries
+            .get(id)
+            .and_then(|entry| entry.instance.upgrade())
+            .is_some_and(|instance| instance.is_alive())
+    };
+    let Some(index) = pool.ready.iter().position(is_alive) else { return Ok(None) };
+    let entry = entries.get_mut(&pool.ready[index]).expect("a live sandbox has an entry");
+    if create.level.is_some_and(|level| level != entry.view.isolation_level) {
+        return Ok(None);
+    }
+    let agent_id = Some(create.agent_id.clone());
+    shared.audit.queue(AuditRecord {
+        agent_id: agent_id.clone(),
+        ..AuditRecord::new(&entry.view.id, "acquire", by)
+    })?;
+    pool.ready.remove(index);
+    (entry.view.agent_id, entry.assigned) = (agent_id, Some(Instant::now()));
+    shared.refill.notify_one();
+    Ok(Some(SandboxRef { by: by.clone(), ..entry.sandbox.clone() }))
+}
+
+/// The actor that fills all pools. They are in the table, and survive its restart.
+pub(crate) struct Filler(pub(crate) Arc<Shared>);
+
+#[derive(Message)]
+pub(crate) enum Fill {
+    Woken,
+    Retry,
+    Started(String, Result<SandboxRef, SandboxError>),
+}
+
+impl Actor for Filler {
+    type Message = Fill;
+
+    async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
+        self.0.table.lock().pools.values_mut().for_each(Pool::restart);
+        self.handle(Fill::Woken, context).await
+    }
+
+    async fn handle(&mut self, message: Fill, context: &mut Context<Self>) -> ActorResult {
+        let Table { pools, entries, .. } = &mut *self.0.table.lock();
+        match message {
+            Fill::Woken => {
+                let shared = self.0.clone();
+                let woken = async move {
+                    shared.refill.notified().await;
+                    tokio::time::sleep(REFILL_AFTER).await;
+                };
+                context.pipe_to_self(woken, |()| Fill::Woken);
+            }
+            Fill::Retry => {}
+            Fill::Started(template, Ok(sandbox)) => {
+                // A sandbox that has died meanwhile has no entry.
+                let id = Some(sandbox.id().to_owned()).filter(|id| entries.contains_key(id));
+                if !pools.entry(template).or_default().succeed(id) {
+                    sandbox.address.stop();
+                }
+            }
+            Fill::Started(template, Err(why)) => {
+                if let Some(delay) =
+                    pools.entry(template.clone()).or_default().fail(Instant::now(), why.clone())
+                {
+                    tracing::warn!(template, %why, ?delay, "a pool cannot start sandboxes");
+                    context.send_after(delay, Fill::Retry);
+                }
+            }
+        }
+        for (template, pool) in pools {
+            while pool.begin(Instant::now(), self.0.cores) {
+                let (shared, template) = (self.0.clone(), template.clone());
+                let create = Create::new("").template(&template);
+                context.pipe_to_self(
+                    async move { shared.start_sandbox(create, "pool".into()).await },
+                    |started| Fill::Started(template, started),
+                );
+            }
+        }
+        self.0.filled.notify_waiters();
+        Ok(())
+    }
+}

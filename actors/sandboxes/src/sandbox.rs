@@ -1,0 +1,136 @@
+//! The reference to one sandbox.
+
+pub(crate) mod actor;
+mod lifecycle;
+mod work;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use umbel_actors::{Address, AskError, Message, Reply};
+
+use self::lifecycle::Goal;
+pub use self::lifecycle::{Keep, State};
+use crate::{Command, Done, SandboxError, SandboxView};
+
+/// Maximum wait for a change of state, which may be behind the starts of all other sandboxes.
+const CHANGE_WITHIN: Duration = Duration::from_secs(3_600);
+
+type Answer<T> = Reply<Result<T, SandboxError>>;
+
+#[derive(Message, Serialize, Deserialize)]
+#[message(remote)]
+pub(crate) enum SandboxMessage {
+    Reach {
+        goal: Goal,
+        by: Arc<str>,
+        reply: Answer<()>,
+    },
+    Run {
+        command: Command,
+        by: Arc<str>,
+        reply: Answer<Done>,
+    },
+    View(Answer<SandboxView>),
+    Ping(Answer<()>),
+    /// Must stay last, because it has no number on the wire.
+    #[serde(skip)]
+    Event(actor::Event),
+}
+
+/// A reference to a sandbox. It is cheap to clone, and can be sent to other nodes in a message.
+///
+/// Dropping it does not end the sandbox. A request for the current state succeeds.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SandboxRef {
+    pub(crate) id: Arc<str>,
+    pub(crate) by: Arc<str>,
+    pub(crate) address: Address<SandboxMessage>,
+}
+
+impl SandboxRef {
+    /// Returns the sandbox's id.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+
+    /// Runs a command to its end. Resumes the sandbox first, if it is paused or hibernated.
+    ///
+    /// Processes that the command leaves in the background continue. So does the command itself if
+    /// the future is dropped.
+    ///
+    /// # Errors
+    /// Returns an error if the command is invalid, 64 commands are running, or the sandbox has ended.
+    pub async fn run(&self, command: impl Into<Command>) -> Result<Done, SandboxError> {
+        let command = command.into();
+        command.check()?;
+        let within = CHANGE_WITHIN + command.timeout;
+        let answer = self.address.ask_within(within, |reply| SandboxMessage::Run {
+            command,
+            by: self.by.clone(),
+            reply,
+        });
+        flatten(answer.await, State::Running)
+    }
+
+    /// Stops all processes. They keep their memory.
+    pub async fn pause(&self) -> Result<(), SandboxError> {
+        self.reach(Goal::Paused).await
+    }
+
+    /// Continues a paused or hibernated sandbox. After a failure, its image is kept for another attempt.
+    pub async fn resume(&self) -> Result<(), SandboxError> {
+        self.reach(Goal::Running).await
+    }
+
+    /// Moves the sandbox to the disk, and frees its memory.
+    ///
+    /// # Errors
+    /// Returns [`SandboxError::InUse`] during a command, and [`SandboxError::Unsupported`] if the
+    /// level cannot keep memory. [`Keep::Memory`] fails while a process has an open TCP socket.
+    pub async fn hibernate(&self, keep: Keep) -> Result<(), SandboxError> {
+        self.reach(Goal::Hibernated(keep)).await
+    }
+
+    /// Ends the sandbox in any state, and removes its files. Processes have 5 s after SIGTERM.
+    pub async fn terminate(&self) -> Result<(), SandboxError> {
+        match self.reach(Goal::Terminated).await {
+            Err(SandboxError::WrongState { state: State::Terminated, .. }) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Returns the status. This does not count as activity, and resumes nothing.
+    pub async fn view(&self) -> Result<SandboxView, SandboxError> {
+        flatten(self.address.ask_within(CHANGE_WITHIN, SandboxMessage::View).await, State::Running)
+    }
+
+    /// Checks that the init process of a running sandbox answers.
+    pub async fn ping(&self) -> Result<(), SandboxError> {
+        flatten(self.address.ask_within(CHANGE_WITHIN, SandboxMessage::Ping).await, State::Running)
+    }
+
+    async fn reach(&self, goal: Goal) -> Result<(), SandboxError> {
+        let answer = self.address.ask_within(CHANGE_WITHIN, |reply| SandboxMessage::Reach {
+            goal,
+            by: self.by.clone(),
+            reply,
+        });
+        flatten(answer.await, goal.state())
+    }
+}
+
+fn flatten<T>(
+    answer: Result<Result<T, SandboxError>, AskError>,
+    wanted: State,
+) -> Result<T, SandboxError> {
+    answer.map_err(|why| match why {
+        // The actor drops a reply only when it ends, and the sandbox ends with it.
+        AskError::Closed | AskError::NoSuchActor | AskError::Dropped => {
+            SandboxError::WrongState { state: State::Terminated, wanted }
+        }
+        why => SandboxError::Unreachable(why.to_string()),
+    })?
+}

@@ -1,0 +1,375 @@
+//! The actor of a sandbox. It owns the sandbox's resources, so they end however the actor does.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures_util::future::{AbortHandle, abortable};
+use tokio::time::Instant;
+use umbel_actors::simple::{Actor, ActorResult, Context};
+
+use super::lifecycle::{Decision, Goal, Lifecycle, Work};
+use super::work::Body;
+use super::{Answer, SandboxMessage};
+use crate::instance::{Instance, Plan, STEP_WITHIN};
+use crate::link::{Request, STREAMS_MAX};
+use crate::{AuditRecord, Command, Done, Keep, Level, SandboxError, State};
+
+const WAITING_MAX: usize = 1_000;
+/// The time for which a sandbox that has failed and holds nothing still shows its reason.
+const FAILURE_SHOWN: Duration = Duration::from_secs(600);
+
+/// A message of the actor to itself. Numbers identify a step.
+pub(crate) enum Event {
+    Worked(u64, Result<Body, SandboxError>),
+    Overdue(u64),
+    Died(Weak<Instance>, SandboxError),
+    Ran(Box<(AuditRecord, Result<Done, SandboxError>, Answer<Done>)>),
+    Pinged(Result<(), SandboxError>, Answer<()>),
+    Tick,
+    Forget,
+}
+
+/// A request that waits for a state.
+struct Waiter {
+    goal: Goal,
+    by: Arc<str>,
+    then: Then,
+}
+
+enum Then {
+    Answer(Answer<()>),
+    Run(Command, Answer<Done>),
+    Nothing,
+}
+
+impl Waiter {
+    fn refuse(self, why: SandboxError) {
+        match self.then {
+            Then::Answer(reply) => reply.send(Err(why)),
+            Then::Run(_, reply) => reply.send(Err(why)),
+            Then::Nothing => {}
+        }
+    }
+}
+
+/// The work in progress.
+struct Step {
+    abort: AbortHandle,
+    record: AuditRecord,
+    began: Instant,
+}
+
+pub(crate) struct Sandbox {
+    plan: Arc<Plan>,
+    creator: Arc<str>,
+    lifecycle: Lifecycle,
+    body: Body,
+    step: Option<Step>,
+    steps: u64,
+    waiting: VecDeque<Waiter>,
+    commands: usize,
+    /// The reason why the current instance has died, or why the last one did not start.
+    failure: Option<SandboxError>,
+    has_run: bool,
+    used: Instant,
+    /// The state that the schedule has asked for since the last use. It does not ask twice.
+    scheduled: Option<State>,
+}
+
+impl Actor for Sandbox {
+    type Message = SandboxMessage;
+
+    async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
+        self.begin(Work::Create, &self.creator.clone(), context);
+        if let Some(period) = self.plan.shared.options.schedule.period() {
+            context.send_interval(period, || SandboxMessage::Event(Event::Tick));
+        }
+        Ok(())
+    }
+
+    async fn handle(
+        &mut self,
+        message: SandboxMessage,
+        context: &mut Context<Self>,
+    ) -> ActorResult {
+        match message {
+            SandboxMessage::Reach { goal, by, reply } => {
+                self.admit(Waiter { goal, by, then: Then::Answer(reply) })
+            }
+            SandboxMessage::Run { command, by, reply } => {
+                self.admit(Waiter { goal: Goal::Running, by, then: Then::Run(command, reply) })
+            }
+            SandboxMessage::View(reply) => reply
+                .send(self.plan.shared.view(&self.plan.id).ok_or(self.wrong_state(State::Running))),
+            SandboxMessage::Ping(reply) => match self.occupy() {
+                Ok(instance) => context.pipe_to_self(
+                    async move { Event::Pinged(instance.ask(Request::Ping).await, reply) },
+                    SandboxMessage::Event,
+                ),
+                Err(why) => reply.send(Err(why)),
+            },
+            SandboxMessage::Event(event) => self.note(event, context),
+        }
+        self.advance(context);
+        if self.lifecycle.state() == State::Terminated && self.commands == 0 {
+            context.stop();
+        }
+        Ok(())
+    }
+
+    async fn stopped(&mut self, _: &mut Context<Self>) -> ActorResult {
+        if self.lifecycle.state() != State::Terminated {
+            let record =
+                AuditRecord { to: Some(State::Terminated), ..self.record("terminate", "umbel") };
+            self.plan.shared.audit.note(record);
+            if let Some(instance) = self.body.instance() {
+                instance.kill().await;
+            }
+        }
+        self.plan.shared.audit.drain().await;
+        Ok(())
+    }
+}
+
+impl Drop for Sandbox {
+    fn drop(&mut self) {
+        self.plan.shared.remove(&self.plan.id);
+    }
+}
+
+impl Sandbox {
+    pub(crate) fn new(plan: Arc<Plan>, creator: Arc<str>) -> Self {
+        Self {
+            plan,
+            creator,
+            lifecycle: Lifecycle::new(),
+            body: Body::Nothing,
+            step: None,
+            steps: 0,
+            waiting: VecDeque::new(),
+            commands: 0,
+            failure: None,
+            has_run: false,
+            used: Instant::now(),
+            scheduled: None,
+        }
+    }
+
+    fn admit(&mut self, waiter: Waiter) {
+        (self.used, self.scheduled) = (Instant::now(), None);
+        let level = self.plan.template.isolation;
+        let is_first_termination =
+            waiter.goal == Goal::Terminated && self.lifecycle.work != Some(Work::Terminate);
+        if waiter.goal == Goal::Hibernated(Keep::Memory) && level != Level::Container {
+            waiter.refuse(SandboxError::Unsupported(format!("level {level} cannot hibernate with its memory: use Keep::Files, or level container")));
+        } else if self.waiting.len() >= WAITING_MAX && !is_first_termination {
+            waiter.refuse(SandboxError::full("waiting callers", WAITING_MAX));
+        } else {
+            self.waiting.push_back(waiter);
+        }
+    }
+
+    fn note(&mut self, event: Event, context: &Context<Self>) {
+        match event {
+            Event::Worked(step, result) if step == self.steps => self.finish(result, context),
+            Event::Overdue(step) if step == self.steps => self.lifecycle.expire(),
+            Event::Died(dead, why)
+                if self.body.instance().is_some_and(|live| Arc::as_ptr(live) == dead.as_ptr()) =>
+            {
+                self.failure = Some(why)
+            }
+            Event::Worked(..) | Event::Overdue(_) | Event::Died(..) => {}
+            Event::Ran(ran) => {
+                let (record, done, reply) = *ran;
+                (self.commands, self.used) = (self.commands - 1, Instant::now());
+                self.plan.shared.audit.note(record.after_command(&done));
+                reply.send(done);
+            }
+            Event::Pinged(result, reply) => {
+                self.commands -= 1;
+                reply.send(result);
+            }
+            Event::Tick => self.follow_schedule(),
+            Event::Forget => context.stop(),
+        }
+    }
+
+    /// Serves the waiting requests in their order, as far as the state permits.
+    fn advance(&mut self, context: &Context<Self>) {
+        let from = Some(self.lifecycle.state());
+        if self.failure.is_some() && self.lifecycle.die() {
+            self.body = Body::Nothing;
+            let record =
+                AuditRecord { from, to: Some(State::Failed), ..self.record("fail", "umbel") };
+            self.plan.shared.audit.note(record.after(self.failure.as_ref()));
+            self.publish(context);
+        }
+        for waiter in std::mem::take(&mut self.waiting) {
+            if matches!(waiter.goal, Goal::Hibernated(_)) && self.commands > 0 {
+                waiter.refuse(SandboxError::InUse);
+                continue;
+            }
+            match self.lifecycle.request(waiter.goal) {
+                Decision::Reached => self.serve(waiter, context),
+                Decision::Begin(work) => {
+                    self.begin(work, &waiter.by, context);
+                    self.waiting.push_back(waiter);
+                }
+                Decision::Wait => self.waiting.push_back(waiter),
+                Decision::Overdue => waiter.refuse(SandboxError::failed(
+                    "the sandbox is still hibernating after 60 s: try again, or terminate it",
+                )),
+                Decision::Refuse => {
+                    // The creator may ask only after the start has failed.
+                    let start_error = self.reason().filter(|_| !self.has_run).cloned();
+                    let why = start_error.unwrap_or(self.wrong_state(waiter.goal.state()));
+                    waiter.refuse(why);
+                }
+            }
+        }
+    }
+
+    fn serve(&mut self, waiter: Waiter, context: &Context<Self>) {
+        let (command, reply) = match waiter.then {
+            Then::Answer(reply) => return reply.send(Ok(())),
+            Then::Run(command, reply) => (command, reply),
+            Then::Nothing => return,
+        };
+        let instance = match command.check().and_then(|()| self.occupy()) {
+            Ok(instance) => instance,
+            Err(why) => return reply.send(Err(why)),
+        };
+        let record = self.record("run", &waiter.by).of_command(&command);
+        let running = async move {
+            let done = instance.run(command, record.agent_id.clone()).await;
+            Event::Ran(Box::new((record, done, reply)))
+        };
+        context.pipe_to_self(running, SandboxMessage::Event);
+    }
+
+    /// Counts one more command, and returns the instance for it.
+    fn occupy(&mut self) -> Result<Arc<Instance>, SandboxError> {
+        let instance = self.body.instance().filter(|_| self.lifecycle.state() == State::Running);
+        let instance = instance.cloned().ok_or(self.wrong_state(State::Running))?;
+        if self.commands >= STREAMS_MAX {
+            return Err(SandboxError::full("commands at a time", STREAMS_MAX));
+        }
+        self.commands += 1;
+        Ok(instance)
+    }
+
+    fn begin(&mut self, work: Work, by: &str, context: &Context<Self>) {
+        let record = AuditRecord { to: Some(work.target()), ..self.record(work.name(), by) };
+        let (working, abort) =
+            abortable(work.perform(self.plan.clone(), self.body.clone(), record.clone()));
+        if let Some(abandoned) = self.step.replace(Step { abort, record, began: Instant::now() }) {
+            abandoned.abort.abort();
+        }
+        self.steps += 1;
+        let step = self.steps;
+        context.pipe_to_self(working, move |result| {
+            SandboxMessage::Event(Event::Worked(step, result.unwrap_or(Ok(Body::Nothing))))
+        });
+        if let Work::Hibernate(_) = work {
+            context.send_after(STEP_WITHIN, SandboxMessage::Event(Event::Overdue(step)));
+        }
+        self.publish(context);
+    }
+
+    fn finish(&mut self, result: Result<Body, SandboxError>, context: &Context<Self>) {
+        let (Some(step), Some(work)) = (self.step.take(), self.lifecycle.work) else { return };
+        let is_start = matches!(work, Work::Create | Work::Restore);
+        let failure = result.map(|body| self.body = body).err();
+        if failure.is_some() {
+            self.lifecycle.fail()
+        } else {
+            self.lifecycle.succeed()
+        }
+        debug_assert_eq!(self.lifecycle.has_image(), matches!(self.body, Body::Stored(_)));
+        if is_start {
+            (self.failure, self.used) = (failure.clone(), Instant::now());
+            if let Some(instance) = self.body.instance() {
+                self.has_run = true;
+                let watched = Arc::downgrade(instance);
+                context.pipe_to_self(instance.death(), |why| {
+                    SandboxMessage::Event(Event::Died(watched, why))
+                });
+            }
+        }
+        let record = AuditRecord {
+            to: Some(self.lifecycle.state()),
+            duration_ms: step.began.elapsed().as_millis() as u64,
+            ..step.record
+        };
+        self.plan.shared.audit.note(record.after(failure.as_ref()));
+        self.publish(context);
+        // All callers that have waited for this step share its failure.
+        for waiter in std::mem::take(&mut self.waiting) {
+            match &failure {
+                Some(why) if waiter.goal.state() == work.target() => waiter.refuse(why.clone()),
+                _ => self.waiting.push_back(waiter),
+            }
+        }
+    }
+
+    fn follow_schedule(&mut self) {
+        let Plan { shared, id, guard, template, .. } = &*self.plan;
+        let Some(assigned) = shared.table.lock().entries.get(id).and_then(|entry| entry.assigned)
+        else {
+            return;
+        };
+        let idle_since =
+            guard.idle_since().filter(|_| self.commands == 0 && self.lifecycle.work.is_none());
+        let idle = idle_since.map(|since| since.max(self.used).max(assigned).elapsed());
+        let goal =
+            match shared.options.schedule.due(self.lifecycle.state(), assigned.elapsed(), idle) {
+                due if due == self.scheduled => return,
+                None => return,
+                Some(State::Paused) => Goal::Paused,
+                Some(State::Hibernated) if template.isolation == Level::Container => {
+                    Goal::Hibernated(Keep::Memory)
+                }
+                Some(State::Hibernated) => Goal::Hibernated(Keep::Files),
+                Some(_) => Goal::Terminated,
+            };
+        self.scheduled = Some(goal.state());
+        self.waiting.push_back(Waiter { goal, by: "schedule".into(), then: Then::Nothing });
+    }
+
+    /// Copies the state to the table. Callers are answered only after this.
+    fn publish(&self, context: &Context<Self>) {
+        let Plan { shared, id, .. } = &*self.plan;
+        if self.lifecycle.state() == State::Terminated {
+            return shared.remove(id);
+        }
+        let mut table = shared.table.lock();
+        let Some(entry) = table.entries.get_mut(id) else { return };
+        let was_pooled = entry.assigned.is_none() && entry.view.status == State::Running;
+        entry.view.status = self.lifecycle.state();
+        entry.view.reason = self.reason().map(ToString::to_string);
+        entry.instance = self.body.instance().map(Arc::downgrade).unwrap_or_default();
+        entry.is_lost = self.lifecycle.is_lost();
+        if entry.is_lost {
+            context.send_after(
+                if was_pooled { Duration::ZERO } else { FAILURE_SHOWN },
+                SandboxMessage::Event(Event::Forget),
+            );
+        }
+    }
+
+    fn reason(&self) -> Option<&SandboxError> {
+        self.failure.as_ref().filter(|_| self.lifecycle.state() == State::Failed)
+    }
+
+    fn wrong_state(&self, wanted: State) -> SandboxError {
+        SandboxError::WrongState { state: self.lifecycle.state(), wanted }
+    }
+
+    fn record(&self, operation: &str, by: &str) -> AuditRecord {
+        AuditRecord {
+            from: Some(self.lifecycle.settled),
+            ..self.plan.shared.record(&self.plan.id, operation, by)
+        }
+    }
+}

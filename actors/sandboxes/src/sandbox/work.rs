@@ -1,0 +1,91 @@
+//! The steps between the states of a sandbox. They run beside its actor, which stays responsive.
+
+use std::sync::Arc;
+
+use tokio::time::timeout;
+
+use super::lifecycle::Work;
+use crate::instance::{Image, Instance, Plan, STEP_WITHIN};
+use crate::template::tools;
+use crate::{AuditRecord, SandboxError, State, Tools};
+
+/// The resources of a sandbox.
+#[derive(Clone, Default)]
+pub(crate) enum Body {
+    #[default]
+    Nothing,
+    Live(Arc<Instance>),
+    Stored(Arc<Image>),
+}
+
+impl Body {
+    pub(crate) fn instance(&self) -> Option<&Arc<Instance>> {
+        if let Self::Live(instance) = self { Some(instance) } else { None }
+    }
+}
+
+impl Work {
+    /// Returns the name of the operation in the audit log.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Create => "create",
+            Self::Pause => "pause",
+            Self::Thaw | Self::Restore => "resume",
+            Self::Hibernate(_) => "hibernate",
+            Self::Terminate => "terminate",
+        }
+    }
+
+    /// Carries out the step, and returns the resources after it.
+    pub(super) async fn perform(
+        self,
+        plan: Arc<Plan>,
+        body: Body,
+        record: AuditRecord,
+    ) -> Result<Body, SandboxError> {
+        let was_paused = record.from == Some(State::Paused);
+        if self.target() == State::Running {
+            plan.shared.audit.write(AuditRecord { outcome: "begun".into(), ..record }).await?;
+        }
+        match (self, &body) {
+            (Self::Create, _) => start(&plan, None).await,
+            (Self::Restore, Body::Stored(image)) => start(&plan, Some(image)).await,
+            (Self::Pause, Body::Live(instance)) => instance.pause().await.map(|()| body),
+            (Self::Thaw, Body::Live(instance)) => instance.thaw().await.map(|()| body),
+            (Self::Hibernate(keep), Body::Live(instance)) => {
+                if was_paused {
+                    instance.thaw().await?;
+                }
+                let image = instance.hibernate(&plan, keep).await;
+                if image.is_err() && was_paused {
+                    let _ = instance.pause().await;
+                }
+                Ok(Body::Stored(Arc::new(image?)))
+            }
+            (Self::Terminate, body) => {
+                if let Some(instance) = body.instance() {
+                    instance.terminate().await;
+                }
+                Ok(Body::Nothing)
+            }
+            _ => unreachable!("the lifecycle begins work only in a state that has its resources"),
+        }
+    }
+}
+
+async fn start(plan: &Plan, image: Option<&Image>) -> Result<Body, SandboxError> {
+    let shared = &plan.shared;
+    // Slow levels have their own permits, so that they do not delay processes.
+    let _permit = shared.starts[plan.template.isolation as usize].acquire().await;
+    let started = timeout(STEP_WITHIN, async {
+        let instance = Instance::start(plan, image).await?;
+        if shared.options.tools == Tools::Required
+            && !shared.has_tools.lock().contains(&plan.template_name)
+        {
+            tools::check(&instance, &plan.template.tools).await?;
+            shared.has_tools.lock().insert(plan.template_name.clone());
+        }
+        Ok(Body::Live(Arc::new(instance)))
+    });
+    started.await.map_err(|_| SandboxError::failed("the sandbox did not start within 60 s"))?
+}

@@ -1,0 +1,221 @@
+//! The entry point.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::{Arc, Once};
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+use umbel_actors::{ChildSpec, Strategy, Supervisor, SupervisorRef, System};
+use umbel_confine::Host;
+
+use crate::audit::Audit;
+use crate::error::require;
+use crate::options::check_agent_id;
+use crate::table::{Entry, Table};
+use crate::{
+    AuditQuery, AuditRecord, Create, HostSupport, PoolOptions, PoolView, SandboxError, SandboxRef,
+    SandboxView, SandboxesOptions, Template, Templates, init, pool, template,
+};
+
+/// The sandboxes of a system. Cheap to clone.
+///
+/// They run until [`Sandboxes::shutdown`], the shutdown of the system, or the end of the process.
+#[derive(Clone)]
+pub struct Sandboxes {
+    shared: Arc<Shared>,
+    supervisor: SupervisorRef,
+    by: Arc<str>,
+}
+
+/// The state that the handles and all actors have in common.
+pub(crate) struct Shared {
+    pub(crate) system: System,
+    pub(crate) options: SandboxesOptions,
+    pub(crate) host: Host,
+    pub(crate) support: HostSupport,
+    pub(crate) audit: Audit,
+    pub(crate) children: SupervisorRef,
+    pub(crate) table: Mutex<Table>,
+    pub(crate) templates: Mutex<BTreeMap<String, Template>>,
+    /// The templates whose tools were found.
+    pub(crate) has_tools: Mutex<BTreeSet<String>>,
+    pub(crate) cores: usize,
+    pub(crate) cpu_warning: Once,
+    /// The permits to start a sandbox, for each level.
+    pub(crate) starts: [Semaphore; 3],
+    /// Wakes the actor that fills the pools.
+    pub(crate) refill: Notify,
+    /// Wakes the callers that wait for a pool to fill.
+    pub(crate) filled: Notify,
+}
+
+impl Shared {
+    pub(crate) fn templates(&self) -> Templates<'_> {
+        Templates(self)
+    }
+}
+
+impl Sandboxes {
+    /// Finds the host's levels, removes the leftovers of dead applications, and opens the audit log.
+    ///
+    /// # Errors
+    /// Returns an error if the host lacks Landlock or seccomp, or the audit log cannot be opened.
+    pub async fn start(system: &System, options: SandboxesOptions) -> Result<Self, SandboxError> {
+        require(
+            (1..=100_000).contains(&options.sandboxes_max),
+            "sandboxes_max must be from 1 to 100,000",
+        )?;
+        let host = Host::open(init::TASK, options.host.clone()).await?;
+        let support = HostSupport::find(host.layers(), &options).await;
+        let (audit, writer) = Audit::open(system, options.audit.clone()).await?;
+        // Children stop in reverse order, so the log records the end of each sandbox.
+        let tree = Supervisor::new("sandboxes", Strategy::OneForOne)
+            .child(writer)
+            .child(ChildSpec::supervisor("all", || Supervisor::dynamic("all")));
+        let supervisor = system.supervise(tree).await.map_err(SandboxError::failed)?;
+        let children = supervisor.supervisor("all").await.ok().flatten();
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let shared = Arc::new(Shared {
+            system: system.clone(),
+            options,
+            host,
+            support,
+            audit,
+            children: children.ok_or_else(|| SandboxError::failed("the system is stopping"))?,
+            table: Mutex::default(),
+            templates: Mutex::new(template::built_in()),
+            has_tools: Mutex::default(),
+            cores,
+            cpu_warning: Once::new(),
+            starts: [cores; 3].map(Semaphore::new),
+            refill: Notify::new(),
+            filled: Notify::new(),
+        });
+        let for_pools = shared.clone();
+        let pools = system.supervised("sandbox-pools", move || pool::Filler(for_pools.clone()));
+        supervisor.start_child(pools).await.map_err(SandboxError::failed)?;
+        Ok(Self { shared, supervisor, by: "program".into() })
+    }
+
+    /// Returns a running sandbox for an agent: from the template's pool if one is ready, or else a new one.
+    ///
+    /// # Errors
+    /// Returns [`SandboxError::Unsupported`] if the host lacks the level. No weaker one is used.
+    pub async fn create(&self, create: Create) -> Result<SandboxRef, SandboxError> {
+        check_agent_id(&create.agent_id)?;
+        match pool::take(&self.shared, &create, &self.by)? {
+            Some(sandbox) => Ok(sandbox),
+            None => self.shared.start_sandbox(create, self.by.clone()).await,
+        }
+    }
+
+    /// Returns a sandbox of a template, as [`Sandboxes::create`] does. With a warm pool, it never waits.
+    pub async fn acquire(
+        &self,
+        template: &str,
+        agent_id: &str,
+    ) -> Result<SandboxRef, SandboxError> {
+        self.create(Create::new(agent_id).template(template)).await
+    }
+
+    /// Sets the size of a template's warm pool, and waits until it has started that many sandboxes.
+    ///
+    /// # Errors
+    /// Returns the error of a failed start. The pool keeps trying, until its size is set to 0.
+    pub async fn pool(&self, template: &str, options: PoolOptions) -> Result<(), SandboxError> {
+        pool::check(&self.shared, &self.templates().get(template)?, options.size)?;
+        pool::resize(&self.shared, template, options.size);
+        tokio::select! {
+            filled = pool::filled(&self.shared, template) => filled,
+            () = self.supervisor.ended() => Err(SandboxError::failed("the sandboxes were shut down")),
+        }
+    }
+
+    /// Returns the status of each pool, by template.
+    #[must_use]
+    pub fn pools(&self) -> BTreeMap<String, PoolView> {
+        self.shared
+            .table
+            .lock()
+            .pools
+            .iter()
+            .map(|(name, pool)| (name.clone(), pool.view()))
+            .collect()
+    }
+
+    /// Returns the sandbox with an id, unless it is terminated or in a pool.
+    #[must_use]
+    pub fn get(&self, id: &str) -> Option<SandboxRef> {
+        self.shared
+            .table
+            .lock()
+            .entries
+            .get(id)
+            .filter(|entry| entry.assigned.is_some())
+            .map(|entry| self.reference(entry))
+    }
+
+    /// Returns whether a sandbox is among the last 10,000 that were terminated within ten minutes.
+    #[must_use]
+    pub fn was_terminated(&self, id: &str) -> bool {
+        self.shared.table.lock().was_terminated(id)
+    }
+
+    /// Returns the newest sandbox of an agent.
+    #[must_use]
+    pub fn of_agent(&self, agent_id: &str) -> Option<SandboxRef> {
+        let table = self.shared.table.lock();
+        let entries =
+            table.entries.values().filter(|entry| entry.view.agent_id.as_deref() == Some(agent_id));
+        entries.max_by_key(|entry| entry.assigned).map(|entry| self.reference(entry))
+    }
+
+    /// Returns the status of all sandboxes that agents have.
+    #[must_use]
+    pub fn list(&self) -> Vec<SandboxView> {
+        let ids: Vec<_> = self.shared.table.lock().entries.keys().cloned().collect();
+        ids.iter()
+            .filter_map(|id| self.shared.view(id))
+            .filter(|view| view.agent_id.is_some())
+            .collect()
+    }
+
+    /// Returns the templates.
+    #[must_use]
+    pub fn templates(&self) -> Templates<'_> {
+        self.shared.templates()
+    }
+
+    /// Returns the levels that the host has.
+    #[must_use]
+    pub fn host_support(&self) -> &HostSupport {
+        &self.shared.support
+    }
+
+    /// Reads the audit log, from older to newer records.
+    pub async fn audit(&self, query: AuditQuery) -> Result<Vec<AuditRecord>, SandboxError> {
+        self.shared.audit.read(query).await
+    }
+
+    /// Returns a handle whose operations, and those on its sandboxes, are audited under a caller's name.
+    #[must_use]
+    pub fn by(&self, caller: &str) -> Self {
+        Self { by: caller.into(), ..self.clone() }
+    }
+
+    /// Kills all sandboxes, removes their images, and closes the audit log.
+    pub async fn shutdown(&self) {
+        self.supervisor.stop().await;
+    }
+
+    fn reference(&self, entry: &Entry) -> SandboxRef {
+        SandboxRef { by: self.by.clone(), ..entry.sandbox.clone() }
+    }
+}
+
+impl fmt::Debug for Sandboxes {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Sandboxes").field("by", &self.by).finish_non_exhaustive()
+    }
+}

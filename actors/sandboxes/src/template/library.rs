@@ -1,0 +1,84 @@
+//! The templates by name.
+
+use std::collections::BTreeMap;
+
+use super::is_name;
+use crate::error::require;
+use crate::sandboxes::Shared;
+use crate::{Level, Network, Resources, SandboxError, Template, pool};
+
+const TEMPLATES_MAX: usize = 100;
+
+/// The templates of one [`Sandboxes`](crate::Sandboxes). A template never changes once it is registered.
+#[derive(Clone, Copy)]
+pub struct Templates<'a>(pub(crate) &'a Shared);
+
+impl Templates<'_> {
+    /// Adds a template, and begins to fill its pool if it has one.
+    ///
+    /// # Errors
+    /// Returns an error if the template is invalid, the name is taken, or there are 100 templates.
+    pub fn register(&self, name: &str, template: Template) -> Result<(), SandboxError> {
+        require(
+            is_name(name),
+            "a template's name must have 1 to 64 letters, digits or -_.+ and begin with a letter or digit",
+        )?;
+        template.check()?;
+        let size = template.pool;
+        if size > 0 {
+            pool::check(self.0, &template, size)?;
+        }
+        let mut templates = self.0.templates.lock();
+        if templates.contains_key(name) {
+            return Err(SandboxError::NameTaken(name.into()));
+        }
+        if templates.len() >= TEMPLATES_MAX {
+            return Err(SandboxError::full("templates", TEMPLATES_MAX));
+        }
+        templates.insert(name.into(), template);
+        drop(templates);
+        if size > 0 {
+            pool::resize(self.0, name, size);
+        }
+        Ok(())
+    }
+
+    /// Returns a template.
+    ///
+    /// # Errors
+    /// Returns [`SandboxError::UnknownTemplate`].
+    pub fn get(&self, name: &str) -> Result<Template, SandboxError> {
+        let template = self.0.templates.lock().get(name).cloned();
+        template.ok_or_else(|| SandboxError::UnknownTemplate {
+            name: name.chars().take(64).collect(),
+            known: self.all().into_keys().collect(),
+        })
+    }
+
+    /// Returns all templates by name.
+    #[must_use]
+    pub fn all(&self) -> BTreeMap<String, Template> {
+        self.0.templates.lock().clone()
+    }
+}
+
+pub(crate) fn built_in() -> BTreeMap<String, Template> {
+    let rows = [
+        ("basic-agent", Level::Process, 1.0, 2.0, "python3 pip", Network::None),
+        ("code-executor", Level::Container, 2.0, 4.0, "python3 node git", Network::Restricted),
+        ("data-analyst", Level::Process, 4.0, 8.0, "jupyter pandas numpy", Network::None),
+        (
+            "web-navigator",
+            Level::Container,
+            2.0,
+            4.0,
+            "playwright selenium chromium",
+            Network::None,
+        ),
+    ];
+    BTreeMap::from(rows.map(|(name, isolation, cpu, memory_gb, tools, network)| {
+        let resources = Resources { cpu, memory_gb, ..Resources::default() };
+        let tools = tools.split(' ').map(String::from).collect();
+        (name.into(), Template { isolation, resources, tools, network, ..Template::default() })
+    }))
+}

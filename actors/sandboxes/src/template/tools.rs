@@ -1,0 +1,49 @@
+//! The check that a sandbox has the tools of its template.
+
+use crate::instance::Instance;
+use crate::{Command, Exit, SandboxError};
+
+/// Each search prints those of its arguments that it does not find.
+const SEARCHES: [&[&str]; 2] = [
+    &["/bin/sh", "-c", r#"for tool; do command -v "$tool" >/dev/null || echo "$tool"; done"#, "sh"],
+    &[
+        "python3",
+        "-c",
+        "import sys, importlib.util as u; print(*(t for t in sys.argv[1:] if '.' in t or not u.find_spec(t)))",
+    ],
+];
+
+/// The tools that reserve far more address space than they use.
+pub(crate) const NEED_A_CGROUP: [&str; 4] = ["node", "java", "chromium", "playwright"];
+
+/// Looks for the tools inside the sandbox, which does not see all that the host has.
+pub(crate) async fn check(instance: &Instance, tools: &[String]) -> Result<(), SandboxError> {
+    let mut missing: Vec<_> = tools.iter().map(String::as_str).collect();
+    for search in SEARCHES {
+        if !missing.is_empty() {
+            let done = instance.run(Command::new([search, &missing].concat()), None).await?;
+            missing.retain(|tool| {
+                done.exit != Exit::Code(0)
+                    || done.stdout.split_whitespace().any(|word| word == *tool)
+            });
+        }
+    }
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let commands: Vec<_> = missing.iter().copied().map(installation).collect();
+    Err(SandboxError::Unsupported(format!(
+        "the sandbox lacks {}: install them below /usr ({}), or set Tools::Wanted",
+        missing.join(", "),
+        commands.join("; ")
+    )))
+}
+
+fn installation(tool: &str) -> String {
+    match tool {
+        "node" => "apt-get install nodejs".into(),
+        "playwright" => "pip install playwright".into(),
+        "pip" | "pandas" | "numpy" | "selenium" => format!("apt-get install python3-{tool}"),
+        _ => format!("apt-get install {tool}"),
+    }
+}

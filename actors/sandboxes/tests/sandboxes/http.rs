@@ -1,0 +1,125 @@
+//! The REST API, through a real client.
+
+use serde_json::{Value, json};
+use umbel_http::{HttpServer, Routes};
+use umbel_sandboxes::{Isolation, Tools};
+
+use crate::support::Place;
+
+struct Client(HttpServer, reqwest::Client);
+
+impl Client {
+    async fn start() -> Self {
+        let place = Place::new(|options| {
+            (options.sandboxes_max, options.tools, options.host.isolation) =
+                (2, Tools::Wanted, Isolation::Reduced);
+        });
+        let routes = Routes::new();
+        place.await.sandboxes.mount(&routes, "sesame".into()).unwrap().keep();
+        Self(
+            HttpServer::builder(routes).listen("127.0.0.1:0").start().await.unwrap(),
+            reqwest::Client::builder().no_proxy().build().unwrap(),
+        )
+    }
+
+    fn request(&self, route: &str) -> reqwest::RequestBuilder {
+        let (method, path) = route.split_once(' ').unwrap();
+        self.1.request(
+            method.to_uppercase().parse().unwrap(),
+            format!("http://{}/api/runtime{path}", self.0.addresses()[0]),
+        )
+    }
+
+    async fn send(&self, route: &str, body: &str) -> reqwest::Response {
+        self.request(route).bearer_auth("sesame").body(body.to_owned()).send().await.unwrap()
+    }
+
+    /// Creates a sandbox, and returns its path.
+    async fn create(&self) -> String {
+        let created = self.send("POST /sandboxes", ADA).await;
+        created.headers()["location"].to_str().unwrap().strip_prefix("/api/runtime").unwrap().into()
+    }
+}
+
+const ADA: &str = r#"{"agent_id": "ada", "template_name": "basic-agent"}"#;
+
+#[tokio::test]
+async fn every_operation_of_the_openapi_page_answers_its_example_as_described() {
+    let client = Client::start().await;
+    let page: Value = client.send("GET /openapi.json", "").await.json().await.unwrap();
+    let schema = |of: &Value| {
+        of["content"]["application/json"]["schema"]["$ref"]
+            .as_str()
+            .map_or(&Value::Null, |name| page.pointer(&name[1..]).unwrap())
+    };
+    let mut operations = 0;
+    for (path, methods) in page["paths"].as_object().unwrap() {
+        let sandbox = client.create().await;
+        for method in ["get", "put", "post", "patch", "delete"] {
+            let route = format!("{method} {}", path.replace("/sandboxes/{id}", &sandbox));
+            assert_eq!(client.request(&route).send().await.unwrap().status(), 401);
+            let example =
+                schema(&methods[method]["requestBody"])["examples"].get(0).map(Value::to_string);
+            let response = client.send(&route, &example.unwrap_or_default()).await;
+            let Some(operation) = methods.get(method) else {
+                assert_eq!(response.status(), 405, "{route}");
+                continue;
+            };
+            let described = &operation["responses"][response.status().as_str()];
+            let answer: Value = response.json().await.unwrap_or_default();
+            assert!(described.is_object(), "{route}: {answer}");
+            let keys = |object: &Value| {
+                object.as_object().map(|object| object.keys().cloned().collect::<Vec<_>>())
+            };
+            assert_eq!(keys(&answer), keys(&schema(described)["properties"]), "{route}");
+            operations += 1;
+        }
+        client.send(&format!("DELETE {sandbox}"), "").await;
+    }
+    assert_eq!(operations, 12);
+}
+
+#[tokio::test]
+async fn repeated_conflicting_and_invalid_requests_get_their_status() {
+    let client = Client::start().await;
+    let with = |field: &str, value: &str| {
+        let mut body: Value = ADA.parse().unwrap();
+        body[field] = value.into();
+        body.to_string()
+    };
+    let template = |template| json!({ "name": "small", "template": template }).to_string();
+    let sandbox = client.create().await;
+    for (route, body, status, text) in [
+        ("POST /agents", with("agent_id", "bob"), 201, "bob"),
+        ("POST /agents", ADA.into(), 200, "ada"),
+        ("POST /agents", with("template_name", "small"), 409, "basic-agent"),
+        ("POST /agents", String::new(), 400, "agent_id"),
+        ("POST /agents", r#"{"agent_id": 1}"#.into(), 400, "agent_id: invalid type"),
+        ("POST /sandboxes", with("agent_id", ""), 400, "agent_id"),
+        ("POST /sandboxes", with("agent_id", "a\n"), 400, "agent_id"),
+        ("POST /sandboxes", with("agent_id", &"a".repeat(129)), 400, "agent_id"),
+        ("POST /sandboxes", with("agent_id", &"a".repeat(65_536)), 413, "limit"),
+        ("POST /sandboxes", with("template_name", "none"), 404, "web-navigator"),
+        ("POST /sandboxes", with("isolation_level", "jail"), 400, "`process`, `container`, `vm`"),
+        ("POST /sandboxes", with("isolation_level", "vm"), 501, "level vm needs"),
+        ("POST /sandboxes", ADA.into(), 201, "running"),
+        ("POST /sandboxes", ADA.into(), 429, "limit of 2"),
+        ("POST /templates", template(json!({ "resources": { "cpu": 0 } })), 400, "resources.cpu"),
+        ("POST /templates", template(json!({})), 409, "exists"),
+        ("POST @/run", r#"{"command": []}"#.into(), 400, "program"),
+        ("PUT @/pause", String::new(), 200, "paused"),
+        ("PUT @/hibernate", r#"{"keep": "files"}"#.into(), 200, "hibernated"),
+        ("PUT @/pause", String::new(), 409, r#""state":"hibernated""#),
+        ("PUT @/resume", String::new(), 200, "running"),
+        ("DELETE @", String::new(), 204, ""),
+        ("DELETE @", String::new(), 204, ""),
+        ("GET @", String::new(), 404, "no such sandbox"),
+        ("DELETE /sandboxes/none", String::new(), 404, "no such sandbox"),
+        ("GET /audit?agent_id=ada&limit=1", String::new(), 200, r#""by":"http""#),
+    ] {
+        let response = client.send(&route.replace('@', &sandbox), &body).await;
+        assert_eq!(response.headers().contains_key("retry-after"), status == 429);
+        let (got, answer) = (response.status(), response.text().await.unwrap());
+        assert!(got == status && answer.contains(text), "{route}: {got} {answer}");
+    }
+}

@@ -1,0 +1,17 @@
+//! Sandboxes at every level that the host has, and the isolation of `umbel-code` beside them.
+//!
+//! The tests reach only for files, ports and processes that they have created. Every bomb is finite.
+
+#![cfg(all(target_os = "linux", feature = "before-main"))]
+
+mod audit;
+mod escape;
+mod hibernation;
+#[cfg(feature = "http")]
+mod http;
+mod leftovers;
+mod lifecycle;
+mod limits;
+mod network;
+mod pools;
+mod support;

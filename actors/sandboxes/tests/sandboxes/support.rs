@@ -1,0 +1,189 @@
+//! Fixtures.
+
+use std::io::Write;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{env, fs};
+
+use tempfile::TempDir;
+use umbel_actors::System;
+use umbel_sandboxes::{
+    Command, Create, Done, Exit, Isolation, Level, SandboxRef, Sandboxes, SandboxesOptions, State,
+    Template,
+};
+
+/// A time that only a hanging operation reaches.
+pub(crate) const LONG: Duration = Duration::from_secs(180);
+
+/// Sandboxes of one level, with their own directory and the template `small`.
+pub(crate) struct Place {
+    pub(crate) sandboxes: Sandboxes,
+    pub(crate) level: Level,
+    pub(crate) directory: PathBuf,
+}
+
+impl Place {
+    pub(crate) async fn new(change: impl FnOnce(&mut SandboxesOptions)) -> Self {
+        let mut options = SandboxesOptions::from_env().unwrap();
+        // Emulation behaves the same on every machine, unlike nested KVM.
+        options.vm_uses_kvm = env::var_os("TEST_KVM").is_some();
+        change(&mut options);
+        let directory = options.host.directory.clone();
+        let sandboxes = Sandboxes::start(&System::new("test"), options).await.unwrap();
+        let small = "resources = { memory_gb = 0.125, disk_gb = 0.015625, processes = 16 }";
+        sandboxes.templates().register("small", Template::from_toml(small).unwrap()).unwrap();
+        Self { sandboxes, level: Level::Process, directory }
+    }
+
+    /// Returns a place of a level. A missing level is named, or is a failure if `TEST_LEVELS` lists it.
+    pub(crate) async fn at(
+        level: Level,
+        change: impl FnOnce(&mut SandboxesOptions),
+    ) -> Option<Self> {
+        let wanted = env::var("TEST_LEVELS").ok();
+        if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&level.to_string())) {
+            return None;
+        }
+        let place = Self { level, ..Self::new(change).await };
+        if let Err(why) = place.sandboxes.host_support().level(level) {
+            assert!(wanted.is_none(), "{why}");
+            // The test harness would hide the output of `eprintln!`.
+            let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
+            return None;
+        }
+        Some(place)
+    }
+
+    /// Returns a place with reduced isolation, and one for each level.
+    pub(crate) async fn all() -> Vec<Self> {
+        let mut places =
+            vec![Self::new(|options| options.host.isolation = Isolation::Reduced).await];
+        for level in [Level::Process, Level::Container, Level::Vm] {
+            places.extend(Self::at(level, |_| {}).await);
+        }
+        places
+    }
+
+    pub(crate) fn has_namespaces(&self) -> bool {
+        self.sandboxes.host_support().layers().namespaces
+    }
+
+    /// Prints the place, so that a failure shows where it happened.
+    pub(crate) fn announce(&self) {
+        println!("level {}: {:?}", self.level, self.sandboxes.host_support().level(self.level));
+    }
+
+    pub(crate) async fn create(&self, template: &str) -> SandboxRef {
+        self.announce();
+        self.sandboxes
+            .create(Create::new("ada").template(template).level(self.level))
+            .await
+            .unwrap()
+    }
+
+    pub(crate) fn register(&self, name: &str, toml: &str) {
+        self.sandboxes.templates().register(name, Template::from_toml(toml).unwrap()).unwrap();
+    }
+}
+
+/// Runs a test in one sandbox of each place. Tests take turns with them, because a boot takes seconds.
+pub(crate) fn everywhere(test: impl AsyncFn(&Place, &SandboxRef)) {
+    type Common = (tokio::runtime::Runtime, Vec<(Place, SandboxRef)>);
+    static COMMON: parking_lot::Mutex<Option<Common>> = parking_lot::Mutex::new(None);
+    let mut common = COMMON.lock();
+    let (runtime, places) = common.get_or_insert_with(|| {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let with_sandbox = |place: Place| {
+            let sandbox = runtime.block_on(place.create("small"));
+            (place, sandbox)
+        };
+        let places = runtime.block_on(Place::all()).into_iter().map(with_sandbox).collect();
+        (runtime, places)
+    });
+    for (place, sandbox) in places {
+        place.announce();
+        runtime.block_on(test(place, sandbox));
+    }
+}
+
+pub(crate) async fn python(sandbox: &SandboxRef, code: &str) -> Done {
+    sandbox.run(Command::new(["/usr/bin/python3", "-S", "-c", code]).timeout(LONG)).await.unwrap()
+}
+
+/// Returns the output of a script that must succeed.
+pub(crate) async fn shell(sandbox: &SandboxRef, script: &str) -> String {
+    let done = sandbox.run(Command::new(["sh", "-ec", script]).timeout(LONG)).await.unwrap();
+    assert_eq!(done.exit, Exit::Code(0), "{script}: {done:?}");
+    done.stdout.trim_end().into()
+}
+
+pub(crate) async fn state(sandbox: &SandboxRef) -> State {
+    sandbox.view().await.map_or(State::Terminated, |view| view.status)
+}
+
+pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+    let (mut ticks, began) =
+        (tokio::time::interval(Duration::from_millis(20)), tokio::time::Instant::now());
+    while !holds().await {
+        assert!(began.elapsed() < LONG, "waited in vain until {what}");
+        ticks.tick().await;
+    }
+}
+
+/// Returns a directory that file permissions do not protect.
+pub(crate) fn open_directory() -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    fs::set_permissions(&directory, fs::Permissions::from_mode(0o777)).unwrap();
+    directory
+}
+
+pub(crate) fn entries(directory: impl AsRef<Path>) -> Vec<PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+}
+
+/// Returns the directories of all sandboxes and images below a base directory.
+pub(crate) fn directories(base: &Path) -> Vec<PathBuf> {
+    entries(base).into_iter().flat_map(entries).filter(|path| path.is_dir()).collect()
+}
+
+/// Returns the descendants of a process, zombies included, each after its parent.
+pub(crate) fn descendants(pid: u32) -> Vec<u32> {
+    let parent = |path: PathBuf| -> Option<(u32, u32)> {
+        let pid = path.file_name()?.to_str()?.parse().ok()?;
+        Some((
+            pid,
+            fs::read_to_string(path.join("stat"))
+                .ok()?
+                .rsplit_once(") ")?
+                .1
+                .split(' ')
+                .nth(1)?
+                .parse()
+                .ok()?,
+        ))
+    };
+    let all: Vec<_> = entries("/proc").into_iter().filter_map(parent).collect();
+    let (mut found, mut next) = (vec![pid], 0);
+    while let Some(&pid) = found.get(next) {
+        found.extend(all.iter().filter(|(_, parent)| *parent == pid).map(|(child, _)| child));
+        next += 1;
+    }
+    found.split_off(1)
+}
+
+/// Returns the command that runs the calling test in a process of its own, or `None` in that process.
+pub(crate) fn own_process() -> Option<tokio::process::Command> {
+    let mut command = tokio::process::Command::new(env::current_exe().unwrap());
+    command
+        .args(["--exact", "--nocapture", std::thread::current().name().unwrap()])
+        .env("TEST_ALONE", "1")
+        .kill_on_drop(true);
+    env::var_os("TEST_ALONE").is_none().then_some(command)
+}
+
+pub(crate) async fn passes(mut tests: tokio::process::Command) {
+    let output = tests.output().await.unwrap();
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    assert!(output.status.success() && !text.contains(" 0 passed"), "{text}");
+}
