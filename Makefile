@@ -29,6 +29,7 @@ chaos:
 bench:
 	$(CARGO) bench -p umbel-actors --bench local -- --json
 	$(CARGO) bench -p umbel-services --bench services -- --json
+	$(CARGO) bench -p umbel-sandboxes --bench untrusted
 	$(CARGO) bench -p umbel-supervision -- --json
 	$(CARGO) bench -p umbel-cluster --bench remote -- --json
 	$(CARGO) bench -p umbel-cluster --bench registry

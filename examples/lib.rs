@@ -12,6 +12,7 @@
 //! | `elsewhere.rs` | an actor that is spawned on another node, and returns after that node's death |
 //! | `bank.rs` | a bank on three nodes, tested by simulation: the bug that it finds, and the fix |
 //! | `services.rs` | a service called from another node, with a bounded queue, a fallback and a breaker |
+//! | `judge.rs` | a judge for programming exercises on three nodes, which runs untrusted code |
 //! | `ractor_cluster.rs` | a program written for ractor_cluster on Umbel's links; it continues after its peer is killed |
 //!
 //! The tests in `tests/programs.rs` run these programs and check their output.
@@ -25,8 +26,10 @@ pub mod readme {}
 #[cfg(doctest)]
 #[doc = include_str!("../docs/actors.md")]
 #[doc = include_str!("../docs/changing-messages.md")]
+#[doc = include_str!("../docs/code.md")]
 #[doc = include_str!("../docs/kubernetes.md")]
 #[doc = include_str!("../docs/operations.md")]
 #[doc = include_str!("../docs/ownership.md")]
 #[doc = include_str!("../docs/ractor.md")]
+#[doc = include_str!("../docs/sandboxes.md")]
 pub mod pages {}

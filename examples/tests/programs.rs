@@ -1,5 +1,8 @@
 //! Runs the examples as a user does, and checks their output.
 
+#[cfg(target_os = "linux")]
+mod untrusted;
+
 use std::path::PathBuf;
 use std::process::Output;
 use std::time::Duration;

@@ -50,6 +50,8 @@
 //! | `modules` | parts of a program that are loaded, reloaded and unloaded while the others run |
 //! | `http` | an HTTP server whose routes can change while it runs |
 //! | `database` | SQLite and PostgreSQL, with migrations for each module |
+//! | `code` | untrusted JavaScript, TypeScript and Python in isolated processes, on Linux |
+//! | `sandboxes` | sandboxes for untrusted programs, with warm pools and hibernation, on Linux |
 //! | `telemetry` | traces for OpenTelemetry |
 //! | `ractor-cluster` | programs written for ractor_cluster, on the links of nodes |
 //!
@@ -168,6 +170,9 @@ pub mod cluster {
     pub use umbel_cluster_services::*;
 }
 
+#[cfg(feature = "code")]
+#[doc(inline)]
+pub use umbel_code as code;
 #[cfg(feature = "database")]
 #[doc(inline)]
 pub use umbel_database as database;
@@ -183,6 +188,9 @@ pub use umbel_ownership as ownership;
 #[cfg(feature = "ractor-cluster")]
 #[doc(inline)]
 pub use umbel_ractor_cluster as ractor_cluster;
+#[cfg(feature = "sandboxes")]
+#[doc(inline)]
+pub use umbel_sandboxes as sandboxes;
 #[cfg(feature = "services")]
 #[doc(inline)]
 pub use umbel_services as services;

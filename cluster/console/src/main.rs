@@ -5,6 +5,7 @@ mod demo;
 mod failure;
 mod logging;
 mod node;
+mod run;
 
 use std::process::ExitCode;
 
@@ -107,6 +108,8 @@ enum Command {
     /// Make an authority and certificates for a cluster of one's own
     #[command(subcommand, after_help = CERTS_HELP)]
     Certs(certs::CertsCommand),
+    /// Run an untrusted Python, JavaScript or TypeScript script in isolation
+    Run(run::RunArgs),
     /// The name does not resemble `demo`, or it would be suggested for a mistyped `demo`.
     #[command(name = demo::worker::COMMAND, hide = true)]
     DemoWorker(demo::worker::WorkerArgs),
@@ -124,7 +127,7 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
         // The demo breaks links on purpose and reports that itself, so warnings would only
         // distract.
         Command::Demo(_) | Command::DemoWorker(_) => logging::start("error", None)?,
-        Command::Certs(_) => logging::start("warn", None)?,
+        Command::Certs(_) | Command::Run(_) => logging::start("warn", None)?,
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -136,6 +139,7 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
             Command::DemoWorker(args) => demo::worker::run(args).await.map(done),
             Command::Node(args) => node::run(args).await.map(done),
             Command::Certs(command) => certs::run(command).map(done),
+            Command::Run(args) => run::run(args).await,
         }
     });
     // Do not wait for a thread that is reading from a slow file.

@@ -6,4 +6,5 @@ mod certs;
 mod configuration;
 mod demo;
 mod node;
+mod run;
 mod support;

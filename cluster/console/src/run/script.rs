@@ -1,0 +1,197 @@
+//! The part of `umbel run` that needs the feature `run`.
+
+use std::fs::File;
+use std::io::{self, BufRead, Read, Write};
+use std::path::Path;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use serde_json::json;
+use tokio::sync::mpsc;
+use umbel_actors::{Signal, System};
+use umbel_code::{
+    CODE_BYTES_MAX, Code, CodeOptions, Done, Ended, Limits, Output, Run, RunError, ServeError,
+    ServeOptions, Streams,
+};
+
+use super::RunArgs;
+use crate::failure::Failure;
+
+impl From<RunError> for Failure {
+    fn from(why: RunError) -> Self {
+        Self::unexpected(why)
+    }
+}
+
+pub(crate) async fn run(args: RunArgs) -> Result<ExitCode, Failure> {
+    let limits = Limits {
+        memory_bytes: args.memory,
+        time: args.timeout,
+        output_bytes: args.max_output as usize,
+    };
+    let mut options = CodeOptions::from_env()?.limits(limits);
+    let system = System::new("run");
+    let Some(file) = &args.file else {
+        return serve(&system, options, args.serve.unwrap_or_default()).await;
+    };
+    let (language, text) = read(file, args.language.as_deref())?;
+    options.warm = 0;
+    let code = Code::start(&system, options).await?;
+    if args.check {
+        let error = code.validate(&language, &text).await?;
+        if args.json {
+            writeln!(
+                io::stdout(),
+                "{}",
+                json!({ "valid": error.is_none(), "syntax_error": error })
+            )?;
+        } else if let Some(error) = &error {
+            writeln!(
+                io::stderr(),
+                "{}:{}:{}: {}",
+                file.display(),
+                error.line,
+                error.column,
+                error.message
+            )?;
+        }
+        return Ok(u8::from(error.is_some()).into());
+    }
+    let run = Run::new(language, text).file_name(file.to_string_lossy()).input(args.input.clone());
+    let (output, pieces) = mpsc::unbounded_channel();
+    let streams = Streams { stdin: Some(stdin()), output: (!args.json).then_some(output) };
+    // On its own thread, a reader that has stopped cannot delay the time limit.
+    let printing = tokio::task::spawn_blocking(move || print(pieces));
+    let both = async {
+        tokio::try_join!(async { Ok(code.run_with(run, streams).await?) }, async {
+            printing.await.map_err(Failure::unexpected)?.map_err(Failure::from)
+        })
+    };
+    let (done, ()) = tokio::select! {
+        both = both => both?,
+        Ok(signal) = Signal::next() => return Err(Failure::Ended(signal.exit_status())),
+    };
+    report(&done, &code, &args)?;
+    Ok(u8::try_from(done.exit_code).unwrap_or(1).into())
+}
+
+async fn serve(
+    system: &System,
+    from_env: CodeOptions,
+    listen: String,
+) -> Result<ExitCode, Failure> {
+    // The FaaS URLs of the environment are left out, because they may lead to this very server.
+    let mut options = CodeOptions::default().limits(from_env.limits);
+    (options.host, options.python) = (from_env.host, from_env.python);
+    let code = Code::start(system, options).await?;
+    let server =
+        code.serve(ServeOptions { listen, token: from_env.faas_token, metrics: None }).await;
+    let server = server.map_err(|why| match why {
+        ServeError::NoToken(_) => {
+            Failure::new(why.to_string(), "the token is read from UMBEL_FAAS_TOKEN")
+        }
+        why => Failure::unexpected(why),
+    })?;
+    for address in server.addresses() {
+        writeln!(io::stdout(), "serving http://{address}/run_code")?;
+    }
+    Signal::next().await.map_err(Failure::unexpected)?;
+    server.shutdown(Duration::from_secs(5)).await;
+    code.close();
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Returns the language and the text of a script.
+fn read(file: &Path, language: Option<&str>) -> Result<(String, String), Failure> {
+    let (name, mut bytes) = (file.display(), Vec::new());
+    let mut fill =
+        |from: &mut dyn Read| from.take(CODE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
+    let read = if file == "-" {
+        fill(&mut io::stdin())
+    } else {
+        File::open(file).and_then(|mut file| fill(&mut file))
+    };
+    if read
+        .map_err(|why| Failure::new(format!("could not read {name}: {why}"), "check the path"))?
+        > CODE_BYTES_MAX
+    {
+        return Err(RunError::TooLong("script").into());
+    }
+    let text = String::from_utf8(bytes)
+        .map_err(|_| Failure::new(format!("{name} is not UTF-8 text"), "save it as UTF-8"))?;
+    let extension = file.extension().unwrap_or_default().to_string_lossy().to_lowercase();
+    let interpreter = text.lines().next().filter(|line| line.starts_with("#!")).unwrap_or_default();
+    let language = match (language, extension.as_str()) {
+        (Some(language), _) => language,
+        (_, "py") => "py",
+        (_, "js" | "mjs" | "cjs") => "js",
+        (_, "ts" | "mts" | "cts") => "ts",
+        _ if interpreter.contains("python") => "py",
+        _ if interpreter.contains("node") => "js",
+        _ => {
+            return Err(Failure::new(
+                format!("the language of {name} is unknown"),
+                "add --language py, js or ts",
+            ));
+        }
+    };
+    Ok((language.into(), text))
+}
+
+/// Reads the standard input on a thread that never delays the exit.
+fn stdin() -> mpsc::Receiver<Vec<u8>> {
+    let (pieces, receiver) = mpsc::channel(1);
+    std::thread::spawn(move || {
+        let mut stdin = io::stdin().lock();
+        while let Ok(piece @ [_, ..]) = stdin.fill_buf()
+            && pieces.blocking_send(piece.to_vec()).is_ok()
+        {
+            let length = piece.len();
+            stdin.consume(length);
+        }
+    });
+    receiver
+}
+
+fn print(mut pieces: mpsc::UnboundedReceiver<Output>) -> io::Result<()> {
+    while let Some(piece) = pieces.blocking_recv() {
+        match piece {
+            Output::Stdout(bytes) => {
+                io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush())?
+            }
+            Output::Stderr(bytes) => io::stderr().write_all(&bytes)?,
+        }
+    }
+    Ok(())
+}
+
+fn report(done: &Done, code: &Code, args: &RunArgs) -> io::Result<()> {
+    if args.json {
+        let object = json!({
+            "stdout": done.stdout,
+            "stderr": done.stderr,
+            "ret_val": done.ret_val,
+            "ended": done.ended,
+            "exit_code": done.exit_code,
+            "seconds": done.duration.as_secs_f64(),
+            "runtime": done.runtime,
+            "isolation_layers": code.isolation().map(|layers| layers.names()),
+        });
+        return writeln!(io::stdout(), "{object}");
+    }
+    if let Some(value) = &done.ret_val {
+        writeln!(io::stdout(), "{value}")?;
+    }
+    let reason = match done.ended {
+        Ended::TimedOut => format!("was stopped after {:?}; --timeout allows more", args.timeout),
+        Ended::OutOfMemory => {
+            format!("needed more than {} MiB of memory; --memory allows more", args.memory >> 20)
+        }
+        Ended::OutputCut => {
+            format!("printed more than {} bytes; --max-output allows more", args.max_output)
+        }
+        Ended::Crashed => format!("crashed with status {}", done.exit_code),
+        _ => return Ok(()),
+    };
+    writeln!(io::stderr(), "umbel: the script {reason}")
+}

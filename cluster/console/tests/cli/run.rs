@@ -1,0 +1,54 @@
+//! `umbel run`. `cargo test --workspace` builds the command with it, `cargo test -p umbel-cli` without.
+
+use std::fs;
+use std::process::Command;
+
+/// Runs the command beside a script, which is also its standard input. Returns status and output.
+fn run(arguments: &str, script: &str) -> (i32, String) {
+    let directory = tempfile::tempdir().unwrap();
+    for name in ["a.py", "a.ts", "a.txt"] {
+        fs::write(directory.path().join(name), script).unwrap();
+    }
+    let mut command = Command::new(env!("CARGO_BIN_EXE_umbel"));
+    command.arg("run").args(arguments.split(' ')).current_dir(&directory);
+    let output =
+        command.stdin(fs::File::open(directory.path().join("a.txt")).unwrap()).output().unwrap();
+    (
+        output.status.code().unwrap(),
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap(),
+    )
+}
+
+#[cfg(not(feature = "run"))]
+#[test]
+fn without_its_feature_run_prints_the_command_that_installs_it() {
+    let (status, text) = run("--timeout 2s a.py", "print(1)");
+    assert!(
+        status == 2
+            && text.ends_with("cargo install --locked --path cluster/console --features run\n"),
+        "{text}"
+    );
+}
+
+#[cfg(feature = "run")]
+#[test]
+fn run_reports_each_outcome_by_its_exit_status() {
+    for (arguments, script, status, wanted) in [
+        ("a.py", "print(input()[:5]); return_val([1])", 0, "print\n[1]\n"),
+        ("--input [7] a.ts", "process.exit(input_data[0] as number)", 7, ""),
+        ("--language js --json -", "console.log(1)", 0, r#""stdout":"1\n""#),
+        ("a.py", "1 / 0", 1, r#"File "a.py", line 1"#),
+        ("--check a.ts", "let a: = 1", 1, "a.ts:1:8: "),
+        ("--timeout 200ms a.ts", "for (;;);", 124, "--timeout"),
+        ("--memory 64M a.py", "b'x' * 100_000_000", 137, "64 MiB"),
+        ("--max-output 3 a.py", "print('abcdef')", 153, "abcumbel: "),
+        ("--memory 64 a.py", "1", 2, "from 32 MiB"),
+        ("--memory lots a.py", "1", 2, "such as 512K"),
+        ("a.txt", "1", 2, "--language"),
+        ("b.py", "1", 2, "could not read b.py"),
+        ("/dev/zero", "", 2, "longer than 1 MiB"),
+    ] {
+        let (got, text) = run(arguments, script);
+        assert!(got == status && text.contains(wanted), "{arguments}: {got}: {text}");
+    }
+}
