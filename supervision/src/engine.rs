@@ -177,6 +177,11 @@ impl Engine {
         }
     }
 
+    /// Returns the number of restarts that count against the intensity at `now`.
+    pub(crate) fn restarts_used(&self, now: Duration) -> u32 {
+        self.window.used(now.saturating_sub(self.uncounted))
+    }
+
     fn boot(&mut self, now: Duration) {
         if self.mode != Mode::New {
             return;

@@ -91,6 +91,8 @@ pub mod engine;
 mod error;
 mod event;
 mod exit;
+#[doc(hidden)]
+pub mod inspect;
 mod policy;
 mod probe;
 mod reference;

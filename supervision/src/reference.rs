@@ -1,4 +1,4 @@
-use std::{fmt, sync::Arc, time::Duration};
+use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
 
 use ractor::ActorCell;
 use tokio::{
@@ -10,6 +10,7 @@ use crate::{
     ChildCount, ChildError, ChildSnapshot, ChildSpec, Event, EventStream, StopReport,
     SupervisorGone, SupervisorSnapshot,
     contained::Contained,
+    inspect::{Incident, Incidents, Outline},
     shell::{Ancestors, Overdue, Request},
 };
 
@@ -25,6 +26,7 @@ pub struct SupervisorRef {
     actor: ActorCell,
     events: broadcast::WeakSender<Event>,
     overdue: Overdue,
+    incidents: Incidents,
 }
 
 /// Maximum time for the snapshot that is taken at the deadline, before the tree is killed.
@@ -48,7 +50,7 @@ impl SupervisorRef {
         ancestors: &Ancestors,
     ) -> Self {
         let (events, overdue) = (ancestors.events.downgrade(), ancestors.overdue.clone());
-        Self { name, path, actor, events, overdue }
+        Self { name, path, actor, events, overdue, incidents: ancestors.incidents.clone() }
     }
 
     /// Returns the name of the supervisor.
@@ -207,6 +209,19 @@ impl SupervisorRef {
             None => broadcast::channel(1).1,
         };
         EventStream::new(events, self.path.clone())
+    }
+
+    /// Returns this supervisor with at most `children_max` children, among them the one on the
+    /// relative path `focus`. Returns `None` if the supervisor has ended.
+    #[doc(hidden)]
+    pub async fn outline(&self, children_max: usize, focus: &str) -> Option<Outline> {
+        self.ask(|reply| Request::Outline(children_max, focus.into(), reply)).await.ok()
+    }
+
+    /// Returns the number of failures in the tree since the last call, and the latest of them.
+    #[doc(hidden)]
+    pub fn take_incidents(&self) -> (u64, VecDeque<Incident>) {
+        self.incidents.take()
     }
 
     async fn ask<T>(

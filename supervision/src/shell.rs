@@ -11,6 +11,7 @@ mod command;
 mod descendants;
 mod hooks;
 mod member;
+mod outline;
 mod overdue;
 mod probing;
 mod snapshot;
@@ -272,6 +273,7 @@ impl Shell {
             member.last_failure = Some(exit.to_string());
             let name = &member.spec.name;
             tracing::warn!(supervisor = %self.ancestors.path, child = %name, "child {exit}");
+            self.record_failure(child);
         }
         if by_itself {
             self.emit(Some(child), || EventKind::Ended { exit: exit.clone() });

@@ -15,6 +15,13 @@ impl Window {
         Self { intensity, restarts: VecDeque::new() }
     }
 
+    /// Returns the number of restarts within the period before `now`.
+    pub(super) fn used(&self, now: Duration) -> u32 {
+        let expired =
+            self.restarts.partition_point(|at| now.saturating_sub(*at) > self.intensity.period);
+        (self.restarts.len() - expired) as u32
+    }
+
     /// Counts a restart and returns true, or returns false if it exceeds the limit.
     ///
     /// OTP, "Supervisor Behaviour", Maximum Restart Intensity: "If more than MaxR number of

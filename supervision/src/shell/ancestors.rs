@@ -6,7 +6,7 @@ use tokio::{
 };
 
 use super::{Descendants, Overdue};
-use crate::{Event, EventKind};
+use crate::{Event, EventKind, inspect::Incidents};
 
 /// The context that a supervisor inherits from the supervisors above it.
 #[derive(Clone)]
@@ -15,6 +15,7 @@ pub(crate) struct Ancestors {
     pub(crate) path: Arc<str>,
     pub(crate) events: broadcast::Sender<Event>,
     pub(crate) overdue: Overdue,
+    pub(crate) incidents: Incidents,
     /// The start time of the root supervisor.
     origin: Instant,
     /// Becomes true when the start of this supervisor is cancelled.
@@ -31,6 +32,7 @@ impl Ancestors {
             path: name,
             events,
             overdue: Overdue::default(),
+            incidents: Incidents::default(),
             origin: Instant::now(),
             cancel: None,
             descendants: None,
@@ -47,6 +49,7 @@ impl Ancestors {
             path: self.path_of(child),
             events: self.events.clone(),
             overdue: self.overdue.clone(),
+            incidents: self.incidents.clone(),
             origin: self.origin,
             cancel: Some(cancel),
             descendants,

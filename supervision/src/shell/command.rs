@@ -159,6 +159,7 @@ impl Shell {
         let name = member.spec.name.clone();
         tracing::warn!(supervisor = %self.ancestors.path, child = %name, "child did not start: {reason}");
         self.emit(Some(child), || EventKind::StartFailed { reason });
+        self.record_failure(child);
         self.failure = Some((name, error));
     }
 
@@ -173,6 +174,7 @@ impl Shell {
         };
         tracing::error!(supervisor = %self.ancestors.path, "{gave_up}");
         self.emit(None, || EventKind::Escalated { reason: gave_up.to_string() });
+        self.record_incident(None, &gave_up.to_string());
         self.gave_up = Some(gave_up);
     }
 }

@@ -10,6 +10,7 @@ use crate::{
     ChildError, ChildSnapshot, Exit, StartError, Supervisor, SupervisorRef, SupervisorSnapshot,
     contained::{Contained, discard},
     engine::{ChildId, Ending, Input},
+    inspect::Outline,
     spec::Spec,
 };
 
@@ -36,6 +37,7 @@ pub(crate) enum Request {
         deadline: Instant,
         reply: oneshot::Sender<SupervisorSnapshot>,
     },
+    Outline(usize, Box<str>, oneshot::Sender<Outline>),
     FindSupervisor(Arc<str>, oneshot::Sender<Option<SupervisorRef>>),
 }
 
@@ -187,6 +189,9 @@ impl Shell {
                 let _ = reply.send(self.snapshot().children);
             }
             Request::Snapshot { deadline, reply } => self.snapshot_tree(deadline, reply),
+            Request::Outline(children_max, focus, reply) => {
+                let _ = reply.send(self.outline(children_max, &focus));
+            }
             Request::FindSupervisor(name, reply) => {
                 let _ = reply.send(self.find_supervisor(&name));
             }

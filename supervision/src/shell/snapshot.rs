@@ -3,14 +3,23 @@ use tokio::{sync::oneshot, time::Instant};
 use super::{Request, Shell};
 use crate::{
     ChildKind, ChildSnapshot, ChildState, SupervisorRef, SupervisorSnapshot, contained,
-    engine::State,
+    engine::{Child, ChildId, State},
 };
 
 impl Shell {
     /// Returns a snapshot of this supervisor and its direct children.
     pub(super) fn snapshot(&self) -> SupervisorSnapshot {
+        self.snapshot_of(&mut self.engine.children(), str::to_owned)
+    }
+
+    /// Returns a snapshot with these children. `copy` copies the text of a failure.
+    pub(super) fn snapshot_of(
+        &self,
+        children: &mut dyn Iterator<Item = (ChildId, &Child)>,
+        copy: fn(&str) -> String,
+    ) -> SupervisorSnapshot {
         let now = self.now();
-        let children = self.engine.children().map(|(id, child)| {
+        let children = children.map(|(id, child)| {
             let member = &self.members[&id];
             let (state, since) = match (child.state(), member.unresponsive) {
                 (State::Up, Some(found)) => (ChildState::Unresponsive, found.since),
@@ -27,7 +36,7 @@ impl Shell {
                 state,
                 state_for: now.saturating_sub(since),
                 restarts: child.restarts(),
-                last_failure: member.last_failure.clone(),
+                last_failure: member.last_failure.as_deref().map(copy),
                 mailbox: member
                     .spec
                     .mailbox
