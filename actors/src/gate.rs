@@ -224,6 +224,11 @@ impl Gate {
         self.capacity
     }
 
+    /// Returns the number of senders that wait for a permit.
+    pub(crate) fn senders_waiting(&self) -> u64 {
+        self.waiting.load(Ordering::Relaxed) as u64
+    }
+
     /// Returns the number of messages in the mailbox, including those without a permit.
     pub(crate) fn depth(&self) -> u64 {
         // Read the counter of the exits first: read later, it could exceed that of the entries.

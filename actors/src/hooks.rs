@@ -20,8 +20,7 @@ use crate::timer::Timer;
 /// The context of one incarnation's hooks.
 pub(crate) struct HookContext {
     pub(crate) system: System,
-    /// The id of the actor in its system.
-    pub(crate) id: u64,
+
     /// The actor's `Arc<Slot<M>>`.
     pub(crate) slot: Arc<dyn Any + Send + Sync>,
     /// ractor's actor and the `Arc<Incarnation<M>>`. Set at the start of `pre_start`.

@@ -63,6 +63,8 @@ mod envelope;
 mod error;
 mod gate;
 mod hooks;
+#[doc(hidden)]
+pub mod inspect;
 mod kind;
 mod managed;
 mod message;

@@ -60,7 +60,7 @@ impl<A: Actor<Msg: Message>> Managed<A> {
     ) -> Self {
         let context = HookContext {
             system,
-            id: owner.slot.id,
+
             slot: owner.slot.clone(),
             started: OnceLock::new(),
             timers: OwnTimers::default(),
@@ -227,8 +227,7 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
     ) -> Result<Self::State, ActorProcessingErr> {
         let incarnation = Incarnation::new(myself.clone(), &self.mailbox, &self.slot);
         let _ = self.context.started.set((myself.get_cell(), incarnation.clone()));
-        let (id, system) = (self.context.id, &self.context.system);
-        system.record_running(id, myself.get_id(), &self.slot.label);
+        self.context.system.running().insert(&self.slot, myself.get_id(), kind_of::<A>());
         let _ = self.incarnation.set(incarnation.clone());
         let state = self.begin(|| self.actor.pre_start(myself, arguments)).await?;
         let state = Contained::new(state);

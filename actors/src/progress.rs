@@ -30,6 +30,11 @@ impl Progress {
         self.0.store((self.0.load(Ordering::Relaxed) | 1).wrapping_add(1), Ordering::Relaxed);
     }
 
+    /// Returns the counter.
+    pub(crate) fn steps(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// Waits until the hook that is running now, if any, has returned.
     pub(crate) async fn wait(&self) {
         let now = self.0.load(Ordering::Relaxed);

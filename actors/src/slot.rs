@@ -5,7 +5,7 @@ mod deliver;
 mod incarnation;
 mod listeners;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -21,6 +21,7 @@ use crate::dead_letter::{DeadLetter, DeadLetterReason, Unread};
 use crate::envelope::Refused;
 use crate::gate::EnterError;
 use crate::hooks;
+use crate::inspect::NOT_LISTED;
 use crate::message::Message;
 use crate::outgoing::{Outgoing, Sender};
 use crate::owned::Grant;
@@ -37,6 +38,8 @@ pub(crate) struct Slot<M: Message> {
     /// The name of the actor in its system, or the name of its type.
     pub(crate) label: Arc<str>,
     pub(crate) system: WeakSystem,
+    /// The position in the list of running actors. The lock of that list guards it.
+    pub(crate) position: AtomicU32,
     /// The right to run, if the cluster owns the actor.
     pub(crate) grant: OnceLock<Arc<Grant>>,
     current: Current<Incarnation<M>>,
@@ -75,6 +78,7 @@ impl<M: Message> Slot<M> {
             id,
             label,
             system,
+            position: AtomicU32::new(NOT_LISTED),
             current: Current::empty(),
             grant: OnceLock::new(),
             retained: keep_unread.then(RetainedMailbox::new),
@@ -151,6 +155,14 @@ impl<M: Message> Slot<M> {
     /// Returns the current incarnation. While the actor starts, only its own hooks get it.
     pub(crate) fn incarnation(&self) -> Option<Arc<Incarnation<M>>> {
         self.current.get().or_else(|| hooks::starting(self))
+    }
+
+    /// Reads the current incarnation without writing to its reference count.
+    pub(crate) fn with_current<R>(
+        &self,
+        read: impl FnOnce(&Arc<Incarnation<M>>) -> R,
+    ) -> Option<R> {
+        self.current.load().get().map(read)
     }
 
     /// Returns whether an incarnation takes messages now.
@@ -299,7 +311,7 @@ impl<M: Message> Drop for SlotOwner<M> {
     fn drop(&mut self) {
         self.slot.end_for_good();
         if let Some(system) = self.slot.system.upgrade() {
-            system.forget(self.slot.id, &self.slot.label);
+            system.forget(self.slot.id, &self.slot.label, &self.slot.position);
         }
     }
 }

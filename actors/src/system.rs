@@ -5,12 +5,12 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use futures_util::FutureExt;
-use parking_lot::{Mutex, RwLock};
-use ractor::{Actor, ActorCell, ActorId, ActorRuntime, ActorStatus, SpawnErr};
+use parking_lot::{Mutex, MutexGuard, RwLock};
+use ractor::{Actor, ActorCell, ActorRuntime, ActorStatus, SpawnErr};
 use rand::RngCore;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
@@ -22,6 +22,7 @@ use crate::buggify::Points;
 use crate::clock::Clock;
 use crate::dead_letter::{DeadLetter, DeadLetterReason, Unread};
 use crate::hooks;
+use crate::inspect::{AnyTopic, Running, View};
 use crate::kind::kind_of;
 use crate::managed::{Mailbox, Managed};
 use crate::message::Message;
@@ -33,6 +34,7 @@ use crate::wire::Deliver;
 mod builder;
 mod children;
 mod options;
+mod readings;
 mod root;
 mod shutdown;
 
@@ -82,11 +84,11 @@ struct Inner {
     root: ActorCell,
     /// Supervisors directly under the root. They may take longer to stop than an actor.
     supervisors: Mutex<Vec<SupervisorRef>>,
-    /// The current incarnation and the label of each running actor, by its id.
-    running: Mutex<HashMap<u64, (ActorId, Arc<str>)>>,
+    running: Mutex<Running>,
+    views: Mutex<Vec<(&'static str, Weak<dyn View>)>>,
     names: Mutex<BTreeMap<Arc<str>, Named>>,
     exports: RwLock<HashMap<u64, Arc<dyn Deliver>>>,
-    topics: Mutex<BTreeMap<Arc<str>, Box<dyn Any + Send>>>,
+    topics: Mutex<BTreeMap<Arc<str>, Arc<dyn AnyTopic>>>,
     dead_letters: Topic<DeadLetter>,
     stopping: Arc<AtomicBool>,
     stopped: watch::Sender<bool>,
@@ -326,10 +328,8 @@ impl System {
     /// Returns a [`TopicTypeError`] if the topic carries messages of another type.
     pub fn topic<T: Clone + Send + 'static>(&self, name: &str) -> Result<Topic<T>, TopicTypeError> {
         let mut topics = self.inner.topics.lock();
-        let topic = topics
-            .entry(name.into())
-            .or_insert_with(|| Box::new(Topic::<T>::new(name)))
-            .downcast_ref::<Topic<T>>();
+        let topic = topics.entry(name.into()).or_insert_with(|| Arc::new(Topic::<T>::new(name)));
+        let topic = (&**topic as &dyn Any).downcast_ref::<Topic<T>>();
         let wanted = std::any::type_name::<T>();
         topic.cloned().ok_or_else(|| TopicTypeError { topic: name.to_owned(), wanted })
     }
@@ -397,9 +397,14 @@ impl System {
         ));
     }
 
+    /// Locks the list of running actors.
+    pub(crate) fn running(&self) -> MutexGuard<'_, Running> {
+        self.inner.running.lock()
+    }
+
     /// Removes an actor that has ended for good.
-    pub(crate) fn forget(&self, id: u64, label: &str) {
-        self.inner.running.lock().remove(&id);
+    pub(crate) fn forget(&self, id: u64, label: &str, position: &AtomicU32) {
+        self.running().remove(position);
         let mut names = self.inner.names.lock();
         if names.get(label).is_some_and(|(holder, _)| *holder == id) {
             let forgotten = names.remove(label);

@@ -15,6 +15,7 @@ use umbel_supervision::contained;
 use self::queue::{Pushed, Queue};
 use crate::address::Address;
 use crate::envelope::Charge;
+use crate::inspect::{AnyTopic, TopicReading};
 use crate::message::Message;
 
 /// The default capacity of a subscription, in messages.
@@ -31,6 +32,8 @@ struct Shared<T> {
     name: Arc<str>,
     subscribers: Mutex<Vec<(u64, Subscriber<T>)>>,
     next: AtomicU64,
+    published: AtomicU64,
+    lost: AtomicU64,
 }
 
 enum Subscriber<T> {
@@ -88,6 +91,8 @@ impl<T: Clone + Send + 'static> Topic<T> {
                 name: name.into(),
                 subscribers: Mutex::default(),
                 next: AtomicU64::new(0),
+                published: AtomicU64::new(0),
+                lost: AtomicU64::new(0),
             }),
         }
     }
@@ -105,6 +110,7 @@ impl<T: Clone + Send + 'static> Topic<T> {
         let (reached, full) = self.deliver(&message, |queue, message| queue.push(message));
         for (queue, _) in full {
             queue.count_lost();
+            self.count_lost(1);
         }
         reached
     }
@@ -152,17 +158,24 @@ impl<T: Clone + Send + 'static> Topic<T> {
         // released.
         let (mut dropped, mut full, mut reached) = (Vec::new(), Vec::new(), 0);
         let mut subscribers = self.shared.subscribers.lock();
+        // The lock makes this the only writer.
+        let published = &self.shared.published;
+        published.store(published.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+        let mut missed = 0;
         let gone: Vec<_> = subscribers
             .extract_if(.., |(_, subscriber)| match subscriber {
                 Subscriber::Actor(push, lost) => {
                     let before = lost.load(Ordering::Relaxed);
                     let stays = push(message.clone());
-                    reached += usize::from(lost.load(Ordering::Relaxed) == before);
+                    let has_arrived = lost.load(Ordering::Relaxed) == before;
+                    reached += usize::from(has_arrived);
+                    missed += u64::from(stays && !has_arrived);
                     !stays
                 }
                 Subscriber::Queue(queue) => {
                     let pushed = push(queue, message.clone());
                     reached += usize::from(matches!(pushed, Pushed::Taken | Pushed::Replaced(_)));
+                    missed += u64::from(matches!(pushed, Pushed::Replaced(_) | Pushed::Lost(_)));
                     let gone = matches!(pushed, Pushed::Closed(_));
                     match pushed {
                         Pushed::Taken => {}
@@ -177,6 +190,9 @@ impl<T: Clone + Send + 'static> Topic<T> {
             .collect();
         drop(subscribers);
         drop(gone);
+        if missed > 0 {
+            self.count_lost(missed);
+        }
         dropped.into_iter().for_each(contained::discard);
         (reached, full)
     }
@@ -234,6 +250,23 @@ impl<T: Clone + Send + 'static> Topic<T> {
     #[must_use]
     pub fn subscribers(&self) -> usize {
         self.shared.subscribers.lock().len()
+    }
+
+    /// Adds to the number of lost messages that operators see.
+    #[doc(hidden)]
+    pub fn count_lost(&self, messages: u64) {
+        self.shared.lost.fetch_add(messages, Ordering::Relaxed);
+    }
+}
+
+impl<T: Clone + Send + 'static> AnyTopic for Topic<T> {
+    fn read(&self) -> TopicReading {
+        TopicReading {
+            name: self.shared.name.clone(),
+            subscribers: self.subscribers() as u64,
+            published: self.shared.published.load(Ordering::Relaxed),
+            lost: self.shared.lost.load(Ordering::Relaxed),
+        }
     }
 }
 

@@ -4,6 +4,7 @@ mod caller;
 mod change;
 #[cfg(feature = "http")]
 mod http;
+mod inspect;
 mod instance;
 mod lifecycle;
 mod loaded;
@@ -135,6 +136,7 @@ impl Runtime {
             #[cfg(feature = "http")]
             http: Http::new(&parts.http),
         });
+        shared.system.publish_view("modules", Arc::<Shared>::downgrade(&shared));
         tokio::spawn(shared.clone().clean_up_when_stopped());
         let mut starting = StartGuard::new(Self { shared: shared.clone() });
         // Start the server before the modules, so that `/readyz` already answers "not ready". Start it before

@@ -122,6 +122,7 @@ impl SystemBuilder {
                 root: root.get_cell(),
                 supervisors: Mutex::default(),
                 running: Mutex::default(),
+                views: Mutex::default(),
                 names: Mutex::default(),
                 exports: RwLock::default(),
                 topics: Mutex::default(),

@@ -202,13 +202,8 @@ impl System {
     /// make a shutdown quadratic.
     fn name_of(&self, actor: ractor::ActorId) -> String {
         let running = self.inner.running.lock();
-        let found = running.iter().find(|(_, (incarnation, _))| *incarnation == actor);
-        found.map_or_else(|| actor.to_string(), |(id, (_, label))| format!("{label}/{id}"))
-    }
-
-    /// Records the label of a running actor, to name it if it does not stop in time.
-    pub(crate) fn record_running(&self, id: u64, incarnation: ractor::ActorId, label: &Arc<str>) {
-        self.inner.running.lock().insert(id, (incarnation, label.clone()));
+        let found = running.name_of(actor);
+        found.map_or_else(|| actor.to_string(), |(id, label)| format!("{label}/{id}"))
     }
 
     /// Returns the actor in whose hook the caller runs, if it belongs to this system. The caller
