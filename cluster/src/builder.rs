@@ -9,6 +9,7 @@ use thiserror::Error;
 use umbel_actors::ractor::SpawnErr;
 use umbel_actors::{Address, SHUTDOWN_PER_ACTOR, SpawnError, SpawnOptions, System};
 use umbel_derive::DebugAsDisplay;
+use umbel_observe::{Observe, Permission};
 use umbel_protocol::{Endpoint, IdentityError, NodeName, PeersConfigError, Profile, ProfileError};
 
 use crate::acceptor;
@@ -17,6 +18,7 @@ use crate::config::NodeConfig;
 use crate::context::NodeContext;
 use crate::coordinator::{Coordinate, Coordinator};
 use crate::node::Node;
+use crate::observe;
 use crate::rider::{Rider, RiderError};
 use crate::seeds::{self, AnySource, SeedSource};
 use crate::transport::{AddressError, TcpTransport, Transport, TransportError};
@@ -40,6 +42,7 @@ pub struct NodeBuilder {
     roles: Vec<String>,
     version: String,
     rider: Option<Arc<dyn Rider>>,
+    observe: Option<Observe>,
     config: NodeConfig,
 }
 
@@ -227,6 +230,16 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets what operators can see and change with the command `umbel`.
+    ///
+    /// By default a node answers on a local socket and allows no changes. A development node allows
+    /// [`Permission::Leave`] and [`Permission::Restart`]. A node with a [transport](Self::transport)
+    /// of its own, such as a simulated one, has no observer by default.
+    pub fn observe(mut self, observe: Observe) -> Self {
+        self.observe = Some(observe);
+        self
+    }
+
     /// Starts the node. When this method returns, the node is listening; it joins the cluster in
     /// the background.
     ///
@@ -239,6 +252,13 @@ impl NodeBuilder {
         {
             only_loopback(listen)?;
         }
+        let observe = self.observe.or_else(|| match (&self.transport, &self.dev) {
+            (Some(_), _) => None,
+            (None, Some(_)) => {
+                Some(Observe::new().allow(Permission::Leave).allow(Permission::Restart))
+            }
+            (None, None) => Some(Observe::new()),
+        });
         let tcp = |credentials: &Credentials| {
             Arc::new(TcpTransport::new(credentials).busy_poll(self.config.busy_poll))
         };
@@ -304,12 +324,16 @@ impl NodeBuilder {
         });
         stop_with_coordinator(&coordinator, &system);
         tokio::spawn(warn_before_expiry(transport.clone(), system.clone()));
+        let node = Node::new(context, transport, coordinator.clone(), acceptor);
+        if let Some(options) = observe {
+            observe::start(&node, &coordinator, options);
+        }
         // Cannot fail: the mailbox is empty and its actor is running.
         let _ = coordinator.try_tell(Coordinate::Join(seeds));
         for (number, source) in self.sources.into_iter().enumerate() {
             seeds::follow(number, source, coordinator.clone(), system.clone());
         }
-        Ok(Node::new(context, transport, coordinator, acceptor))
+        Ok(node)
     }
 }
 

@@ -280,7 +280,7 @@ impl Credentials {
 
     /// Returns the dates of the certificate that expires first: the node's or an intermediate one.
     /// Peers refuse the node from then on.
-    fn chain_validity(&self) -> Validity {
+    pub(crate) fn chain_validity(&self) -> Validity {
         let chain = self.certified_key.cert.iter().filter_map(Validity::of);
         chain.min_by_key(|dates| dates.not_after).unwrap_or(self.validity)
     }

@@ -5,7 +5,7 @@ mod pending_pings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -15,6 +15,7 @@ use umbel_actors::codec::CODEC_ID;
 use umbel_actors::owned::Whereabouts;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
 use umbel_actors::{DeadLetter, System, Traces};
+use umbel_observe::Observer;
 use umbel_protocol::{
     CodecId, Control, Endpoint, Identity, Incarnation, InterestInput, MemberEvent, MemberState,
     NodeId, NodeName, Profile, Registry, RegistryInput, RegistryMessage, ReplicaError,
@@ -89,6 +90,7 @@ pub(crate) struct NodeContext {
     pub(crate) losses: Losses,
     pub(crate) profile: Profile,
     pub(crate) fences: Fences,
+    pub(crate) observer: OnceLock<Weak<Observer>>,
     pub(crate) owner: RwLock<Option<Weak<dyn Owner>>>,
 }
 
@@ -139,6 +141,7 @@ impl NodeContext {
             losses: Losses::default(),
             profile,
             fences: Fences::default(),
+            observer: OnceLock::new(),
             owner: RwLock::default(),
         })
     }
@@ -266,6 +269,11 @@ impl NodeContext {
         let mut registry = self.registry.lock();
         let outputs = registry.step(input)?;
         self.carry_out(outputs, registry_message, |event| {
+            if event.origin.name == self.identity.node
+                && let Some(observer) = self.observer()
+            {
+                observer.registry_changed(&event);
+            }
             self.watchers.publish(&event);
         });
         Ok(())

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, Exit, Message, Myself, Reply, Timer,
 };
+use umbel_observe::Peering;
 use umbel_protocol::{
     Control, Endpoint, Held, Hello, InterestInput, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers,
     PeersInput, PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, ReplicaError,
@@ -35,6 +36,7 @@ use crate::context::NodeContext;
 use crate::extension::{ExtendError, Registration};
 use crate::greeting::{self, Admitted, DialError, Dialled};
 use crate::lane::{BulkThread, ControlMessage, LaneHost};
+use crate::observe;
 use crate::registry::run_health_checks;
 use crate::rider::Rider;
 use crate::task::OwnedTask;
@@ -78,6 +80,8 @@ pub(crate) enum Coordinate {
     Tick,
     /// A request for the state of all peers and seeds.
     View(Reply<PeersView>),
+    /// Asks for the same view, with the counters of each link.
+    Peering(Reply<Peering>),
     /// A request to add an extension.
     Extend(Arc<Registration>, Reply<Result<(), ExtendError>>),
     /// A request to leave the cluster. The reply is sent when all links are closed.
@@ -305,6 +309,11 @@ impl Turn<'_> {
                 self.step(PeersInput::Tick);
             }
             Coordinate::View(reply) => reply.send(self.links.peers.view()),
+            Coordinate::Peering(reply) => reply.send(Peering {
+                view: self.links.peers.view(),
+                now: self.links.started.elapsed(),
+                links: self.links.up.values().map(Link::read).collect(),
+            }),
             Coordinate::Extend(registration, reply) => {
                 reply.send(self.links.extensions.add(&registration));
             }
@@ -371,12 +380,19 @@ impl Turn<'_> {
     fn control(&mut self, id: LinkId, message: ControlMessage) {
         // Ignore messages that were read before the link was closed.
         let Some(link) = self.links.up.get_mut(&id) else { return };
+        link.heard_at = Instant::now();
         let from = link.peer.id.clone();
         let context = &self.shell.context;
         let message = match message {
             ControlMessage::Core(message) => message,
             ControlMessage::Schemas(message) => {
                 return self.stepped(id, context.schemas_received(from, message));
+            }
+            ControlMessage::Packet(extension, packet)
+                if extension.as_str() == observe::EXTENSION =>
+            {
+                context.observer_packet(&from, &packet);
+                return self.stepped(id, Ok(()));
             }
             ControlMessage::Packet(extension, packet) => {
                 self.links.extensions.heard(&from, &extension, packet);
@@ -389,6 +405,7 @@ impl Turn<'_> {
                 Ok(())
             }
             Control::Pong { token } => {
+                link.ponged(token);
                 context.pending_pings.answered(&from, token);
                 Ok(())
             }
@@ -457,8 +474,8 @@ impl Turn<'_> {
             }
             PeersOutput::Close { link, why } => self.close(link, &why),
             PeersOutput::Ping { link, token } => {
-                if let Some(link) = self.links.up.get(&link) {
-                    link.control.send(&Control::Ping { token });
+                if let Some(link) = self.links.up.get_mut(&link) {
+                    link.ping(token);
                 }
             }
             PeersOutput::PeerUp { peer, link } => self.peer_up(&peer, link),
@@ -476,6 +493,9 @@ impl Turn<'_> {
                         "this node and the peer will never be linked, because neither listens: start one \
                          of them with an address to listen on"
                     );
+                }
+                if let Some(observer) = context.observer() {
+                    observer.member_changed(&event);
                 }
                 context.members.changed(event);
             }
@@ -564,6 +584,9 @@ impl Turn<'_> {
     fn peer_down(&mut self, id: &NodeId, link_id: LinkId, why: &LinkEnd) {
         let context = &self.shell.context;
         self.links.link_errors.link_down(id, link_id, why);
+        if let Some(observer) = context.observer() {
+            observer.link_ended(id, why);
+        }
         context.remove_link(id);
         context.peer(id).clear_link(link_id);
         self.links.extensions.peer_down(id);

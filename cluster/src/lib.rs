@@ -81,6 +81,7 @@ mod lane;
 mod log_throttle;
 mod members;
 mod node;
+mod observe;
 mod owner;
 mod peer;
 mod refusals;
@@ -98,6 +99,7 @@ pub use extension::{ExtendError, Extension, ExtensionHandle, PacketError};
 pub use lane::{OpenAsks, Unsent};
 pub use members::{MemberChange, MemberWatch};
 pub use node::Node;
+pub use observe::run_directories;
 #[doc(hidden)]
 pub use owner::Owner;
 pub use registry::{
@@ -109,6 +111,7 @@ pub use seeds::{Dns, RESOLVE_INTERVAL, SeedSource};
 pub use topics::{
     ClusterForwarding, ClusterSubscription, ClusterTopic, PublishError, Published, TopicError,
 };
+pub use umbel_observe::{Observe, Observer, Permission};
 pub use umbel_protocol::{Health, HealthConfig, HealthConfigError, Load, Query};
 
 pub use certs::{

@@ -317,9 +317,19 @@ impl Node {
         if self.system().calling_actor().is_none() {
             return self.leave_and_wait(deadline).await;
         }
-        let node = self.clone();
-        tokio::spawn(async move { node.leave_and_wait(deadline).await });
+        self.leave_later(Duration::ZERO, deadline);
         ShutdownReport::default()
+    }
+
+    /// Leaves the cluster in a task of its own.
+    pub(crate) fn leave_later(&self, after: Duration, deadline: Duration) {
+        let node = self.clone();
+        tokio::spawn(async move {
+            if !after.is_zero() {
+                tokio::time::sleep(after).await;
+            }
+            node.leave_and_wait(deadline).await
+        });
     }
 
     async fn leave_and_wait(&self, deadline: Duration) -> ShutdownReport {
@@ -334,6 +344,9 @@ impl Node {
         self.context().withdraw();
         let _ = tokio::time::timeout(left() / 2, self.context().wait_until_quiet()).await;
         let _ = self.inner.coordinator.ask_within(left(), Coordinate::Leave).await;
+        if let Some(observer) = self.observer() {
+            observer.remove_socket();
+        }
         let report = self.system().shutdown(left()).await;
         if let Some(owner) = self.context().owner() {
             let _ = tokio::time::timeout(left(), owner.ended()).await;

@@ -21,12 +21,18 @@ pub(crate) struct Refusals {
 #[derive(Debug)]
 struct Causes {
     totals: BTreeMap<&'static str, u64>,
+    /// The last text that was logged for each cause.
+    texts: BTreeMap<&'static str, String>,
     throttle: LogThrottle<&'static str>,
 }
 
 impl Default for Refusals {
     fn default() -> Self {
-        let causes = Causes { totals: BTreeMap::new(), throttle: LogThrottle::new(PERIOD) };
+        let causes = Causes {
+            totals: BTreeMap::new(),
+            texts: BTreeMap::new(),
+            throttle: LogThrottle::new(PERIOD),
+        };
         Self { causes: Mutex::new(causes) }
     }
 }
@@ -41,6 +47,7 @@ impl Refusals {
             causes.throttle.note(cause, Instant::now())
         };
         if let Some(unsaid) = suppressed {
+            self.causes.lock().texts.insert(cause, why.to_string());
             tracing::warn!(target: "umbel", cause, unsaid, "refused: {why}");
         }
     }
@@ -48,6 +55,12 @@ impl Refusals {
     /// Returns the number of refusals for each cause.
     pub(crate) fn totals(&self) -> BTreeMap<&'static str, u64> {
         self.causes.lock().totals.clone()
+    }
+
+    /// Returns each cause with its count and a recent text.
+    pub(crate) fn latest(&self) -> Vec<(&'static str, u64, String)> {
+        let Causes { totals, texts, .. } = &*self.causes.lock();
+        texts.iter().map(|(cause, text)| (*cause, totals[cause], text.clone())).collect()
     }
 }
 

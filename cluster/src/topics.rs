@@ -160,6 +160,7 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
         }
         let (place, payload) = (self.sink.next_position(), Arc::new(payload));
         for node in incompatible {
+            here.count_lost(1);
             context.losses.note(self.name(), node.name.as_str(), Loss::OtherMessages);
         }
         for node in compatible {

@@ -14,12 +14,14 @@ use tokio::time::Instant;
 use umbel_actors::Signal;
 use umbel_protocol::NodeName;
 
-use crate::demo::cluster::Cluster;
+use crate::demo::cluster::{Answer, Cluster};
 use crate::demo::tally::Tally;
 use crate::failure::Failure;
 
 mod cluster;
 mod input;
+mod live;
+mod story;
 mod tally;
 pub(crate) mod worker;
 
@@ -89,6 +91,12 @@ impl Screen {
 }
 
 impl Report {
+    fn add(&mut self, (tally, node, failures): Answer) {
+        *self.words_by_node.entry(node).or_default() += tally.total();
+        self.batches_resent += failures;
+        self.tally.merge(tally);
+    }
+
     /// Returns the most frequent words, the number of words that each node has counted, and totals.
     fn text(&self) -> String {
         let mut text = String::from("\n");
@@ -127,6 +135,10 @@ async fn count_twice(args: &DemoArgs) -> Result<ExitCode, Failure> {
         let advice = format!("give --kill none, auto, or one of node-1 to node-{}", args.nodes);
         return Err(Failure::new(message, advice));
     }
+    if args.files.is_empty() && args.repeat.is_none() && !args.json && umbel_screens::has_terminal()
+    {
+        return conclude(live::run(args, &Screen { began, quiet: true }).await?, args, began);
+    }
     let bytes = input::size(&args.files)?;
     let (files, once) = match args.files.len() {
         0 => (input::PAGES.len(), PAGES_REPEAT),
@@ -154,6 +166,11 @@ async fn count_twice(args: &DemoArgs) -> Result<ExitCode, Failure> {
     let mut report = cluster.count(bytes.saturating_mul(repeat), batches).await?;
     report.correct = report.tally == plain.await.map_err(Failure::unexpected)??;
     report.files = files as u64 * repeat;
+    conclude(report, args, began)
+}
+
+/// Completes the report, and prints it.
+fn conclude(mut report: Report, args: &DemoArgs, began: Instant) -> Result<ExitCode, Failure> {
     report.lines = report.tally.lines;
     report.words = report.tally.total();
     report.distinct = report.tally.words.len();

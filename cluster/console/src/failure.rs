@@ -4,6 +4,7 @@ use std::fmt;
 use std::io::{self, Write};
 
 use umbel_cluster::{CertsError, StartError, TransportError};
+use umbel_screens::Stop;
 
 /// The exit status if the reader of standard output has closed it. It is the status that a shell
 /// reports for a process killed by SIGPIPE (128 + 13).
@@ -16,6 +17,8 @@ pub(crate) enum Failure {
     Problem(Box<Problem>),
     /// An end without a message, with this exit status.
     Ended(u8),
+    /// An end with a message and an exit status of its own.
+    Stopped(Stop),
 }
 
 /// An error message, with advice and the line of a file if there is one.
@@ -48,7 +51,7 @@ impl Failure {
                 problem.line = Some((number, text.to_owned()));
                 Self::Problem(problem)
             }
-            ended @ Self::Ended(_) => ended,
+            other => other,
         }
     }
 
@@ -57,6 +60,7 @@ impl Failure {
         match self {
             Self::Ended(status) => format!("it ended with status {status}"),
             Self::Problem(problem) => problem.to_string(),
+            Self::Stopped(stop) => stop.message.clone(),
         }
     }
 
@@ -64,6 +68,10 @@ impl Failure {
     pub(crate) fn report(&self) -> u8 {
         match self {
             Self::Ended(status) => *status,
+            Self::Stopped(Stop { status, message }) => {
+                let _ = writeln!(io::stderr(), "umbel: {message}");
+                *status
+            }
             Self::Problem(problem) => {
                 // `eprintln!` would panic if standard error has lost its reader.
                 let _ = writeln!(io::stderr(), "umbel: {problem}");
@@ -96,6 +104,12 @@ impl From<io::Error> for Failure {
             return Self::Ended(OUTPUT_GONE);
         }
         Self::new(format!("could not write to standard output: {why}"), "is its disk full?")
+    }
+}
+
+impl From<Stop> for Failure {
+    fn from(stop: Stop) -> Self {
+        if stop.message.is_empty() { Self::Ended(stop.status) } else { Self::Stopped(stop) }
     }
 }
 

@@ -9,7 +9,20 @@ use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
+use self::json::Lines;
+pub(crate) use self::json::error_line;
 use crate::failure::Failure;
+
+mod json;
+
+/// The format of log lines.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum LogFormat {
+    #[default]
+    Text,
+    Json,
+}
 
 /// Advice for an invalid log filter.
 pub(crate) const LEVELS: &str = "write error, warn, info, debug or trace, or umbel=debug, say";
@@ -43,6 +56,15 @@ pub(crate) fn filter(directives: &str) -> Result<EnvFilter, String> {
 /// # Errors
 /// `RUST_LOG` or `default` is invalid.
 pub(crate) fn start(default: &str, node: Option<String>) -> Result<(), Failure> {
+    start_as(LogFormat::Text, default, node)
+}
+
+/// Starts logging as [`start`] does, in a given format.
+pub(crate) fn start_as(
+    format: LogFormat,
+    default: &str,
+    node: Option<String>,
+) -> Result<(), Failure> {
     let filter = match env::var(EnvFilter::DEFAULT_ENV) {
         Ok(value) if !value.trim().is_empty() => filter(&value)
             .map_err(|why| Failure::new(format!("RUST_LOG is {value:?}: {why}"), LEVELS))?,
@@ -51,11 +73,16 @@ pub(crate) fn start(default: &str, node: Option<String>) -> Result<(), Failure> 
     // This fails if there already is a subscriber. That one stays in use.
     let _ = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_timer(LineStart { node })
         .with_writer(io::stderr)
         .with_ansi(console::colors_enabled_stderr())
         // It would report a log that has lost its reader by `eprintln!`, which panics then.
         .log_internal_errors(false)
+        .event_format(match format {
+            LogFormat::Text => {
+                Lines::Text(tracing_subscriber::fmt::format().with_timer(LineStart { node }))
+            }
+            LogFormat::Json => Lines::Json { node },
+        })
         .try_init();
     Ok(())
 }

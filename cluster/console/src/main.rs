@@ -1,31 +1,40 @@
-//! The command line of Umbel: `umbel demo`, `umbel node`, `umbel certs`.
+//! The command line of Umbel: `umbel demo`, `umbel node`, `umbel certs`, and the operators' tools.
 
 mod certs;
 mod demo;
 mod failure;
 mod logging;
+mod manual;
 mod node;
 mod run;
 
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
+use clap::{CommandFactory, Parser, Subcommand};
 
 use crate::failure::Failure;
 
 const EXAMPLES: &str = "\
 Examples:
   umbel demo                                see three nodes count words, and one of them die
+  umbel status                              is anything wrong with the cluster on this machine?
+  umbel why node-3                          the evidence, the consequence and the next step
+  umbel top                                 watch it here; umbel dashboard shows it in a browser
   umbel certs new-ca --cluster shop --dir ca
   umbel certs issue --dir ca --node a       certificates for a cluster of one's own
   umbel node --example-config > node.toml   a configuration to begin with
   umbel node --config node.toml             run a node until Ctrl-C or SIGTERM
 
 Logs go to standard error; RUST_LOG says what is logged, as in RUST_LOG=umbel=debug.
-Status: 0 done, 1 the demo's counts are wrong, 2 usage or input, 128+N ended by signal N.";
+Status: 0 done, 1 the demo's counts are wrong, 2 usage or input, 3 status --check has found something,
+4 no node answers, 128+N ended by signal N.";
 
 const DEMO_HELP: &str = "\
 What happens:
+  In a terminal, the demo shows the cluster live, kills a node after 15 s, and then lets you kill and
+  pause nodes until you press q. With files, --repeat or --json, or without a terminal, it ends by itself.
+
   Each node is a process of its own, linked with the others over mutual TLS on loopback, with
   certificates that are made for this run. The files are read in batches of lines. Counters on the
   nodes, found through the registry, count them in turn. In the middle a node is killed with SIGKILL.
@@ -72,7 +81,7 @@ A cluster on one machine, without certificates of one's own, in two files:
   listen = \"127.0.0.1:7401\"      join = [\"127.0.0.1:7401\"]
 
 Such a node runs none of your actors: it is a member that others can join by. Your own program becomes a
-node by the crate umbel-cluster, and Node::members, registry_view and topics_view show it the cluster.
+node by the crate umbel-cluster, and `umbel status` looks into both.
 
 At SIGHUP a node reads its certificates and the section [certs] again.
 
@@ -102,6 +111,8 @@ enum Command {
     /// Count words on several nodes, kill one of them in the middle, and still get it right
     #[command(after_help = DEMO_HELP)]
     Demo(demo::DemoArgs),
+    #[command(flatten)]
+    Tool(umbel_screens::Tool),
     /// Run one node until it is told to end
     #[command(override_usage = NODE_USAGE, after_help = NODE_HELP)]
     Node(node::NodeArgs),
@@ -113,6 +124,16 @@ enum Command {
     /// The name does not resemble `demo`, or it would be suggested for a mistyped `demo`.
     #[command(name = demo::worker::COMMAND, hide = true)]
     DemoWorker(demo::worker::WorkerArgs),
+    /// Print a script that completes commands and options in a shell
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages
+    Man {
+        /// The directory for them
+        dir: PathBuf,
+    },
 }
 
 fn main() -> ExitCode {
@@ -124,6 +145,7 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
     match command {
         // Logging starts once the node's configuration is read.
         Command::Node(_) => {}
+        Command::Tool(_) | Command::Completions { .. } | Command::Man { .. } => {}
         // The demo breaks links on purpose and reports that itself, so warnings would only
         // distract.
         Command::Demo(_) | Command::DemoWorker(_) => logging::start("error", None)?,
@@ -135,6 +157,11 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
         .map_err(Failure::unexpected)?;
     let ended = runtime.block_on(async {
         match command {
+            Command::Tool(tool) => {
+                Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
+            }
+            Command::Completions { shell } => manual::completions(shell, Cli::command()).map(done),
+            Command::Man { dir } => manual::pages(&dir, Cli::command()).map(done),
             Command::Demo(args) => demo::run(args).await,
             Command::DemoWorker(args) => demo::worker::run(args).await.map(done),
             Command::Node(args) => node::run(args).await.map(done),

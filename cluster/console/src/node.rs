@@ -1,7 +1,7 @@
 //! `umbel node`: runs one node until a signal stops it.
 
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
@@ -11,14 +11,17 @@ use umbel_cluster::Node;
 use umbel_protocol::{NodeId, PeerState};
 
 use crate::failure::Failure;
-use crate::logging;
+use crate::logging::{self, LogFormat};
 use crate::node::certificates::Certificates;
 use crate::node::config::Config;
 use crate::node::events::Events;
+use crate::node::probes::Probes;
 
 mod certificates;
 mod config;
 mod events;
+mod probes;
+mod recorder;
 
 /// The example configuration.
 pub(crate) const EXAMPLE: &str = include_str!("node/example.toml");
@@ -49,17 +52,33 @@ pub(crate) async fn run(args: NodeArgs) -> Result<(), Failure> {
         return Ok(io::stdout().write_all(EXAMPLE.as_bytes())?);
     };
     let config = Config::read(&file)?;
-    let (name, builder) = config.builder(&file)?;
-    logging::start(config.log()?, Some(name))?;
+    match serve(&config, &file, Events::new(args.json)).await {
+        Err(Failure::Problem(problem)) if config.log_format == LogFormat::Json => {
+            let _ = writeln!(io::stderr(), "{}", logging::error_line(&problem.to_string()));
+            Err(Failure::Ended(2))
+        }
+        outcome => outcome,
+    }
+}
+
+async fn serve(config: &Config, file: &Path, events: Events) -> Result<(), Failure> {
+    let (name, builder) = config.builder(file)?;
+    logging::start_as(config.log_format, config.log()?, Some(name))?;
     let mut signals = Signals::new()?;
+    let probes = Probes::start(config.observe.listen.as_deref()).await?;
     let node = builder.start().await?;
-    let events = Events::new(args.json);
+    let observer = node.observer();
     let leave_deadline = config.bounds.leave_deadline.map_or(LEAVE_DEADLINE, |span| span.0);
-    let mut certificates = Certificates::of(&node, &config, &file, &events);
+    let mut certificates = Certificates::of(&node, config, file, &events);
     let outcome = tokio::select! {
-        signal = until_stopped(&mut signals, certificates.as_mut()) => signal,
-        failure = follow(&node, &events) => Err(failure),
+        signal = until_stopped(&mut signals, certificates.as_mut()) => signal.map(|it| it.to_string()),
+        failure = follow(&node, &events, &probes) => match observer {
+            Some(observer) if observer.is_asked_to_leave() => Ok("asked by an operator".to_owned()),
+            _ => Err(failure),
+        },
+        never = probes.follow(&node) => match never {},
     };
+    probes.leaving();
     let left = tokio::select! {
         report = node.leave(leave_deadline) => {
             if report.is_clean() { Ok(()) } else {
@@ -70,7 +89,7 @@ pub(crate) async fn run(args: NodeArgs) -> Result<(), Failure> {
         signal = signals.next() => Err(Failure::Ended(signal.exit_status())),
     };
     let reason = match &outcome {
-        Ok(signal) => signal.to_string(),
+        Ok(reason) => reason.clone(),
         Err(why) => why.line(),
     };
     let (id, clean) = (node.id(), left.is_ok());
@@ -110,9 +129,13 @@ async fn until_stopped(
 
 /// Prints the links of the node as they change. Returns if the node's actor system stops, or if the
 /// output cannot be written.
-async fn follow(node: &Node, events: &Events) -> Failure {
+async fn follow(node: &Node, events: &Events, probes: &Probes) -> Failure {
     let printing = async {
         started(node, events)?;
+        if let Some(address) = &probes.address {
+            let sentence = format!("probes and metrics are at http://{address}");
+            events.print(&sentence, json!({"event": "probes", "address": address}))?;
+        }
         let mut known: Vec<NodeId> = Vec::new();
         loop {
             let linked = node.links_changed(&known).await;

@@ -287,6 +287,14 @@ impl Registry {
         self.by_name.keys()
     }
 
+    /// Returns this node's entries in the order of their keys, from the one behind `after` on.
+    pub fn own_entries(
+        &self,
+        after: Option<&EntryKey>,
+    ) -> impl Iterator<Item = (&EntryKey, &Entry)> {
+        self.replica.own_after(after)
+    }
+
     /// Returns the number of entries of a node.
     #[must_use]
     pub fn count_of(&self, node: &NodeId) -> usize {

@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use umbel_actors::wire::Deliver;
 use umbel_actors::{Address, Exit};
+use umbel_observe::LinkReading;
 use umbel_protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
 
 use super::Coordinate;
@@ -44,6 +46,11 @@ pub(super) struct Link {
     pub(super) dialled: Option<Endpoint>,
     /// Tasks that wait for watched actors to stop, by the peer's tokens.
     watched: BTreeMap<u64, OwnedTask>,
+    /// The time of the last control message.
+    pub(super) heard_at: Instant,
+    /// The oldest ping without an answer.
+    pinged: Option<(u64, Instant)>,
+    round_trip: Option<Duration>,
 }
 
 /// The first connections of a link.
@@ -96,7 +103,44 @@ impl Link {
         let wire = data.clone();
         peer.set_link(PeerLink { id, control: control.clone(), data: data.clone(), wire });
         let (connections, watched) = (BTreeMap::new(), BTreeMap::new());
-        Self { id, peer, control, data, tasks, thread, connections, dialled: None, watched }
+        Self {
+            id,
+            peer,
+            control,
+            data,
+            tasks,
+            thread,
+            connections,
+            dialled: None,
+            watched,
+            heard_at: Instant::now(),
+            pinged: None,
+            round_trip: None,
+        }
+    }
+
+    pub(super) fn ping(&mut self, token: u64) {
+        self.pinged.get_or_insert((token, Instant::now()));
+        self.control.send(&Control::Ping { token });
+    }
+
+    pub(super) fn ponged(&mut self, token: u64) {
+        if let Some((_, at)) = self.pinged.take_if(|(sent, _)| *sent == token) {
+            self.round_trip = Some(self.heard_at - at);
+        }
+    }
+
+    /// Returns the counters that operators see.
+    pub(super) fn read(&self) -> LinkReading {
+        LinkReading {
+            peer: self.peer.id.clone(),
+            heard_at: self.heard_at,
+            round_trip: self.round_trip,
+            sent_bytes: self.data.sent_bytes(),
+            unsent_bytes: (self.data.bytes() + self.control.bytes()) as u64,
+            open_asks: self.data.open_asks().ours as u64,
+            paused_actor: self.data.paused_actor(),
+        }
     }
 
     /// Starts a task that opens the bulk lane on first use by either end, and then notifies `own`.

@@ -31,6 +31,7 @@ pub(crate) struct Outbox {
 #[derive(Debug, Default)]
 struct State {
     buffer: Vec<u8>,
+    taken_bytes: u64,
     /// Wakes the lane's task while it has nothing to write.
     waker: Option<Waker>,
     /// Wakes the lane's task while it is blocked in a write.
@@ -146,8 +147,13 @@ impl Outbox {
         if empty.capacity() > KEPT_BYTES {
             *empty = Vec::new();
         }
+        state.taken_bytes += state.buffer.len() as u64;
         std::mem::swap(&mut state.buffer, empty);
         true
+    }
+
+    pub(crate) fn taken_bytes(&self) -> u64 {
+        self.state.lock().taken_bytes
     }
 
     pub(crate) fn is_empty(&self) -> bool {

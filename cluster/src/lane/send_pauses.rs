@@ -164,6 +164,10 @@ impl SendPauses {
         self.changed.notify_waiters();
     }
 
+    pub(crate) fn first_paused(&self) -> Option<u64> {
+        self.state.lock().paused.first().copied()
+    }
+
     fn count(&self, state: &State) {
         self.count.store(state.paused.len() + state.flows.len(), Ordering::Release);
     }

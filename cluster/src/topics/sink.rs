@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
+use umbel_actors::inspect::{AnyTopic, TopicReading};
 use umbel_actors::owned::Whereabouts;
 use umbel_actors::wire::{
     self, ActorPath, Answers, Charge, Deliver, Imported, Pending, Wire, WireError,
@@ -25,6 +26,7 @@ pub(crate) trait Sink: Send + Sync {
     /// Forgets the numbers of earlier publications. Called when this node subscribes to the topic,
     /// for the first time or again.
     fn reset(&self);
+    fn read(&self) -> TopicReading;
     fn as_any(self: Arc<Self>) -> Arc<dyn std::any::Any + Send + Sync>;
 }
 
@@ -91,7 +93,10 @@ impl<T: RemoteMessage + Clone> Drop for TypedSink<T> {
 impl<T: RemoteMessage + Clone> Sink for TypedSink<T> {
     fn publication(&self, publication: &Publication<'_>, charge: Charge) {
         let (topic, from) = (self.here.name(), publication.from);
-        let record_loss = |loss| self.context.losses.note(topic, from, loss);
+        let record_loss = |loss| {
+            self.here.count_lost(if let Loss::Missing(count) = loss { count } else { 1 });
+            self.context.losses.note(topic, from, loss);
+        };
         if let Some(place) = publication.place {
             let missing = self.gaps.lock().received(from, place);
             if missing > 0 {
@@ -123,6 +128,10 @@ impl<T: RemoteMessage + Clone> Sink for TypedSink<T> {
 
     fn missed(&self) -> u64 {
         self.gaps.lock().missed()
+    }
+
+    fn read(&self) -> TopicReading {
+        self.here.read()
     }
 
     fn reset(&self) {

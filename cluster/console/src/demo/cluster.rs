@@ -40,7 +40,7 @@ pub(crate) struct Cluster<'a> {
 }
 
 /// The counts of a batch, the node that counted it, and the number of failed attempts before.
-type Answer = (Tally, String, usize);
+pub(super) type Answer = (Tally, String, usize);
 
 impl<'a> Cluster<'a> {
     /// Starts all nodes, and waits until they have joined.
@@ -142,17 +142,14 @@ impl<'a> Cluster<'a> {
         while self.asks.len() > open_max
             && let Some(answer) = self.workers.replace_during(self.asks.join_next()).await?
         {
-            let (tally, node, failures) = answer.map_err(Failure::unexpected)??;
-            *self.report.words_by_node.entry(node).or_default() += tally.total();
-            self.report.batches_resent += failures;
-            self.report.tally.merge(tally);
+            self.report.add(answer.map_err(Failure::unexpected)??);
         }
         Ok(())
     }
 }
 
 /// Asks a counter to count a text, and others if it does not answer.
-async fn ask(
+pub(super) async fn ask(
     node: Node,
     text: Arc<str>,
     mut counter: Option<Address<Count>>,

@@ -8,12 +8,14 @@ use std::sync::Arc;
 
 use clap::Args;
 use futures_util::future::select_all;
+#[cfg(unix)]
+use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::process::{Child, ChildStdin, Command};
 use umbel_actors::simple::{Actor, ActorResult, Context};
-use umbel_actors::{Message, Reply};
-use umbel_cluster::{Authority, Credentials, IssueOptions, Node, Overwrite};
+use umbel_actors::{Message, Reply, Strategy, Supervisor};
+use umbel_cluster::{Authority, Credentials, IssueOptions, Node, Observe, Overwrite, Permission};
 use umbel_protocol::NodeName;
 
 use crate::demo::tally::Tally;
@@ -69,9 +71,13 @@ pub(crate) async fn run(args: WorkerArgs) -> Result<(), Failure> {
         std::process::exit(0);
     });
     let node = Node::builder().credentials(credentials).listen("127.0.0.1:0").join([args.join]);
-    let node = node.start().await?;
-    for _ in 0..args.counters {
-        let counter = node.system().start(Counter).await.map_err(Failure::unexpected)?;
+    let node = node.observe(Observe::new().allow(Permission::Restart)).start().await?;
+    let tree = node.system().supervise(Supervisor::new("words", Strategy::OneForOne)).await;
+    let tree = tree.map_err(Failure::unexpected)?;
+    for number in 1..=args.counters {
+        let child = node.system().supervised(format!("counter-{number}"), || Counter);
+        let counter = child.handle().clone();
+        tree.start_child(child).await.map_err(Failure::unexpected)?;
         node.register(COUNTERS, &counter).await.map_err(Failure::unexpected)?;
     }
     node.system().stopped().await;
@@ -88,6 +94,9 @@ pub(crate) struct Workers<'a> {
     authority: Authority,
     started: u32,
     running: Vec<Worker>,
+    /// Whether a new node takes the name of the last but one that ended, so that few names stay down.
+    pub(crate) reuses_names: bool,
+    free_name: Option<NodeName>,
 }
 
 struct Worker {
@@ -99,13 +108,32 @@ struct Worker {
     _credentials: TempDir,
 }
 
+#[cfg(unix)]
+impl Worker {
+    fn signal(&self, signal: Signal) {
+        // A child has an id only until it is reaped, so this never reaches another process.
+        if let Some(id) = self.process.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            let _ = kill_process(id, signal);
+        }
+    }
+}
+
 impl<'a> Workers<'a> {
     pub(crate) async fn start(args: &'a DemoArgs, screen: &'a Screen) -> Result<Self, Failure> {
         let authority = Authority::create("demo".parse().map_err(Failure::unexpected)?)?;
         let name = "coordinator".parse().map_err(Failure::unexpected)?;
         let credentials = authority.issue(&name, &IssueOptions::new())?;
         let node = Node::builder().credentials(credentials).listen("127.0.0.1:0").start().await?;
-        let mut workers = Self { args, screen, node, authority, started: 0, running: Vec::new() };
+        let mut workers = Self {
+            args,
+            screen,
+            node,
+            authority,
+            started: 0,
+            running: Vec::new(),
+            reuses_names: false,
+            free_name: None,
+        };
         (0..args.nodes).try_for_each(|_| workers.start_next())?;
         Ok(workers)
     }
@@ -113,6 +141,7 @@ impl<'a> Workers<'a> {
     fn start_next(&mut self) -> Result<(), Failure> {
         self.started += 1;
         let name = NodeName::new(format!("node-{}", self.started)).map_err(Failure::unexpected)?;
+        let name = self.free_name.take().unwrap_or(name);
         let directory = tempfile::Builder::new().prefix("umbel-demo-").tempdir();
         let directory = directory.map_err(|why| {
             let message = format!("could not make a directory for certificates: {why}");
@@ -145,6 +174,25 @@ impl<'a> Workers<'a> {
         }
     }
 
+    /// Returns the names of the nodes, the oldest first.
+    pub(crate) fn names(&self) -> Vec<NodeName> {
+        self.running.iter().map(|worker| worker.name.clone()).collect()
+    }
+
+    /// Stops a node with SIGSTOP.
+    pub(crate) fn pause(&self, name: &NodeName) {
+        #[cfg(unix)]
+        self.running.iter().filter(|it| it.name == *name).for_each(|it| it.signal(Signal::STOP));
+        #[cfg(not(unix))]
+        let _ = name;
+    }
+
+    /// Lets all paused nodes continue.
+    pub(crate) fn resume(&self) {
+        #[cfg(unix)]
+        self.running.iter().for_each(|worker| worker.signal(Signal::CONT));
+    }
+
     /// Waits for `work`. In the meantime, replaces nodes whose processes end.
     pub(crate) async fn replace_during<T>(
         &mut self,
@@ -164,6 +212,7 @@ impl<'a> Workers<'a> {
             }
             self.screen.say(format!("{name} has ended: {status}"))?;
             self.start_next()?;
+            self.free_name = self.reuses_names.then_some(name);
         }
     }
 }

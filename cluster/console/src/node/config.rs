@@ -6,18 +6,18 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
 use umbel_actors::{Clock, WallClock};
-use umbel_cluster::{Credentials, ListDates, Node, NodeBuilder, NodeConfig};
+use umbel_cluster::{Credentials, ListDates, Node, NodeBuilder, NodeConfig, Observe, Permission};
 use umbel_config::{ConfigError, ConfigReader, Source, environment, read_text};
 
 use crate::certs;
 use crate::failure::Failure;
-use crate::logging;
+use crate::logging::{self, LogFormat};
 
 /// The prefix of the variables that override the file.
 const PREFIX: &str = "UMBEL_";
 
 /// Variables with the prefix that do not belong to the configuration.
-const OTHER_VARIABLES: [&str; 1] = ["UMBEL_STATE_DIR"];
+const OTHER_VARIABLES: [&str; 2] = ["UMBEL_RUN_DIR", "UMBEL_STATE_DIR"];
 
 /// Prefixes of the variables for the configurations of services and of module runtimes.
 const OTHER_PREFIXES: [&str; 2] = ["UMBEL_SERVICES_", "UMBEL_RUNTIME_"];
@@ -41,6 +41,19 @@ pub(crate) struct Config {
     pub(crate) log: Option<String>,
     #[serde(default)]
     pub(crate) bounds: Bounds,
+    #[serde(default)]
+    pub(crate) log_format: LogFormat,
+    #[serde(default)]
+    pub(crate) observe: Observing,
+}
+
+/// The access of operators and monitors to the node.
+#[derive(Debug, Default, Deserialize, PartialEq, Eq)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Observing {
+    enabled: Option<bool>,
+    allow: Option<Vec<Permission>>,
+    pub(crate) listen: Option<String>,
 }
 
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq)]
@@ -124,6 +137,11 @@ impl Config {
         if let Some(advertise) = &self.advertise {
             builder = builder.advertise(advertise);
         }
+        if self.observe.enabled == Some(false) {
+            builder = builder.observe(Observe::off());
+        } else if let Some(allowed) = &self.observe.allow {
+            builder = builder.observe(allowed.iter().copied().fold(Observe::new(), Observe::allow));
+        }
         Ok((name, builder.join(self.join.clone()).config(self.bounds.node_config())))
     }
 
@@ -138,6 +156,8 @@ impl Config {
             ("join", self.join != running.join),
             ("log", self.log != running.log),
             ("bounds", self.bounds != running.bounds),
+            ("log_format", self.log_format != running.log_format),
+            ("observe", self.observe != running.observe),
         ]
         .into_iter()
         .filter_map(|(key, differs)| differs.then_some(key))
@@ -217,8 +237,9 @@ impl Bounds {
 fn failure(why: &ConfigError, file: &Path) -> Failure {
     // Replace serde's type names, which mean nothing to users.
     let message = why.to_string().replace("expected usize", "expected a whole number from 0 on");
+    let item = if message.to_lowercase().contains("allow") { "restart" } else { "10.0.0.1:7401" };
     let message =
-        message.replace("expected a sequence", "expected a list, as in [\"10.0.0.1:7401\"]");
+        message.replace("expected a sequence", &format!("expected a list, as in [{item:?}]"));
     match why {
         ConfigError::Read { file, why } => Failure::new(
             format!("could not read the configuration {file}: {why}"),
@@ -291,6 +312,7 @@ mod tests {
         };
         for (name, text) in [
             ("node", "zz = 1"),
+            ("node observe", "[observe]\nzz = 1"),
             ("node certs", "[certs]\nzz = 1"),
             ("node bounds", "[bounds]\nzz = 1"),
         ] {

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::io::{self, Write};
 
 use serde_json::{Value, json};
-use time::OffsetDateTime;
-use umbel_actors::{Clock, WallClock};
+use umbel_actors::WallClock;
+use umbel_observe::schema::Time;
 
 /// Prints a node's events to standard output, as sentences or as one JSON object per line.
 ///
@@ -30,7 +30,7 @@ impl Events {
         if !self.is_read.get() {
             return Ok(());
         }
-        event["time"] = json!(timestamp());
+        event["time"] = json!(Time::of(&WallClock).to_string());
         let mut out = io::stdout().lock();
         let written = match self.json {
             true => writeln!(out, "{event}"),
@@ -48,13 +48,4 @@ impl Events {
             written => written,
         }
     }
-}
-
-/// Returns the current time in the format of RFC 3339, in milliseconds.
-fn timestamp() -> String {
-    let now = WallClock.now();
-    let seconds = i64::try_from(now.as_secs()).unwrap_or_default();
-    let time = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
-    let (date, (hour, minute, second)) = (time.date(), time.to_hms());
-    format!("{date}T{hour:02}:{minute:02}:{second:02}.{:03}Z", now.subsec_millis())
 }

@@ -72,7 +72,8 @@ impl Default for PeersConfig {
 impl PeersConfig {
     /// Returns the time without data after which a peer is suspect. It is longer than the interval
     /// between two pings.
-    pub(crate) fn quiet_after(&self) -> Duration {
+    #[must_use]
+    pub fn quiet_after(&self) -> Duration {
         (self.silence_max * 2 / 5).max(self.ping_interval * 3 / 2).min(self.silence_max)
     }
 

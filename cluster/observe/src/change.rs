@@ -1,0 +1,182 @@
+//! Changes by operators. The node that would be changed decides whether they are allowed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use umbel_actors::Restart;
+
+use crate::observer::Observer;
+use crate::schema::{Data, Request, Severity};
+use crate::text::{clean, list};
+use crate::trees::{TREES_MAX, below};
+
+/// Time for which the caller waits. A change that takes longer goes on.
+const CHANGE_WITHIN: Duration = Duration::from_secs(30);
+
+/// Time between the decision to leave and its start, in which the answer is written.
+const LEAVE_AFTER: Duration = Duration::from_millis(100);
+
+/// The demo, which tells a story and controls the processes that it has started.
+pub trait Director: Send + Sync {
+    /// Returns a headline and its explanation.
+    fn story(&self) -> [String; 2];
+    /// Carries out `kill`, `pause` or `spare`.
+    fn change(&self, change: &str, node: &str) -> Result<String, String>;
+}
+
+impl Observer {
+    /// Lets the demo add its story and its changes.
+    #[doc(hidden)]
+    pub fn set_director(&self, director: Arc<dyn Director>) {
+        let _ = self.director.set(director);
+    }
+
+    /// Finds the node of a change, and has it made there.
+    pub(crate) async fn change(&self, request: &Request) -> Data {
+        let Request { change, name, .. } = request;
+        if request.confirm != *name {
+            return Data::refusal(format!(
+                "nothing was changed: confirm with the full name, {name:?}"
+            ));
+        }
+        let Some(peering) = self.node.peering().await else {
+            return Data::refusal("the node is stopping");
+        };
+        let node = match (change.as_str(), self.director.get()) {
+            ("kill" | "pause" | "spare", Some(director)) => {
+                return outcome(director.change(change, name));
+            }
+            ("leave", _) => name.clone(),
+            ("restart" | "reload", _) if !request.node.is_empty() => request.node.clone(),
+            ("restart" | "reload", _) => {
+                let kind = if change == "restart" { "tree" } else { "modules" };
+                let (found, missing) = self.gather(&Request::get(kind).named(name), &peering).await;
+                let children =
+                    found.tree.iter().filter(|it| it.path == *name).map(|it| it.node.as_str());
+                let mut nodes: Vec<_> = children
+                    .chain(
+                        found
+                            .items
+                            .iter()
+                            .filter(|it| it.name == *name)
+                            .map(|it| it.holder.as_str()),
+                    )
+                    .collect();
+                nodes.dedup();
+                match (&nodes[..], missing.first()) {
+                    (_, Some(absent)) => {
+                        return Data::refusal(format!(
+                            "{} did not say whether it has {name:?}; choose a node with --node",
+                            absent.node
+                        ));
+                    }
+                    ([only], _) => (*only).to_owned(),
+                    ([], _) => {
+                        return Data::refusal(format!(
+                            "no node has {name:?}; `umbel {kind}` shows the names"
+                        ));
+                    }
+                    _ => {
+                        return Data::refusal(format!(
+                            "{name:?} is on {}; choose one with --node",
+                            list(&nodes)
+                        ));
+                    }
+                }
+            }
+            _ => return Data::refusal("`change` must be leave, restart or reload"),
+        };
+        if node == self.me {
+            return self.change_here(request).await;
+        }
+        let Some(link) = peering.links.iter().find(|link| link.peer.name.as_str() == node) else {
+            return Data::refusal(format!(
+                "{} is not linked with a node {node:?}; see `umbel members`",
+                self.me
+            ));
+        };
+        let answer =
+            self.ask_peer(&link.peer, request, CHANGE_WITHIN + Duration::from_secs(1)).await;
+        if change == "leave" && answer.refused.is_none() {
+            // The node takes its own record with it.
+            self.record_change(request);
+        }
+        answer
+    }
+
+    fn record_change(&self, request: &Request) {
+        let Request { change, name, operator, .. } = request;
+        tracing::warn!(target: "umbel", change, name = clean(name), operator = clean(operator), "change by an operator");
+        self.record(
+            ("operator", Severity::Normal),
+            [name, &format!("was asked to {change} by {operator}"), ""],
+        );
+    }
+
+    pub(crate) async fn change_here(&self, request: &Request) -> Data {
+        let (me, Request { change, name, .. }) = (&self.me, request);
+        if !self.options.allowed.iter().any(|allowed| allowed.name() == change) {
+            return Data::refusal(format!(
+                "{me} does not allow {change:?}; add it to `observe.allow` in that node's configuration, or call `Observe::allow`"
+            ));
+        }
+        self.record_change(request);
+        let (work, done): (futures_util::future::BoxFuture<'static, _>, _) = match change.as_str() {
+            "leave" => {
+                if !std::mem::replace(&mut self.state.lock().is_asked_to_leave, true) {
+                    self.node.leave(LEAVE_AFTER);
+                }
+                return outcome(Ok(format!("{me} is leaving the cluster.")));
+            }
+            "restart" => {
+                (Box::pin(restart(self.system.trees(TREES_MAX).0, name.clone())), "restarted")
+            }
+            _ => match self.system.views().into_iter().find_map(|(_, view)| view.reload(name)) {
+                Some(reloading) => (reloading, "reloaded"),
+                None => {
+                    return Data::refusal(format!(
+                        "{me} has no module {name:?}; see `umbel modules`"
+                    ));
+                }
+            },
+        };
+        // A task of its own, so that a child is never left stopped because the operator went away.
+        outcome(match tokio::time::timeout(CHANGE_WITHIN, tokio::spawn(work)).await {
+            Ok(Ok(result)) => result.map(|()| format!("{} on {me} was {done}.", clean(name))),
+            _ => Err("the change has not finished; follow it with `umbel watch`".to_owned()),
+        })
+    }
+}
+
+fn outcome(result: Result<String, String>) -> Data {
+    result.map_or_else(
+        |why| Data::refusal(crate::text::clean_within(&why, 1024)),
+        |summary| Data { summary, ..Data::default() },
+    )
+}
+
+/// Stops and starts the child at `path`. Names can contain `/`, so several supervisors may match.
+async fn restart(trees: Vec<umbel_actors::SupervisorRef>, path: String) -> Result<(), String> {
+    let mut open: Vec<_> = trees.into_iter().map(|tree| (tree, path.as_str())).collect();
+    while let Some((supervisor, rest)) = open.pop() {
+        let Some(rest) = below(rest, supervisor.name()) else { continue };
+        let Some(outline) = supervisor.outline(8, rest).await else { continue };
+        if let Some(child) = outline.supervisor.children.iter().find(|child| *child.name == *rest) {
+            if outline.supervisor.dynamic || child.restart == Restart::Temporary {
+                return Err(format!(
+                    "{path:?} was left running: its supervisor forgets a dynamic or temporary child that stops"
+                ));
+            }
+            supervisor.terminate_child(rest).await.map_err(|why| why.to_string())?;
+            return supervisor
+                .restart_child(rest)
+                .await
+                .map(drop)
+                .map_err(|why| format!("the child is stopped: {why}"));
+        }
+        for nested in outline.below {
+            open.push((nested, rest));
+        }
+    }
+    Err(format!("{path:?} is no child of a supervisor; write TREE/CHILD as `umbel tree` shows it"))
+}

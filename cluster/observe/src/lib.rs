@@ -1,0 +1,39 @@
+//! The observer of an Umbel node. It answers three questions: is anything wrong, why, and what can
+//! an operator do?
+//!
+//! `umbel-cluster` starts an [`Observer`] in each node. It takes a sample once a second, keeps a
+//! short history, and answers [`Request`](schema::Request)s on a local socket, one JSON object a
+//! line. For each request it asks the observers of the linked nodes, and merges their answers.
+//!
+//! No message of an application passes through this crate.
+
+mod actors;
+mod change;
+mod collect;
+mod events;
+mod exchange;
+mod history;
+mod links;
+mod local;
+mod members;
+mod observed;
+mod observer;
+mod options;
+mod process;
+mod rules;
+mod sample;
+pub mod schema;
+#[cfg(unix)]
+mod socket;
+mod streak;
+pub mod text;
+mod trees;
+
+pub use observer::Observer;
+pub use options::{Observe, Permission};
+#[doc(hidden)]
+pub use {
+    change::Director,
+    observed::{LinkReading, NodeFacts, ObservedNode, Peering},
+    options::run_directories,
+};

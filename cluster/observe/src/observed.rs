@@ -1,0 +1,74 @@
+//! The interface through which an observer reads its node.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::time::Instant;
+use umbel_actors::inspect::TopicReading;
+use umbel_actors::{System, Watch};
+use umbel_protocol::{Identity, NodeId, PeersConfig, PeersView, Profile, Registry};
+
+/// A node, as its observer needs it.
+pub trait ObservedNode: Send + Sync {
+    /// Returns the peers, or `None` if the node is stopping.
+    fn peering(&self) -> BoxFuture<'_, Option<Peering>>;
+    /// Calls `read` while the registry is locked.
+    fn with_registry(&self, read: &mut dyn FnMut(&Registry));
+    /// Returns the counters of the first `max` cluster topics.
+    fn topics(&self, max: usize) -> Vec<TopicReading>;
+    /// Returns each cause of refusals, its count and a recent text.
+    fn refusals(&self) -> Vec<(&'static str, u64, String)>;
+    /// Returns the Unix time at which the node's certificate expires.
+    fn certificate_end(&self) -> Option<Duration>;
+    /// Queues at most 32 KiB for the observer of a peer.
+    fn send(&self, to: &NodeId, packet: Vec<u8>) -> Result<(), &'static str>;
+    /// Begins to leave the cluster after a delay.
+    fn leave(&self, after: Duration);
+}
+
+/// The parts of a node that never change.
+pub struct NodeFacts {
+    /// The actors.
+    pub system: System,
+    /// The names of the node and its cluster.
+    pub identity: Identity,
+    /// The address, roles and version.
+    pub profile: Profile,
+    /// The limits of the failure detector.
+    pub peers: PeersConfig,
+    /// The source of the default directories for the socket.
+    pub directories: fn() -> Vec<PathBuf>,
+    /// The end of the node.
+    pub end: Watch,
+}
+
+/// The peers of a node.
+#[derive(Debug)]
+pub struct Peering {
+    /// The state of links and membership.
+    pub view: PeersView,
+    /// The current time on the clock of `view`.
+    pub now: Duration,
+    /// The links that are up.
+    pub links: Vec<LinkReading>,
+}
+
+/// The counters of a link.
+#[derive(Debug)]
+pub struct LinkReading {
+    /// The other end.
+    pub peer: NodeId,
+    /// The time of the last control message.
+    pub heard_at: Instant,
+    /// The duration of the last ping.
+    pub round_trip: Option<Duration>,
+    /// Total size of the frames sent on the data lane.
+    pub sent_bytes: u64,
+    /// Size of the frames that wait to be written.
+    pub unsent_bytes: u64,
+    /// Number of this node's asks that wait for the peer.
+    pub open_asks: u64,
+    /// An actor of the peer that has used up its share of the credit.
+    pub paused_actor: Option<u64>,
+}

@@ -1,0 +1,79 @@
+//! The options of an observer.
+
+use std::path::PathBuf;
+
+use serde::Deserialize;
+
+/// The options of a node's observer.
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct Observe {
+    pub(crate) is_off: bool,
+    pub(crate) is_without_socket: bool,
+    pub(crate) directory: Option<PathBuf>,
+    pub(crate) allowed: Vec<Permission>,
+}
+
+/// A change that operators may make to a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Permission {
+    /// `umbel leave`: the node leaves the cluster and stops its actors.
+    Leave,
+    /// `umbel restart`: a supervisor stops and starts one of its children.
+    Restart,
+    /// `umbel reload`: a module is replaced by a new instance.
+    Reload,
+}
+
+impl Observe {
+    /// Returns the options of an observer that answers on a local socket and allows no changes.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Returns the options of a node without an observer. Other nodes still show it as a member.
+    pub fn off() -> Self {
+        Self { is_off: true, ..Self::default() }
+    }
+
+    /// Allows a change to this node. Operators on any node of the cluster can then make it.
+    pub fn allow(mut self, change: Permission) -> Self {
+        self.allowed.push(change);
+        self
+    }
+
+    /// Puts the socket into `directory`. The command `umbel` finds it there by `UMBEL_RUN_DIR`.
+    pub fn socket_in(self, directory: impl Into<PathBuf>) -> Self {
+        Self { directory: Some(directory.into()), ..self }
+    }
+
+    /// Opens no socket and reads no figures of the process, as a simulation requires. The observer
+    /// still answers other nodes and [`Observer::ask`](crate::Observer::ask).
+    pub fn without_socket(self) -> Self {
+        Self { is_without_socket: true, ..self }
+    }
+}
+
+impl Permission {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Leave => "leave",
+            Self::Restart => "restart",
+            Self::Reload => "reload",
+        }
+    }
+}
+
+/// Returns the directories for sockets, the preferred one first.
+#[must_use]
+pub fn run_directories(state: Option<PathBuf>) -> Vec<PathBuf> {
+    let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    if let Some(directory) = set("UMBEL_RUN_DIR") {
+        return vec![directory];
+    }
+    let system = Some(PathBuf::from("/run/umbel")).filter(|directory| directory.is_dir());
+    let session = set("XDG_RUNTIME_DIR").filter(|it| it.is_absolute()).map(|it| it.join("umbel"));
+    [system, session, state.map(|it| it.join("run"))].into_iter().flatten().collect()
+}

@@ -1,0 +1,90 @@
+//! The rules that explain. Each is a pure function from observations to a [`Finding`].
+//!
+//! A node applies the rules in `node` to itself. The node that an operator asks applies those in
+//! `cluster` to the accounts of all.
+
+mod cluster;
+mod node;
+
+pub(crate) use self::cluster::{SETTLED_MS, Standing, Witnesses, cluster};
+pub(crate) use self::node::{
+    PAUSE_MS, STUCK_MS, actor, alone, certificate, dead_letters, gave_up, is_near_limit, paused,
+    refused, restarts, same_failure, topic_loses, trouble, unhealthy,
+};
+use crate::schema::{Data, Finding, Severity};
+
+/// Number of findings that one node reports for one rule.
+pub(crate) const PER_RULE_MAX: usize = 8;
+
+impl Finding {
+    fn warning(rule: &str, view: &str, title: String) -> Self {
+        Self {
+            rule: rule.to_owned(),
+            view: view.to_owned(),
+            severity: Severity::Warning,
+            title,
+            ..Self::default()
+        }
+    }
+
+    fn critical(rule: &str, view: &str, title: String) -> Self {
+        Self { severity: Severity::Critical, ..Self::warning(rule, view, title) }
+    }
+
+    fn about(mut self, subject: &str, nodes: &[&str]) -> Self {
+        (self.subject, self.nodes) =
+            (subject.to_owned(), nodes.iter().map(|it| (*it).to_owned()).collect());
+        self
+    }
+
+    fn cause(mut self, cause: &str) -> Self {
+        cause.clone_into(&mut self.cause);
+        self
+    }
+
+    fn evidence(mut self, fact: String) -> Self {
+        self.evidence.push(fact);
+        self
+    }
+
+    fn consequence(mut self, consequence: &str) -> Self {
+        consequence.clone_into(&mut self.consequence);
+        self
+    }
+
+    fn next(mut self, step: &str) -> Self {
+        self.next.push(step.to_owned());
+        self
+    }
+
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.rule == other.rule && self.subject == other.subject
+    }
+}
+
+impl Data {
+    /// Returns the findings on a node, a link `a..b`, a rule, or a name or its beginning. Those on
+    /// exactly that subject come first.
+    #[must_use]
+    pub fn findings_on(&self, name: &str) -> Vec<&Finding> {
+        let is_node = self.members.iter().any(|member| member.node == name);
+        let is_related = |it: &&Finding| {
+            let involves = |node: &str| it.nodes.iter().any(|other| other == node);
+            let explains_link = |(a, b)| {
+                it.view == "cluster"
+                    && ((involves(a) && involves(b)) || it.nodes == [a] || it.nodes == [b])
+            };
+            let has_name =
+                it.subject.starts_with(name) || it.subject.ends_with(&format!("/{name}"));
+            involves(name)
+                || it.rule == name
+                || name.split_once("..").is_some_and(explains_link)
+                || (has_name && !is_node)
+        };
+        let all = || self.attention.iter();
+        all()
+            .filter(|it| it.subject == name)
+            .chain(all().filter(|it| it.subject != name).filter(is_related))
+            .collect()
+    }
+}

@@ -1,0 +1,65 @@
+use umbel_observe::schema::{Answer, Request, Time};
+
+use crate::{html, place, terminal, views};
+
+const ANSWER: &str = include_str!("../../observe/src/schema/v1.json");
+
+/// Returns each view of an answer as a page, and as the lines of a terminal of a width.
+fn drawn(answer: &str, width: usize) -> [(String, Vec<String>); Request::KINDS.len()] {
+    let answer = Answer::parse(answer).unwrap();
+    Request::KINDS.map(|kind| {
+        let screen = views::screen(&Request::get(kind).named("c"), &answer);
+        (
+            html::page(&screen, 0),
+            terminal::lines(&screen, width).iter().map(|line| line.plain(width)).collect(),
+        )
+    })
+}
+
+#[test]
+fn each_text_of_the_terminal_is_on_the_page() {
+    let mut answer = Answer::parse(ANSWER).unwrap();
+    for kind in Request::KINDS.into_iter().rev() {
+        if kind == "cluster" {
+            // In this view the terminal has the queues where the page has the map.
+            answer.data.actors.clear();
+        }
+        let screen = views::screen(&Request::get(kind).named("c"), &answer);
+        let page = html::page(&screen, 0).replace("</b>", "").to_lowercase();
+        for line in terminal::lines(&screen, usize::MAX) {
+            for text in line.plain(usize::MAX).to_lowercase().split("  ") {
+                let text =
+                    text.trim_matches(|it: char| !it.is_alphanumeric()).trim_start_matches("1. ");
+                assert!(page.contains(text), "{kind}: {text}");
+            }
+        }
+    }
+}
+
+#[test]
+fn texts_and_numbers_from_a_faulty_node_harm_no_screen_of_any_width() {
+    let mut answer = ANSWER.replace("410", &u64::MAX.to_string());
+    for text in
+        ["a", "c", "shop", "orders", "intake", "eu", "running", "It fell silent.", "Read its log."]
+    {
+        answer = answer.replace(&format!("\"{text}\""), r#""\"><img>\u001b[2J\n東京|`""#);
+    }
+    for width in [0, 1, 20, 80] {
+        for (page, lines) in drawn(&answer, width) {
+            assert!(!page.contains("<img") && !page.contains('\x1b'));
+            assert!(lines.iter().all(|line| !line.contains(char::is_control)
+                && console::measure_text_width(line) <= width));
+        }
+    }
+}
+
+#[test]
+fn a_request_survives_its_url() {
+    let mut request = Request::get("events").named("a&b=#ö/").on("n");
+    (request.all, request.at, request.kinds) =
+        (true, Some(Time(1234)), vec!["tree".into(), "link".into()]);
+    assert_eq!(
+        place::request("events", place::url(&request).split_once('?').unwrap().1),
+        Ok(request)
+    );
+}

@@ -1,0 +1,328 @@
+//! The commands that look into a running cluster, or change it.
+
+use std::io::{self, IsTerminal, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use futures_util::future::LocalBoxFuture;
+use umbel_actors::{Signal, WallClock};
+use umbel_observe::schema::{Answer, Request, Time};
+use umbel_observe::text::{clean, count, quoted};
+
+use crate::client::{Client, Stop};
+use crate::dashboard::{Dashboard, Options};
+use crate::{has_terminal, terminal, top, views};
+
+/// The exit status of `status --check` if something needs attention.
+const NEEDS_ATTENTION: u8 = 3;
+
+/// A command for operators.
+#[derive(Debug, Subcommand)]
+#[expect(missing_docs, reason = "clap would show a comment on flattened options as help")]
+pub enum Tool {
+    /// Say whether anything in the running cluster needs attention
+    Status {
+        /// Exit with 3 if something does
+        #[arg(long)]
+        check: bool,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Explain the state of a node, link, actor, name or topic, and say what to do
+    Why {
+        /// A node, a link as in a..b, a path in a tree, a rule, or the beginning of a name
+        subject: String,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Watch the cluster in this terminal
+    Top(Target),
+    /// Serve the dashboard for a browser, and print its URL
+    Dashboard {
+        #[command(flatten)]
+        options: Options,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// Print events as they happen, beginning with the recent ones
+    Watch {
+        /// Only events of these kinds
+        #[arg(value_name = "KIND", value_parser = Request::EVENT_KINDS)]
+        kinds: Vec<String>,
+        /// How far back to begin, as in 30s, 5m or 2h
+        #[arg(long, value_name = "TIME", default_value = "5m", value_parser = milliseconds)]
+        since: u64,
+        #[command(flatten)]
+        target: Target,
+    },
+    /// List the nodes
+    Members(Target),
+    /// List the links, as each end sees them
+    Links(Target),
+    /// Show the supervision trees
+    Tree(Listing),
+    /// List the busiest actors, and the sums by type
+    Actors {
+        /// The order
+        #[arg(long, default_value = "waiting", value_parser = ["waiting", "rate", "stuck"])]
+        by: String,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// List the registered actors and their health
+    Registry(Listing),
+    /// List the topics and their losses
+    Topics(Listing),
+    /// List the messages that were accepted but not handled
+    Letters(Listing),
+    /// List the loaded modules
+    Modules(Listing),
+    /// List the singletons, shards and unique names with their holders
+    Owned(Listing),
+    /// Make a node leave the cluster, if it allows that
+    #[command(mut_arg("name", |name| name.value_name("NODE")))]
+    Leave(Change),
+    /// Stop and start a supervised child, if its node allows that
+    #[command(mut_arg("name", |name| name.value_name("TREE/CHILD")))]
+    Restart(Change),
+    /// Replace a module by a new instance, if its node allows that
+    #[command(mut_arg("name", |name| name.value_name("MODULE")))]
+    Reload(Change),
+}
+
+/// The options of all tools.
+#[derive(Args, Debug)]
+pub struct Target {
+    /// Print JSON, one object a line
+    #[arg(long)]
+    json: bool,
+    /// Only this node; it is asked directly if it runs on this machine
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+    /// The socket of the node to ask [default: found on this machine, or in UMBEL_RUN_DIR]
+    #[arg(long, value_name = "PATH")]
+    socket: Option<PathBuf>,
+}
+
+/// The options of a list.
+#[derive(Args, Debug)]
+pub struct Listing {
+    /// The beginning of a name or path
+    name: Option<String>,
+    /// List up to 1,000 rows, and Umbel's own actors
+    #[arg(long)]
+    all: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// The options of a change.
+#[derive(Args, Debug)]
+pub struct Change {
+    /// The full name of the target
+    name: String,
+    /// Confirm with the target's name, instead of typing it
+    #[arg(long, value_name = "NAME")]
+    yes: Option<String>,
+    #[command(flatten)]
+    target: Target,
+}
+
+fn milliseconds(text: &str) -> Result<u64, &'static str> {
+    let of = |(unit, seconds): (char, u64)| {
+        text.strip_suffix(unit)?.trim().parse::<u64>().ok()?.checked_mul(seconds * 1000)
+    };
+    [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)]
+        .into_iter()
+        .find_map(of)
+        .ok_or("write a whole number with s, m, h or d")
+}
+
+impl Tool {
+    /// Runs the command. It looks for sockets in `directories`.
+    ///
+    /// # Errors
+    /// Returns a [`Stop`] for each exit status other than 0.
+    pub fn run(self, directories: Vec<PathBuf>) -> LocalBoxFuture<'static, Result<(), Stop>> {
+        Box::pin(async move {
+            let (request, Target { json, node, socket }) = self.request();
+            let (request, json) = (request.on(node.as_deref().unwrap_or_default()), *json);
+            let client = match socket {
+                Some(socket) => Client::at(socket.clone()),
+                None => Client::find(directories, &request.node).await?,
+            };
+            Session { client, request, json }.run(self).await
+        })
+    }
+
+    fn request(&self) -> (Request, &Target) {
+        fn list<'a>(kind: &str, listing: &'a Listing) -> (Request, &'a Target) {
+            let mut request = Request::get(kind).named(listing.name.as_deref().unwrap_or_default());
+            request.all = listing.all;
+            (request, &listing.target)
+        }
+        match self {
+            Self::Status { target, .. } => (Request::get("status"), target),
+            Self::Why { subject, target } => (Request::get("why").named(subject), target),
+            Self::Top(target) | Self::Dashboard { target, .. } => (Request::get("cluster"), target),
+            Self::Watch { kinds, since, target } => {
+                let mut request = Request::get("events");
+                (request.kinds, request.all) = (kinds.clone(), true);
+                request.since = Some(Time::of(&WallClock).minus(*since));
+                (request, target)
+            }
+            Self::Members(target) => (Request::get("members"), target),
+            Self::Links(target) => (Request::get("links"), target),
+            Self::Actors { by, listing } => {
+                let (mut request, target) = list("actors", listing);
+                request.by.clone_from(by);
+                (request, target)
+            }
+            Self::Tree(listing) => list("tree", listing),
+            Self::Registry(listing) => list("registry", listing),
+            Self::Topics(listing) => list("topics", listing),
+            Self::Letters(listing) => list("letters", listing),
+            Self::Modules(listing) => list("modules", listing),
+            Self::Owned(listing) => list("owned", listing),
+            Self::Leave(change) => (Request::change("leave", &change.name), &change.target),
+            Self::Restart(change) => (Request::change("restart", &change.name), &change.target),
+            Self::Reload(change) => (Request::change("reload", &change.name), &change.target),
+        }
+    }
+}
+
+struct Session {
+    client: Client,
+    request: Request,
+    json: bool,
+}
+
+fn warn(message: &str) {
+    let _ = writeln!(io::stderr(), "umbel: {message}");
+}
+
+impl Session {
+    async fn run(mut self, tool: Tool) -> Result<(), Stop> {
+        match tool {
+            Tool::Top(_) if has_terminal() && !self.json => {
+                self.client.ask(&self.request).await?;
+                tokio::select! {
+                    signal = Signal::next() => Err(Stop::silent(signal?.exit_status())),
+                    ended = top(self.client, None) => ended,
+                }
+            }
+            Tool::Dashboard { options, .. } => {
+                let cluster = clean(&self.client.ask(&self.request).await?.cluster);
+                let dashboard = Dashboard::start(self.client, options).await?;
+                match self.json {
+                    true => writeln!(
+                        io::stdout(),
+                        r#"{{"v":1,"kind":"dashboard","url":"{}"}}"#,
+                        dashboard.url()
+                    )?,
+                    false => writeln!(
+                        io::stdout(),
+                        "The dashboard of {cluster} runs until Ctrl-C, at\n{}",
+                        dashboard.url()
+                    )?,
+                }
+                Err(Stop::silent(Signal::next().await?.exit_status()))
+            }
+            Tool::Watch { .. } => self.watch().await,
+            Tool::Leave(change) | Tool::Restart(change) | Tool::Reload(change) => {
+                self.request.confirm = match change.yes {
+                    Some(name) => name,
+                    None => self.confirmation().await?,
+                };
+                self.print().await.map(drop)
+            }
+            tool => match (self.print().await?, tool) {
+                (1.., Tool::Status { check: true, .. }) => Err(Stop::silent(NEEDS_ATTENTION)),
+                _ => Ok(()),
+            },
+        }
+    }
+
+    /// Prints the answer, and returns the number of its findings.
+    async fn print(mut self) -> Result<usize, Stop> {
+        if self.json {
+            self.request.whole = false;
+            let line = self.client.line(&self.request).await?;
+            writeln!(io::stdout(), "{line}")?;
+            // An answer whose data is one table has neither findings nor an error.
+            let answer = Answer::parse(&line).unwrap_or_default();
+            return answer
+                .error
+                .map_or(Ok(answer.data.attention.len()), |why| Err(Stop::refused(&why)));
+        }
+        let answer = self.client.ask(&self.request).await?;
+        let screen = match self.request.change.is_empty() {
+            true => views::screen(&self.request, &answer),
+            false => views::message(&self.request, &answer.data.summary),
+        };
+        let width =
+            console::Term::stdout().size_checked().map_or(usize::MAX, |(_, width)| width.into());
+        let text: String = terminal::lines(&screen, width)
+            .iter()
+            .map(|line| line.styled(usize::MAX) + "\n")
+            .collect();
+        io::stdout().write_all(text.as_bytes())?;
+        for node in self.client.strangers(&answer).iter().filter(|_| self.request.get == "status") {
+            warn(&format!(
+                "{node} also runs on this machine, but is no member; see `umbel status --node {node}`"
+            ));
+        }
+        Ok(answer.data.attention.len())
+    }
+
+    async fn confirmation(&self) -> Result<String, Stop> {
+        let (change, name) = (&self.request.change, clean(&self.request.name));
+        if !io::stdin().is_terminal() {
+            return Err(Stop::usage(format!(
+                "nothing was changed; confirm with --yes {}",
+                quoted(&name)
+            )));
+        }
+        let cluster = clean(&self.client.ask(&Request::get("node")).await?.cluster);
+        write!(io::stderr(), "To make {name} of the cluster {cluster} {change}, type its name: ")?;
+        let mut line = String::new();
+        io::stdin().read_line(&mut line)?;
+        Ok(line.trim().to_owned())
+    }
+
+    async fn watch(mut self) -> Result<(), Stop> {
+        let (mut seen_by, mut last_at) = (String::new(), None);
+        loop {
+            let answer = self.client.ask(&self.request).await?;
+            if answer.left_out > 0 {
+                warn(&format!("skipped {}", count(answer.left_out, "event")));
+            }
+            // Another node that takes over has its own account of the members, from its start on.
+            let is_other = std::mem::replace(&mut seen_by, answer.seen_by) != seen_by;
+            for event in answer
+                .data
+                .events
+                .iter()
+                .rev()
+                .filter(|it| !is_other || it.kind != "member" || Some(it.at) > last_at)
+            {
+                writeln!(
+                    io::stdout(),
+                    "{}",
+                    if self.json {
+                        event.to_line()
+                    } else {
+                        terminal::event(event).styled(usize::MAX)
+                    }
+                )?;
+            }
+            last_at = Some(answer.at);
+            self.request.after.extend(answer.data.cursors);
+            self.request
+                .after
+                .retain(|node, _| answer.data.members.iter().any(|member| member.node == *node));
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+}
