@@ -52,6 +52,7 @@ mod follower;
 mod holding;
 mod holdings;
 mod inbox;
+mod inspect;
 mod leader;
 mod leave;
 mod links;

@@ -30,6 +30,7 @@ pub(crate) async fn run(
     let Ok(inbox) = inbox::start(&shared).await else { return };
     shared.node.set_owner(Arc::<Shared>::downgrade(&shared));
     *shared.links.handle.write() = Some(handle);
+    let _view = crate::inspect::publish(&shared, voter.as_ref());
     let _end = on_drop(|| {
         inbox.stop();
         shared.links.handle.write().take();

@@ -1,0 +1,102 @@
+//! Ownership as operators see it: `umbel owned`, and its troubles in `umbel status`.
+
+use std::sync::Arc;
+
+use umbel_actors::inspect::{Trouble, View, ViewRow};
+use umbel_grants::{Grants, Purpose, Row};
+
+use crate::shared::Shared;
+
+struct Owned {
+    shared: Arc<Shared>,
+    has_storage: bool,
+}
+
+/// Shows the table of this node until the result is dropped.
+pub(crate) fn publish<V>(shared: &Arc<Shared>, voter: Option<&V>) -> Arc<dyn View> {
+    let has_storage = voter.is_some() && !shared.is_dev();
+    let view: Arc<dyn View> = Arc::new(Owned { shared: shared.clone(), has_storage });
+    shared.node.system().publish_view("owned", Arc::downgrade(&view));
+    view
+}
+
+impl View for Owned {
+    /// Leaves out the rows of linked nodes, which report their own.
+    fn rows(&self, visit: &mut dyn FnMut(ViewRow)) {
+        let linked = self.shared.node.linked();
+        let table = self.shared.state.lock().table.clone();
+        for (key, row) in table.rows() {
+            let holder = table.holder(key).map(|(node, _)| node);
+            if holder.is_some_and(|node| linked.contains(node)) {
+                continue;
+            }
+            let state = match row.grant {
+                None => "unplaced",
+                Some(_) if row.is_stopping => "stopping",
+                Some(grant) if grant.moving.is_some() => "moving",
+                Some(grant) if grant.actor.is_none() => "starting",
+                Some(_) => "running",
+            };
+            visit(ViewRow {
+                name: key.to_string(),
+                elsewhere: Some(holder.map(|node| node.name.to_string()).unwrap_or_default()),
+                state: state.to_owned(),
+                epoch: row.grant.map_or(0, |grant| grant.epoch),
+                reason: reason(&table, row),
+            });
+        }
+    }
+
+    fn troubles(&self) -> Vec<Trouble> {
+        let (links, mut troubles) = (&self.shared.links, Vec::new());
+        let me = &links.me;
+        if self.has_storage && links.own().disk.is_none() {
+            troubles.push(Trouble {
+                rule: "voter_disk",
+                title: format!("{me} cannot vote: its disk does not work."),
+                cause: "A write to its ownership journal failed.",
+                evidence: format!("{me} tries to open the journal each second, without success."),
+                consequence: "If no majority of the voters is left, all owned actors stop.",
+                next: "Free space on that disk, or replace it. The node's log has the error.",
+            });
+        }
+        if links.leader.borrow().is_none()
+            && self.shared.state.lock().session().is_none()
+            && !self.shared.is_dev()
+        {
+            troubles.push(Trouble {
+                rule: "no_quorum",
+                title: format!("{me} reaches no leader of the voters."),
+                cause: "Too few voters run, or this node is cut off from them.",
+                evidence: format!("{me} has no lease."),
+                consequence: "It runs no singletons and no entities.",
+                next: "Bring a majority of the voters back: `umbel members` shows which are down.",
+            });
+        }
+        troubles
+    }
+}
+
+/// Explains why a row is where it is.
+fn reason(table: &Grants, row: &Row) -> String {
+    let mut reason = match (row.grant, &row.purpose) {
+        (None, _) if table.is_offered(row) => "waits for the leader to choose a node",
+        (None, _) => "no node offers to run it",
+        (_, Purpose::Claimed { .. }) => "this node claimed the name first",
+        (Some(grant), _) if grant.follows.is_some() => {
+            "handed over by a node that left or held more"
+        }
+        _ => "held the fewest among the newest nodes that offer it",
+    }
+    .to_owned();
+    if let Some(role) = &row.policy.role {
+        reason += &format!("; needs the role {role}");
+    }
+    if let Some(node) = &row.failed_on {
+        reason += &format!("; failed on {node}");
+    }
+    if let Some(to) = row.grant.and_then(|grant| table.sessions().get(&grant.moving?.to)) {
+        reason += &format!("; moves to {}", to.enrolment.node.name);
+    }
+    reason
+}
