@@ -1,5 +1,6 @@
 //! The scenarios of `umbel-sim`.
 
+mod attention;
 #[cfg(feature = "command")]
 mod services;
 mod standard;
@@ -74,6 +75,11 @@ pub fn scenarios() -> Vec<Scenario> {
             name: services::RELOAD,
             about: "three whole nodes for ten seconds, modules that are replaced, calls of them; four faults",
             kind: Kind::of(services::reload, &Mutant::OF_RELOAD),
+        },
+        Scenario {
+            name: attention::NAME,
+            about: "three observed nodes for ten seconds; four faults, and no alarm ten seconds after them",
+            kind: Kind::of(attention::world, &[]),
         },
         Scenario {
             name: Decisions::NAME,

@@ -2,6 +2,7 @@
 //!
 //! One program: building one for each file takes several times as long.
 
+mod attention;
 mod disk;
 #[cfg(feature = "command")]
 mod every_state;
