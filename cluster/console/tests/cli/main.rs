@@ -4,7 +4,12 @@
 mod certificates;
 mod certs;
 mod configuration;
+mod dashboard;
 mod demo;
 mod node;
+mod production;
 mod run;
+mod shop;
 mod support;
+mod terminal;
+mod tools;

@@ -19,6 +19,11 @@ pub(crate) fn umbel(arguments: &[&str]) -> Command {
     allow_sigint();
     let mut command = Command::new(env!("CARGO_BIN_EXE_umbel"));
     command.args(arguments).env_remove("RUST_LOG").stdin(Stdio::null());
+    // Keep the sockets of these nodes apart from those of the user's own.
+    command.env(
+        "UMBEL_RUN_DIR",
+        std::env::temp_dir().join(format!("umbel-tests-{}", rustix::process::geteuid().as_raw())),
+    );
     command
 }
 
@@ -165,4 +170,40 @@ pub(crate) fn file(directory: &Path, name: &str, text: impl AsRef<[u8]>) -> Path
     let path = directory.join(name);
     fs::write(&path, text).unwrap();
     path
+}
+
+/// Repeats `look` until it returns a value. Its error describes what it saw instead.
+pub(crate) fn until<T>(mut look: impl FnMut() -> Result<T, String>) -> T {
+    let began = tokio::time::Instant::now();
+    loop {
+        match look() {
+            Ok(value) => return value,
+            Err(seen) => assert!(began.elapsed() < DEADLINE, "{seen}"),
+        }
+        std::thread::park_timeout(Duration::from_millis(100));
+    }
+}
+
+/// Repeats `look` until its text has all `parts`.
+pub(crate) fn until_text(parts: &[&str], mut look: impl FnMut() -> String) -> String {
+    until(|| {
+        let text = look();
+        if parts.iter().all(|part| text.contains(part)) {
+            Ok(text)
+        } else {
+            Err(format!("not all of {parts:?} in {text}"))
+        }
+    })
+}
+
+/// Sends a request of HTTP/1.0, given without that word, and returns the response from its status on.
+pub(crate) fn http(address: &str, request: &str, (headers, body): (&[&str], &str)) -> String {
+    let (mut stream, mut response) =
+        (std::net::TcpStream::connect(address).unwrap(), String::new());
+    let headers: String = headers.iter().map(|header| format!("{header}\r\n")).collect();
+    let request =
+        format!("{request} HTTP/1.0\r\n{headers}content-length: {}\r\n\r\n{body}", body.len());
+    std::io::Write::write_all(&mut stream, request.as_bytes()).unwrap();
+    stream.read_to_string(&mut response).unwrap();
+    response["HTTP/1.0 ".len()..].to_owned()
 }

@@ -1,0 +1,102 @@
+// Uses the dashboard of tests/cli/shop.rs in Chromium. TEST_SCREENSHOTS names a directory for pictures.
+const assert = require("node:assert/strict");
+const { execSync } = require("node:child_process");
+const { connect } = require("node:net");
+const axe = require("axe-core");
+const { chromium } = require("playwright-core");
+
+const [url, part, socket] = process.argv.slice(2);
+const VIEWS = { t: "tree", a: "actors", r: "registry", p: "topics", d: "letters", m: "modules", o: "owned", e: "events", c: "cluster" };
+
+async function inspect(page, view) {
+  await page.goto(new URL(view, url).href);
+  await page.locator("section").first().waitFor();
+  await page.evaluate(axe.source);
+  const bytes = await page.evaluate(() => performance.getEntries().reduce((sum, it) => sum + (it.initiatorType === "fetch" ? 0 : it.encodedBodySize || 0), 0));
+  for (const colorScheme of ["light", "dark"]) {
+    await page.emulateMedia({ colorScheme });
+    const { violations } = await page.evaluate(() => axe.run({ preload: false, resultTypes: ["violations"] }));
+    const serious = violations.filter((it) => ["serious", "critical"].includes(it.impact));
+    assert.deepEqual(serious.map((it) => `${view} ${colorScheme} ${it.id} ${it.nodes[0].html}`), []);
+    const pictures = process.env.TEST_SCREENSHOTS;
+    if (pictures) await page.screenshot({ path: `${pictures}/${part}-${view.replace(/\W/g, "-")}-${colorScheme}.png`, caret: "initial" });
+  }
+  assert.equal(await page.locator("img").count(), 0, `${view} has markup from a name`);
+  assert(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${view} is too wide`);
+  assert(bytes < 100_000, `${view} has ${bytes} bytes`);
+  if (view === "cluster") console.log(`first page with all assets: ${bytes} bytes`);
+}
+
+async function useKeys(page) {
+  const type = async (keys, target) => {
+    await page.keyboard.type(keys);
+    await page.waitForURL(target);
+  };
+  const reach = async (key, selector) => {
+    const target = page.locator(selector).first();
+    for (let presses = 0; !(await target.evaluate((it) => it === document.activeElement)); presses++) {
+      assert(presses < 100, `${key} does not reach ${selector}`);
+      await page.keyboard.press(key);
+    }
+  };
+  for (const [key, view] of Object.entries(VIEWS)) await type(`g${key}`, `**/${view}`);
+  await reach("Tab", ".strip a");
+  await type("\n", /history\?at=/);
+  await type("gc", "**/cluster");
+  await type("jjjkw", /why\?name=b$/);
+  await type("/invoices\n", /why\?name=invoices/);
+  await page.locator("h1", { hasText: "in one message" }).waitFor();
+  await page.keyboard.type("?");
+  await page.locator("dialog[open]").waitFor();
+  await page.keyboard.press("Escape");
+  await type("gt", "**/tree");
+  await reach("j", "td a:text-is('mail')");
+  await type("\n", /mail/);
+  await reach("Tab", "summary");
+  await page.keyboard.press("Enter");
+  await reach("Tab", "[name=confirm]");
+  await type("shop/mail\n", "**/cluster");
+  await page.getByText("shop/mail was asked to restart").waitFor();
+}
+
+// Causes events on another node than the dashboard's, and waits for their texts.
+async function followEvents(page) {
+  const delays = [];
+  for (let number = 0; number < Number(process.env.TEST_EVENTS ?? 3); number++) {
+    const [name, began] = [`probe-${number}`, Date.now()];
+    connect(socket).end(`${JSON.stringify({ v: 1, change: "restart", node: "b", name, confirm: name })}\n`).resume();
+    await page.evaluate((name) => new Promise((resolve, reject) => {
+      const look = () => document.body.textContent.includes(name) && resolve();
+      new MutationObserver(look).observe(document.body, { subtree: true, childList: true, characterData: true });
+      setTimeout(reject, 120_000, `${name} did not appear`);
+      look();
+    }), name);
+    delays.push(Date.now() - began);
+  }
+  delays.sort((a, b) => a - b);
+  console.log(`from an event to its text, p95: ${delays[Math.ceil(delays.length * 0.95) - 1]} ms`);
+}
+
+(async () => {
+  const browser = await chromium.launch({ executablePath: process.env.TEST_CHROMIUM ?? execSync("command -v chromium").toString().trim() });
+  try {
+    const page = await browser.newPage({ viewport: { width: 1440, height: 800 } });
+    page.setDefaultTimeout(120_000);
+    const faults = [];
+    page.on("request", (request) => request.url().startsWith(url.split("?")[0]) || faults.push(request.url()));
+    page.on("pageerror", (error) => faults.push(error.message));
+    page.on("console", (message) => message.text().includes("Content Security Policy") && faults.push(message.text()));
+    await page.goto(url);
+    const others = ["why?name=b", "why?name=%3Cimg", "status", "members", "links", "history"];
+    for (const view of part === "small" ? [...Object.values(VIEWS), ...others] : ["cluster"]) await inspect(page, view);
+    if (part === "small") {
+      await useKeys(page);
+      await followEvents(page);
+    } else {
+      await page.locator(".matrix").waitFor();
+    }
+    assert.deepEqual(faults, []);
+  } finally {
+    await browser.close();
+  }
+})();

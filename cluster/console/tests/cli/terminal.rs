@@ -1,0 +1,73 @@
+//! The demo and `umbel top` in a terminal, which `script` of util-linux provides.
+
+use std::io::{Read, Write};
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex};
+
+use tempfile::TempDir;
+
+use crate::shop::{MARKUP, Shop};
+use crate::support::until_text;
+
+struct Terminal(Child, Arc<Mutex<Vec<u8>>>);
+
+impl Terminal {
+    fn run(arguments: &str, sockets: &TempDir) -> Self {
+        let line =
+            format!("stty rows 60 cols 200; \"$PROGRAM\" {arguments}; echo status $?; stty -a");
+        let mut command = Command::new("script");
+        command.args(["-qc", &line, "/dev/null"]).env("UMBEL_RUN_DIR", sockets.path());
+        command.envs([
+            ("PROGRAM", env!("CARGO_BIN_EXE_umbel")),
+            ("SHELL", "/bin/sh"),
+            ("TERM", "xterm"),
+            ("NO_COLOR", "1"),
+        ]);
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("`script` is installed");
+        let (mut output, shown) = (child.stdout.take().unwrap(), Arc::<Mutex<Vec<u8>>>::default());
+        let (shared, mut bytes) = (shown.clone(), [0; 4096]);
+        std::thread::spawn(move || {
+            while let Ok(read @ 1..) = output.read(&mut bytes) {
+                shared.lock().unwrap().extend(&bytes[..read]);
+            }
+        });
+        Self(child, shown)
+    }
+
+    fn press(&mut self, keys: &str, shows: &[&str]) -> String {
+        self.0.stdin.as_mut().unwrap().write_all(keys.as_bytes()).unwrap();
+        until_text(shows, || String::from_utf8_lossy(&self.1.lock().unwrap()).into_owned())
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn the_demo_survives_its_users_kill_and_pause_and_counts_right() {
+    let sockets = TempDir::new().unwrap();
+    let mut terminal = Terminal::run("demo --kill none", &sockets);
+    terminal.press("", &["Your turn", "?token="]);
+    terminal.press("K", &["node-4 replaced it", "node-1 is down"]);
+    terminal.press("P", &["node-2 was paused"]);
+    terminal.press("q", &["all counts match", "status 0", " icanon"]);
+}
+
+#[test]
+fn top_shows_awkward_names_as_text_and_restores_the_terminal_after_ctrl_c() {
+    let shop = Shop::start(3);
+    let mut terminal = Terminal::run("top", &shop.directory);
+    terminal.press("", &["3 up"]);
+    terminal.press("2", &["uploads on b", MARKUP]);
+    terminal.press("/invoices\r", &["What to do"]);
+    let shown = terminal.press("\x03", &["status 130", " icanon"]);
+    assert!(!shown.contains("\x1b[2J") && !shown.contains("\x1b[31m"));
+}

@@ -1,0 +1,126 @@
+"""Checks the files in deploy/ with the programs that read them: deploy.py PATH_OF_UMBEL."""
+
+import contextlib
+import json
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.parse
+import urllib.request
+from pathlib import Path
+
+import yaml
+
+DEPLOY = Path(__file__).resolve().parent.parent / "deploy"
+UMBEL = str(Path(sys.argv[1]).resolve())
+
+
+def run(*command):
+    done = subprocess.run(command, capture_output=True, text=True)
+    assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
+    return done.stdout
+
+
+def start(*command, **options):
+    process = cleanup.enter_context(subprocess.Popen(command, text=True, stdin=subprocess.DEVNULL, **options))
+    cleanup.callback(process.terminate)
+    return process
+
+
+def until(what, look):
+    for _ in range(600):
+        with contextlib.suppress(OSError):
+            if value := look():
+                return value
+        time.sleep(0.2)
+    sys.exit(f"waited in vain for {what}")
+
+
+def kubernetes():
+    validate = [sys.executable, "-m", "kubernetes_validate", "--strict"]
+    run(*validate, DEPLOY / "kubernetes.yaml")
+    Path("misspelt.yaml").write_text((DEPLOY / "kubernetes.yaml").read_text().replace("subPathExpr", "subpathExpr"))
+    wrong = subprocess.run([*validate, "misspelt.yaml"], capture_output=True, text=True)
+    assert wrong.returncode != 0 and "subpathExpr" in wrong.stdout + wrong.stderr
+
+
+def systemd():
+    Path("umbel.service").write_text((DEPLOY / "umbel.service").read_text().replace("/usr/local/bin/umbel", UMBEL))
+    run("systemd-analyze", "verify", "./umbel.service")
+    print(run("systemd-analyze", "security", "--offline=true", "--threshold=20", "./umbel.service").splitlines()[-1])
+
+
+def alerts():
+    """Each alert fires with its fault, and no other one does. Without faults none fires."""
+    healthy = {'umbel_members{state="up"}': 3, "umbel_certificate_expires_seconds": 9_000_000, 'up{job="umbel"}': 1}
+    faults = {
+        "UmbelNodeDown": {'umbel_members{state="down"}': 1},
+        "UmbelLinkBroken": {'umbel_members{state="suspect"}': 1},
+        "UmbelNotScraped": {'up{job="umbel"}': 0},
+        "UmbelCreditUsedUp": {"umbel_links_paused": 1},
+        "UmbelCertificate": {"umbel_certificate_expires_seconds": 500_000},
+    }
+    for rule in yaml.safe_load((DEPLOY / "alerts.yaml").read_text())["groups"][0]["rules"]:
+        name = re.sub("([A-Z])", r"_\1", rule["alert"]).lower().removeprefix("_umbel_")
+        faults.setdefault(rule["alert"], {f'umbel_attention{{rule="{name}"}}': 1})
+    healthy = {series: 0 for fault in faults.values() for series in fault} | healthy
+    tests = [
+        {
+            "interval": "1m",
+            "input_series": [{"series": name, "values": f"{value}+0x20"} for name, value in (healthy | fault).items()],
+            "promql_expr_test": [
+                {
+                    "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
+                    "eval_time": "20m",
+                    "exp_samples": [{"labels": f'{{alertname="{alert}"}}', "value": 1}] if alert else [],
+                }
+            ],
+        }
+        for alert, fault in [(None, {}), *faults.items()]
+    ]
+    Path("alerts.json").write_text(json.dumps({"rule_files": [str(DEPLOY / "alerts.yaml")], "tests": tests}))
+    run("promtool", "test", "rules", "alerts.json")
+
+
+def grafana():
+    """The query of each panel returns data from a Prometheus that scrapes two nodes."""
+    seeds, targets = [], []
+    for name in "ab":
+        Path(name).write_text(f"dev = true\nname = '{name}'\njoin = {seeds}\nobserve.listen = '127.0.0.1:0'")
+        node = start(UMBEL, "node", "--json", "--config", name, stdout=subprocess.PIPE)
+        for addresses in seeds, targets:
+            addresses.append(json.loads(node.stdout.readline())["address"])
+    job = {"job_name": "umbel", "scrape_interval": "1s", "static_configs": [{"targets": targets}]}
+    Path("prometheus.yml").write_text(json.dumps({"scrape_configs": [job]}))
+    flags = ["--config.file=prometheus.yml", "--storage.tsdb.path=data", "--web.listen-address=127.0.0.1:0"]
+    start("prometheus", *flags, stderr=open("log", "w"))
+    address = until("Prometheus", lambda: re.search(r'Listening on".* address=(\S+)\s', Path("log").read_text()))[1]
+    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    for panel in json.loads((DEPLOY / "grafana.json").read_text())["panels"]:
+        query = panel["targets"][0]["expr"].replace("$job", "umbel").replace("$__rate_interval", "1m")
+        url = f"http://{address}/api/v1/query?query={urllib.parse.quote(query)}"
+        until(query, lambda: json.load(direct.open(url))["data"]["result"])
+
+
+def image():
+    """The image has no shell, and its program runs with the image's own libraries."""
+    run(DEPLOY / "image", UMBEL, "image")
+    run("umoci", "unpack", "--rootless", "--image", "image:latest", "bundle")
+    root = Path("bundle/rootfs").resolve()
+    assert [program.name for program in root.glob("**/bin/*")] == ["umbel"]
+    assert json.loads(Path("bundle/config.json").read_text())["process"]["user"]["uid"] == 65532
+    if os.geteuid() == 0:
+        assert run("chroot", "--userspec=65532:65532", root, "/usr/bin/umbel", "--version").startswith("umbel")
+    else:
+        print("SKIPPED: only root can run the program inside the image")
+
+
+for check in kubernetes, systemd, alerts, grafana, image:
+    with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as cleanup:
+        os.chdir(directory)
+        os.environ.update(UMBEL_RUN_DIR=f"{directory}/run", UMBEL_STATE_DIR=f"{directory}/state")
+        check()
+        print(f"{check.__name__}: ok")
