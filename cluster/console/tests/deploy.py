@@ -26,6 +26,7 @@ def run(*command):
 
 def start(*command, **options):
     process = cleanup.enter_context(subprocess.Popen(command, text=True, stdin=subprocess.DEVNULL, **options))
+    cleanup.callback(process.wait)
     cleanup.callback(process.terminate)
     return process
 

@@ -274,7 +274,9 @@ impl Observer {
             return (Data { left_out: 0, ..all.clone() }, missing);
         }
         (data.summary, data.attention) = (all.summary.clone(), all.attention.clone());
-        data.attention.retain(|finding| node.is_empty() || finding.nodes.contains(node));
+        // The summary counts all findings, so the status lists all.
+        data.attention
+            .retain(|finding| node.is_empty() || kind == "status" || finding.nodes.contains(node));
         if request.whole || ["members", "why"].contains(&kind) {
             data.members.clone_from(&all.members);
             data.members

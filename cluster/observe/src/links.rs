@@ -35,6 +35,7 @@ impl Contacts {
             LinkEnd::Goodbye => "left",
             LinkEnd::Silent | LinkEnd::Down | LinkEnd::Renewed => "silent",
             LinkEnd::Untrusted(_) | LinkEnd::Violation(_) => "rejected",
+            LinkEnd::Parted(why) if why.as_str().contains("certificate") => "rejected",
             _ => "closed",
         };
         let (contact, now) = (self.0.entry(peer.clone()).or_default(), Instant::now());

@@ -293,8 +293,20 @@ impl Session {
 
     async fn watch(mut self) -> Result<(), Stop> {
         let (mut seen_by, mut last_at) = (String::new(), None);
+        let (mut pace, mut is_cut_off) = (tokio::time::interval(Duration::from_secs(1)), false);
+        pace.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
-            let answer = self.client.ask(&self.request).await?;
+            pace.tick().await;
+            let answer = match self.client.ask(&self.request).await {
+                Err(stop) if stop.status == Stop::NO_NODE && last_at.is_some() => {
+                    if !std::mem::replace(&mut is_cut_off, true) {
+                        warn("no node answers; waiting for one to return");
+                    }
+                    continue;
+                }
+                answer => answer?,
+            };
+            is_cut_off = false;
             if answer.left_out > 0 {
                 warn(&format!("skipped {}", count(answer.left_out, "event")));
             }
@@ -322,7 +334,6 @@ impl Session {
             self.request
                 .after
                 .retain(|node, _| answer.data.members.iter().any(|member| member.node == *node));
-            tokio::time::sleep(Duration::from_secs(1)).await;
         }
     }
 }

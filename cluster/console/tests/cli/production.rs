@@ -34,7 +34,7 @@ impl Machine {
         .unwrap();
         let config = format!(
             "listen = '127.0.0.1:0'\njoin = {join:?}\nlog = 'debug'\nlog_format = 'json'\n\
-             certs = {{ certificate = '{name}.pem', key = '{name}-key.pem', authorities = 'ca.pem' }}\n\
+             certs = {{ certificate = '{name}.pem', key = '{name}-key.pem', authorities = 'ca.pem', revoked = '../{cluster}/revoked.pem' }}\n\
              observe = {{ listen = '127.0.0.1:0', allow = ['leave'] }}"
         );
         file(&self.0.path().join(name), "node.toml", config);
@@ -98,4 +98,17 @@ fn among_two_clusters_one_is_chosen_and_its_node_leaves_without_a_trace() {
     a.line("asked by an operator");
     assert!(a.wait().success());
     assert_eq!(machine.0.path().join("run").read_dir().unwrap().count(), 1);
+}
+
+#[test]
+fn a_revoked_node_is_not_said_to_have_crashed() {
+    let machine = Machine(TempDir::new().unwrap());
+    let (mut a, [seed, _]) = machine.node("shop", "a", &[]);
+    let _b = machine.node("shop", "b", &[&seed]);
+    a.line("linked");
+    run(machine.umbel("certs revoke --dir shop --node b"));
+    a.signal(Signal::HUP);
+    until_text(&["b is down", "closed on purpose", "Links of a are refused"], || {
+        stdout(&run(machine.umbel("status --node a")))
+    });
 }

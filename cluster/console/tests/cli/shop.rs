@@ -177,8 +177,8 @@ async fn work(a: &Node, b: &Node) {
         assert!(actor(name).tell(Job::Fail(why.to_owned())).await.is_ok());
         end.await;
     }
-    for _ in 0..400 {
-        assert!(actor("invoices").tell(Job::Hang).await.is_ok());
+    for name in ["invoices"; 400].into_iter().chain([&*huge; 2]) {
+        assert!(actor(name).tell(Job::Hang).await.is_ok());
     }
     system.topic::<u8>(&huge).unwrap().publish(1);
     system.dead_letter(DeadLetter::new(huge, "Job", 1, DeadLetterReason::Timer(MARKUP)));

@@ -97,8 +97,9 @@ pub(super) fn strip(screen: &Screen) -> String {
         }
         if let Some((anchor, from)) = sides.into_iter().find(is_free) {
             taken.push((from, from + width));
+            let dx = if anchor == "end" { -3 } else { 3 };
             svg += &format!(
-                r#"<text x="{x:.1}%" y="11" text-anchor="{anchor}">{}</text>"#,
+                r#"<text x="{x:.1}%" dx="{dx}" y="11" text-anchor="{anchor}">{}</text>"#,
                 escape(&label.text)
             );
         }
