@@ -138,7 +138,7 @@ impl Observer {
             let state = self.state.lock();
             let is_watched = state.asked_at.is_some_and(|at| at.elapsed() < WATCHED_FOR);
             let rest = if is_watched { REST_WATCHED } else { REST_UNWATCHED };
-            if state.pass.at.elapsed() + Duration::from_millis(500) < state.pass.cost * rest {
+            if state.pass.at.elapsed() < state.pass.cost * rest {
                 return;
             }
         }

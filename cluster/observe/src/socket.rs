@@ -80,7 +80,7 @@ fn is_abandoned(entry: &fs::DirEntry) -> Option<bool> {
 }
 
 pub(crate) async fn serve(listener: UnixListener, observer: Arc<Observer>) {
-    let mut connections = JoinSet::new();
+    let (mut connections, mut refused) = (JoinSet::new(), 0_usize);
     loop {
         let Ok((stream, _)) = listener.accept().await else {
             // The process may be out of file descriptors.
@@ -105,7 +105,11 @@ pub(crate) async fn serve(listener: UnixListener, observer: Arc<Observer>) {
         let _ = stream.into_std().and_then(|mut stream| {
             io::Write::write_all(&mut stream, format!("{refusal}\n").as_bytes())
         });
-        tokio::task::yield_now().await;
+        // Refuse a flood in rare bursts, so that it delays few of the node's messages.
+        refused += 1;
+        if refused.is_multiple_of(CONNECTIONS_MAX) {
+            sleep(Duration::from_millis(100)).await;
+        }
     }
 }
 
