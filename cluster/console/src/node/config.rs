@@ -17,7 +17,19 @@ use crate::logging::{self, LogFormat};
 const PREFIX: &str = "UMBEL_";
 
 /// Variables with the prefix that do not belong to the configuration.
-const OTHER_VARIABLES: [&str; 2] = ["UMBEL_RUN_DIR", "UMBEL_STATE_DIR"];
+const OTHER_VARIABLES: &[&str] = &[
+    "UMBEL_AGENT",
+    "UMBEL_CGROUP",
+    "UMBEL_FAAS_TOKEN",
+    "UMBEL_ISOLATION",
+    "UMBEL_JS_FAAS_URL",
+    "UMBEL_PYTHON",
+    "UMBEL_PYTHON_FAAS_URL",
+    "UMBEL_RUN_DIR",
+    "UMBEL_SANDBOX_DIR",
+    "UMBEL_STATE_DIR",
+    "UMBEL_VM_FILES",
+];
 
 /// Prefixes of the variables for the configurations of services and of module runtimes.
 const OTHER_PREFIXES: [&str; 2] = ["UMBEL_SERVICES_", "UMBEL_RUNTIME_"];
