@@ -84,6 +84,8 @@ pub struct Peers {
     first_incarnation: Incarnation,
     /// Time at which this node last began a new incarnation.
     renewed_at: Option<Duration>,
+    /// Time at which this node begins a new incarnation, because this one was declared down.
+    renewal_due: Option<Duration>,
     /// Time of the latest step.
     now: Duration,
     roster: Roster,
@@ -114,6 +116,7 @@ impl Peers {
             profile: Profile::default(),
             first_incarnation: me.incarnation,
             renewed_at: None,
+            renewal_due: None,
             swim: None,
             me,
             now: Duration::ZERO,
@@ -247,6 +250,7 @@ impl Peers {
     }
 
     fn run_due(&mut self, cx: &mut StepContext) {
+        self.renew_if_due(cx);
         let due = self.heartbeats.due(cx.now);
         for link in due.quiet {
             if let Some(peer) = self.linked_by(link) {
@@ -287,7 +291,8 @@ impl Peers {
         let ends = self.roster.linked().filter_map(|(_, _, link)| link.ends_at);
         let heartbeat = self.heartbeats.next_wakeup();
         let swim = self.swim.as_ref().and_then(Swim::next_wakeup);
-        handshakes.chain(forget).chain(dial_at).chain(ends).chain(heartbeat).chain(swim).min()
+        let timers = [heartbeat, swim, self.renewal_due].into_iter().flatten();
+        handshakes.chain(forget).chain(dial_at).chain(ends).chain(timers).min()
     }
 
     /// Records that data was received over a link. Returns whether the link had been quiet.

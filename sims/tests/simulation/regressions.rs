@@ -85,3 +85,11 @@ fn a_leader_that_leaves_keeps_no_task_of_openraft() {
         vec![(868, Fault::Blackhole { a: 0, b: 1 }), (1258, Fault::Leave { node: 0, down_ms: 1 })];
     holds("ownership", 542, Some(faults));
 }
+
+#[cfg(feature = "command")]
+#[test]
+fn an_incarnation_that_links_while_a_refusal_of_the_former_one_travels_becomes_a_member() {
+    for seed in [27902, 30482] {
+        holds("ownership", seed, None);
+    }
+}

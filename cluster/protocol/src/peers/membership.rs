@@ -54,11 +54,28 @@ impl Peers {
         // These members may be alive, although others declared them down. Dial them, so that they
         // learn it and can continue as new incarnations.
         for member in output.first_seen_down {
+            self.unlink_ended(cx, &member.node);
             self.learn_of(cx, &member);
         }
         if output.is_declared_down {
+            // The failure detector reports this only once, and then stops working. So if it is too
+            // early for another incarnation, the node has to come back to it.
+            self.renewal_due = Some(self.earliest_renewal());
+            self.renew_if_due(cx);
+        }
+    }
+
+    /// Begins a new incarnation if this one was declared down and the pause has passed.
+    pub(super) fn renew_if_due(&mut self, cx: &mut StepContext) {
+        if self.renewal_due.is_some_and(|at| at <= cx.now) {
             self.renew(cx, self.me.incarnation);
         }
+    }
+
+    /// Returns the earliest time for another incarnation. The rate is limited to that of repeated
+    /// dials, since a claim that this node is down may be false.
+    fn earliest_renewal(&self) -> Duration {
+        self.renewed_at.map_or(Duration::ZERO, |at| at.saturating_add(self.config.backoff_max))
     }
 
     fn link_with(&self, node: &NodeId) -> Option<LinkId> {
@@ -75,18 +92,21 @@ impl Peers {
     }
 
     fn member_changed(&mut self, cx: &mut StepContext, event: MemberEvent) {
-        let node = event.member.node.clone();
         if event.state.is_over() {
-            if let Some(link) = self.link_with(&node) {
-                self.end_link_of_ended_peer(cx, &node.name, link);
-            } else if self.is_accepting_link(&node) {
-                // Otherwise the link could still come up, with an incarnation that has ended.
-                self.end_link(cx, &node.name, LinkEnd::Down);
-            }
+            self.unlink_ended(cx, &event.member.node);
         } else {
             self.learn_of(cx, &event.member);
         }
         cx.outputs.push(PeersOutput::Member(event));
+    }
+
+    /// Ends any link with an incarnation that has ended, also one that is still being opened.
+    fn unlink_ended(&mut self, cx: &mut StepContext, node: &NodeId) {
+        if let Some(link) = self.link_with(node) {
+            self.end_link_of_ended_peer(cx, &node.name, link);
+        } else if self.is_accepting_link(node) {
+            self.end_link(cx, &node.name, LinkEnd::Down);
+        }
     }
 
     /// Ends the link with a peer that has ended. If data still arrives on the link, it ends only
@@ -201,7 +221,8 @@ impl Peers {
         }
         // Use the latest known incarnation of the peer, even if this node was never linked with it.
         let latest = |peer: &Peer| peer.reported_incarnation.max(peer.incarnation);
-        let known = self.roster.peers.get(by).and_then(latest);
+        // A link is younger than the dial, so the refusal may be from an earlier incarnation.
+        let known = self.roster.peers.get(by).filter(|peer| peer.link.is_none()).and_then(latest);
         if let Some(incarnation) = known {
             let by = NodeId { name: by.clone(), incarnation };
             self.swim(cx, |swim, now| swim.end(now, &by, false));
@@ -248,9 +269,7 @@ impl Peers {
     /// Begins a new incarnation, later than `over`. Closes all links and forgets which members were
     /// down, as a restart does.
     fn renew(&mut self, cx: &mut StepContext, over: Incarnation) {
-        // Limit the rate to that of repeated dials, since the claim may be false.
-        let pause = self.config.backoff_max;
-        if self.renewed_at.is_some_and(|at| cx.now < at.saturating_add(pause)) {
+        if cx.now < self.earliest_renewal() {
             return;
         }
         self.renewed_at = Some(cx.now);
@@ -271,6 +290,7 @@ impl Peers {
         let next = over.max(self.me.incarnation).0.saturating_add(1).max(clock);
         self.me.incarnation = Incarnation(next);
         self.swim = None;
+        self.renewal_due = None;
         cx.outputs.push(PeersOutput::Renewed { me: self.me.clone() });
     }
 }

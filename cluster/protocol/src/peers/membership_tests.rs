@@ -347,3 +347,50 @@ fn an_invalid_packet_or_one_with_another_sender_ends_its_link() {
         assert!(matches!(&outputs[0], PeersOutput::Close { why: LinkEnd::Violation(_), .. }));
     }
 }
+
+#[test]
+fn a_link_ends_if_the_first_report_about_its_peer_says_that_it_is_down() {
+    let mut harness = Harness::new();
+    harness.accept_link(node("b", 1), 6);
+    harness.accept_link(node("z", 1), 7);
+    harness.gossip(6, &[(node("z", 1), foca::State::Down)]);
+    for _ in 0..3 {
+        harness.step(PeersInput::Heard { link: LinkId(7) });
+        harness.pass(secs(1));
+    }
+    assert!(!harness.is_linked_by("z", LinkId(7)));
+}
+
+#[test]
+fn a_late_refusal_does_not_end_an_incarnation_that_has_linked_since() {
+    let mut harness = Harness::new();
+    harness.accept_link(node("b", 1), 6);
+    harness.accept_link(node("a", 1), 7);
+    harness.gossip(7, &[]);
+    let outputs = harness.step(PeersInput::LinkDown { link: LinkId(7), why: broken() });
+    let outputs = if dials(&outputs).is_empty() { harness.wake() } else { outputs };
+    let (link, ..) = dialled(&outputs);
+    harness.accept_link(node("a", 2), 8);
+    let side = Side { linked: 0, first: "a".parse().unwrap() };
+    let refusal = Refusal::Over(Over { life: Incarnation(5), side });
+    harness.step(PeersInput::DialRefused { link, by: "a".parse().unwrap(), refusal });
+    harness.gossip(8, &[]);
+    assert_eq!(harness.member("a"), Some(MemberState::Alive));
+}
+
+#[test]
+fn a_node_that_is_declared_down_twice_in_a_row_begins_the_second_incarnation_after_a_pause() {
+    let mut harness = Harness::new();
+    harness.accept_link(node("a", 1), 7);
+    harness.gossip(7, &[(node(ME, 5), foca::State::Down)]);
+    let renewed = harness.peers.view().me;
+    harness.accept_link(node("a", 1), 8);
+    harness.gossip(8, &[(renewed.clone(), foca::State::Down)]);
+    harness.pass(secs(4));
+    assert_eq!(harness.peers.view().me, renewed);
+    harness.pass(secs(1));
+    let again = harness.peers.view().me;
+    assert!(again.incarnation > renewed.incarnation);
+    harness.pass(secs(20));
+    assert_eq!(harness.peers.view().me, again);
+}
