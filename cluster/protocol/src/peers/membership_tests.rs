@@ -327,9 +327,10 @@ fn a_node_begins_at_most_one_new_incarnation_per_maximum_backoff() {
     let mut incarnations = 0;
     for round in 0..100 {
         harness.now = Duration::from_millis(100 * round);
+        let mut outputs = harness.step(PeersInput::Tick);
         let (me, link) = (harness.peers.me.clone(), 100 + round);
         harness.accept_link(node("a", round + 1), link);
-        let outputs = harness.gossip(link, &[(me, foca::State::Down)]);
+        outputs.extend(harness.gossip(link, &[(me, foca::State::Down)]));
         incarnations +=
             outputs.iter().filter(|it| matches!(it, PeersOutput::Renewed { .. })).count();
     }
