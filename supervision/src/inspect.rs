@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::{Intensity, SupervisorRef, SupervisorSnapshot};
+use crate::{Backoff, Intensity, SupervisorRef, SupervisorSnapshot};
 
 /// Number of failures that a tree remembers.
 const INCIDENTS_MAX: usize = 64;
@@ -18,6 +18,8 @@ const TEXT_BYTES_MAX: usize = 512;
 pub struct Outline {
     /// The supervisor, and the selected children in their start order.
     pub supervisor: SupervisorSnapshot,
+    /// The back-off of each selected child, in the same order.
+    pub backoffs: Vec<Backoff>,
     /// The running supervisors among the selected children.
     pub below: Vec<SupervisorRef>,
     /// Number of restarts that count against the intensity now.

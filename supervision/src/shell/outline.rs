@@ -35,9 +35,18 @@ impl Shell {
             others_not_running -= u64::from(child.state() != State::Up);
             others_restarts -= child.restarts();
         }
+        let backoffs = selected.iter().map(|(id, _)| self.members[id].spec.rules.backoff).collect();
         let supervisor = self.snapshot_of(&mut selected.into_iter(), beginning);
         let restarts_used = self.engine.restarts_used(self.now());
-        Outline { supervisor, below, restarts_used, others, others_not_running, others_restarts }
+        Outline {
+            supervisor,
+            backoffs,
+            below,
+            restarts_used,
+            others,
+            others_not_running,
+            others_restarts,
+        }
     }
 
     /// Records the last failure of a child.
