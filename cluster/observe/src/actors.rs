@@ -1,6 +1,5 @@
 //! The passes over all actors of this node, and their pace.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -9,6 +8,7 @@ use umbel_actors::inspect::{ActorReading, Census};
 use crate::observer::Observer;
 use crate::rules;
 use crate::schema::{Actor, Data, Kind, Request};
+use crate::sorted::SortedMap;
 use crate::text::{clean, millis, short_type};
 
 /// The rest after a pass as a multiple of its duration, while an operator watches.
@@ -142,9 +142,9 @@ impl Observer {
                 return;
             }
         }
-        let (pass, mut seen) = (self.pass(None).await, BTreeSet::new());
+        let (pass, mut seen) = (self.pass(None).await, SortedMap::default());
         let troubled = pass.census.actors().filter(|it| {
-            it.waiting > 0 && (it.senders > 0 || it.busy_ms > 0) && seen.insert(it.id)
+            it.waiting > 0 && (it.senders > 0 || it.busy_ms > 0) && seen.insert(it.id, ())
         });
         let findings = troubled
             .filter_map(|actor| rules::actor(&pass.row(&self.me, actor)))

@@ -1,10 +1,10 @@
 //! The answer for the whole cluster, merged from the parts of all nodes.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join, join_all};
+use futures_util::future::{BoxFuture, join};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep_until};
@@ -13,6 +13,7 @@ use crate::history::FINE_MAX;
 use crate::observed::Peering;
 use crate::observer::Observer;
 use crate::schema::{Answer, Data, Missing, Request, SMALL_CLUSTER, Time};
+use crate::sorted::SortedMap;
 use crate::text::{clean, clean_within, count, millis, span};
 use crate::{actors, members, rules};
 
@@ -32,7 +33,7 @@ pub(crate) struct Round {
     began: Instant,
     at: Time,
     overview: OnceCell<Collected>,
-    lines: Mutex<BTreeMap<Vec<u8>, Line>>,
+    lines: Mutex<SortedMap<Vec<u8>, Line>>,
 }
 
 /// Sorts rows by a rank, the highest first, and then by a name.
@@ -113,7 +114,7 @@ impl Observer {
             let shared = {
                 let mut lines = round.lines.lock();
                 (lines.len() < REQUESTS_MAX || lines.contains_key(line))
-                    .then(|| lines.entry(line.to_vec()).or_default().clone())
+                    .then(|| lines.or_default(line.to_vec()).clone())
             };
             let Some(shared) = shared else {
                 sleep_until(round.began + ROUND).await;
@@ -169,7 +170,7 @@ impl Observer {
                 .collect();
         }
         let has_question = !theirs.kinds.is_empty() || !request.node.is_empty();
-        let (theirs, mut asked) = (&theirs, Vec::<BoxFuture<'_, (&str, Data)>>::new());
+        let (theirs, asked) = (&theirs, FuturesUnordered::<BoxFuture<'_, (&str, Data)>>::new());
         for link in
             peering.links.iter().filter(|link| has_question && is_wanted(link.peer.name.as_str()))
         {
@@ -186,7 +187,8 @@ impl Observer {
         if is_wanted(&self.me) {
             asked.push(Box::pin(async { (self.me.as_str(), self.local(request).await) }));
         }
-        let (mut parts, (mut data, mut missing)) = (join_all(asked).await, Collected::default());
+        let (mut parts, (mut data, mut missing)) =
+            (asked.collect::<Vec<_>>().await, Collected::default());
         sort(&mut parts, |(node, _)| ([0; 3], node));
         for (node, part) in parts {
             match part.refused {
@@ -243,7 +245,7 @@ impl Observer {
             (self.uptime_ms() / 1000 + FINE_MAX as u64, &mut self.state.lock().cluster_rates);
         rates.retain(|second, _| now - second < FINE_MAX as u64);
         for (sum, second) in sums.into_iter().zip((0..=now).rev()) {
-            rates.entry(second).or_insert(sum);
+            rates.or_insert(second, sum);
         }
         let mut known: Vec<_> =
             (0..=now).rev().map_while(|second| rates.get(&second).copied()).collect();

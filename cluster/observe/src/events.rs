@@ -1,8 +1,9 @@
 //! The latest events of a node.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use crate::schema::{Data, Event, Request, Severity, Time};
+use crate::sorted::SortedMap;
 use crate::text::{clean, count};
 
 const EVENTS_MAX: usize = 4096;
@@ -21,7 +22,7 @@ pub(crate) struct Events {
     /// The number before the first event. It is the start time, so numbers grow over restarts.
     origin: u64,
     last: u64,
-    bursts: BTreeMap<&'static str, u64>,
+    bursts: SortedMap<&'static str, u64>,
 }
 
 struct Kept {
@@ -41,7 +42,7 @@ impl Events {
             bytes: 0,
             origin,
             last: origin,
-            bursts: BTreeMap::new(),
+            bursts: SortedMap::default(),
         }
     }
 
@@ -52,7 +53,7 @@ impl Events {
         (kind, severity): (&'static str, Severity),
         words: [&str; 3],
     ) {
-        let burst = self.bursts.entry(kind).or_default();
+        let burst = self.bursts.or_default(kind);
         *burst += 1;
         if *burst > BURST_MAX && !["member", "operator"].contains(&kind) {
             return;

@@ -3,7 +3,6 @@
 //! They travel on the control lane, so a full data lane does not hide its own cause. A packet is a
 //! tag, the number of the question in eight bytes, and JSON.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,6 +14,7 @@ use umbel_protocol::NodeId;
 
 use crate::observer::Observer;
 use crate::schema::{ANSWER_BYTES_MAX, Data, Request};
+use crate::sorted::SortedMap;
 
 const QUESTION: u8 = 1;
 const PART: u8 = 2;
@@ -30,7 +30,7 @@ type Question = (NodeId, u64, Vec<u8>);
 pub(crate) struct Exchange {
     questions: mpsc::Sender<Question>,
     next: AtomicU64,
-    awaited: Mutex<BTreeMap<u64, Awaited>>,
+    awaited: Mutex<SortedMap<u64, Awaited>>,
 }
 
 struct Awaited {

@@ -25,6 +25,7 @@ mod sample;
 pub mod schema;
 #[cfg(unix)]
 mod socket;
+mod sorted;
 mod streak;
 pub mod text;
 mod trees;

@@ -1,6 +1,6 @@
 //! The links of this node, with the memory of those that have ended.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -9,6 +9,7 @@ use umbel_protocol::{LinkEnd, NodeName, PeerState};
 use crate::observed::Peering;
 use crate::observer::Observer;
 use crate::schema::Link;
+use crate::sorted::SortedMap;
 use crate::text::{clean, millis};
 
 /// Number of samples of silence that are kept for each peer.
@@ -16,7 +17,7 @@ const SILENCES_MAX: usize = 60;
 
 /// The peers that this node was linked with, for as long as the node knows them.
 #[derive(Default)]
-pub(crate) struct Contacts(BTreeMap<NodeName, Contact>);
+pub(crate) struct Contacts(SortedMap<NodeName, Contact>);
 
 #[derive(Default)]
 struct Contact {
@@ -38,16 +39,17 @@ impl Contacts {
             LinkEnd::Parted(why) if why.as_str().contains("certificate") => "rejected",
             _ => "closed",
         };
-        let (contact, now) = (self.0.entry(peer.clone()).or_default(), Instant::now());
+        let (contact, now) = (self.0.or_default(peer.clone()), Instant::now());
         contact.heard_at = contact.heard_at.filter(|_| state == "silent").or(Some(now));
         (contact.ended, contact.sent_bytes) = (Some((now, state)), 0);
     }
 
     pub(crate) fn sample(&mut self, peering: &Peering, elapsed: Duration) {
-        let known: BTreeSet<_> = peering.view.peers.iter().map(|peer| &peer.name).collect();
-        self.0.retain(|name, _| known.contains(name));
+        let mut known = SortedMap::default();
+        known.extend(peering.view.peers.iter().map(|peer| (&peer.name, ())));
+        self.0.retain(|name, _| known.contains_key(&name));
         for link in &peering.links {
-            let contact = self.0.entry(link.peer.name.clone()).or_default();
+            let contact = self.0.or_default(link.peer.name.clone());
             let sent = link.sent_bytes.saturating_sub(contact.sent_bytes);
             contact.bytes_per_second = sent * 1000 / millis(elapsed).max(1);
             (contact.heard_at, contact.sent_bytes) = (Some(link.heard_at), link.sent_bytes);
@@ -72,7 +74,7 @@ impl Observer {
     /// Returns a row for each peer that this node is, was, or should be linked with.
     pub(crate) fn links(&self, peering: &Peering) -> Vec<Link> {
         let Peering { view, now, links } = peering;
-        let (mut readings, mut members) = (BTreeMap::new(), BTreeMap::new());
+        let (mut readings, mut members) = (SortedMap::default(), SortedMap::default());
         readings.extend(links.iter().map(|link| (&link.peer.name, link)));
         members.extend(view.members.iter().map(|it| (&it.member.node.name, it)));
         let (state, mut rows) = (self.state.lock(), Vec::new());

@@ -1,12 +1,11 @@
 //! The table of members, from the accounts of all nodes.
 
-use std::collections::BTreeMap;
-
 use crate::collect::sort;
 use crate::local::member;
 use crate::observed::Peering;
 use crate::rules::{Standing, Witnesses};
 use crate::schema::{Data, Heard, Member, Missing, SMALL_CLUSTER, Time};
+use crate::sorted::SortedMap;
 use crate::text::{count, some};
 
 /// Largest cluster whose matrix of links fits into an answer.
@@ -84,7 +83,7 @@ pub(crate) fn complete(data: &mut Data, missing: &[Missing], (peering, now): (&P
 }
 
 fn draw_traffic(rows: &mut [Member], data: &Data) {
-    let mut places = BTreeMap::new();
+    let mut places = SortedMap::default();
     places.extend(rows.iter().zip(0..).map(|(row, at)| (row.node.as_str(), at)));
     let blank = |row: &Member| vec![if row.state == "down" { b'x' } else { b' ' }; rows.len()];
     let mut cells: Vec<_> = rows.iter().map(blank).collect();

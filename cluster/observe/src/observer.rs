@@ -1,6 +1,5 @@
 //! The observer: its state, its task, and the changes that its node reports to it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
@@ -25,6 +24,7 @@ use crate::observed::{NodeFacts, ObservedNode};
 use crate::options::Observe;
 use crate::sample::Sampler;
 use crate::schema::{Finding, Letter, Severity, Time};
+use crate::sorted::SortedMap;
 use crate::streak::{Held, Streak};
 use crate::text::millis;
 use crate::trees::Failures;
@@ -59,14 +59,14 @@ pub(crate) struct State {
     pub(crate) pass: Arc<Pass>,
     pub(crate) actor_findings: Held,
     pub(crate) findings: Vec<Finding>,
-    pub(crate) unhealthy: BTreeSet<EntryKey>,
+    pub(crate) unhealthy: SortedMap<EntryKey, ()>,
     /// The rows of dead letters, by receiver, type and reason.
     pub(crate) letters: Vec<(Letter, Streak)>,
     /// The rate of all nodes, by the second of this node's uptime.
-    pub(crate) cluster_rates: BTreeMap<u64, u64>,
+    pub(crate) cluster_rates: SortedMap<u64, u64>,
     pub(crate) asked_at: Option<Instant>,
     pub(crate) is_asked_to_leave: bool,
-    suspects: BTreeSet<NodeId>,
+    suspects: SortedMap<NodeId, ()>,
 }
 
 /// Removes the socket when the observer's task ends or is dropped.
@@ -150,12 +150,12 @@ impl Observer {
             pass: Pass::none().into(),
             actor_findings: Held::default(),
             findings: Vec::new(),
-            unhealthy: BTreeSet::new(),
+            unhealthy: SortedMap::default(),
             letters: Vec::new(),
-            cluster_rates: BTreeMap::new(),
+            cluster_rates: SortedMap::default(),
             asked_at: None,
             is_asked_to_leave: false,
-            suspects: BTreeSet::new(),
+            suspects: SortedMap::default(),
         };
         let observer = Arc::new(Self {
             node,
@@ -201,14 +201,14 @@ impl Observer {
     /// Records a change of the membership.
     pub fn member_changed(&self, event: &MemberEvent) {
         let (node, state) = (&event.member.node, &mut *self.state.lock());
-        let was_suspect = state.suspects.remove(node);
+        let was_suspect = state.suspects.remove(node).is_some();
         let (severity, text, reason) = match event.state {
             MemberState::Joining => return,
             MemberState::Alive if was_suspect => (Severity::Normal, "is heard again", ""),
             MemberState::Alive => (Severity::Normal, "joined", ""),
             MemberState::Suspect => {
-                state.suspects.retain(|other| other.name != node.name);
-                state.suspects.insert(node.clone());
+                state.suspects.retain(|other, ()| other.name != node.name);
+                state.suspects.insert(node.clone(), ());
                 (Severity::Warning, "is suspect", "")
             }
             MemberState::Down => (Severity::Critical, "is down", "no node hears it"),
@@ -243,7 +243,7 @@ impl Observer {
         let mut state = self.state.lock();
         state.unhealthy.remove(&event.key);
         if severity == Severity::Warning && state.unhealthy.len() < UNHEALTHY_MAX {
-            state.unhealthy.insert(event.key.clone());
+            state.unhealthy.insert(event.key.clone(), ());
         }
         state.events.push(self.now(), ("registry", severity), [event.key.name.as_str(), text, ""]);
     }

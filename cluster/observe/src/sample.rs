@@ -1,6 +1,5 @@
 //! The sample that a node takes of itself once a second, watched or not.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,6 +11,7 @@ use crate::observer::Observer;
 use crate::process;
 use crate::rules::{self, PER_RULE_MAX};
 use crate::schema::{Figures, Finding, Letter, Link, Severity};
+use crate::sorted::SortedMap;
 use crate::streak::{Held, Streak};
 use crate::text::{clean, count, millis, short_type};
 
@@ -36,11 +36,11 @@ pub(crate) struct Sampler {
     cpu_ms: Option<u64>,
     pause: Option<(Instant, u64)>,
     certificate_end: Option<Duration>,
-    refusals: BTreeMap<&'static str, Streak>,
-    losses: BTreeMap<String, Streak>,
-    modules: BTreeMap<String, u64>,
+    refusals: SortedMap<&'static str, Streak>,
+    losses: SortedMap<String, Streak>,
+    modules: SortedMap<String, u64>,
     held: Held,
-    rules_seen: BTreeSet<String>,
+    rules_seen: SortedMap<String, ()>,
 }
 
 impl Sampler {
@@ -53,11 +53,11 @@ impl Sampler {
             cpu_ms: None,
             pause: None,
             certificate_end: None,
-            refusals: BTreeMap::new(),
-            losses: BTreeMap::new(),
-            modules: BTreeMap::new(),
+            refusals: SortedMap::default(),
+            losses: SortedMap::default(),
+            modules: SortedMap::default(),
             held: Held::default(),
-            rules_seen: BTreeSet::new(),
+            rules_seen: SortedMap::default(),
         }
     }
 
@@ -83,14 +83,15 @@ impl Sampler {
         let mut conditions = observer.sample_trees().await;
         conditions.extend(rules::alone(me, &peering.view.seeds, &links));
         conditions.extend(self.sample_views());
-        let unhealthy: BTreeSet<_> = observer
+        let mut unhealthy: Vec<_> = observer
             .state
             .lock()
             .unhealthy
-            .iter()
+            .keys()
             .take(PER_RULE_MAX)
             .map(|key| clean(key.name.as_str()))
             .collect();
+        unhealthy.dedup();
         conditions.extend(unhealthy.iter().map(|name| rules::unhealthy(me, name)));
         self.held.sample(observer.now(), conditions);
 
@@ -191,7 +192,7 @@ impl Sampler {
             }
         }
         for (name, instance) in
-            self.modules.iter().filter(|(name, it)| before.get(*name) != Some(it))
+            self.modules.iter().filter(|(name, it)| before.get(name) != Some(it))
         {
             observer.record(
                 ("module", Severity::Normal),
@@ -209,7 +210,7 @@ impl Sampler {
         let observer = self.observer.clone();
         let (me, now_ms, mut findings) = (observer.me.as_str(), observer.uptime_ms(), Vec::new());
         for (cause, total, text) in observer.node.refusals() {
-            let streak = self.refusals.entry(cause).or_default();
+            let streak = self.refusals.or_default(cause);
             streak.sample(now_ms, total);
             findings.extend(
                 streak.growth(now_ms).and_then(|times| rules::refused(me, cause, (&text, times))),
@@ -217,17 +218,17 @@ impl Sampler {
         }
         findings.truncate(1);
 
-        let mut totals = BTreeMap::<String, u64>::new();
+        let mut totals = SortedMap::<String, u64>::default();
         for topic in
             observer.node.topics(TOPICS_MAX).iter().chain(&observer.system.read_topics(TOPICS_MAX))
         {
             if topic.lost > 0 {
-                *totals.entry(clean(&topic.name)).or_default() += topic.lost;
+                *totals.or_default(clean(&topic.name)) += topic.lost;
             }
         }
         self.losses.retain(|topic, _| totals.contains_key(topic));
         for (topic, lost) in totals {
-            self.losses.entry(topic).or_default().sample(now_ms, lost);
+            self.losses.or_default(topic).sample(now_ms, lost);
         }
         let losing = self
             .losses
@@ -312,9 +313,9 @@ impl Sampler {
         gauge!("umbel_actors").set(figures.actors as f64);
         gauge!("umbel_mailbox_waiting").set(figures.waiting as f64);
         counter!("umbel_restarts_total").absolute(figures.failures);
-        self.rules_seen.insert("node_paused".to_owned());
-        self.rules_seen.extend(findings.iter().map(|finding| finding.rule.clone()));
-        for rule in &self.rules_seen {
+        self.rules_seen.insert("node_paused".to_owned(), ());
+        self.rules_seen.extend(findings.iter().map(|finding| (finding.rule.clone(), ())));
+        for rule in self.rules_seen.keys() {
             gauge!("umbel_attention", "rule" => rule.clone())
                 .set(findings.iter().filter(|it| it.rule == *rule).count() as f64);
         }

@@ -1,9 +1,8 @@
 //! The rules that compare the accounts of several nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use crate::collect::sort;
 use crate::schema::{Data, Finding, Link, Missing, Time};
+use crate::sorted::SortedMap;
 use crate::text::{count, list, quoted, some, span};
 
 /// Time that a node gets to complete its links, and a link to be dialled again: two samples.
@@ -30,8 +29,8 @@ pub(crate) enum Standing {
 
 impl<'a> Witnesses<'a> {
     pub(crate) fn of(data: &'a Data) -> Vec<Self> {
-        let mut by_peer = BTreeMap::<&str, Vec<_>>::new();
-        data.links.iter().for_each(|link| by_peer.entry(&link.to).or_default().push(link));
+        let mut by_peer = SortedMap::<&str, Vec<_>>::default();
+        data.links.iter().for_each(|link| by_peer.or_default(&link.to).push(link));
         let has_answered = |node| data.members.iter().any(|member| member.node == node);
         by_peer
             .into_iter()
@@ -122,10 +121,12 @@ pub(crate) fn cluster(data: &Data, missing: &[Missing], now: Time) -> Vec<Findin
 
     // A broken link has two ends. Blame the one with more broken links, and report the link once.
     sort(&mut all, |it| ([it.broken().len() as u64, u64::from(!it.has_answered), 0], it.node));
-    let mut explained = BTreeSet::new();
+    let mut explained = SortedMap::<&str, Vec<&str>>::default();
     for seen in all.iter().filter(|it| it.standing() == Standing::Heard) {
         let mut broken = seen.broken();
-        broken.retain(|link| !explained.contains(&(&link.to, &link.from)));
+        broken.retain(|link| {
+            explained.get(&*link.from).is_none_or(|deaf| !deaf.contains(&seen.node))
+        });
         let absence =
             missing.iter().find(|it| it.node == seen.node && it.why.starts_with("no answer"));
         // When a node stops, its links fall quiet within a second of each other.
@@ -138,7 +139,7 @@ pub(crate) fn cluster(data: &Data, missing: &[Missing], now: Time) -> Vec<Findin
         };
         let hearing: Vec<_> = seen.links.iter().copied().filter(vouches).collect();
         if !broken.is_empty() && !hearing.is_empty() {
-            explained.extend(broken.iter().map(|link| (&link.from, &link.to)));
+            explained.insert(seen.node, observers(&broken));
             findings.push(Finding {
                 since: now.minus(longest),
                 ..suspect_by_some(seen, &broken, &hearing)
@@ -230,10 +231,10 @@ fn no_answer(seen: &Witnesses<'_>) -> Finding {
 }
 
 fn credit(data: &Data) -> Vec<Finding> {
-    let mut senders = BTreeMap::<_, Vec<&str>>::new();
+    let mut senders = SortedMap::<_, Vec<&str>>::default();
     for link in data.links.iter().filter(|link| link.state == "up") {
         if let Some(actor) = &link.paused_actor {
-            senders.entry((&link.to, actor)).or_default().push(&link.from);
+            senders.or_default((&link.to, actor)).push(&link.from);
         }
     }
     let finding = |((node, id), senders): ((&String, &String), Vec<&str>)| {
@@ -254,9 +255,9 @@ fn credit(data: &Data) -> Vec<Finding> {
 }
 
 fn versions(data: &Data) -> Option<Finding> {
-    let mut nodes = BTreeMap::<&str, Vec<&str>>::new();
+    let mut nodes = SortedMap::<&str, Vec<&str>>::default();
     for member in data.members.iter().filter(|member| !member.version.is_empty()) {
-        nodes.entry(&member.version).or_default().push(&member.node);
+        nodes.or_default(&member.version).push(&member.node);
     }
     let versions: Vec<_> = nodes.keys().copied().collect();
     let evidence = nodes
