@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use umbel_actors::Restart;
 
 use crate::observer::Observer;
@@ -121,7 +122,7 @@ impl Observer {
             ));
         }
         self.record_change(request);
-        let (work, done): (futures_util::future::BoxFuture<'static, _>, _) = match change.as_str() {
+        let (work, done): (BoxFuture<'static, _>, _) = match change.as_str() {
             "leave" => {
                 if !std::mem::replace(&mut self.state.lock().is_asked_to_leave, true) {
                     self.node.leave(LEAVE_AFTER);
@@ -141,7 +142,11 @@ impl Observer {
             },
         };
         // A task of its own, so that a child is never left stopped because the operator went away.
-        outcome(match tokio::time::timeout(CHANGE_WITHIN, tokio::spawn(work)).await {
+        let (finished, result) = tokio::sync::oneshot::channel();
+        tokio::spawn(
+            Box::pin(async move { drop(finished.send(work.await)) }) as BoxFuture<'static, ()>
+        );
+        outcome(match tokio::time::timeout(CHANGE_WITHIN, result).await {
             Ok(Ok(result)) => result.map(|()| format!("{} on {me} was {done}.", clean(name))),
             _ => Err("the change has not finished; follow it with `umbel watch`".to_owned()),
         })

@@ -88,7 +88,7 @@ impl Observer {
     /// Answers a request in JSON as the socket does, with one line of JSON. Answers are reused for a
     /// second.
     pub fn ask<'a>(&'a self, request: &'a str) -> BoxFuture<'a, Arc<str>> {
-        Box::pin(self.answer(request.as_bytes(), "the program"))
+        Box::pin(self.metered(Box::pin(self.answer(request.as_bytes(), "the program"))))
     }
 
     pub(crate) async fn answer(&self, line: &[u8], operator: &str) -> Arc<str> {

@@ -139,7 +139,7 @@ impl Observer {
                 answering.join_next().await;
             }
             let observer = self.clone();
-            answering.spawn(Box::pin(async move {
+            answering.spawn(self.task(Box::pin(async move {
                 let text = match Request::parse(&line) {
                     Ok(request) => observer.local(&request).await.pack(),
                     Err(_) => Data::refusal("older version").pack(),
@@ -151,7 +151,7 @@ impl Observer {
                         break;
                     }
                 }
-            }) as futures_util::future::BoxFuture<'static, ()>);
+            })));
         }
     }
 }

@@ -16,6 +16,7 @@ mod history;
 mod links;
 mod local;
 mod members;
+mod meter;
 mod observed;
 mod observer;
 mod options;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
@@ -41,6 +42,8 @@ pub struct Observer {
     pub(crate) profile: Profile,
     pub(crate) quiet_after: Duration,
     pub(crate) options: Observe,
+    /// The processor time of the observer since the last sample.
+    pub(crate) cost_ns: AtomicU64,
     started: Instant,
     socket: Mutex<Option<PathBuf>>,
     /// The node reports changes while it holds its own locks. So never call the node with this one.
@@ -165,6 +168,7 @@ impl Observer {
             profile,
             quiet_after: peers.quiet_after(),
             options,
+            cost_ns: AtomicU64::new(0),
             started: Instant::now(),
             socket: Mutex::default(),
             state: Mutex::new(state),
@@ -176,7 +180,7 @@ impl Observer {
         observer.record(("member", Severity::Normal), [&observer.me, "started", ""]);
         let (serving, sampler) = (observer.listen(directories), Sampler::new(observer.clone()));
         let running = Running(observer.clone());
-        tokio::spawn(async move {
+        tokio::spawn(observer.task(Box::pin(async move {
             let work = futures_util::future::join3(
                 sampler.run(),
                 running.0.answer_peers(questions),
@@ -187,7 +191,7 @@ impl Observer {
                 _ = end => {}
                 _ = work => {}
             }
-        });
+        })));
         Arc::downgrade(&observer)
     }
 

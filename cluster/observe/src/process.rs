@@ -13,3 +13,14 @@ pub(crate) fn read() -> Option<(u64, u64)> {
 pub(crate) fn read() -> Option<(u64, u64)> {
     None
 }
+
+/// Returns the processor time of this thread in nanoseconds, or 0 if it is unknown.
+pub(crate) fn thread_ns() -> u64 {
+    #[cfg(target_os = "linux")]
+    {
+        let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+        time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+    }
+    #[cfg(not(target_os = "linux"))]
+    0
+}

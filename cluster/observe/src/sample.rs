@@ -1,6 +1,7 @@
 //! The sample that a node takes of itself once a second, watched or not.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use metrics::{counter, gauge};
@@ -122,6 +123,7 @@ impl Sampler {
         let observer = &self.observer;
         let (cpu_ms, memory_bytes) =
             (!observer.options.is_without_socket).then(process::read).flatten().unzip();
+        let cost_ns = observer.cost_ns.swap(0, Ordering::Relaxed);
         let used = cpu_ms.zip(std::mem::replace(&mut self.cpu_ms, cpu_ms));
         let state = observer.state.lock();
         let [actors, rate, waiting] = state.pass.totals();
@@ -136,6 +138,7 @@ impl Sampler {
             cpu_percent: used
                 .map(|(now, before)| now.saturating_sub(before) * 100 / millis(elapsed).max(1)),
             memory_bytes,
+            observer_us: used.map(|_| cost_ns / millis(elapsed).max(1)),
             ..Figures::default()
         }
     }

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
 use rustix::process::{Pid, geteuid, test_kill_process};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -95,10 +94,9 @@ pub(crate) async fn serve(listener: UnixListener, observer: Arc<Observer>) {
                 r#"{"v":1,"kind":"error","error":"the node has too many connections; try again in 10 s"}"#
             }
             Some(user) => {
-                let observer = observer.clone();
-                let talk: BoxFuture<'static, ()> =
-                    Box::pin(async move { drop(converse(stream, &observer, user).await) });
-                connections.spawn(talk);
+                let own = observer.clone();
+                let talk = async move { drop(converse(stream, &own, user).await) };
+                connections.spawn(observer.task(Box::pin(talk)));
                 continue;
             }
         };

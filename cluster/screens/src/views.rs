@@ -51,10 +51,22 @@ pub(crate) fn screen(request: &Request, answer: &Answer) -> Screen {
         at: answer.at,
         totals: totals(data),
         badges: VIEWS.map(|(view, ..)| data.attention.iter().filter(|it| it.view == view).count()),
-        footer: format!("{rights}. Collected by {} at {} UTC.", answer.seen_by, answer.at.clock()),
+        footer: format!(
+            "{rights}. Collected by {} at {} UTC.{}",
+            answer.seen_by,
+            answer.at.clock(),
+            cost(data)
+        ),
         is_demo,
         ..screen
     }
+}
+
+/// Returns a sentence on the highest processor time of an observer, if that is known.
+fn cost(data: &Data) -> String {
+    let most = data.members.iter().filter_map(|it| it.figures.as_ref()?.observer_us).max();
+    let percent = most.map(|us| us.div_ceil(1000) as f64 / 10.0);
+    percent.map(|it| format!(" The busiest observer uses {it:.1} % of a core.")).unwrap_or_default()
 }
 
 /// Returns a screen with a message only. Advice after a semicolon becomes its second line.

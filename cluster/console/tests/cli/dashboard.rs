@@ -37,6 +37,7 @@ fn only_requests_with_the_token_from_a_known_host_and_origin_are_served() {
     let form = "change=restart&name=shop/mail&confirm=shop/mail";
     assert!(http(address, "POST /tools/umbel/change", (&[host, cookie], form)).starts_with("405"));
     until_text(&[r#""data":[{"node":"a""#], || get("api/v1/members", &[host, bearer]));
+    until_text(&["% of a core"], || get("cluster", &[host, cookie]));
     for view in [
         "cluster",
         "tree",

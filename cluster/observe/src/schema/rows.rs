@@ -119,6 +119,8 @@ pub struct Figures {
     pub cpu_percent: Option<u64>,
     /// The resident memory of the process.
     pub memory_bytes: Option<u64>,
+    /// The processor time of the observer's tasks, in microseconds a second.
+    pub observer_us: Option<u64>,
 }
 
 /// A link, as one end sees it.
