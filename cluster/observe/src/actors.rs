@@ -5,6 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use umbel_actors::inspect::{ActorReading, Census};
 
+use crate::members::RATES_MAX;
 use crate::observer::Observer;
 use crate::rules;
 use crate::schema::{Actor, Data, Kind, Request};
@@ -25,6 +26,32 @@ const STEP_MAX: Duration = Duration::from_millis(1);
 
 /// The types of Umbel's own actors begin with one of these.
 const OWN: [&str; 3] = ["umbel_cluster::", "umbel_ractor_cluster::", "umbel_ownership::inbox::"];
+
+/// Number of types whose past rates are kept.
+const CHARTS_MAX: usize = 64;
+
+/// The rates of the types that have handled messages lately, one a second.
+#[derive(Clone, Default)]
+pub(crate) struct KindRates(SortedMap<&'static str, Vec<u64>>);
+
+impl KindRates {
+    pub(crate) fn sample(&mut self, pass: &Pass) {
+        let kinds = &pass.census.kinds;
+        for it in kinds {
+            if it.handled > 0 && self.0.len() < CHARTS_MAX {
+                self.0.or_default(it.kind);
+            }
+        }
+        self.0.retain(|kind, rates| {
+            if rates.len() == RATES_MAX {
+                rates.remove(0);
+            }
+            let found = kinds.binary_search_by_key(kind, |it| it.kind);
+            rates.push(found.map_or(0, |at| pass.rate(kinds[at].handled)));
+            rates.iter().any(|rate| *rate > 0)
+        });
+    }
+}
 
 /// A finished pass.
 pub(crate) struct Pass {
@@ -99,7 +126,7 @@ impl Pass {
         }
     }
 
-    fn data(&self, node: &str, request: &Request) -> Data {
+    fn data(&self, node: &str, request: &Request, past: &KindRates) -> Data {
         let mut data =
             Data { actors: self.top(node, request, request.rows_max()), ..Data::default() };
         for it in self.census.kinds.iter().filter(|it| request.all || !is_own(it.kind)) {
@@ -109,6 +136,7 @@ impl Pass {
                 actors: it.actors,
                 rate: self.rate(it.handled),
                 waiting: it.waiting,
+                rates: past.0.get(it.kind).cloned().unwrap_or_default(),
             });
         }
         data.left_out -= data.actors.len() as u64;
@@ -158,8 +186,11 @@ impl Observer {
     /// Returns the actors for a request. A search is a pass of its own, with the same rest.
     pub(crate) async fn actors(&self, request: &Request) -> Data {
         if request.name.is_empty() {
-            let pass = self.state.lock().pass.clone();
-            return pass.data(&self.me, request);
+            let (pass, past) = {
+                let state = self.state.lock();
+                (state.pass.clone(), state.kind_rates.clone())
+            };
+            return pass.data(&self.me, request, &past);
         }
         // A name that was escaped or cut for display is found by the part before that.
         let prefix = request.name.split(['\\', '…']).next().unwrap_or_default();
@@ -168,6 +199,6 @@ impl Observer {
             tokio::time::sleep_until(last.at + last.cost * 4).await;
             (*searched, *last) = (prefix.to_owned(), self.pass(Some(prefix.to_owned())).await);
         }
-        last.data(&self.me, request)
+        last.data(&self.me, request, &KindRates::default())
     }
 }

@@ -65,6 +65,12 @@ pub(crate) fn arrange(data: &mut Data, request: &Request) {
             sum.actors = sum.actors.saturating_add(next.actors);
             sum.rate = sum.rate.saturating_add(next.rate);
             sum.waiting = sum.waiting.saturating_add(next.waiting);
+            if next.rates.len() > sum.rates.len() {
+                std::mem::swap(&mut next.rates, &mut sum.rates);
+            }
+            for (sum, rate) in sum.rates.iter_mut().rev().zip(next.rates.iter().rev()) {
+                *sum = sum.saturating_add(*rate);
+            }
         }
         next.kind == sum.kind
     });

@@ -11,8 +11,8 @@ use crate::text::{count, some};
 /// Largest cluster whose matrix of links fits into an answer.
 const MATRIX_MAX: usize = 200;
 
-/// Number of seconds in a member's small chart.
-const RATES_MAX: usize = 40;
+/// Number of seconds in a small chart.
+pub(crate) const RATES_MAX: usize = 40;
 
 /// Adds the members that did not answer, and the state of each.
 pub(crate) fn complete(data: &mut Data, missing: &[Missing], (peering, now): (&Peering, Time)) {

@@ -14,7 +14,7 @@ use umbel_protocol::{
     ReplicaEventKind,
 };
 
-use crate::actors::Pass;
+use crate::actors::{KindRates, Pass};
 use crate::change::Director;
 use crate::collect::Round;
 use crate::events::Events;
@@ -60,6 +60,7 @@ pub(crate) struct State {
     pub(crate) contacts: Contacts,
     pub(crate) failures: Failures,
     pub(crate) pass: Arc<Pass>,
+    pub(crate) kind_rates: KindRates,
     pub(crate) actor_findings: Held,
     pub(crate) findings: Vec<Finding>,
     pub(crate) unhealthy: SortedMap<EntryKey, ()>,
@@ -151,6 +152,7 @@ impl Observer {
             contacts: Contacts::default(),
             failures: Failures::default(),
             pass: Pass::none().into(),
+            kind_rates: KindRates::default(),
             actor_findings: Held::default(),
             findings: Vec::new(),
             unhealthy: SortedMap::default(),

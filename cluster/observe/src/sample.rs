@@ -147,6 +147,7 @@ impl Sampler {
     fn keep(&self, figures: Figures, mut findings: Vec<Finding>) {
         let (now, state) = (figures.at, &mut *self.observer.state.lock());
         state.history.push(figures);
+        state.kind_rates.sample(&state.pass);
         state.events.end_bursts(now);
         for new in &mut findings {
             let old = state.findings.iter().find(|old| old.is_same(new));

@@ -4,6 +4,7 @@ use std::borrow::Borrow;
 
 /// An ordered map for at most a few thousand entries. The observer has some twenty types of maps,
 /// and a `BTreeMap` for each was a large part of its compile time.
+#[derive(Clone)]
 pub(crate) struct SortedMap<K, V>(Vec<(K, V)>);
 
 impl<K, V> Default for SortedMap<K, V> {

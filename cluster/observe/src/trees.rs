@@ -111,7 +111,7 @@ impl Walk<'_> {
                 ..Child::default()
             };
             self.push(row);
-            for child in &seen.children {
+            for (child, backoff) in seen.children.iter().zip(&outline.backoffs) {
                 let name = clean(&child.name);
                 let row = Child {
                     path: format!("{}/{name}", blank.path),
@@ -121,6 +121,8 @@ impl Walk<'_> {
                     state: child.state.to_string(),
                     for_ms: millis(child.state_for),
                     restart: format!("{:?}", child.restart).to_lowercase(),
+                    backoff_first_ms: millis(backoff.ceiling(1)),
+                    backoff_max_ms: millis(backoff.ceiling(u32::MAX)),
                     restarts: child.restarts,
                     waiting: child.mailbox.map(|waiting| waiting as u64),
                     last_failure: child.last_failure.as_deref().map(clean),

@@ -183,6 +183,10 @@ pub struct Child {
     pub for_ms: u64,
     /// `permanent`, `transient` or `temporary`.
     pub restart: String,
+    /// The longest delay before the first restart.
+    pub backoff_first_ms: u64,
+    /// The longest delay before any restart.
+    pub backoff_max_ms: u64,
     /// Number of restarts.
     pub restarts: u64,
     /// Number of recorded failures in the last minute.
@@ -241,6 +245,9 @@ pub struct Kind {
     pub rate: u64,
     /// Number of messages in their mailboxes.
     pub waiting: u64,
+    /// The rate in each of the last seconds, up to now. It is empty for an idle type.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub rates: Vec<u64>,
 }
 
 /// A registered actor.

@@ -30,6 +30,7 @@ fn highest(values: &[u64]) -> u64 {
 
 pub(super) fn small(chart: &Chart) -> String {
     match chart {
+        Chart::Rates(rates) if rates.is_empty() => String::new(),
         Chart::Rates(rates) => {
             let (frame, shapes) = curve(rates, 40, highest(rates));
             format!(r#"<svg class="rates" {frame}>{shapes}</svg>"#)

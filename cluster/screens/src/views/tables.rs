@@ -98,10 +98,16 @@ fn all_actors(request: &Request, answer: &Answer) -> Screen {
     let figures = data.members.iter().filter_map(|member| member.figures.as_ref());
     let age = figures.map(|it| it.counted_ms_ago).max().unwrap_or(0).saturating_add(1000);
     let mut kinds = data.kinds.iter().map(|it| Row {
-        cells: vec![text(&it.kind), figure(it.actors), figure(it.rate), figure(it.waiting)],
+        cells: vec![
+            text(&it.kind),
+            figure(it.actors),
+            chart(Chart::Rates(it.rates.clone())),
+            figure(it.rate),
+            figure(it.waiting),
+        ],
         ..Row::default()
     });
-    let kinds = Section::table("By kind", "Kind|>Actors|>Handled/s|>Waiting", &mut kinds)
+    let kinds = Section::table("By kind", "Kind|>Actors||>Handled/s|>Waiting", &mut kinds)
         .noted(&count(data.kinds.len() as u64, "kind"));
     let orders =
         [("Longest queues", ""), ("Highest rates", "rate"), ("Longest in one message", "stuck")];

@@ -102,6 +102,15 @@ fn budget(supervisor: &Child) -> Option<Cell> {
     Some(Cell { chart: Some(Chart::Meter(used, max)), ..tone.text(&words) })
 }
 
+fn backoff(child: &Child) -> String {
+    let delay = |ms| if ms < 1000 { format!("{ms} ms") } else { span(ms) };
+    match (child.backoff_first_ms, child.backoff_max_ms) {
+        (_, 0) => "none".to_owned(),
+        (first, max) if first == max => delay(max),
+        (first, max) => format!("at most {}, doubling to {}", delay(first), delay(max)),
+    }
+}
+
 pub(super) fn facts(data: &Data, at: usize) -> Section {
     let child = &data.tree[at];
     let parent = data.tree[..at].iter().rfind(|row| row.depth < child.depth);
@@ -115,6 +124,7 @@ pub(super) fn facts(data: &Data, at: usize) -> Section {
             (child.depth > 0)
                 .then(|| text(&format!("{}; {} so far", child.restart, number(child.restarts)))),
         ),
+        ("Back-off", (child.depth > 0).then(|| text(&backoff(child)))),
         ("Budget", budget(child).or_else(|| budget(parent?))),
         ("Mailbox", child.waiting.map(|waiting| text(&count(waiting, "message")))),
         ("Last failure", child.last_failure.as_deref().map(text)),
