@@ -174,10 +174,8 @@ impl Observer {
         let troubled = pass.census.actors().filter(|it| {
             it.waiting > 0 && (it.senders > 0 || it.busy_ms > 0) && seen.insert(it.id, ())
         });
-        let findings = troubled
-            .filter_map(|actor| rules::actor(&pass.row(&self.me, actor)))
-            .take(rules::PER_RULE_MAX)
-            .collect();
+        let findings =
+            troubled.filter_map(|actor| rules::actor(&pass.row(&self.me, actor))).collect();
         let mut state = self.state.lock();
         state.actor_findings.sample(self.now(), findings);
         state.pass = pass.into();

@@ -87,19 +87,19 @@ impl Observer {
             }
             _ => return Data::refusal("`change` must be leave, restart or reload"),
         };
-        if node == self.me {
-            return self.change_here(request).await;
-        }
-        let Some(link) = peering.links.iter().find(|link| link.peer.name.as_str() == node) else {
-            return Data::refusal(format!(
+        let link = peering.links.iter().find(|link| link.peer.name.as_str() == node);
+        let answer = match link {
+            _ if node == self.me => self.change_here(request).await,
+            Some(link) => {
+                self.ask_peer(&link.peer, request, CHANGE_WITHIN + Duration::from_secs(1)).await
+            }
+            None => Data::refusal(format!(
                 "{} is not linked with a node {node:?}; see `umbel members`",
                 self.me
-            ));
+            )),
         };
-        let answer =
-            self.ask_peer(&link.peer, request, CHANGE_WITHIN + Duration::from_secs(1)).await;
         if change == "leave" && answer.refused.is_none() {
-            // The node takes its own record with it.
+            // The event is recorded here, because a node that leaves takes its events with it.
             self.record_change(request);
         }
         answer
@@ -107,7 +107,6 @@ impl Observer {
 
     fn record_change(&self, request: &Request) {
         let Request { change, name, operator, .. } = request;
-        tracing::warn!(target: "umbel", change, name = clean(name), operator = clean(operator), "change by an operator");
         self.record(
             ("operator", Severity::Normal),
             [name, &format!("was asked to {change} by {operator}"), ""],
@@ -121,14 +120,18 @@ impl Observer {
                 "{me} does not allow {change:?}; add it to `observe.allow` in that node's configuration, or call `Observe::allow`"
             ));
         }
+        tracing::warn!(target: "umbel", change, name = clean(name), operator = clean(&request.operator), "change by an operator");
+        if change == "leave" {
+            if std::mem::replace(&mut self.state.lock().is_asked_to_leave, true) {
+                return Data::refusal(format!(
+                    "{me} is already leaving; follow it with `umbel watch`"
+                ));
+            }
+            self.node.leave(LEAVE_AFTER);
+            return outcome(Ok(format!("{me} is leaving the cluster.")));
+        }
         self.record_change(request);
         let (work, done): (BoxFuture<'static, _>, _) = match change.as_str() {
-            "leave" => {
-                if !std::mem::replace(&mut self.state.lock().is_asked_to_leave, true) {
-                    self.node.leave(LEAVE_AFTER);
-                }
-                return outcome(Ok(format!("{me} is leaving the cluster.")));
-            }
             "restart" => {
                 (Box::pin(restart(self.system.trees(TREES_MAX).0, name.clone())), "restarted")
             }

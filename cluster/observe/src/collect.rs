@@ -325,10 +325,16 @@ fn explain(data: &mut Data, request: &Request) {
             count(data.links.iter().filter(|it| it.state == "up").count() as u64, "node")
         ),
         (None, Some(member)) => format!("{shown} needs no attention: {}.", member.reason),
+        (None, None) if rules::NAMES.contains(&name.as_str()) => {
+            format!("The rule {name} holds nowhere now.")
+        }
         (None, None) if rows == [0; 8] => {
-            *data = Data::refusal(format!(
-                "no node, actor, name or topic is called {shown:?}; `umbel status` lists all that needs attention"
-            ));
+            *data = Data::refusal(match shown.split_once("..") {
+                Some((from, to)) => format!("{from} has no link with {to:?}; see `umbel links`"),
+                None => format!(
+                    "no node, actor, name or topic is called {shown:?}; `umbel status` lists all that needs attention"
+                ),
+            });
             return;
         }
         (None, None) => format!("Nothing about {shown} needs attention."),

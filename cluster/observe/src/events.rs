@@ -11,14 +11,15 @@ const EVENTS_MAX: usize = 4096;
 /// Maximum size of all texts together.
 const BYTES_MAX: usize = 384 << 10;
 
-/// Maximum number of events of one kind between two samples, so that a flood of one kind is cheap
-/// and does not displace the others at once.
+/// Maximum number of events of one kind between two samples, so that a flood of one kind is cheap.
 const BURST_MAX: u64 = 32;
 
 pub(crate) struct Events {
     node: String,
     kept: VecDeque<Kept>,
     bytes: usize,
+    /// The size of the texts of each kind.
+    shares: SortedMap<&'static str, u64>,
     /// The number before the first event. It is the start time, so numbers grow over restarts.
     origin: u64,
     last: u64,
@@ -26,6 +27,7 @@ pub(crate) struct Events {
 }
 
 struct Kept {
+    number: u64,
     at: Time,
     kind: &'static str,
     severity: Severity,
@@ -40,6 +42,7 @@ impl Events {
             node: node.to_owned(),
             kept: VecDeque::new(),
             bytes: 0,
+            shares: SortedMap::default(),
             origin,
             last: origin,
             bursts: SortedMap::default(),
@@ -62,11 +65,21 @@ impl Events {
         let words: Box<str> = words.map(clean).join("\n").into();
         self.bytes += words.len();
         while self.kept.len() >= EVENTS_MAX || self.bytes > BYTES_MAX {
-            self.bytes -=
-                self.kept.pop_front().expect("one event is within the bounds").words.len();
+            self.drop_one();
         }
-        self.kept.push_back(Kept { at, kind, severity, words });
+        *self.shares.or_default(kind) += words.len() as u64;
         self.last += 1;
+        self.kept.push_back(Kept { number: self.last, at, kind, severity, words });
+    }
+
+    /// Drops the oldest event of the kind that takes the most room, so that rare kinds stay.
+    fn drop_one(&mut self) {
+        let largest = self.shares.iter().max_by_key(|(_, bytes)| *bytes).map(|(kind, _)| *kind);
+        let oldest = self.kept.iter().position(|it| Some(it.kind) == largest);
+        let dropped =
+            oldest.and_then(|at| self.kept.remove(at)).expect("one event is within the bounds");
+        self.bytes -= dropped.words.len();
+        *self.shares.or_default(dropped.kind) -= dropped.words.len() as u64;
     }
 
     /// Records how many events were not recorded since the last call.
@@ -85,20 +98,31 @@ impl Events {
 
     /// Returns the newest events that match. Those that a reader has missed count as left out.
     pub(crate) fn select(&self, request: &Request, max: usize) -> Data {
+        self.select_by(request, max, &|words| {
+            request.name.split_whitespace().all(|word| words.contains(word))
+        })
+    }
+
+    /// Selects by `is_wanted` instead of the name. It gets the subject, text and reason, one a line.
+    pub(crate) fn select_by(
+        &self,
+        request: &Request,
+        max: usize,
+        is_wanted: &dyn Fn(&str) -> bool,
+    ) -> Data {
         let mut data = Data::default();
         let after = request
             .after
             .get(&self.node)
             .map(|after| if *after > self.last { self.origin } else { self.origin.max(*after) });
-        let dropped = self.last - self.kept.len() as u64;
-        data.left_out = after.map_or(0, |after| dropped.saturating_sub(after));
+        let new = self.kept.range(self.kept.partition_point(|it| Some(it.number) <= after)..);
+        data.left_out = after.map_or(0, |after| self.last - after - new.len() as u64);
         data.cursors.insert(self.node.clone(), self.last);
-        let numbers = (after.unwrap_or(0) + 1..=self.last).rev();
-        for (number, Kept { at, kind, severity, words }) in numbers.zip(self.kept.iter().rev()) {
+        for Kept { number, at, kind, severity, words } in new.rev() {
             let matches = (request.kinds.is_empty() || request.kinds.iter().any(|it| it == kind))
                 && request.since.is_none_or(|since| *at >= since)
                 && request.at.is_none_or(|until| *at <= until)
-                && request.name.split_whitespace().all(|word| words.contains(word));
+                && is_wanted(words);
             if matches && data.events.len() == max {
                 if request.get != "events" {
                     break;
@@ -109,7 +133,7 @@ impl Events {
                 let [subject, text, reason] = [(); 3].map(|()| words.next().unwrap_or_default());
                 let (node, kind) = (self.node.clone(), (*kind).to_owned());
                 data.events.push(Event {
-                    number,
+                    number: *number,
                     at: *at,
                     node,
                     kind,

@@ -124,6 +124,8 @@ impl Observer {
                 (state.to_owned(), millis(time), member.is_none());
             row.heard_ms = contact.and_then(|it| it.heard_at).map(|at| millis(at.elapsed()));
             row.error = peer.last_error.as_ref().map(|why| clean(why.as_str()));
+            // That the peer is down is a consequence, and explains nothing.
+            row.error.take_if(|why| *why == LinkEnd::Down.to_string());
             rows.push(row);
         }
         rows

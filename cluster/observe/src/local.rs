@@ -137,14 +137,18 @@ impl Observer {
                 data.merge(part);
             }
         }
-        data.events = self.events(request, 100).events;
-        let is_about = |it: &crate::schema::Event| {
-            it.subject == name
-                || it.text.ends_with(&format!(" {name}"))
-                || (!is_node && it.subject.contains(name))
+        let rule = crate::rules::NAMES.contains(&name).then(|| name.replace('_', " "));
+        let is_about = |words: &str| {
+            let mut words = words.split('\n');
+            let [subject, text, reason] = [(); 3].map(|()| words.next().unwrap_or_default());
+            let last_word = text.rsplit(' ').next().unwrap_or_default();
+            [subject, last_word].contains(&name)
+                || ends.is_some_and(|(a, b)| [(a, b), (b, a)].contains(&(subject, last_word)))
+                || (!is_node && subject.contains(name))
+                || rule.as_deref() == Some(reason)
+                || (name == "node_down" && text == "is down")
         };
-        data.events.retain(is_about);
-        data.events.truncate(10);
+        data.events = self.state.lock().events.select_by(request, 10, &is_about).events;
         data
     }
 

@@ -208,6 +208,8 @@ impl Observer {
     pub fn member_changed(&self, event: &MemberEvent) {
         let (node, state) = (&event.member.node, &mut *self.state.lock());
         let was_suspect = state.suspects.remove(node).is_some();
+        // This node may be the one that is cut off, so it speaks only for itself.
+        let unheard = format!("{} does not hear it", self.me);
         let (severity, text, reason) = match event.state {
             MemberState::Joining => return,
             MemberState::Alive if was_suspect => (Severity::Normal, "is heard again", ""),
@@ -217,7 +219,7 @@ impl Observer {
                 state.suspects.insert(node.clone(), ());
                 (Severity::Warning, "is suspect", "")
             }
-            MemberState::Down => (Severity::Critical, "is down", "no node hears it"),
+            MemberState::Down => (Severity::Critical, "is down", &*unheard),
             MemberState::Left => (Severity::Normal, "left the cluster", ""),
         };
         state.events.push(self.now(), ("member", severity), [node.name.as_str(), text, reason]);

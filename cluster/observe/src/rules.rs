@@ -11,10 +11,58 @@ pub(crate) use self::node::{
     PAUSE_MS, STUCK_MS, actor, alone, certificate, dead_letters, gave_up, is_near_limit, paused,
     refused, restarts, same_failure, topic_loses, trouble, unhealthy,
 };
+use crate::collect::sort;
 use crate::schema::{Data, Finding, Severity};
+use crate::sorted::SortedMap;
 
 /// Number of findings that one node reports for one rule.
 pub(crate) const PER_RULE_MAX: usize = 8;
+
+/// Number of findings of one rule that are made in a sample, in order to count them.
+pub(crate) const COUNTED_MAX: usize = 100;
+
+/// The names of all rules.
+pub(crate) const NAMES: [&str; 21] = [
+    "node_down",
+    "suspect_by_all",
+    "suspect_by_some",
+    "partition",
+    "no_answer",
+    "node_paused",
+    "links_refused",
+    "alone",
+    "certificate",
+    "mixed_versions",
+    "mailbox_full",
+    "stuck",
+    "credit_used_up",
+    "restarts_near_limit",
+    "same_failure",
+    "gave_up",
+    "unhealthy",
+    "topic_loses",
+    "dead_letters",
+    "voter_disk",
+    "no_quorum",
+];
+
+/// Keeps the oldest findings of each rule, and notes in them how many others there are.
+pub(crate) fn limit(findings: &mut Vec<Finding>) {
+    sort(findings, |it| ([!it.since.0, 0, 0], &it.subject));
+    let mut counts = SortedMap::<String, u64>::default();
+    findings.retain(|it| {
+        let count = counts.or_default(it.rule.clone());
+        *count += 1;
+        *count <= PER_RULE_MAX as u64
+    });
+    for it in findings {
+        if let Some(more @ 1..) =
+            counts.get(&it.rule).map(|all| all.saturating_sub(PER_RULE_MAX as u64))
+        {
+            it.cause += &format!(" This node has at least {more} more such cases, not listed.");
+        }
+    }
+}
 
 impl Finding {
     fn warning(rule: &str, view: &str, title: String) -> Self {

@@ -10,7 +10,7 @@ use umbel_actors::{DeadLetter, Subscription};
 
 use crate::observer::Observer;
 use crate::process;
-use crate::rules::{self, PER_RULE_MAX};
+use crate::rules::{self, COUNTED_MAX};
 use crate::schema::{Figures, Finding, Letter, Link, Severity};
 use crate::sorted::SortedMap;
 use crate::streak::{Held, Streak};
@@ -89,7 +89,7 @@ impl Sampler {
             .lock()
             .unhealthy
             .keys()
-            .take(PER_RULE_MAX)
+            .take(COUNTED_MAX)
             .map(|key| clean(key.name.as_str()))
             .collect();
         unhealthy.dedup();
@@ -116,6 +116,7 @@ impl Sampler {
             ..self.figures(elapsed)
         };
         self.export(&figures, &links, &findings);
+        rules::limit(&mut findings);
         self.keep(figures, findings);
     }
 
@@ -238,7 +239,7 @@ impl Sampler {
             .losses
             .iter()
             .filter_map(|(topic, it)| Some(rules::topic_loses(me, topic, it.growth(now_ms)?)));
-        findings.extend(losing.take(PER_RULE_MAX));
+        findings.extend(losing.take(COUNTED_MAX));
 
         self.take_letters(now_ms);
         let state = observer.state.lock();
@@ -246,7 +247,7 @@ impl Sampler {
             .letters
             .iter()
             .filter_map(|(row, it)| Some(rules::dead_letters(row, it.growth(now_ms)?)));
-        findings.extend(rising.take(PER_RULE_MAX));
+        findings.extend(rising.take(COUNTED_MAX));
         findings
     }
 

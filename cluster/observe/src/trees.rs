@@ -240,7 +240,7 @@ impl Observer {
                     .filter_map(|(path, (_, text, times))| {
                         rules::same_failure(&self.me, path, (text, times))
                     })
-                    .take(rules::PER_RULE_MAX),
+                    .take(rules::COUNTED_MAX),
             );
             findings.extend(
                 given_up.iter().map(|(tree, (_, why))| rules::gave_up(&self.me, tree, why)),

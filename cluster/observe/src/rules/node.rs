@@ -176,7 +176,7 @@ pub(crate) fn refused(node: &str, cause: &str, (text, times): (&str, u64)) -> Op
         ),
         "name-taken" | "fenced" | "clock" => (
             "Two processes have the same name, or a clock is wrong.",
-            "Give each node a certificate of its own, and synchronise the clocks.",
+            "Stop one of the two processes, or give it another name. Synchronise the clocks.",
         ),
         "protocol" | "codec" => {
             ("The nodes have incompatible versions.", "Upgrade the older node.")
@@ -187,15 +187,18 @@ pub(crate) fn refused(node: &str, cause: &str, (text, times): (&str, u64)) -> Op
         }
         _ => return None,
     };
-    let finding = Finding::warning(
-        "links_refused",
-        "cluster",
-        format!("Links of {node} are refused ({cause})."),
-    )
-    .about(node, &[node])
-    .cause(why)
-    .evidence(format!("{} in a row, such as: {}", count(times, "refusal"), clean(text)))
-    .consequence("The two nodes exchange no messages, and keep dialling.");
+    let title = match (cause, text.split_once(": ")) {
+        // The text of these begins with the peer's name and address.
+        ("fenced" | "name-taken", Some((peer, _))) => {
+            format!("{node} refuses {}: another process has that name.", clean(peer))
+        }
+        _ => format!("Links of {node} are refused ({cause})."),
+    };
+    let finding = Finding::warning("links_refused", "cluster", title)
+        .about(node, &[node])
+        .cause(why)
+        .evidence(format!("{} in a row, such as: {}", count(times, "refusal"), clean(text)))
+        .consequence("The two sides of a refusal exchange no messages. Other links still work.");
     Some(finding.next(next))
 }
 

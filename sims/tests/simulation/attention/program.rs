@@ -1,5 +1,7 @@
 //! Faults of programs and configurations, on nodes in memory with a simulated clock.
 
+mod answers;
+
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
