@@ -81,7 +81,7 @@ A cluster on one machine, without certificates of one's own, in two files:
   listen = \"127.0.0.1:7401\"      join = [\"127.0.0.1:7401\"]
 
 Such a node runs none of your actors: it is a member that others can join by. Your own program becomes a
-node by the crate umbel-cluster, and `umbel status` looks into both.
+node by the feature `cluster` of the crate umbel, and `umbel status` looks into both.
 
 At SIGHUP a node reads its certificates and the section [certs] again.
 

@@ -75,6 +75,12 @@ impl Answer {
         serde_json::from_str(line).map_err(|why| format!("the node's answer is unreadable: {why}"))
     }
 
+    /// Returns the JSON of an answer that has only an error, for a request that reached no node.
+    #[must_use]
+    pub fn error_line(why: &str) -> String {
+        format!(r#"{{"v":{VERSION},"kind":"error","error":{}}}"#, json(&why))
+    }
+
     /// Returns the error in an answer of any form.
     #[must_use]
     pub fn error_in(line: &str) -> Option<String> {

@@ -82,9 +82,11 @@ impl Client {
         Self(Way::Socket(socket))
     }
 
-    /// Finds the only cluster on this machine. It prefers the node named `node`.
-    pub(crate) async fn find(directories: Vec<PathBuf>, node: &str) -> Result<Self, Stop> {
-        let mut nodes = search(&directories).await?;
+    /// Finds the only cluster on this machine. It prefers the node of the request.
+    pub(crate) async fn find(directories: Vec<PathBuf>, request: &Request) -> Result<Self, Stop> {
+        // A change must not go to another cluster only because that one has answered first.
+        let patience = if request.change.is_empty() { OTHERS_WITHIN } else { ANSWER_WITHIN };
+        let (mut nodes, node) = (search(&directories, patience).await?, request.node.as_str());
         if nodes.iter().any(|it| it.node == node) {
             nodes.retain(|it| it.node == node);
         }
@@ -124,7 +126,7 @@ impl Client {
                 match ask(&socket).await {
                     // A change may have been made, so it is never sent twice.
                     Err(stop) if request.change.is_empty() => {
-                        let found = search(directories).await?;
+                        let found = search(directories, OTHERS_WITHIN).await?;
                         let other =
                             found.iter().find(|it| it.cluster == nodes[0].cluster).ok_or(stop)?;
                         current.lock().await.clone_from(&other.socket);
@@ -150,6 +152,7 @@ fn unreachable(socket: &Path, why: &io::Error) -> Stop {
     let advice = match why.kind() {
         ErrorKind::PermissionDenied => "run this command as the node's user, or as root",
         ErrorKind::TimedOut => "its process is paused or overloaded, so ask another node",
+        _ if socket.is_file() => "that is a plain file, not a socket",
         _ => "check that the node runs",
     };
     Stop {
@@ -159,7 +162,7 @@ fn unreachable(socket: &Path, why: &io::Error) -> Stop {
 }
 
 /// Returns the nodes that answer, at least one, in the order of their sockets.
-async fn search(directories: &[PathBuf]) -> Result<Vec<Found>, Stop> {
+async fn search(directories: &[PathBuf], patience: Duration) -> Result<Vec<Found>, Stop> {
     let message = "no node of this user runs on this machine; `umbel demo` starts some, and --socket names one elsewhere";
     let (mut stop, mut asked) =
         (Stop { status: Stop::NO_NODE, message: message.to_owned() }, FuturesUnordered::new());
@@ -179,7 +182,7 @@ async fn search(directories: &[PathBuf]) -> Result<Vec<Found>, Stop> {
         match line.and_then(|line| Answer::parse(&line).map_err(io::Error::other)) {
             Ok(Answer { error: Some(why), .. }) => stop.message = clean(&why),
             Ok(answer) => {
-                deadline = Instant::now() + OTHERS_WITHIN;
+                deadline = Instant::now() + patience;
                 let at = found.partition_point(|other| other.socket < socket);
                 found.insert(
                     at,

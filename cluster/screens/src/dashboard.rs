@@ -250,12 +250,16 @@ impl Site {
         }
         let api = path.strip_prefix("api/v1/");
         let kind = api.unwrap_or(if path.is_empty() { "cluster" } else { path });
+        let refuse = |status, why: &str| match api {
+            Some(_) => response(status, "application/json", Answer::error_line(why)),
+            None => plain(status, why),
+        };
         let mut request = match place::request(kind, query) {
             _ if !Request::KINDS.contains(&kind) => {
-                return plain(404, &format!("the views are {}", Request::KINDS.join(", ")));
+                return refuse(404, &format!("the views are {}", Request::KINDS.join(", ")));
             }
             Ok(request) => request,
-            Err(why) => return plain(400, why),
+            Err(why) => return refuse(400, why),
         };
         if api.is_some() {
             request.whole = false;
@@ -265,7 +269,7 @@ impl Site {
                     "application/json",
                     line,
                 ),
-                Err(stop) => plain(status(&stop), &stop.message),
+                Err(stop) => refuse(status(&stop), &stop.message),
             };
         }
         match self.client.ask(&request).await {

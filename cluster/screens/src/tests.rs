@@ -63,3 +63,20 @@ fn a_request_survives_its_url() {
         Ok(request)
     );
 }
+
+#[test]
+fn a_list_for_a_name_does_not_open_with_a_finding_on_another() {
+    let mut answer = Answer::parse(ANSWER).unwrap();
+    "tree".clone_into(&mut answer.data.attention[0].view);
+    let headline = |name| views::screen(&Request::get("tree").named(name), &answer).headline;
+    assert_eq!(headline(""), answer.data.attention[0].title);
+    assert_eq!(headline("shpo"), "No tree has the path “shpo”.");
+}
+
+#[test]
+fn the_pages_have_the_back_off_the_cost_and_a_chart_for_a_kind() {
+    let answer = Answer::parse(ANSWER).unwrap();
+    let page = |kind| html::page(&views::screen(&Request::get(kind), &answer), 0);
+    assert!(page("tree").contains("at most 100 ms, doubling to 10 s"));
+    assert!(page("actors").contains("0.3 % of a core") && page("actors").contains("<polyline"));
+}

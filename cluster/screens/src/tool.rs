@@ -149,10 +149,20 @@ impl Tool {
             let (request, Target { json, node, socket }) = self.request();
             let (request, json) = (request.on(node.as_deref().unwrap_or_default()), *json);
             let client = match socket {
-                Some(socket) => Client::at(socket.clone()),
-                None => Client::find(directories, &request.node).await?,
+                Some(socket) => Ok(Client::at(socket.clone())),
+                None => Client::find(directories, &request).await,
             };
-            Session { client, request, json }.run(self).await
+            let (is_unasked, outcome) = match client {
+                Ok(client) => (false, Session { client, request, json }.run(self).await),
+                Err(stop) => (true, Err(stop)),
+            };
+            if let Err(stop) = &outcome
+                && json
+                && (is_unasked || stop.status == Stop::NO_NODE)
+            {
+                writeln!(io::stdout(), "{}", Answer::error_line(&stop.message))?;
+            }
+            outcome
         })
     }
 
@@ -298,9 +308,10 @@ impl Session {
         loop {
             pace.tick().await;
             let answer = match self.client.ask(&self.request).await {
-                Err(stop) if stop.status == Stop::NO_NODE && last_at.is_some() => {
+                // The request was valid before, so its node is absent, stopping or crowded.
+                Err(stop) if last_at.is_some() => {
                     if !std::mem::replace(&mut is_cut_off, true) {
-                        warn("no node answers; waiting for one to return");
+                        warn(&format!("waiting for an answer: {}", stop.message));
                     }
                     continue;
                 }

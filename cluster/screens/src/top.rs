@@ -33,6 +33,9 @@ const KEYS: [(&str, &str); 9] = [
     ("q", "quit"),
 ];
 
+const DEMO_KEYS: [(&str, &str); 2] =
+    [("K P", "kill or pause the selected node, or else any"), ("N", "cancel the planned kill")];
+
 struct Top {
     client: Client,
     request: Request,
@@ -247,6 +250,9 @@ impl Top {
                 .map(|((_, title, _), digit): (_, u8)| line(&digit.to_string(), title))
                 .collect();
             body.extend(KEYS.map(|(key, effect)| line(key, effect)));
+            if self.screen.is_demo {
+                body.splice(..0, DEMO_KEYS.map(|(key, effect)| line(key, effect)));
+            }
         }
         self.links = body.iter().filter_map(|line| line.link.clone()).collect();
         let selected = self

@@ -23,8 +23,13 @@ pub(crate) fn screen(request: &Request, answer: &Answer) -> Screen {
         _ => tables::screen(request, answer),
     };
     // A view with findings opens with the most severe one.
-    let findings: Vec<_> =
-        data.attention.iter().filter(|it| it.view == request.get && it.view != "cluster").collect();
+    let is_selected = |it: &&Finding| {
+        let is_above = request.name.strip_prefix(&it.subject).is_some_and(|it| it.starts_with('/'));
+        it.view == request.get
+            && it.view != "cluster"
+            && (is_above || it.subject.starts_with(&request.name))
+    };
+    let findings: Vec<_> = data.attention.iter().filter(is_selected).collect();
     if let (Some(first), Some(column)) = (findings.first(), screen.columns.first_mut()) {
         (screen.headline, screen.detail) =
             (first.title.clone(), format!("{} {}", first.cause, first.consequence));

@@ -34,6 +34,7 @@ fn only_requests_with_the_token_from_a_known_host_and_origin_are_served() {
     ] {
         assert_eq!(&get(path, headers)[..3], status, "{path} {headers:?}");
     }
+    assert!(get("api/v1/nothing", &[host, bearer]).contains(r#""error":"the views are"#));
     let form = "change=restart&name=shop/mail&confirm=shop/mail";
     assert!(http(address, "POST /tools/umbel/change", (&[host, cookie], form)).starts_with("405"));
     until_text(&[r#""data":[{"node":"a""#], || get("api/v1/members", &[host, bearer]));

@@ -2,7 +2,8 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::time::Duration;
 
 use serde_json::Value;
 use tempfile::TempDir;
@@ -33,10 +34,10 @@ fn awkward_names_stay_bounded_text_in_every_table_and_in_json() {
 fn status_leads_to_why_and_both_have_the_same_words_as_their_json() {
     let shop = Shop::start(3);
     shop.until(&["status"], &["umbel why invoices"]);
-    assert_eq!(
-        [&["status"][..], &["status", "--check"]].map(|it| run(shop.umbel(it)).status.code()),
-        [Some(0), Some(3)]
-    );
+    until_text(&["[Some(0), Some(3)]"], || {
+        let commands = [&["status"][..], &["status", "--check"]];
+        format!("{:?}", commands.map(|it| run(shop.umbel(it)).status.code()))
+    });
     let answer: Value = shop
         .until(&["why", "shop/orders", "--json"], &["shop then restarts it, together with mail."])
         .parse()
@@ -93,10 +94,11 @@ fn the_socket_is_private_and_refuses_nonsense_long_lines_and_crowds() {
 
 #[test]
 fn without_a_node_the_status_is_4_and_the_error_says_what_to_do() {
-    let (empty, mut command) = (TempDir::new().unwrap(), umbel(&["status"]));
+    let (empty, mut command) = (TempDir::new().unwrap(), umbel(&["status", "--json"]));
     command.env("UMBEL_RUN_DIR", empty.path());
     let output = run(command);
     assert!(output.status.code() == Some(4) && stderr(&output).contains("umbel demo"));
+    assert!(stdout(&output).parse::<Value>().unwrap()["error"].is_string());
 }
 
 #[test]
@@ -105,4 +107,22 @@ fn completions_and_manual_pages_have_the_tools() {
     let directory = TempDir::new().unwrap();
     assert!(run(umbel(&["man", directory.path().to_str().unwrap()])).status.success());
     assert!(directory.path().join("umbel-why.1").exists());
+}
+
+#[test]
+fn a_change_does_not_go_to_the_cluster_that_answers_first() {
+    let directory = TempDir::new().unwrap();
+    for (cluster, delay_ms) in [("quick", 0), ("slow", 400)] {
+        let listener =
+            UnixListener::bind(directory.path().join(format!("1-{delay_ms}.sock"))).unwrap();
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream).skip_until(b'\n').unwrap();
+            std::thread::park_timeout(Duration::from_millis(delay_ms));
+            writeln!(stream, r#"{{"v":1,"cluster":"{cluster}","seen_by":"a"}}"#)
+        });
+    }
+    let mut command = umbel(&["leave", "a", "--yes", "a"]);
+    command.env("UMBEL_RUN_DIR", directory.path());
+    assert!(stderr(&run(command)).contains("several clusters"));
 }

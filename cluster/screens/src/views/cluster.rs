@@ -194,6 +194,7 @@ fn versions(data: &Data) -> Section {
 }
 
 pub(super) fn members(answer: &Answer) -> Screen {
+    let given = |value: String| maybe(Some(value).filter(|it| !it.is_empty()));
     let mut rows = answer.data.members.iter().map(|it| {
         let heard = it.heard_by.last().map(|heard| format!("{} ago", span(heard.ms_ago)));
         row(
@@ -201,8 +202,8 @@ pub(super) fn members(answer: &Answer) -> Screen {
             answer.at,
             vec![
                 text(&it.address),
-                text(&it.roles.join(", ")),
-                text(&it.version),
+                given(it.roles.join(", ")),
+                given(it.version.clone()),
                 maybe(heard),
                 text(&it.reason),
             ],

@@ -120,7 +120,7 @@ fn all_actors(request: &Request, answer: &Answer) -> Screen {
             .into(),
         ..titled(
             &headline,
-            "The beginning of a name finds any actor that is not listed.",
+            if answer.left_out > 0 { "The beginning of a name finds any actor." } else { "" },
             vec![vec![list], vec![kinds]],
         )
     }
@@ -176,7 +176,7 @@ pub(super) fn links(data: &Data) -> Section {
             maybe(it.heard_ms.map(|ms| format!("{} ago", span(ms)))),
         ];
         match &it.error {
-            Some(error) if it.state != "left" => cells.push(text(error)),
+            Some(error) if it.state != "left" => cells.push(text(&format!("last error: {error}"))),
             _ => cells.extend([
                 maybe(round_trip(it)),
                 text(&size(it.bytes_per_second)),
@@ -200,6 +200,7 @@ pub(super) fn registry(data: &Data) -> Section {
             vec![
                 text(&it.name),
                 text(&it.node),
+                soft(&it.actor),
                 Tone::of(&it.health).text(&it.health),
                 figure(it.load),
                 soft(&it.message),
@@ -207,7 +208,7 @@ pub(super) fn registry(data: &Data) -> Section {
             ],
         )
     });
-    Section::table("Registry", "Name|Node|Health|>Load|Message|Tags", &mut rows)
+    Section::table("Registry", "Name|Node|Id|Health|>Load|Message|Tags", &mut rows)
 }
 
 pub(super) fn topics(data: &Data) -> Section {
