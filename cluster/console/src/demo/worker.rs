@@ -97,6 +97,7 @@ pub(crate) struct Workers<'a> {
     /// Whether a new node takes the name of the last but one that ended, so that few names stay down.
     pub(crate) reuses_names: bool,
     free_name: Option<NodeName>,
+    _socket: Socket,
 }
 
 struct Worker {
@@ -106,6 +107,18 @@ struct Worker {
     _input: Option<ChildStdin>,
     /// Removed by the process, or here if the process could not do so.
     _credentials: TempDir,
+    _socket: Socket,
+}
+
+/// The socket of the node with this process id. A node that is killed cannot remove it.
+struct Socket(u32);
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        for directory in umbel_cluster::run_directories() {
+            let _ = std::fs::remove_file(directory.join(format!("{}-0.sock", self.0)));
+        }
+    }
 }
 
 #[cfg(unix)]
@@ -133,6 +146,7 @@ impl<'a> Workers<'a> {
             running: Vec::new(),
             reuses_names: false,
             free_name: None,
+            _socket: Socket(std::process::id()),
         };
         (0..args.nodes).try_for_each(|_| workers.start_next())?;
         Ok(workers)
@@ -162,7 +176,13 @@ impl<'a> Workers<'a> {
         self.screen.say(format!("{name} was started as process {id}"))?;
         // Take the input out of the child, because `Child::wait` would close it.
         let input = process.stdin.take();
-        self.running.push(Worker { name, process, _input: input, _credentials: directory });
+        self.running.push(Worker {
+            name,
+            process,
+            _input: input,
+            _credentials: directory,
+            _socket: Socket(id),
+        });
         Ok(())
     }
 

@@ -59,6 +59,7 @@ fn the_demo_survives_its_users_kill_and_pause_and_counts_right() {
     terminal.press("K", &["node-4 replaced it", "node-1 is down"]);
     terminal.press("P", &["node-2 was paused"]);
     terminal.press("q", &["all counts match", "status 0", " icanon"]);
+    assert_eq!(sockets.path().read_dir().unwrap().count(), 0);
 }
 
 #[test]
