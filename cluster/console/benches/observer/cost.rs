@@ -191,39 +191,3 @@ pub(crate) fn ask() {
         );
     }
 }
-
-/// Starts and ends as many actors as 1,000 a second for an hour, at full speed.
-pub(crate) fn memory() {
-    let kib = || {
-        let status = std::fs::read_to_string("/proc/self/status").unwrap();
-        status
-            .split_once("RssAnon:")
-            .unwrap()
-            .1
-            .split_whitespace()
-            .next()
-            .unwrap()
-            .parse::<i64>()
-            .unwrap()
-    };
-    let churn = |nodes: &Nodes, thousands: u32| {
-        nodes.runtime.block_on(async {
-            for number in 0..thousands * 1000 {
-                let actor = nodes.first.system().start(Echo).await.unwrap();
-                if number % 1000 == 0 {
-                    nodes.first.register("brief", &actor).await.unwrap();
-                }
-                let end = actor.watch();
-                actor.stop();
-                end.await;
-            }
-        });
-    };
-    churn(&Nodes::start(&Observe::off(), 1, 1), 100);
-    let (before, nodes) = (kib(), Nodes::start(&Observe::new(), 1, 1));
-    let added = [(); 6].map(|()| {
-        churn(&nodes, 600);
-        kib() - before
-    });
-    println!("KiB more than without an observer, after each 600,000 actors: {added:?}");
-}

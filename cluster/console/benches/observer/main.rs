@@ -1,6 +1,6 @@
 //! The cost of the observer: `cargo bench -p umbel-cli --bench observer [-- PART…]`.
 //!
-//! The parts are `tell`, `idle`, `ask`, `memory` and `status`. Nodes run on one thread, whose
+//! The parts are `tell`, `idle`, `ask` and `status`. Nodes run on one thread, whose
 //! processor time is measured, so that other work on the machine matters little.
 
 #[cfg(target_os = "linux")]
@@ -11,8 +11,7 @@ mod status;
 #[cfg(target_os = "linux")]
 fn main() {
     let wanted: Vec<_> = std::env::args().skip(1).filter(|it| !it.starts_with('-')).collect();
-    let parts: [(&str, fn()); 5] = [
-        ("memory", cost::memory),
+    let parts: [(&str, fn()); 4] = [
         ("tell", cost::tell),
         ("idle", cost::idle),
         ("ask", cost::ask),
