@@ -297,6 +297,14 @@ impl Observer {
             data.rates.clone_from(&all.rates);
         }
         if kind == "why" && !request.name.is_empty() {
+            // The findings quote the links of the overview, so the table must have the same figures.
+            for link in &mut data.links {
+                if let Some(quoted) =
+                    all.links.iter().find(|it| it.from == link.from && it.to == link.to)
+                {
+                    link.silences_ms = std::mem::replace(link, quoted.clone()).silences_ms;
+                }
+            }
             explain(&mut data, request);
         }
         (data, missing)

@@ -60,8 +60,19 @@ pub(super) fn overview(answer: &Answer) -> Screen {
             ("Pause a node".to_owned(), Request::change("pause", "any")),
         ];
     }
+    // A note of the same moment, such as "was killed", makes a mark for its effect needless.
+    let is_effect = |it: &Event| {
+        it.text == "is down"
+            && data.events.iter().any(|note| {
+                note.kind == "note"
+                    && note.severity == Severity::Critical
+                    && note.subject == it.subject
+                    && note.at.0.abs_diff(it.at.0) < 10_000
+            })
+    };
     let is_marked = |it: &&Event| {
-        ["member", "note"].contains(&&*it.kind)
+        !is_effect(it)
+            && ["member", "note"].contains(&&*it.kind)
             && (it.severity == Severity::Critical || it.text == "joined")
     };
     let marks =
