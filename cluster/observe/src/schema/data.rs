@@ -129,7 +129,7 @@ impl Data {
             ..
         } = self;
         [
-            actors, kinds, registry, topics, letters, items, events, links, tree, history, members,
+            actors, kinds, registry, topics, letters, items, events, history, links, tree, members,
             attention,
         ]
     }
@@ -137,7 +137,7 @@ impl Data {
     /// Cuts the tables of selected rows.
     pub(crate) fn limit(&mut self, rows_max: usize) {
         let mut cut = 0;
-        for table in self.tables().into_iter().take(7) {
+        for table in self.tables().into_iter().take(8) {
             cut += table.rows().saturating_sub(rows_max);
             table.keep(rows_max);
         }

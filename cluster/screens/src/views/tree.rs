@@ -69,8 +69,11 @@ fn table(tree: &[Child], chosen: Option<&Child>) -> Section {
     let mut rows = tree.iter().enumerate().map(|(at, it)| {
         let mut link = Request::get("tree").named(&it.path).on(&it.node);
         link.all = it.kind == "others";
-        let state =
-            if link.all { it.state.clone() } else { format!("{} {}", it.state, span(it.for_ms)) };
+        let state = if link.all || it.state == "no answer" {
+            it.state.clone()
+        } else {
+            format!("{} {}", it.state, span(it.for_ms))
+        };
         let recent = match it.recent_failures {
             few @ 0..=5 => "● ".repeat(few as usize),
             many => format!("● × {many}"),

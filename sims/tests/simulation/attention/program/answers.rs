@@ -96,3 +96,11 @@ async fn a_kind_has_the_past_rates_of_all_nodes_and_a_child_its_back_off() {
     let tree = ask(&pair.a, Request::get("tree")).await.data.tree;
     assert_eq!((tree[1].backoff_first_ms, tree[1].backoff_max_ms), (100, 10_000));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_history_of_several_nodes_has_a_hundred_rows() {
+    let pair = Pair::start().await;
+    sleep(SECOND * 60).await;
+    let answer = ask(&pair.a, Request::get("history")).await;
+    assert!(answer.data.history.len() == 100 && answer.left_out > 0);
+}
