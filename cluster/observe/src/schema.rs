@@ -1,6 +1,7 @@
 //! The JSON of requests and answers. Within version 1, fields are only added.
 
 mod data;
+mod reader;
 mod request;
 mod rows;
 mod time;

@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 
 /// An ordered map for at most a few thousand entries. The observer has some twenty types of maps,
-/// and a `BTreeMap` for each was a large part of its compile time.
+/// and a `BTreeMap` for each was a large part of its code.
 #[derive(Clone)]
 pub(crate) struct SortedMap<K, V>(Vec<(K, V)>);
 

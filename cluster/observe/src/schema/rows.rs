@@ -17,8 +17,7 @@ pub enum Severity {
 }
 
 /// A condition that needs attention, with its explanation.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Finding {
     /// The rule that found it.
@@ -46,8 +45,7 @@ pub struct Finding {
 }
 
 /// A node.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Member {
     /// The name.
@@ -82,8 +80,7 @@ pub struct Member {
 }
 
 /// The last contact of one node with a member.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Heard {
     /// The observer.
@@ -93,8 +90,7 @@ pub struct Heard {
 }
 
 /// One sample of a node.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Figures {
     /// The node.
@@ -124,8 +120,7 @@ pub struct Figures {
 }
 
 /// A link, as one end sees it.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Link {
     /// The end that reports.
@@ -163,8 +158,7 @@ pub struct Link {
 }
 
 /// A supervisor or actor in a tree, or the sum of the children that are not listed.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Child {
     /// The node.
@@ -208,8 +202,7 @@ pub struct Child {
 }
 
 /// An actor.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Actor {
     /// The node.
@@ -233,8 +226,7 @@ pub struct Actor {
 }
 
 /// The sums over the actors of one type.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Kind {
     /// The type.
@@ -251,8 +243,7 @@ pub struct Kind {
 }
 
 /// A registered actor.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Instance {
     /// The registered name.
@@ -272,8 +263,7 @@ pub struct Instance {
 }
 
 /// A topic on one node.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Topic {
     /// The name.
@@ -291,8 +281,7 @@ pub struct Topic {
 }
 
 /// The dead letters with one receiver, type and reason.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Letter {
     /// The node that noticed them.
@@ -310,8 +299,7 @@ pub struct Letter {
 }
 
 /// A module, singleton, shard or unique name.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Item {
     /// The name.
@@ -327,8 +315,7 @@ pub struct Item {
 }
 
 /// An event.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Event {
     /// A number that grows with each event of the node.
@@ -365,8 +352,7 @@ impl Event {
 }
 
 /// A member that did not contribute to an answer.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[non_exhaustive]
 pub struct Missing {
     /// The member.
