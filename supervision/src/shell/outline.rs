@@ -2,6 +2,7 @@ use tokio::time::Instant;
 
 use super::Shell;
 use crate::{
+    ChildKind,
     engine::{ChildId, State},
     inspect::{Incident, Outline, beginning},
 };
@@ -30,7 +31,10 @@ impl Shell {
         let (mut selected, mut below) = (Vec::new(), Vec::new());
         for (id, child) in ranks.into_iter().flatten().take(children_max) {
             selected.insert(selected.partition_point(|(other, _)| *other < id), (id, child));
-            below.extend(self.find_supervisor(child.name()));
+            // The search hashes the name, which can be long.
+            if self.members[&id].spec.start.kind() == ChildKind::Supervisor {
+                below.extend(self.find_supervisor(child.name()));
+            }
             others -= 1;
             others_not_running -= u64::from(child.state() != State::Up);
             others_restarts -= child.restarts();
