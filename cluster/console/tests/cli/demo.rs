@@ -36,7 +36,8 @@ fn no_word_is_lost_when_a_node_is_killed() {
     assert!(report["batches_resent"].as_u64().unwrap() >= 1, "{report}");
     let (detected, recovered) = (&report["detected_in_ms"], &report["recovered_in_ms"]);
     assert!(detected.as_f64().unwrap() <= recovered.as_f64().unwrap());
-    let keys: Vec<_> = report.as_object().unwrap().keys().map(String::as_str).collect();
+    let mut keys: Vec<_> = report.as_object().unwrap().keys().map(String::as_str).collect();
+    keys.sort_unstable();
     let expected = "batches_resent correct detected_in_ms distinct files killed lines nodes \
                     recovered_in_ms seconds words";
     assert_eq!(keys.join(" "), expected, "the report has no other keys");
