@@ -38,7 +38,7 @@ const NEVER: &[c_long] = &[
 /// by Landlock. The calls that change modes, owners and times are not.
 #[rustfmt::skip]
 const CONTAINED: &[c_long] = &[
-    SYS_execve, SYS_openat, SYS_close_range, SYS_readv, SYS_writev, SYS_pread64, SYS_pwrite64,
+    SYS_execve, SYS_close_range, SYS_readv, SYS_writev, SYS_pread64, SYS_pwrite64,
     SYS_lseek, SYS_fstat, SYS_newfstatat, SYS_statx, SYS_statfs, SYS_fstatfs, SYS_faccessat,
     SYS_faccessat2, SYS_readlinkat, SYS_getdents64, SYS_getcwd, SYS_chdir, SYS_fchdir, SYS_mkdirat,
     SYS_unlinkat, SYS_renameat2, SYS_symlinkat, SYS_linkat, SYS_ftruncate, SYS_fsync, SYS_fdatasync,
@@ -57,13 +57,20 @@ const CONTAINED: &[c_long] = &[
 #[cfg(target_arch = "x86_64")]
 #[rustfmt::skip]
 const CONTAINED_ON_THIS_PROCESSOR: &[c_long] = &[
-    SYS_open, SYS_creat, SYS_stat, SYS_lstat, SYS_access, SYS_readlink, SYS_mkdir, SYS_rmdir,
+    SYS_creat, SYS_stat, SYS_lstat, SYS_access, SYS_readlink, SYS_mkdir, SYS_rmdir,
     SYS_unlink, SYS_rename, SYS_renameat, SYS_symlink, SYS_link, SYS_dup2, SYS_pipe, SYS_poll,
     SYS_select, SYS_epoll_wait, SYS_alarm, SYS_pause, SYS_time, SYS_getpgrp, SYS_arch_prctl,
     SYS_sendfile, SYS_fadvise64,
 ];
 #[cfg(not(target_arch = "x86_64"))]
 const CONTAINED_ON_THIS_PROCESSOR: &[c_long] = &[];
+
+/// The calls that open a file, each with the position of its flags.
+const OPENING: &[(c_long, u8)] = &[
+    (SYS_openat, 2),
+    #[cfg(target_arch = "x86_64")]
+    (SYS_open, 1),
+];
 
 /// A list of calls. A call with rules matches if one of them does.
 struct Calls(BTreeMap<c_long, Vec<SeccompRule>>);
@@ -134,6 +141,14 @@ pub(crate) fn program() -> io::Result<()> {
 /// Installs the second filter of a program that shares the host's processes, network and mounts.
 pub(crate) fn without_namespaces() -> io::Result<()> {
     let mut calls = Calls::of(&[ENGINE, CONTAINED, CONTAINED_ON_THIS_PROCESSOR]);
+    // Landlock ignores an open for neither reading nor writing, and before Linux 6.2 also `O_TRUNC`.
+    // Together they would empty any file of the user.
+    let mode = O_WRONLY | O_RDWR;
+    for &(call, flags) in OPENING {
+        for (mask, value) in [(mode | O_TRUNC, O_RDONLY), (mode, O_WRONLY), (mode, O_RDWR)] {
+            calls.add(call, &[(flags, MaskedEq(mask as u64), value)])?;
+        }
+    }
     let own = std::process::id().cast_signed();
     calls.add(SYS_kill, &[(0, Eq, own)])?;
     calls.add(SYS_tgkill, &[(0, Eq, own)])?;
