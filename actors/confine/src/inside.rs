@@ -133,9 +133,8 @@ impl Inside {
             lower(Resource::Fsize, quota.disk_bytes)?;
         }
         // This limit counts all processes of a user in a user namespace, so it needs one of its own.
-        if if user.was_root { user.uid != NOBODY } else { order.namespaces } {
-            lower(Resource::Nproc, quota.processes)?;
-        }
+        let is_alone = if user.was_root { user.uid != NOBODY } else { order.namespaces };
+        lower(Resource::Nproc, if is_alone { quota.processes } else { processes_of_user() / 2 })?;
         root::restrict(order).at("Landlock")?;
         user.drop_privileges().at("dropping privileges")?;
         // A change of user clears this setting.
@@ -259,6 +258,14 @@ impl Inside {
             .filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
             .filter(|pid| !pid.is_init())
     }
+}
+
+/// Returns the number of processes and threads that the current user can have.
+fn processes_of_user() -> u64 {
+    let of_kernel = ["pid_max", "threads-max"].into_iter().filter_map(|name| {
+        fs::read_to_string(format!("/proc/sys/kernel/{name}")).ok()?.trim().parse().ok()
+    });
+    of_kernel.chain(process::getrlimit(Resource::Nproc).current).min().unwrap_or(1 << 15)
 }
 
 fn lower(resource: Resource, limit: u64) -> io::Result<()> {

@@ -133,3 +133,12 @@ async fn a_sandbox_over_its_cpu_limit_is_throttled() {
             .await;
     }
 }
+
+#[tokio::test]
+async fn with_reduced_isolation_threads_cannot_use_up_the_processes_of_the_application() {
+    let place = Place::new(|options| options.host.isolation = Isolation::Reduced).await;
+    let script = "import resource as r; print(r.getrlimit(r.RLIMIT_NPROC)[1] % 2 ** 64)";
+    let inside = python(&place.create("small").await, script).await.stdout;
+    let outside = rustix::process::getrlimit(rustix::process::Resource::Nproc).current;
+    assert!(inside.trim().parse::<u64>().unwrap() <= outside.unwrap_or(u64::MAX) / 2, "{inside}");
+}
