@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 
 use crate::error::At;
@@ -180,9 +181,29 @@ impl Cgroup {
         }
     }
 
+    pub(crate) fn kill(&self) {
+        self.paths().into_iter().for_each(|path| kill(path));
+    }
+
     pub(crate) fn remove(&self) {
         for path in self.paths() {
             remove(path);
+        }
+    }
+}
+
+/// Kills the processes of a group.
+fn kill(path: &Path) {
+    let members = || -> Vec<Pid> {
+        let text = fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
+        text.lines().filter_map(|line| Pid::from_raw(line.parse().ok()?)).collect()
+    };
+    for pid in members() {
+        // The second look shows that the id has not passed to a process outside the group.
+        if let Ok(process) = pidfd_open(pid, PidfdFlags::empty())
+            && members().contains(&pid)
+        {
+            let _ = pidfd_send_signal(process, Signal::KILL);
         }
     }
 }
@@ -191,7 +212,7 @@ impl Cgroup {
 pub(crate) fn remove(path: &Path) -> bool {
     for _ in 0..200 {
         match fs::remove_dir(path) {
-            Err(why) if why.kind() == io::ErrorKind::ResourceBusy => {}
+            Err(why) if why.kind() == io::ErrorKind::ResourceBusy => kill(path),
             _ => break,
         }
         let children = fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());

@@ -137,12 +137,16 @@ impl Process {
             }
         }
         let (ended, status) = watch::channel(None);
+        let cgroup = keeper.order.cgroup.clone();
         tokio::spawn(async move {
             if let Ok(Report::Ended(status)) = frame::receive(&mut reports, REPORT_BYTES_MAX).await
             {
                 ended.send_replace(Some(status));
                 // The keeper exits when it has removed the resources.
                 let _ = reports.read_u8().await;
+            } else if let Some(cgroup) = cgroup {
+                // The keeper was killed, and a worker can decline to die with it.
+                cgroup.kill();
             }
         });
         Ok(Started {
