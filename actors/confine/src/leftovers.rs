@@ -18,6 +18,8 @@ const HEADER: &str = "umbel-resources 1\n";
 pub(crate) struct Record {
     pub(crate) directory: PathBuf,
     file: File,
+    /// The locked directory. systemd-tmpfiles would otherwise delete its files, and images, by their age.
+    _pinned: File,
 }
 
 impl Record {
@@ -33,7 +35,10 @@ impl Record {
         // The header follows the lock, so a sweep never takes a new record for an abandoned one.
         file.lock()?;
         file.write_all(HEADER.as_bytes())?;
-        Ok(Self { directory, file })
+        let pinned = File::open(&directory)?;
+        // Some network file systems cannot lock a directory.
+        let _ = pinned.try_lock();
+        Ok(Self { directory, file, _pinned: pinned })
     }
 
     /// Records a group below `parent`, and returns it. The caller creates it.
@@ -95,7 +100,12 @@ pub(crate) fn measure(directory: &Path, bytes_max: u64) -> Option<u64> {
     let (mut bytes, mut unread) = (0, vec![directory.to_owned()]);
     while let Some(directory) = unread.pop() {
         let entries = match fs::read_dir(directory) {
-            Err(why) if why.kind() == io::ErrorKind::NotFound => continue,
+            // The code has just removed or replaced it.
+            Err(why)
+                if matches!(why.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) =>
+            {
+                continue;
+            }
             entries => entries.ok()?,
         };
         for entry in entries.flatten() {
@@ -129,6 +139,7 @@ mod tests {
         fs::write(dead.join("resources"), fixture).unwrap();
         fs::write(later.join("resources"), "umbel-resources 2\n").unwrap();
         let live = Record::create(base.path()).unwrap();
+        assert!(File::open(&live.directory).unwrap().try_lock().is_err());
         sweep(base.path());
         assert!(!dead.exists() && !group.exists());
         assert!([&later, &bare, &foreign, &live.directory].iter().all(|path| path.exists()));
