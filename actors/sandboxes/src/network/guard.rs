@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::net::ToSocketAddrs;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -22,9 +23,9 @@ pub(crate) struct Guard {
     pub(crate) refused: Mutex<BTreeMap<String, u64>>,
     /// Called for the first refusal of each address.
     on_refusal: Box<dyn Fn(&str) + Send + Sync>,
-    connections: Arc<Semaphore>,
+    connections: Semaphore,
     /// Each lookup occupies one of the application's threads.
-    lookups: Semaphore,
+    lookups: Arc<Semaphore>,
     last_closed: Mutex<Instant>,
 }
 
@@ -34,8 +35,8 @@ impl Guard {
             policy,
             refused: Mutex::default(),
             on_refusal: Box::new(on_refusal),
-            connections: Arc::new(Semaphore::new(STREAMS_MAX)),
-            lookups: Semaphore::new(2),
+            connections: Semaphore::new(STREAMS_MAX),
+            lookups: Arc::new(Semaphore::new(2)),
             last_closed: Mutex::new(Instant::now()),
         }
     }
@@ -49,14 +50,15 @@ impl Guard {
         let mut tasks = JoinSet::new();
         while let Some((request, stream)) = incoming.recv().await {
             while tasks.try_join_next().is_some() {}
+            // The init process keeps to the limit, but may see the end of a connection earlier.
             if let Request::Connect(target) = request
                 && let Some(target) = Target::parse(&target)
-                && let Ok(permit) = self.connections.clone().try_acquire_owned()
+                && tasks.len() < 2 * STREAMS_MAX
             {
                 let guard = self.clone();
                 tasks.spawn(async move {
+                    let _permit = guard.connections.acquire().await;
                     guard.relay(&target, stream).await;
-                    drop(permit);
                 });
             }
         }
@@ -86,9 +88,14 @@ impl Guard {
         if !self.policy.permits_name(target) {
             return Ok(None);
         }
-        let permit = self.lookups.acquire().await;
-        let addresses = lookup_host((target.host.as_str(), target.port)).await?;
-        drop(permit);
+        let (permit, name) =
+            (self.lookups.clone().acquire_owned().await, (target.host.clone(), target.port));
+        let lookup = tokio::task::spawn_blocking(move || {
+            // A lookup cannot be cancelled, so it keeps its permit beyond the caller's timeout.
+            let _permit = permit;
+            name.to_socket_addrs()
+        });
+        let addresses = lookup.await??;
         // The connection uses the checked addresses, because a second lookup could return others.
         let addresses: Vec<_> =
             addresses.filter(|address| self.policy.permits(target, address.ip())).collect();
@@ -107,5 +114,25 @@ impl Guard {
         if count == 1 {
             (self.on_refusal)(&address);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::Template;
+
+    #[test]
+    fn an_abandoned_lookup_still_counts_against_the_limit() {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+        let (_entered, (_release, held)) = (runtime.enter(), std::sync::mpsc::channel::<()>());
+        runtime.spawn_blocking(move || held.recv());
+        let template = Template::from_toml("network = 'open'").unwrap();
+        let guard = Guard::new(Policy::of(&template).unwrap(), |_| {});
+        assert!(guard.connect(&Target::parse("localhost:1").unwrap()).now_or_never().is_none());
+        assert_eq!(guard.lookups.available_permits(), 1);
     }
 }
