@@ -11,7 +11,7 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use serde::{Deserialize, Serialize};
 use umbel_confine::{Inside, frame};
 
-use super::vm::Boot;
+use super::vm::{self, Boot};
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Launch {
@@ -33,10 +33,13 @@ pub(super) enum Input {
 /// Runs the program until it ends. Each further frame is the directory for a checkpoint.
 pub(crate) fn work(inside: &Inside) -> io::Result<()> {
     let channel = inside.channel()?;
-    let launch: Launch = frame::read(channel)?;
+    let mut launch: Launch = frame::read(channel)?;
     match &launch.input {
         Input::Config(text) => fs::write("config.json", text)?,
-        Input::Boot(files) => files.write()?,
+        Input::Boot(files) => {
+            files.write()?;
+            launch.start.extend(vm::user_flags(&launch.program)?);
+        }
     }
     let command = || {
         let mut command = Command::new(&launch.program);

@@ -38,6 +38,16 @@ const DEVICES: &str = "-nodefaults -no-user-config -no-reboot -display none \
     -chardev stdio,id=link,signal=off -device virtio-serial-pci,max_ports=2 -device virtserialport,chardev=link \
     -virtfs local,path=root,mount_tag=root,security_model=none,readonly=on,multidevs=remap";
 
+/// The settings that shorten the start of an emulated machine.
+///
+/// An emulated processor does not speculate, and switches page tables slowly. The skipped steps
+/// prepare tracing, statistics and a congestion control, which a guest without a network never uses.
+const EMULATED: &str = "nopti noreplace-smp initcall_blacklist=trace_eval_init,tracer_init_tracefs,\
+    init_blk_tracer,init_kprobe_trace,ftrace_check_for_weak_functions,slab_sysfs_init,cubictcp_register";
+
+/// The unpacked kernel in the host's directory, which all its machines share.
+const UNPACKED: &str = "../kernel";
+
 #[derive(Clone, Debug)]
 pub(super) struct Qemu {
     program: String,
@@ -88,12 +98,10 @@ impl Qemu {
         } else {
             " -accel tcg,tb-size=128 -cpu Nehalem,+rdrand"
         };
-        if rustix::process::geteuid().is_root() {
-            flags += " -runas 65534:65534";
-        }
         // The kernel passes settings that it does not know to the script, as environment variables.
         let settings = format!(
-            "console=ttyS0 loglevel=1 panic=-1 no_timer_check cryptomgr.notests NAME={} DISK={} INIT={INIT} {}={}",
+            "console=ttyS0 loglevel=1 panic=-1 no_timer_check cryptomgr.notests {} NAME={} DISK={} INIT={INIT} {}={}",
+            if has_kvm { "" } else { EMULATED },
             spec.hostname,
             quota.disk_bytes,
             Task::GUEST_VARIABLE,
@@ -112,6 +120,19 @@ impl Qemu {
             }),
         }
     }
+}
+
+/// Returns the flags by which QEMU gives up root. Newer versions have replaced the older flag.
+pub(super) fn user_flags(program: &str) -> io::Result<Vec<String>> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(Vec::new());
+    }
+    let help = Command::new(program).arg("-help").output()?.stdout;
+    let flags = match String::from_utf8_lossy(&help).contains("\n-runas ") {
+        true => ["-runas", "65534:65534"],
+        false => ["-run-with", "user=65534:65534"],
+    };
+    Ok(flags.map(String::from).into())
 }
 
 /// Returns whether KVM is usable. Some guests have the device without the processor's support.
@@ -158,9 +179,11 @@ pub(super) struct Boot {
 impl Boot {
     /// Creates `kernel` and `initramfs` in the working directory.
     pub(super) fn write(&self) -> io::Result<()> {
-        if self.unpack_kernel().is_none() {
-            fs::copy(&self.kernel, "kernel")?;
-        }
+        let is_unpacked = Path::new(UNPACKED).exists() || self.unpack_kernel().is_some();
+        std::os::unix::fs::symlink(
+            if is_unpacked { Path::new(UNPACKED) } else { &self.kernel },
+            "kernel",
+        )?;
         fs::write("initramfs", self.archive()?)
     }
 
@@ -175,8 +198,8 @@ impl Boot {
         packed.seek_relative(start as i64).ok()?;
         xz.args(["--decompress", "--single-stream"])
             .stdin(packed)
-            .stdout(fs::File::create("kernel").ok()?);
-        xz.status().ok()?.success().then_some(())
+            .stdout(fs::File::create("unpacking").ok()?);
+        xz.status().ok()?.success().then(|| fs::rename("unpacking", UNPACKED).ok())?
     }
 
     /// Returns the initramfs, in the `newc` format of cpio.
