@@ -5,7 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::FutureExt;
+use futures_util::future::{self, BoxFuture, join_all};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 use tokio::time::timeout;
@@ -26,6 +27,8 @@ struct Shared {
     system: System,
     options: CodeOptions,
     layers: Option<IsolationLayers>,
+    /// The end of the workers' host.
+    removed: Option<future::Shared<BoxFuture<'static, ()>>>,
     /// Empty after the close.
     backends: Mutex<BTreeMap<Language, Arc<dyn Backend>>>,
     /// The permits of runs that execute or wait.
@@ -58,6 +61,7 @@ impl Code {
         let (alive, dropped) = oneshot::channel();
         let shared = Arc::new(Shared {
             system: system.clone(),
+            removed: host.as_ref().map(|host| host.removed().boxed().shared()),
             layers: host.map(|host| host.layers().clone()),
             backends: Mutex::new(backends),
             admitted: Semaphore::new(options.runs_max + options.queue),
@@ -147,6 +151,16 @@ impl Code {
         self.0.running.close();
         let backends = std::mem::take(&mut *self.0.backends.lock());
         drop(backends);
+    }
+
+    /// Calls [`Code::close`], and waits until all runs have ended and their files and cgroups are removed.
+    ///
+    /// A program that exits earlier may leave some of these to its next start.
+    pub async fn shutdown(&self) {
+        self.close();
+        if let Some(removed) = self.0.removed.clone() {
+            removed.await;
+        }
     }
 
     pub(crate) fn system(&self) -> &System {

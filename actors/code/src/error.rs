@@ -17,7 +17,7 @@ pub enum RunError {
     #[error("the {0} is longer than 1 MiB; nothing was executed")]
     TooLong(&'static str),
     /// No language has this name.
-    #[error("unknown language {0:?}: use js, javascript, ts, typescript, py or python")]
+    #[error("{}: use js, javascript, ts, typescript, py or python", match .0.as_str() { "" => "the language is missing".into(), name => format!("unknown language {name:?}") })]
     UnknownLanguage(String),
     /// The host has no Python that works.
     #[error("{0}: apt-get install python3, or set UMBEL_PYTHON or UMBEL_PYTHON_FAAS_URL")]

@@ -47,6 +47,9 @@ impl Default for ServeOptions {
 #[derive(DebugAsDisplay, Error)]
 #[non_exhaustive]
 pub enum ServeError {
+    /// The address lacks its host or its port.
+    #[error("{0:?} is not an address: write host and port, such as 127.0.0.1:8000")]
+    Address(String),
     /// The address is not on loopback, and there is no token.
     #[error("other machines could run code at {0}: set a token, or listen on 127.0.0.1")]
     NoToken(String),
@@ -69,6 +72,9 @@ impl Code {
     /// # Errors
     /// Returns an error if the address is unusable, or needs a token.
     pub async fn serve(&self, options: ServeOptions) -> Result<HttpServer, ServeError> {
+        if !options.listen.contains(':') {
+            return Err(ServeError::Address(options.listen));
+        }
         let bearer = options.token.map(Bearer::new).transpose()?;
         let is_local = options.listen.starts_with("localhost:")
             || options

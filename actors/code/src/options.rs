@@ -120,7 +120,7 @@ impl CodeOptions {
         let rules = [
             (
                 (32 << 20..=1 << 40).contains(&memory_bytes),
-                "the memory limit must be from 32 MiB to 1 TiB",
+                "the memory limit must be from 32 MiB to 1 TiB; a number without a unit counts bytes",
             ),
             (
                 (1..=86_400_000).contains(&time.as_millis()),

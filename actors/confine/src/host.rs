@@ -6,6 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::{env, io, thread};
 
+use tokio::sync::watch;
+
 use crate::cgroup::Cgroup;
 use crate::keeper::{self, Order, Task};
 use crate::leftovers::{self, Record};
@@ -197,6 +199,12 @@ impl Host {
         &self.resources.record.directory
     }
 
+    /// Waits until all clones and processes are dropped, and their resources are removed.
+    pub fn removed(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut present = self.resources.present.subscribe();
+        async move { _ = present.changed().await }
+    }
+
     /// Waits for a keeper in the background.
     pub(crate) fn reap(&self, keeper: Child, order: Order) {
         if let Some((keepers, _)) = &self.resources.reaper {
@@ -214,6 +222,8 @@ struct Resources {
     started: AtomicU64,
     /// A thread instead of a task, because processes are also dropped when their runtime ends.
     reaper: Option<(mpsc::Sender<Ending>, thread::JoinHandle<()>)>,
+    /// Declared last, so that it closes after the record has removed everything.
+    present: watch::Sender<()>,
 }
 
 impl Resources {
@@ -226,7 +236,12 @@ impl Resources {
                 }
             }
         })?;
-        Ok(Self { record, started: AtomicU64::new(0), reaper: Some((keepers, thread)) })
+        Ok(Self {
+            record,
+            started: AtomicU64::new(0),
+            reaper: Some((keepers, thread)),
+            present: watch::Sender::new(()),
+        })
     }
 }
 

@@ -13,8 +13,8 @@ use serde::de::value::{Error, StrDeserializer};
 pub(crate) use self::script::run;
 
 const HELP: &str = "\
-The script has no network and none of your files or environment variables. It gets the standard input.
-Its argument of return_val(), if any, is printed last.
+The script has no network and none of your files or environment variables. It gets the standard input
+and --input, but no arguments. Its argument of return_val(), if any, is printed last.
 
 Status: the script's own, 1 exception or syntax error, 2 usage or input, 124 time limit,
 137 memory limit, 153 output limit, 128+N ended by signal N.
@@ -69,13 +69,12 @@ pub(crate) async fn run(_: RunArgs) -> Result<std::process::ExitCode, crate::fai
 }
 
 /// Parses a duration. A plain number means seconds, as for the program `timeout`.
-fn time(text: &str) -> Result<Duration, String> {
-    match text.parse() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds)
-            .map_err(|_| "write a time such as 2s or 500ms".into()),
-        Err(_) => umbel_config::duration(StrDeserializer::<Error>::new(text))
-            .map_err(|why| why.to_string()),
-    }
+fn time(text: &str) -> Result<Duration, &'static str> {
+    let time = match text.parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => umbel_config::duration(StrDeserializer::<Error>::new(text)).ok(),
+    };
+    time.filter(|time| !time.is_zero()).ok_or("write a time above zero, such as 2s or 500ms")
 }
 
 /// Parses a number of bytes. All units are powers of 1,024.

@@ -110,8 +110,12 @@ impl Execution {
     }
 
     fn print(&mut self, stream: Stream, bytes: &[u8]) {
-        let kept = &bytes[..bytes.len().min(self.room())];
-        if kept.len() < bytes.len() {
+        let (mut kept, room) = (bytes, self.room());
+        if bytes.len() > room {
+            // The cut is before a character of UTF-8, and nothing may follow it.
+            let start = (0..=room).rev().take(4).find(|at| bytes[*at] & 0xc0 != 0x80);
+            kept = &bytes[..start.unwrap_or(room)];
+            self.bytes_max -= room - kept.len();
             self.stop(Ended::OutputCut);
         }
         self.outputs[stream as usize].extend_from_slice(kept);

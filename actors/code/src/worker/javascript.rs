@@ -18,8 +18,24 @@ const STACK_BYTES: usize = 4 << 20;
 pub(super) struct Source {
     pub(super) text: String,
     pub(super) is_module: bool,
-    /// Whether its lines differ from those that the user wrote.
-    pub(super) has_moved: bool,
+    pub(super) origins: Origins,
+}
+
+/// A line and a column, counted from 1.
+type Position = [u32; 2];
+
+/// The ascending positions of translated code, each with its position in the user's text.
+#[derive(Clone, Default)]
+pub(super) struct Origins(pub(super) Rc<[(Position, Position)]>);
+
+impl Origins {
+    fn of(&self, position: Position) -> Position {
+        let passed = self.0.partition_point(|(translated, _)| *translated <= position);
+        // The engine may point at the indentation before a line's first token.
+        let mut near = self.0.iter().skip(passed.saturating_sub(1)).take(2);
+        let found = near.clone().find(|([line, _], _)| *line == position[0]).or(near.next());
+        found.map_or(position, |(_, origin)| *origin)
+    }
 }
 
 pub(super) fn work(inside: Inside) -> io::Result<()> {
@@ -128,7 +144,7 @@ use super::typescript::translate;
 
 #[cfg(not(feature = "typescript"))]
 fn translate(job: &Job) -> Result<Source, SyntaxError> {
-    Ok(Source { text: job.code.clone(), is_module: false, has_moved: false })
+    Ok(Source { text: job.code.clone(), is_module: false, origins: Origins::default() })
 }
 
 /// Lets the engine compile the code, without running it or declaring its variables.
@@ -152,19 +168,20 @@ fn compile(ctx: &Ctx<'_>, source: &Source) -> Result<(), SyntaxError> {
         Err(_) => return Err(SyntaxError::at_start("the code contains a null character")),
     };
     let Some(error) = error else { return Ok(()) };
-    let stack = error.stack().filter(|_| !source.has_moved).unwrap_or_default();
+    let stack = error.stack().unwrap_or_default();
     let mut numbers = stack.split([':', '\n', ')']).filter_map(|part| part.parse::<u32>().ok());
-    Err(SyntaxError {
-        line: numbers.next().unwrap_or(0).saturating_sub(1).max(1),
-        column: numbers.next().unwrap_or(1).max(1),
-        message: error.message().unwrap_or_default(),
-    })
+    let line = numbers.next().unwrap_or(0).saturating_sub(1).max(1);
+    let [line, column] = source.origins.of([line, numbers.next().unwrap_or(1).max(1)]);
+    Err(SyntaxError { line, column, message: error.message().unwrap_or_default() })
 }
 
 /// Runs the code, its promises and its timers, until nothing is left to wait for.
 fn execute(hooks: &Object<'_>, job: &Job, source: &Source) -> rquickjs::Result<()> {
     let ctx = hooks.ctx();
-    hooks.get::<_, Function>("begin")?.call::<_, ()>((&job.input, source.has_moved))?;
+    let origins = source.origins.clone();
+    let locate =
+        Function::new(ctx.clone(), move |line, column| origins.of([line, column]).to_vec())?;
+    hooks.get::<_, Function>("begin")?.call::<_, ()>((&job.input, locate))?;
     let main = match source.is_module {
         true => Module::evaluate(ctx.clone(), job.name.as_str(), source.text.as_str())?,
         false => evaluate(ctx, &job.name, &source.text)?,

@@ -5,12 +5,15 @@
   const timers = new Map();
   const rejections = new Map();
   let lastTimer = 0;
-  let hasMoved = false;
+  let locate;
 
   const trace = (error) => {
     const frames = String(error.stack ?? "").split("\n").filter((line) => line && !line.includes("<prelude>"));
-    // After the removal of types, a position would point to the wrong line.
-    return [error, ...frames.map((line) => (hasMoved ? line.replace(/(:\d+)+(\)?)$/, "$2") : line))].join("\n");
+    // The removal of types moves the lines.
+    const origin = (_, line, column) => `:${locate(+line, +column).join(":")}`;
+    const lines = frames.map((line) => line.replace(/:(\d{1,9}):(\d{1,9})(?=\)?$)/, origin));
+    if (error.message === "require is not defined") lines.push("There are no modules; readline() reads the input.");
+    return [error, ...lines].join("\n");
   };
 
   const show = (value, parents = []) => {
@@ -54,7 +57,12 @@
   };
 
   Object.assign(globalThis, {
-    console: { log: log(1), info: log(1), debug: log(1), warn: log(2), error: log(2) },
+    console: {
+      log: log(1), info: log(1), debug: log(1), warn: log(2), error: log(2), trace: log(2),
+      dir: (value) => log(1)(value),
+      table: (rows) => log(1)(rows),
+      assert: (holds, ...values) => void (holds || log(2)("Assertion failed" + (values.length ? ":" : ""), ...values)),
+    },
     process: { env: {}, exit: (status) => exit(status & 255), stdout: { write: write(1) }, stderr: { write: write(2) } },
     readline: () => readLine() ?? null,
     setTimeout: schedule(false),
@@ -65,9 +73,9 @@
   });
 
   return {
-    begin(input, moved) {
+    begin(input, locator) {
       globalThis.input_data = JSON.parse(input);
-      hasMoved = moved;
+      locate = locator;
     },
     describe: (thrown) => show(thrown).toWellFormed(),
     track: (promise, reason, isHandled) => void (isHandled ? rejections.delete(promise) : rejections.set(promise, reason)),

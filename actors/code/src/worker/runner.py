@@ -59,6 +59,11 @@ def execute(program, job):
 
         lines = [line + "\n" for line in job["code"].split("\n")]
         linecache.cache[job["name"]] = (0, None, lines, job["name"])
+        # The frames of return_val and of the JSON encoder below it are not the code's own.
+        trace = error.__traceback__
+        while trace.tb_next and trace.tb_next.tb_frame.f_code is not return_val.__code__:
+            trace = trace.tb_next
+        trace.tb_next = None
         traceback.print_exception(type(error), error, error.__traceback__.tb_next)
     return 1
 

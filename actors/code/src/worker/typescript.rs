@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use oxc_allocator::Allocator;
-use oxc_codegen::Codegen;
+use oxc_codegen::{Codegen, CodegenOptions};
 use oxc_diagnostics::Diagnostics;
 use oxc_parser::Parser;
 use oxc_semantic::SemanticBuilder;
@@ -11,7 +11,7 @@ use oxc_span::SourceType;
 use oxc_transformer::{TransformOptions, Transformer};
 
 use super::Job;
-use super::javascript::Source;
+use super::javascript::{Origins, Source};
 use crate::SyntaxError;
 
 /// Returns the code as JavaScript. Plain JavaScript stays as it is, so that its lines do.
@@ -31,7 +31,7 @@ pub(super) fn translate(job: &Job) -> Result<Source, SyntaxError> {
             return Ok(Source {
                 text: code.into(),
                 is_module: plain.module_record.has_module_syntax,
-                has_moved: false,
+                origins: Origins::default(),
             });
         }
     }
@@ -50,10 +50,19 @@ pub(super) fn translate(job: &Job) -> Result<Source, SyntaxError> {
     let transformer =
         Transformer::new(&allocator, Path::new("script.ts"), &TransformOptions::default());
     check(code, &transformer.build_with_scoping(scoping, &mut parsed.program).diagnostics)?;
+    let options =
+        CodegenOptions { source_map_path: Some("script.ts".into()), ..CodegenOptions::default() };
+    let printed = Codegen::new().with_options(options).build(&parsed.program);
+    let origins = printed.map.iter().flat_map(|map| map.get_tokens()).map(|token| {
+        (
+            [token.get_dst_line() + 1, token.get_dst_col() + 1],
+            [token.get_src_line() + 1, token.get_src_col() + 1],
+        )
+    });
     Ok(Source {
-        text: Codegen::new().build(&parsed.program).code,
+        origins: Origins(origins.collect()),
+        text: printed.code,
         is_module: parsed.program.source_type.is_module(),
-        has_moved: true,
     })
 }
 

@@ -8,6 +8,7 @@
 #[cfg(feature = "http")]
 mod http;
 mod limits;
+mod messages;
 
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;

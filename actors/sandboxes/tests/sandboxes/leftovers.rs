@@ -6,9 +6,10 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use umbel_actors::System;
-use umbel_code::{Code, CodeOptions, Ended, Run};
+use umbel_code::{Code, CodeOptions, Ended, Run, Streams};
 use umbel_sandboxes::{Keep, Level, State};
 
 use crate::support::{
@@ -178,4 +179,37 @@ async fn cleanup_ignores_sandboxes_of_other_applications() {
     for sandbox in [&running, &hibernated] {
         assert_eq!(shell(sandbox, "exec cat kept").await, "a");
     }
+}
+
+#[tokio::test]
+async fn code_that_has_cleared_its_death_signal_does_not_outlive_a_killed_keeper() {
+    if let Some(alone) = own_process() {
+        return passes(alone).await;
+    }
+    let mut options = CodeOptions::from_env().unwrap();
+    (options.warm, options.limits.time) = (0, crate::support::LONG);
+    let code = Code::start(&System::new("test"), options).await.unwrap();
+    if code.isolation().unwrap().cgroup.is_none() {
+        return;
+    }
+    no_process_is_left().await;
+    let script = "import ctypes, time; ctypes.CDLL(None).prctl(1, 0); print(); time.sleep(40)";
+    let (output, mut printed) = tokio::sync::mpsc::unbounded_channel();
+    let streams = Streams { stdin: None, output: Some(output) };
+    let (done, ()) = tokio::join!(code.run_with(Run::new("py", script), streams), async {
+        printed.recv().await.unwrap();
+        let keeper = Pid::from_raw(descendants(std::process::id())[0].cast_signed()).unwrap();
+        pidfd_send_signal(pidfd_open(keeper, PidfdFlags::empty()).unwrap(), Signal::KILL).unwrap();
+    });
+    assert_eq!(done.unwrap().ended, Ended::Crashed);
+}
+
+#[tokio::test]
+async fn a_shutdown_of_code_execution_waits_for_workers_that_are_just_starting() {
+    let (base, mut options) = (open_directory(), CodeOptions::from_env().unwrap());
+    options.host.directory = base.path().into();
+    let code = Code::start(&System::new("test"), options).await.unwrap();
+    code.run(Run::new("py", "1")).await.unwrap();
+    code.shutdown().await;
+    assert!(entries(&base).is_empty());
 }

@@ -17,6 +17,9 @@ use umbel_code::{
 use super::RunArgs;
 use crate::failure::Failure;
 
+/// The time that running requests get at the end of the server, and then the removal of workers.
+const GRACE: Duration = Duration::from_secs(5);
+
 impl From<RunError> for Failure {
     fn from(why: RunError) -> Self {
         Self::unexpected(why)
@@ -96,8 +99,8 @@ async fn serve(
         writeln!(io::stdout(), "serving http://{address}/run_code")?;
     }
     Signal::next().await.map_err(Failure::unexpected)?;
-    server.shutdown(Duration::from_secs(5)).await;
-    code.close();
+    server.shutdown(GRACE).await;
+    let _ = tokio::time::timeout(GRACE, code.shutdown()).await;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -193,5 +196,7 @@ fn report(done: &Done, code: &Code, args: &RunArgs) -> io::Result<()> {
         Ended::Crashed => format!("crashed with status {}", done.exit_code),
         _ => return Ok(()),
     };
-    writeln!(io::stderr(), "umbel: the script {reason}")
+    let is_in_line =
+        [&done.stdout, &done.stderr].iter().any(|text| !text.is_empty() && !text.ends_with('\n'));
+    writeln!(io::stderr(), "{}umbel: the script {reason}", if is_in_line { "\n" } else { "" })
 }
