@@ -37,7 +37,7 @@ pub enum SandboxError {
         limit: usize,
     },
     /// The sandbox cannot get from its state to the wanted one.
-    #[error("the sandbox is {state} and cannot become {wanted}")]
+    #[error("the sandbox is {state}{}", match wanted { State::Running if matches!(state, State::Paused | State::Hibernated) => ": resume it first".into(), State::Running => " and cannot run anything".into(), wanted => format!(" and cannot be {wanted}") })]
     WrongState {
         /// Its state.
         state: State,

@@ -15,10 +15,12 @@ use axum::{Json, Router};
 use parking_lot::Mutex;
 use umbel_http::{Bearer, Mounted, Problem, Routes, Secret};
 
-use self::body::{Agent, Body, Hibernation, NamedTemplate, NewCommand, NewSandbox, Refusal};
+use self::body::{
+    Agent, Body, Hibernation, NamedTemplate, NewCommand, NewSandbox, Refusal, Selection,
+};
 use crate::options::check_agent_id;
 use crate::{
-    AuditQuery, AuditRecord, Command, Create, Done, Keep, SandboxError, SandboxRef, SandboxView,
+    AuditQuery, AuditRecord, Command, Create, Done, SandboxError, SandboxRef, SandboxView,
     Sandboxes,
 };
 
@@ -125,11 +127,16 @@ async fn create_sandbox(
     ))
 }
 
-/// Lists the sandboxes of all agents.
-#[utoipa::path(get, path = "/sandboxes",
+/// Lists the sandboxes of all agents, or of one.
+#[utoipa::path(get, path = "/sandboxes", params(Selection),
     responses((status = 200, description = "The sandboxes", body = [SandboxView])))]
-async fn list_sandboxes(State(api): State<Api>) -> Json<Vec<SandboxView>> {
-    Json(api.sandboxes.list())
+async fn list_sandboxes(
+    State(api): State<Api>,
+    Query(Selection { agent_id }): Query<Selection>,
+) -> Json<Vec<SandboxView>> {
+    let mut views = api.sandboxes.list();
+    views.retain(|view| agent_id.is_none() || view.agent_id == agent_id);
+    Json(views)
 }
 
 /// Returns the status of a sandbox.
@@ -164,7 +171,9 @@ async fn hibernate(
     id: Path<String>,
     Body(how): Body<Hibernation>,
 ) -> Answer<SandboxView> {
-    api.find(&id)?.hibernate(how.keep.unwrap_or(Keep::Memory)).await?;
+    let sandbox = api.find(&id)?;
+    let most = sandbox.view().await?.isolation_level.keeps();
+    sandbox.hibernate(how.keep.unwrap_or(most)).await?;
     get_sandbox(api, id).await
 }
 

@@ -64,6 +64,7 @@ impl Instance {
                 .canonicalize()
                 .map_err(|why| SandboxError::Invalid(format!("root {}: {why}", root.display())))?;
         }
+        image.map_or(Ok(()), Image::check)?;
         let memory = image.filter(|image| image.keep == Keep::Memory).map(Image::path);
         let launch = shared.support.launch(level, &mut spec, memory)?;
         let Started { process, mut channel, stdin, stdout, stderr } =
@@ -91,7 +92,7 @@ impl Instance {
             processes: (level != Level::Process).then_some(quota.processes),
             memory_bytes: (level == Level::Vm).then_some(quota.memory_bytes),
         };
-        instance.ask(Request::Setup(setup)).await?;
+        instance.ask_within(level.start_within(), Request::Setup(setup)).await?;
         if let Some(image) = image {
             instance.unpack(image).await?;
         }
@@ -99,10 +100,17 @@ impl Instance {
     }
 
     pub(crate) async fn ask(&self, request: Request) -> Result<(), SandboxError> {
-        match timeout(STEP_WITHIN, self.link.open(request).receive()).await {
+        self.ask_within(STEP_WITHIN, request).await
+    }
+
+    async fn ask_within(&self, within: Duration, request: Request) -> Result<(), SandboxError> {
+        match timeout(within, self.link.open(request).receive()).await {
             Ok(Some(Item::Done)) => Ok(()),
             Ok(other) => Err(self.failure(other).await),
-            Err(_) => Err(SandboxError::failed("the sandbox did not answer within 60 s")),
+            Err(_) => Err(SandboxError::Failed(format!(
+                "the sandbox did not answer within {} s",
+                within.as_secs()
+            ))),
         }
     }
 

@@ -5,6 +5,7 @@ pub(crate) mod launcher;
 mod vm;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{env, fmt};
 
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use self::container::Runsc;
 use self::launcher::Launch;
 use self::vm::Qemu;
 use crate::template::tools::NEED_A_CGROUP;
-use crate::{Network, SandboxError, SandboxesOptions, Template};
+use crate::{Keep, Network, SandboxError, SandboxesOptions, Template};
 
 /// The path of the application's binary in a container or virtual machine.
 const INIT: &str = "/.umbel/init";
@@ -31,6 +32,18 @@ pub enum Level {
     Container,
     /// A virtual machine in QEMU.
     Vm,
+}
+
+impl Level {
+    /// Returns the time that a start may take. An emulated machine is slow on a busy host.
+    pub(crate) fn start_within(self) -> Duration {
+        Duration::from_secs(if self == Self::Vm { 180 } else { 60 })
+    }
+
+    /// Returns the most that a hibernation can keep.
+    pub(crate) fn keeps(self) -> Keep {
+        if self == Self::Container { Keep::Memory } else { Keep::Files }
+    }
 }
 
 impl fmt::Display for Level {

@@ -19,7 +19,7 @@ use crate::{Level, Network, SandboxError};
 /// The description from which sandboxes are created.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "http", derive(utoipa::ToSchema))]
-#[serde(default, deny_unknown_fields)]
+#[serde(default, deny_unknown_fields, expecting = "an object with the fields of a template")]
 #[non_exhaustive]
 pub struct Template {
     /// The isolation level.

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use umbel_http::Problem;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
 use crate::{Keep, Level, SandboxError, Template};
 
@@ -36,7 +36,7 @@ pub(super) struct NewSandbox {
 #[serde(deny_unknown_fields)]
 #[schema(examples(json!({ "keep": "files" })))]
 pub(super) struct Hibernation {
-    /// Default: `memory`.
+    /// Default: `memory` at the level `container`, otherwise `files`.
     pub(super) keep: Option<Keep>,
 }
 
@@ -60,6 +60,14 @@ pub(super) struct NewCommand {
 pub(super) struct NamedTemplate {
     pub(super) name: String,
     pub(super) template: Template,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Selection {
+    /// Only the sandboxes of this agent.
+    pub(super) agent_id: Option<String>,
 }
 
 /// A body of JSON, whatever its content type is. An empty body is an empty object.

@@ -53,7 +53,7 @@ impl Ports {
             |table| fs::read_to_string(table).map_or(0, |text| text.lines().skip(1).count());
         if count("/proc/net/tcp") + count("/proc/net/tcp6") > self.listeners.len() {
             return Err(io::Error::other(
-                "a process has an open TCP socket: close it, or use Keep::Files",
+                "a process has an open TCP socket: close it, or keep only the files",
             ));
         }
         Ok(())

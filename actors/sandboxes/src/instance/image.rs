@@ -15,18 +15,48 @@ use crate::link::{Program, Request};
 use crate::{Exit, Keep, SandboxError};
 
 const ARCHIVE: &str = "files.tar";
+/// The file that names the layout of an image, and its content.
+const VERSION_FILE: &str = "version";
+const VERSION: &str = "umbel-image 1\n";
+/// The flag with which tar goes on after files that change, vanish or cannot be read.
+const LENIENT: &str = " --ignore-failed-read";
 
 /// The state of a hibernated sandbox. Dropping it removes its files.
 ///
-/// An image does not outlive its application, so it has no version. Only the sandbox parses it.
+/// An image does not outlive its application. Only the sandbox and `runsc` parse its content.
 pub(crate) struct Image {
     pub(super) keep: Keep,
+    /// The reason why it has only the files, although the memory was wanted.
+    pub(crate) loss: Option<SandboxError>,
     directory: TempDir,
 }
 
 impl Image {
     pub(super) fn path(&self) -> &Path {
         self.directory.path()
+    }
+
+    pub(super) fn check(&self) -> Result<(), SandboxError> {
+        let path = self.path().join(VERSION_FILE);
+        let why = match fs::read(&path) {
+            Ok(version) if version == VERSION.as_bytes() => return Ok(()),
+            Ok(_) => "unknown version".into(),
+            Err(why) => why.to_string(),
+        };
+        Err(SandboxError::Failed(format!("cannot resume: {}: {why}", path.display())))
+    }
+
+    /// Removes a checkpoint that has failed, and leaves the archive.
+    fn fall_back(&mut self, why: &SandboxError) {
+        for entry in fs::read_dir(self.path()).into_iter().flatten().flatten() {
+            if entry.file_name() != ARCHIVE && entry.file_name() != VERSION_FILE {
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+        self.keep = Keep::Files;
+        self.loss = Some(SandboxError::Failed(format!(
+            "the checkpoint has failed and ended the sandbox's processes; its files are kept for a resume: {why}"
+        )));
     }
 }
 
@@ -35,13 +65,13 @@ impl Instance {
     pub(crate) async fn hibernate(&self, plan: &Plan, keep: Keep) -> Result<Image, SandboxError> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("image-").permissions(Permissions::from_mode(0o700));
-        let image = Image { keep, directory: builder.tempdir_in(plan.shared.host.directory())? };
+        let directory = builder.tempdir_in(plan.shared.host.directory())?;
+        fs::write(directory.path().join(VERSION_FILE), VERSION)?;
+        let mut image = Image { keep, loss: None, directory };
+        let disk_bytes = plan.template.resources.quota().disk_bytes;
         let (saved, undo) = match keep {
-            Keep::Files => (
-                self.pack(&image, plan.template.resources.quota().disk_bytes).await,
-                Request::Continue,
-            ),
-            Keep::Memory => (self.checkpoint(&image).await, Request::Ping),
+            Keep::Files => (self.save_files(&image, disk_bytes).await, Request::Continue),
+            Keep::Memory => (self.save_memory(&mut image, disk_bytes).await, Request::Ping),
         };
         if let Err(why) = saved {
             let _ = self.ask(undo).await;
@@ -54,15 +84,34 @@ impl Instance {
         Ok(image)
     }
 
+    async fn save_files(&self, image: &Image, disk_bytes: u64) -> Result<(), SandboxError> {
+        self.ask(Request::Stop).await?;
+        self.pack(image, disk_bytes).await?;
+        // Some file systems report a full disk only now. The sandbox must still be alive then.
+        Ok(File::open(image.path().join(ARCHIVE)).await?.sync_data().await?)
+    }
+
+    /// Writes a checkpoint. Copies the files first, because runsc ends the sandbox even after a failure.
+    async fn save_memory(&self, image: &mut Image, disk_bytes: u64) -> Result<(), SandboxError> {
+        self.ask(Request::MaySleep).await?;
+        self.pack(image, disk_bytes).await?;
+        match self.checkpoint(image).await {
+            Ok(()) => _ = tokio::fs::remove_file(image.path().join(ARCHIVE)).await,
+            Err(why) if self.ask(Request::Ping).await.is_ok() || self.is_alive() => {
+                return Err(why);
+            }
+            Err(why) => image.fall_back(&why),
+        }
+        Ok(())
+    }
+
     async fn checkpoint(&self, image: &Image) -> Result<(), SandboxError> {
-        // runsc ends the sandbox even if it cannot write the image.
         let disk = rustix::fs::statvfs(image.path()).map_err(SandboxError::failed)?;
         if disk.f_bavail.saturating_mul(disk.f_frsize) < self.usage().memory_bytes {
             return Err(SandboxError::failed(
                 "the disk has no room for the image: free some, or set UMBEL_SANDBOX_DIR",
             ));
         }
-        self.ask(Request::MaySleep).await?;
         self.ask(Request::Sleep).await?;
         let mut launcher =
             self.launcher.as_ref().expect("only containers keep their memory").lock().await;
@@ -72,12 +121,18 @@ impl Instance {
     }
 
     async fn pack(&self, image: &Image, disk_bytes: u64) -> Result<(), SandboxError> {
-        self.ask(Request::Stop).await?;
         let stdout = File::create(image.path().join(ARCHIVE)).await?;
         // The headers of many small files can be as large as their content.
         let output =
             Output { stdout, stderr: Vec::new(), room: 2 * disk_bytes as usize + (1 << 20) };
-        self.tar("--create --sparse --format=posix .", tokio::io::empty(), output).await
+        // Before a checkpoint the processes go on, because they would notice a stop.
+        let lenience = if image.keep == Keep::Memory { LENIENT } else { "" };
+        self.tar(
+            &format!("--create --sparse --format=posix{lenience} ."),
+            tokio::io::empty(),
+            output,
+        )
+        .await
     }
 
     pub(super) async fn unpack(&self, image: &Image) -> Result<(), SandboxError> {
@@ -99,7 +154,10 @@ impl Instance {
             .await
             .unwrap_or(Ok(Exit::TimedOut))?
         {
-            Exit::Code(0) => Ok(output.stdout.flush().await?),
+            // Status 1 reports a file that has changed, in an archive that is otherwise complete.
+            Exit::Code(code @ (0 | 1)) if code == 0 || flags.contains(LENIENT) => {
+                Ok(output.stdout.flush().await?)
+            }
             exit => Err(SandboxError::Failed(format!(
                 "tar ended with {exit:?}: {:.500}",
                 String::from_utf8_lossy(&output.stderr).trim()

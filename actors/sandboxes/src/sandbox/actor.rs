@@ -13,7 +13,7 @@ use super::work::Body;
 use super::{Answer, SandboxMessage};
 use crate::instance::{Instance, Plan, STEP_WITHIN};
 use crate::link::{Request, STREAMS_MAX};
-use crate::{AuditRecord, Command, Done, Keep, Level, SandboxError, State};
+use crate::{AuditRecord, Command, Done, Keep, SandboxError, State};
 
 const WAITING_MAX: usize = 1_000;
 /// The time for which a sandbox that has failed and holds nothing still shows its reason.
@@ -161,8 +161,8 @@ impl Sandbox {
         let level = self.plan.template.isolation;
         let is_first_termination =
             waiter.goal == Goal::Terminated && self.lifecycle.work != Some(Work::Terminate);
-        if waiter.goal == Goal::Hibernated(Keep::Memory) && level != Level::Container {
-            waiter.refuse(SandboxError::Unsupported(format!("level {level} cannot hibernate with its memory: use Keep::Files, or level container")));
+        if waiter.goal == Goal::Hibernated(Keep::Memory) && level.keeps() != Keep::Memory {
+            waiter.refuse(SandboxError::Unsupported(format!("level {level} cannot hibernate with its memory: keep only the files, or use level container")));
         } else if self.waiting.len() >= WAITING_MAX && !is_first_termination {
             waiter.refuse(SandboxError::full("waiting callers", WAITING_MAX));
         } else {
@@ -280,9 +280,14 @@ impl Sandbox {
     fn finish(&mut self, result: Result<Body, SandboxError>, context: &Context<Self>) {
         let (Some(step), Some(work)) = (self.step.take(), self.lifecycle.work) else { return };
         let is_start = matches!(work, Work::Create | Work::Restore);
-        let failure = result.map(|body| self.body = body).err();
+        let mut failure = result.map(|body| self.body = body).err();
         if failure.is_some() {
             self.lifecycle.fail()
+        } else if let Body::Stored(image) = &self.body
+            && image.loss.is_some()
+        {
+            (failure, self.failure) = (image.loss.clone(), image.loss.clone());
+            self.lifecycle.salvage()
         } else {
             self.lifecycle.succeed()
         }
@@ -327,10 +332,7 @@ impl Sandbox {
                 due if due == self.scheduled => return,
                 None => return,
                 Some(State::Paused) => Goal::Paused,
-                Some(State::Hibernated) if template.isolation == Level::Container => {
-                    Goal::Hibernated(Keep::Memory)
-                }
-                Some(State::Hibernated) => Goal::Hibernated(Keep::Files),
+                Some(State::Hibernated) => Goal::Hibernated(template.isolation.keeps()),
                 Some(_) => Goal::Terminated,
             };
         self.scheduled = Some(goal.state());

@@ -25,7 +25,7 @@ pub enum State {
     Hibernated,
     /// It is starting from its image.
     Resuming,
-    /// It has no process. After a failed resume it still has its image, and can be resumed again.
+    /// It has no process. After a failed resume or checkpoint it has an image, and can be resumed.
     Failed,
     /// Its processes are ending.
     Terminating,
@@ -174,6 +174,14 @@ impl Lifecycle {
         }
     }
 
+    /// Ends a hibernation that has lost the processes, and has saved only the files.
+    pub(super) fn salvage(&mut self) {
+        if let Some(Work::Hibernate(_)) = self.work {
+            self.succeed();
+            self.settled = State::Failed;
+        }
+    }
+
     /// Notes that a hibernation has reached its deadline.
     pub(super) fn expire(&mut self) {
         self.is_overdue = matches!(self.work, Some(Work::Hibernate(_)));
@@ -231,7 +239,7 @@ mod tests {
             if sandbox.has_image && sandbox.work.is_none() {
                 assert_eq!(sandbox.clone().request(Goal::Running), Decision::Begin(Work::Restore));
             }
-            for input in (0..8).filter(|_| depth > 0) {
+            for input in (0..9).filter(|_| depth > 0) {
                 let mut next = sandbox.clone();
                 match input {
                     0..4 => {
@@ -242,6 +250,7 @@ mod tests {
                     4 => next.succeed(),
                     5 => next.fail(),
                     6 => next.expire(),
+                    7 => next.salvage(),
                     _ => _ = next.die(),
                 }
                 assert!(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::time::timeout;
 
 use super::lifecycle::Work;
-use crate::instance::{Image, Instance, Plan, STEP_WITHIN};
+use crate::instance::{Image, Instance, Plan};
 use crate::template::tools;
 use crate::{AuditRecord, SandboxError, State, Tools};
 
@@ -77,7 +77,8 @@ async fn start(plan: &Plan, image: Option<&Image>) -> Result<Body, SandboxError>
     let shared = &plan.shared;
     // Slow levels have their own permits, so that they do not delay processes.
     let _permit = shared.starts[plan.template.isolation as usize].acquire().await;
-    let started = timeout(STEP_WITHIN, async {
+    let within = plan.template.isolation.start_within();
+    let started = timeout(within, async {
         let instance = Instance::start(plan, image).await?;
         if shared.options.tools == Tools::Required
             && !shared.has_tools.lock().contains(&plan.template_name)
@@ -87,5 +88,7 @@ async fn start(plan: &Plan, image: Option<&Image>) -> Result<Body, SandboxError>
         }
         Ok(Body::Live(Arc::new(instance)))
     });
-    started.await.map_err(|_| SandboxError::failed("the sandbox did not start within 60 s"))?
+    started.await.map_err(|_| {
+        SandboxError::Failed(format!("the sandbox did not start within {} s", within.as_secs()))
+    })?
 }

@@ -31,19 +31,22 @@ pub(crate) async fn check(instance: &Instance, tools: &[String]) -> Result<(), S
     if missing.is_empty() {
         return Ok(());
     }
-    let commands: Vec<_> = missing.iter().copied().map(installation).collect();
     Err(SandboxError::Unsupported(format!(
         "the sandbox lacks {}: install them below /usr ({}), or set Tools::Wanted",
         missing.join(", "),
-        commands.join("; ")
+        installation(&missing)
     )))
 }
 
-fn installation(tool: &str) -> String {
-    match tool {
-        "node" => "apt-get install nodejs".into(),
-        "playwright" => "pip install playwright".into(),
-        "pip" | "pandas" | "numpy" | "selenium" => format!("apt-get install python3-{tool}"),
-        _ => format!("apt-get install {tool}"),
-    }
+fn installation(tools: &[&str]) -> String {
+    let packages = tools.iter().map(|tool| match *tool {
+        "node" => " nodejs".into(),
+        "playwright" => String::new(),
+        "pip" | "pandas" | "numpy" | "selenium" => format!(" python3-{tool}"),
+        _ => format!(" {tool}"),
+    });
+    let packages: String = packages.collect();
+    let apt = (!packages.is_empty()).then(|| format!("apt-get install{packages}"));
+    let pip = tools.contains(&"playwright").then(|| "pip install playwright".into());
+    apt.into_iter().chain(pip).collect::<Vec<_>>().join("; ")
 }

@@ -60,3 +60,21 @@ async fn the_log_survives_a_restart_and_nothing_starts_while_it_fails() {
     place.create("cold").await;
     assert!(text().contains(r#""from":"paused","to":"terminated""#));
 }
+
+#[tokio::test]
+async fn a_file_of_version_one_is_read_and_continued() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("audit-00000000000000000001.log");
+    std::fs::write(file, include_bytes!("fixtures/audit-1.log")).unwrap();
+    let storage = Arc::new(DirStorage::open(directory.path()).await.unwrap());
+    let place = Place::new(|options| options.audit = Some(storage)).await;
+    place.create("small").await;
+    let records = place.sandboxes.audit(AuditQuery::default()).await.unwrap();
+    assert_eq!(
+        records
+            .iter()
+            .map(|record| format!("{} {}", record.seq, record.operation))
+            .collect::<Vec<_>>(),
+        ["1 create", "2 create", "3 run", "4 terminate", "5 create", "6 create"]
+    );
+}

@@ -1,8 +1,13 @@
 //! Hibernation with files and with memory.
 
+use std::os::unix::fs::PermissionsExt;
+use std::{env, fs};
+
 use umbel_sandboxes::{AuditQuery, Keep, Level, State};
 
-use crate::support::{Place, directories, entries, everywhere, open_directory, shell, state};
+use crate::support::{
+    Place, directories, entries, everywhere, open_directory, own_process, passes, shell, state,
+};
 
 #[test]
 fn files_survive_a_hibernation_at_every_level() {
@@ -19,7 +24,11 @@ fn files_survive_a_hibernation_at_every_level() {
         sandbox.hibernate(Keep::Files).await.unwrap();
         assert_eq!(state(sandbox).await, State::Hibernated);
         assert_eq!(tokio::join!(sum(), sum()), (before.clone(), before));
-        let records = place.sandboxes.audit(AuditQuery::default()).await.unwrap();
+        let records = place
+            .sandboxes
+            .audit(AuditQuery { sandbox: Some(sandbox.id().into()), ..AuditQuery::default() })
+            .await
+            .unwrap();
         assert_eq!(
             records
                 .iter()
@@ -82,4 +91,53 @@ print(os.fork() or events.poll())";
     let error = sandbox.hibernate(Keep::Memory).await.unwrap_err();
     assert!(error.to_string().contains("open TCP socket"), "{error}");
     shell(&sandbox, &format!("kill {pid}")).await;
+}
+
+#[tokio::test]
+async fn the_files_survive_a_checkpoint_that_fails_and_ends_the_container() {
+    let Some(place) = Place::at(Level::Container, |_| {}).await else { return };
+    if let Some(mut alone) = own_process() {
+        // This runsc writes its checkpoints to a directory that is full.
+        let (directory, path) = (open_directory(), env::var("PATH").unwrap());
+        let script = format!(
+            r#"#!/bin/sh
+PATH='{path}'
+for word; do
+    [ "$last" != --image-path ] || mount -t tmpfs -o size=4k full "$word"
+    last=$word
+done
+exec runsc "$@""#
+        );
+        let runsc = directory.path().join("runsc");
+        fs::write(&runsc, script).unwrap();
+        fs::set_permissions(&runsc, fs::Permissions::from_mode(0o755)).unwrap();
+        alone.env("PATH", directory.path());
+        return passes(alone).await;
+    }
+    let sandbox = place.create("small").await;
+    shell(&sandbox, "echo a >kept; umask 777; echo b >unreadable").await;
+    let error = sandbox.hibernate(Keep::Memory).await.unwrap_err().to_string();
+    let view = sandbox.view().await.unwrap();
+    assert_eq!(shell(&sandbox, "exec cat kept").await, "a");
+    assert!(error.contains("its files are kept"), "{error}");
+    assert_eq!((view.status, view.reason), (State::Failed, Some(error)));
+}
+
+#[tokio::test]
+async fn an_image_of_version_one_is_resumed_and_a_later_version_is_refused() {
+    let base = open_directory();
+    let place = Place::new(|options| options.host.directory = base.path().into()).await;
+    let sandbox = place.create("small").await;
+    sandbox.hibernate(Keep::Files).await.unwrap();
+    let image = directories(base.path()).into_iter().max().unwrap();
+    let version = image.join("version");
+    assert_eq!(fs::read_to_string(&version).unwrap(), "umbel-image 1\n");
+    fs::write(image.join("files.tar"), include_bytes!("fixtures/image-1.tar")).unwrap();
+    fs::write(&version, "umbel-image 2\n").unwrap();
+    assert!(sandbox.resume().await.unwrap_err().to_string().contains("unknown version"));
+    fs::write(&version, "umbel-image 1\n").unwrap();
+    assert_eq!(shell(&sandbox, "exec cat notes").await, "tea");
+    place.sandboxes.shutdown().await;
+    drop(place);
+    crate::support::until("the host is removed", async || entries(&base).is_empty()).await;
 }

@@ -164,7 +164,7 @@ async fn a_level_or_feature_that_the_host_lacks_is_refused_with_the_way_to_get_i
     assert!(
         refusal(&reduced, "tools", Level::Process)
             .await
-            .contains("lacks no-such-tool, nor_this: install")
+            .contains("lacks no-such-tool, nor_this: install them below /usr (apt-get install no-such-tool nor_this)")
     );
 
     let empty = open_directory();
@@ -178,7 +178,7 @@ async fn a_level_or_feature_that_the_host_lacks_is_refused_with_the_way_to_get_i
         "namespaces"
     }));
     let error = place.create("data-analyst").await.hibernate(Keep::Memory).await.unwrap_err();
-    assert!(error.to_string().contains("use Keep::Files"));
+    assert!(error.to_string().contains("keep only the files"));
 }
 
 #[tokio::test]
