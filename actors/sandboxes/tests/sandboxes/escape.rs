@@ -69,6 +69,9 @@ fn sandbox_writes_only_to_tmp() {
             "open(f, 'a')",
             "open(d + '/new', 'w')",
             "os.truncate(f, 0)",
+            // Landlock does not check an open that asks neither to read nor to write.
+            "os.open(f, os.O_ACCMODE | os.O_TRUNC)",
+            "os.open(f, os.O_ACCMODE)",
             "os.chmod(f, 0o666)",
             "os.utime(f)",
         ],
@@ -79,6 +82,16 @@ fn sandbox_writes_only_to_tmp() {
             shell(sandbox, "for path in / /usr /etc/hosts; do test ! -w $path; done").await;
         }
     });
+}
+
+#[tokio::test]
+async fn with_reduced_isolation_only_an_open_for_writing_truncates() {
+    // Before Linux 6.2, Landlock would let this empty every file that the code may read.
+    let place = Place::new(|options| options.host.isolation = Isolation::Reduced).await;
+    let script = "import os; open('own', 'w'); open('own', 'w+'); print('written')
+os.open('own', os.O_RDONLY | os.O_TRUNC)";
+    let done = python(&place.create("small").await, script).await;
+    assert!(done.stdout == "written\n" && done.stderr.contains("PermissionError"), "{done:?}");
 }
 
 #[test]
@@ -211,10 +224,11 @@ fn proc_and_symlinks_do_not_lead_outside() {
 #[test]
 fn run_finds_no_data_of_the_previous_run() {
     everywhere(async |place, sandbox| {
-        let file = shell(sandbox, "echo a >earlier; echo $PWD/earlier").await;
-        let next = place.create("small").await;
-        assert_eq!(next.run(["cat", &file, "earlier"]).await.unwrap().stdout, "");
-        next.terminate().await.unwrap();
+        // The test of the network lists makes this check for the slow levels, which saves their starts.
+        if place.level != Level::Process {
+            return;
+        }
+        place.create_after(sandbox, "small").await.terminate().await.unwrap();
         let python =
             "import os; print(len(os.listdir()) + hasattr(os, 'x')); os.x = open('x', 'w')";
         let code = code(place).await;

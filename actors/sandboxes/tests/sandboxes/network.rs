@@ -1,10 +1,12 @@
 //! The network lists, with servers of the test.
 
+use std::io::Write;
+
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use umbel_sandboxes::{AuditQuery, Keep, Level};
 
-use crate::support::{Place, python};
+use crate::support::{Place, everywhere, python};
 
 const CLIENT: &str = r"import os, _socket as s
 proxy = int(os.environ['HTTPS_PROXY'].split(':')[2])
@@ -19,27 +21,26 @@ assert ' 403 ' in exchange(proxy, f'CONNECT 127.0.0.1:{other} HTTP/1.1\r\n\r\n')
 assert ' 400 ' in exchange(proxy, 'nonsense\r\n\r\n')
 print('ok')";
 
-#[tokio::test]
-async fn a_sandbox_reaches_only_its_allowed_addresses_even_after_a_hibernation() {
-    let (server, forbidden) = (
-        TcpListener::bind("127.0.0.1:0").await.unwrap(),
-        std::net::TcpListener::bind("127.0.0.1:0").unwrap(),
-    );
+#[test]
+fn a_sandbox_reaches_only_its_allowed_addresses_even_after_a_hibernation() {
+    let [server, forbidden] = [(); 2].map(|()| std::net::TcpListener::bind("127.0.0.1:0").unwrap());
     let (echo, other) = (server.local_addr().unwrap(), forbidden.local_addr().unwrap());
-    tokio::spawn(async move {
-        loop {
-            let (mut socket, mut bytes) = (server.accept().await.unwrap().0, Vec::new());
-            tokio::io::copy(&mut socket, &mut bytes).await.unwrap();
-            socket.write_all(&bytes).await.unwrap();
+    std::thread::spawn(move || {
+        for mut socket in server.incoming().flatten() {
+            let text = std::io::read_to_string(&socket).unwrap();
+            socket.write_all(text.as_bytes()).unwrap();
         }
     });
     let client = format!("echo, other = {}, {}\n{CLIENT}", echo.port(), other.port());
-    for place in Place::all().await.into_iter().filter(Place::has_namespaces) {
+    everywhere(async |place, common| {
+        if !place.has_namespaces() {
+            return;
+        }
         place.register(
             "client",
             &format!("network = 'restricted'\nallow = ['{echo}']\nresources.memory_gb = 0.125"),
         );
-        let sandbox = place.create("client").await;
+        let sandbox = place.create_after(common, "client").await;
         for round in 1..=2 {
             if place.level == Level::Container && round == 2 {
                 sandbox.hibernate(Keep::Memory).await.unwrap();
@@ -53,7 +54,35 @@ async fn a_sandbox_reaches_only_its_allowed_addresses_even_after_a_hibernation()
             records.iter().filter(|record| record.reason == Some(other.to_string())).count(),
             1
         );
-    }
+        sandbox.terminate().await.unwrap();
+    });
     forbidden.set_nonblocking(true).unwrap();
     assert!(forbidden.accept().is_err());
+}
+
+#[tokio::test]
+async fn connections_over_the_limit_wait_for_their_turn() {
+    let place = Place::new(|_| {}).await;
+    if !place.has_namespaces() {
+        return;
+    }
+    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = server.local_addr().unwrap();
+    tokio::spawn(async move {
+        loop {
+            server.accept().await.unwrap().0.write_all(b"x").await.unwrap();
+        }
+    });
+    place.register("client", &format!("network = 'restricted'\nallow = ['{address}']"));
+    let client = format!(
+        "import _socket as s
+sockets, answers = [], b''
+for _ in range(400):
+    sockets.append(s.socket()); sockets[-1].connect(('127.0.0.1', {}))
+    if len(sockets) > 100: answers += sockets.pop(0).recv(1)
+print(len(answers))",
+        address.port()
+    );
+    let done = python(&place.create("client").await, &client).await;
+    assert_eq!(done.stdout, "300\n", "{done:?}");
 }

@@ -82,6 +82,15 @@ impl Place {
             .unwrap()
     }
 
+    /// Creates a sandbox, and checks that it finds no data of an earlier one.
+    pub(crate) async fn create_after(&self, earlier: &SandboxRef, template: &str) -> SandboxRef {
+        let file = shell(earlier, "echo a >earlier; echo $PWD/earlier").await;
+        let next = self.create(template).await;
+        let done = next.run(Command::new(["cat", &file, "earlier"]).timeout(LONG)).await.unwrap();
+        assert_eq!((done.stdout.as_str(), done.exit), ("", Exit::Code(1)));
+        next
+    }
+
     pub(crate) fn register(&self, name: &str, toml: &str) {
         self.sandboxes.templates().register(name, Template::from_toml(toml).unwrap()).unwrap();
     }
