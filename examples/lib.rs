@@ -26,10 +26,10 @@ pub mod readme {}
 #[cfg(doctest)]
 #[doc = include_str!("../docs/actors.md")]
 #[doc = include_str!("../docs/changing-messages.md")]
-#[doc = include_str!("../docs/code.md")]
+#[cfg_attr(target_os = "linux", doc = include_str!("../docs/code.md"))]
 #[doc = include_str!("../docs/kubernetes.md")]
 #[doc = include_str!("../docs/operations.md")]
 #[doc = include_str!("../docs/ownership.md")]
 #[doc = include_str!("../docs/ractor.md")]
-#[doc = include_str!("../docs/sandboxes.md")]
+#[cfg_attr(target_os = "linux", doc = include_str!("../docs/sandboxes.md"))]
 pub mod pages {}
