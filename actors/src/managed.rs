@@ -49,6 +49,9 @@ pub(crate) struct Managed<A: Actor<Msg: Message>> {
     handled: Counter,
     /// True for a simple actor. An actor of ractor's trait finishes its batch when it is drained.
     is_simple: bool,
+    /// True for a simple actor without a supervisor. The system finds it in its own list, because
+    /// a link to the root takes a global lock and wakes the root: a seventh of a start.
+    pub(crate) is_unlinked: bool,
 }
 
 impl<A: Actor<Msg: Message>> Managed<A> {
@@ -78,6 +81,7 @@ impl<A: Actor<Msg: Message>> Managed<A> {
             context,
             handled,
             is_simple: is_adapter::<A>(),
+            is_unlinked: false,
         }
     }
 
@@ -90,6 +94,22 @@ impl<A: Actor<Msg: Message>> Managed<A> {
     fn within<R>(&self, part: impl FnOnce() -> R) -> R {
         let failed = |why| self.incarnation().set_exit(Exit::Failed(why));
         hooks::within(&self.context, part, failed)
+    }
+
+    /// Returns whether the actor has started, and no parent will receive its error.
+    fn reports_own_failure(&self) -> bool {
+        self.is_unlinked && self.slot.runtime().is_some()
+    }
+
+    /// Records that a hook has returned an error.
+    #[cold]
+    fn fail(&self, why: &mut ActorProcessingErr) {
+        let text = contained::text(|| why.to_string());
+        self.incarnation().set_exit(Exit::Failed(text.clone()));
+        if self.reports_own_failure() {
+            // ractor would drop the error in the middle of its cleanup, and the drop may panic.
+            contained::discard(std::mem::replace(why, text.into()));
+        }
     }
 
     /// Starts a hook other than `handle`.
@@ -227,7 +247,13 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
     ) -> Result<Self::State, ActorProcessingErr> {
         let incarnation = Incarnation::new(myself.clone(), &self.mailbox, &self.slot);
         let _ = self.context.started.set((myself.get_cell(), incarnation.clone()));
-        self.context.system.running().insert(&self.slot, myself.get_id(), kind_of::<A>());
+        let (system, unlinked) =
+            (&self.context.system, self.is_unlinked.then(|| myself.get_cell()));
+        system.running().insert(&self.slot, myself.get_id(), unlinked, kind_of::<A>());
+        // A shutdown that has begun before the insertion may not have seen this actor.
+        if self.is_unlinked && system.is_stopping() {
+            return Err("the system is shutting down".into());
+        }
         let _ = self.incarnation.set(incarnation.clone());
         let state = self.begin(|| self.actor.pre_start(myself, arguments)).await?;
         let state = Contained::new(state);
@@ -396,16 +422,14 @@ where
         let this = self.project();
         let future = this.future.as_pin_mut().expect("a hook is started before it is polled");
         let poll = || this.managed.within(|| future.poll(cx));
-        let polled = match this.span {
+        let mut polled = match this.span {
             None => poll(),
             Some(span) => span.in_scope(poll),
         };
         let incarnation = this.managed.incarnation();
-        match &polled {
+        match &mut polled {
             Poll::Pending => incarnation.gate.wake_sender(),
-            Poll::Ready(Err(why)) => {
-                incarnation.set_exit(Exit::Failed(contained::text(|| why.to_string())));
-            }
+            Poll::Ready(Err(why)) => this.managed.fail(why),
             Poll::Ready(Ok(_)) => incarnation.progress.end(),
         }
         polled
@@ -416,12 +440,19 @@ impl<A: Actor<Msg: Message>> Drop for Managed<A> {
     fn drop(&mut self) {
         // If the actor is killed while it is idle, no hook is called. This is the only code that
         // runs at every end.
-        self.context.system.record_end();
+        if !self.is_unlinked {
+            self.context.system.record_end();
+        }
         if let Some(incarnation) = self.incarnation.get() {
             let is_fenced = self.context.is_fenced();
             let exit = if is_fenced { Exit::Failed(LEASE_LOST.to_owned()) } else { Exit::Killed };
             let (why, unread, watchers) = incarnation.finish(exit);
             self.slot.clear(incarnation);
+            if let Exit::Failed(why) = &why
+                && self.reports_own_failure()
+            {
+                tracing::warn!(target: "umbel", actor = %self.slot.label, %why, "an actor failed");
+            }
             // Dead letters go to subscribers, whose code may panic. The watchers must be notified
             // in any case.
             let _ = contained::run(|| self.slot.unread(unread, &why));

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -23,7 +24,7 @@ use crate::clock::Clock;
 use crate::dead_letter::{DeadLetter, DeadLetterReason, Unread};
 use crate::hooks;
 use crate::inspect::{AnyTopic, Running, View};
-use crate::kind::kind_of;
+use crate::kind::{is_adapter, kind_of};
 use crate::managed::{Mailbox, Managed};
 use crate::message::Message;
 use crate::slot::{Slot, SlotOwner};
@@ -205,15 +206,24 @@ impl System {
             Some(name) => self.named_slot(name, false)?,
             None => self.slot(kind_of::<A>(), false),
         };
-        if parent.cell.get_id() != self.inner.root.get_id() {
+        let is_top_level = parent.cell.get_id() == self.inner.root.get_id();
+        if !is_top_level {
             // The children of an owned actor share its right to run.
             hooks::with_grant(|grant| drop(owner.slot.grant.set(grant.clone())));
         }
         let address = Address::local(owner.slot.clone());
         let mut mailbox = self.mailbox(options.mailbox_capacity, options.throughput);
         mailbox.parent_is_stopping = parent.is_stopping.clone();
-        let managed = Managed::new(actor, mailbox, owner, self.clone());
-        let started = ActorRuntime::spawn_linked(None, managed, arguments, parent.cell.clone());
+        let mut managed = Managed::new(actor, mailbox, owner, self.clone());
+        managed.is_unlinked = is_top_level && is_adapter::<A>();
+        let started = async {
+            if managed.is_unlinked {
+                ActorRuntime::spawn(None, managed, arguments).await
+            } else {
+                ActorRuntime::spawn_linked(None, managed, arguments, parent.cell.clone()).await
+            }
+        };
+        let started = pin!(started);
         // A failed start drops values of the user, whose `Drop` may panic.
         let started = AssertUnwindSafe(started).catch_unwind().await.unwrap_or_else(|panic| {
             Err(SpawnErr::StartupFailed(contained::panic_text(panic).into()))
@@ -358,7 +368,13 @@ impl System {
     /// Returns the number of actors and supervisors directly under the system's root.
     #[must_use]
     pub fn top_level_actors(&self) -> usize {
-        self.inner.root.get_children().len()
+        self.top_level().len()
+    }
+
+    fn top_level(&self) -> Vec<ActorCell> {
+        let mut actors = self.inner.root.get_children();
+        actors.extend(self.running().unlinked());
+        actors
     }
 
     /// Makes an actor reachable for the links of a cluster until it has ended for good.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use ractor::ActorId;
+use ractor::{ActorCell, ActorId, ActorStatus};
 
 use crate::message::Message;
 use crate::slot::Slot;
@@ -24,6 +24,8 @@ pub(crate) struct Running {
 
 pub(super) struct Entry {
     incarnation: ActorId,
+    /// The actor, if it has no parent in ractor's tree.
+    unlinked: Option<ActorCell>,
     pub(super) slot: Arc<dyn AnySlot>,
     pub(super) kind: &'static str,
     /// The progress at the last census.
@@ -68,10 +70,17 @@ impl Running {
         &mut self,
         slot: &Arc<Slot<M>>,
         incarnation: ActorId,
+        unlinked: Option<ActorCell>,
         kind: &'static str,
     ) {
-        let entry =
-            Entry { incarnation, slot: slot.clone(), kind, steps: STEPS_OF_START, since_ms: 0 };
+        let entry = Entry {
+            incarnation,
+            unlinked,
+            slot: slot.clone(),
+            kind,
+            steps: STEPS_OF_START,
+            since_ms: 0,
+        };
         self.put(&slot.position, entry);
     }
 
@@ -92,6 +101,12 @@ impl Running {
             self.entries[position as usize] = None;
             self.free.push(position);
         }
+    }
+
+    /// Returns the actors that have no parent in ractor's tree and have not stopped.
+    pub(crate) fn unlinked(&self) -> impl Iterator<Item = ActorCell> {
+        let unlinked = self.entries.iter().flatten().filter_map(|entry| entry.unlinked.clone());
+        unlinked.filter(|actor| actor.get_status() < ActorStatus::Stopped)
     }
 
     /// Returns the id and the label of an incarnation's actor.

@@ -147,7 +147,7 @@ impl System {
         let mut killed = BTreeSet::new();
         loop {
             // A child may have been starting when the flag was set, so repeat until there is none.
-            let mut children = self.inner.root.get_children();
+            let mut children = self.top_level();
             children.retain(|child| !killed.contains(&child.get_id()));
             if children.is_empty() {
                 break;

@@ -330,3 +330,29 @@ async fn an_actor_without_a_name_is_called_by_its_type() {
     assert!(started.to_string().contains("simple::Reluctant"), "{started}");
     assert!(!started.to_string().contains("Adapter"), "{started}");
 }
+
+struct Slow(mpsc::UnboundedSender<String>);
+
+impl Actor for Slow {
+    type Message = <Worker as Actor>::Message;
+
+    async fn started(&mut self, _: &mut Context<Self>) -> ActorResult {
+        self.0.send("starting".into())?;
+        std::future::pending().await
+    }
+
+    async fn handle(&mut self, _: Self::Message, _: &mut Context<Self>) -> ActorResult {
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_ends_an_actor_that_is_still_starting() {
+    let (system, (sender, mut events)) = (System::new("test"), mpsc::unbounded_channel());
+    let (started, report) = tokio::join!(system.start(Slow(sender)), async {
+        next(&mut events).await;
+        system.shutdown(Duration::from_secs(10)).await
+    });
+    assert!(started.is_err());
+    assert_eq!((report.killed.len(), system.top_level_actors()), (1, 0));
+}
