@@ -213,16 +213,6 @@ pub(crate) fn with_meta<R>(meta: EnvelopeMeta, send: impl FnOnce() -> R) -> R {
     with_outgoing(meta, false, send)
 }
 
-/// Runs `send`, and gives the message that it puts into a mailbox no metadata but its admission.
-#[inline]
-pub(crate) fn with_admission<R>(admission: Admission, send: impl FnOnce() -> R) -> R {
-    OUTGOING.set(OutgoingMeta { admission, has_more: false, is_shared: false });
-    let result = send();
-    // If ractor refused the message before it boxed it, the metadata is still there.
-    OUTGOING.set(OutgoingMeta::default());
-    result
-}
-
 #[inline]
 fn with_outgoing<R>(meta: EnvelopeMeta, is_shared: bool, send: impl FnOnce() -> R) -> R {
     let EnvelopeMeta { admission, charge, rare } = meta;

@@ -51,9 +51,7 @@ impl Sender for Tell {
         to: &Incarnation<M>,
         message: &mut Outgoing<M>,
     ) -> Result<(), Refused> {
-        if to.is_plain {
-            to.send_plain(Admission::Permit, message)
-        } else if let Some(backlog) = &to.backlog {
+        if let Some(backlog) = &to.backlog {
             to.send_behind(backlog, to.meta(Admission::Permit), message)
         } else {
             to.send(to.meta(Admission::Permit), None, message)
@@ -69,9 +67,7 @@ impl<A: PendingAsk + 'static> Sender for Arc<A> {
         to: &Incarnation<M>,
         message: &mut Outgoing<M>,
     ) -> Result<(), Refused> {
-        if to.is_plain {
-            to.pending_asks.add(self, || to.send_plain(Admission::Ask, message))
-        } else if let Some(backlog) = &to.backlog {
+        if let Some(backlog) = &to.backlog {
             let meta = to.meta(Admission::Ask);
             to.pending_asks.add(self, || to.send_behind(backlog, meta, message))
         } else {

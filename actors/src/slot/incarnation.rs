@@ -13,8 +13,8 @@ use super::Slot;
 use super::listeners::Listeners;
 use crate::backlog::Backlog;
 use crate::envelope::{
-    Admission, Envelope, EnvelopeMeta, PendingAsk, RareMeta, Refused, current_trace,
-    with_admission, with_meta, with_meta_shared,
+    Admission, Envelope, EnvelopeMeta, PendingAsk, RareMeta, Refused, current_trace, with_meta,
+    with_meta_shared,
 };
 use crate::gate::Gate;
 use crate::managed::Mailbox;
@@ -36,9 +36,6 @@ pub(crate) struct Incarnation<M: Message> {
     pub(crate) pending_asks: Arc<PendingAsks>,
     pub(crate) progress: Progress,
     pub(crate) traces: Option<Arc<dyn Traces>>,
-    /// True if messages of this node go straight into ractor's mailbox: they have no trace, are not
-    /// retained, and do not queue in a backlog.
-    pub(crate) is_plain: bool,
     /// The retained mailbox, and the number of this incarnation in it.
     retained: Option<(Arc<RetainedMailbox<M>>, u64)>,
     /// The messages behind the head, if the actor handles messages in batches.
@@ -82,7 +79,6 @@ impl<M: Message> Incarnation<M> {
         Arc::new(Self {
             actor,
             gate,
-            is_plain: retained.is_none() && backlog.is_none() && traces.is_none(),
             backlog,
             pending_asks: PendingAsks::new(),
             progress: Progress::default(),
@@ -161,17 +157,6 @@ impl<M: Message> Incarnation<M> {
         let trace = self.traces.as_ref().and_then(|traces| current_trace(&**traces));
         let rare = trace.map(|trace| Box::new(RareMeta { asks: None, trace: Some(trace) }));
         EnvelopeMeta { admission, charge: None, rare }
-    }
-
-    /// Puts a message from this node into the mailbox of an incarnation that [is
-    /// plain](Self::is_plain).
-    #[inline]
-    pub(crate) fn send_plain(
-        &self,
-        admission: Admission,
-        message: &mut Outgoing<M>,
-    ) -> Result<(), Refused> {
-        with_admission(admission, || cast(&self.actor, message))
     }
 
     /// Puts a message into the mailbox. `ask` is kept with it if the mailbox is retained.
