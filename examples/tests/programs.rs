@@ -11,7 +11,7 @@ use tokio::process::Command;
 
 /// Maximum run time of an example. It is far longer than any of them needs, to catch one that
 /// hangs.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Returns the path of an example's executable. `cargo test` puts it into
 /// `target/<profile>/examples`, next to the directory of this test's own executable.

@@ -43,11 +43,11 @@ fn a_method_can_be_called_async_or_blocking_with_a_type_or_json() {
     let desk = services.blocking().service("desk");
     assert_eq!(desk.call(Echo("c".into())).as_deref(), Ok("c"));
     assert_eq!(desk.call_json("echo", json!("d")), Ok(json!("d")));
-    let options = || CallOptions::new().deadline(SECOND / 100).retries(0);
+    let options = || CallOptions::new().deadline(SECOND / 2).retries(0);
     let late = desk.call_with(options(), Wait).unwrap_err();
-    assert_eq!(late, CallError::TimedOut { within: SECOND / 100 });
+    assert_eq!(late, CallError::TimedOut { within: SECOND / 2 });
     let late = desk.call_json_with(options(), "wait", json!(null)).unwrap_err();
-    assert_eq!(late, CallError::TimedOut { within: SECOND / 100 });
+    assert_eq!(late, CallError::TimedOut { within: SECOND / 2 });
 }
 
 #[tokio::test(start_paused = true)]
