@@ -316,7 +316,13 @@ impl System {
         let started =
             supervisor.seed_unless_set(self.random()).start_linked(self.inner.root.clone()).await?;
         let mut supervisors = self.inner.supervisors.lock();
-        supervisors.retain(|one| one.cell().get_status() < ActorStatus::Stopped);
+        // Each owned actor has a tree. Checking thousands of them at each start took a third of a claim.
+        if supervisors.len() < 64 || supervisors.len() == supervisors.capacity() {
+            supervisors.retain(|one| one.cell().get_status() < ActorStatus::Stopped);
+            let room = 2 * supervisors.len();
+            supervisors.shrink_to(room);
+            supervisors.reserve_exact(room / 2);
+        }
         supervisors.push(started.clone());
         drop(supervisors);
         Ok(started)
