@@ -154,3 +154,34 @@ async fn a_job_that_finishes_during_its_move_does_not_run_again() {
     b.leave().await;
     assert!(end.await.is_normal() && job.is_gone());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_new_actor_is_not_taken_for_gone_by_a_node_that_knew_its_predecessor() {
+    let (_cluster, [a, b, _c]) = Cluster::of_three().await;
+    a.owned.offer(&SCOUT, Scout).await.unwrap();
+    let relay = b.owned.singleton("relay", Scout::default).await.unwrap();
+    relay.ask(Order::Where).await.unwrap();
+    let relay = a.owned.singleton("relay", Scout::default).await.unwrap();
+    for _ in 0..3 {
+        let placed = Placed::named("x").restart(Restart::Transient);
+        let job = a.owned.spawn(&SCOUT, false, placed).await.unwrap();
+        assert_eq!(relay.ask(|reply| Order::Forward(job.clone(), reply)).await.unwrap().0, "a");
+        job.tell(Order::Stop).await.unwrap();
+        until(async || job.is_gone()).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tell_that_waits_for_a_move_is_delivered_before_its_node_has_left() {
+    let (_cluster, [a, b, _c]) = Cluster::of_three().await;
+    let from_b = b.owned.singleton("one", Scout::default).await.unwrap();
+    from_b.tell(Order::Work(2 * SECOND)).await.unwrap();
+    let from_a = a.owned.singleton("one", Scout::default).await.unwrap();
+    tokio::join!(b.leave(), async {
+        tokio::time::sleep(SECOND).await;
+        from_b.tell(Order::Work(3 * SECOND)).await.unwrap();
+    });
+    let since = Instant::now();
+    assert_eq!(from_a.ask(Order::Where).await.unwrap().0, "a");
+    assert!(since.elapsed() > SECOND, "the next holder has not done the work");
+}
