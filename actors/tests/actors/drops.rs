@@ -11,6 +11,7 @@ use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, ChildOptions, Exit, Message, Reply, Restart,
     SpawnOptions, Supervisor, supervision,
 };
+use umbel_testkit::either::Either;
 
 /// A value that panics when it is dropped.
 struct Bomb;
@@ -120,14 +121,14 @@ async fn answers(actor: &Address<Order>) {
 async fn check(case: Case) {
     let system = crate::builder("test").start();
     let throughput = case.in_a_row.then(|| 8.try_into().unwrap());
-    let bystander = system.spawn(Holder(false), ()).await.unwrap();
-    let sibling = system.child("sibling", || (Holder(false), ()));
+    let bystander = system.spawn_either(Holder(false), ()).await.unwrap();
+    let sibling = system.child_either("sibling", || (Holder(false), ()));
     let tree = Supervisor::new("tree", supervision::Strategy::OneForOne);
     let (next_to, tree, holder) = if case.is_supervised {
         let options =
             ChildOptions { keep_unread: case.keep_unread, throughput, ..ChildOptions::default() };
         let in_state = case.in_state;
-        let child = system.child_with("holder", options, move || (Holder(in_state), ()));
+        let child = system.child_either_with("holder", options, move || (Holder(in_state), ()));
         let (next_to, holder) = (sibling.handle().clone(), child.handle().clone());
         let tree = tree.child(sibling).child(child.restart(Restart::Temporary));
         (next_to, system.supervise(tree).await.unwrap(), holder)
@@ -135,7 +136,7 @@ async fn check(case: Case) {
         let next_to = sibling.handle().clone();
         let tree = system.supervise(tree.child(sibling)).await.unwrap();
         let options = SpawnOptions { throughput, ..SpawnOptions::default() };
-        let holder = system.spawn_with(options, Holder(case.in_state), ()).await.unwrap();
+        let holder = system.spawn_either_with(options, Holder(case.in_state), ()).await.unwrap();
         (next_to, tree, holder)
     };
     let cell = holder.ask(Order::Cell).await.unwrap();
@@ -164,7 +165,7 @@ async fn check(case: Case) {
     answers(&bystander).await;
     answers(&next_to).await;
     assert!(tree.snapshot().await.is_ok());
-    answers(&system.spawn(Holder(false), ()).await.unwrap()).await;
+    answers(&system.spawn_either(Holder(false), ()).await.unwrap()).await;
     assert!(system.shutdown(Duration::from_secs(5)).await.is_clean());
 }
 
@@ -184,7 +185,7 @@ proptest! {
 #[tokio::test]
 async fn when_a_subscribers_closure_panics_only_its_message_is_lost() {
     let system = crate::builder("test").start();
-    let actor = system.spawn(Holder(false), ()).await.unwrap();
+    let actor = system.spawn_either(Holder(false), ()).await.unwrap();
     let topic = system.topic::<u32>("numbers").unwrap();
     let forwarding = topic.forward(&actor, |number| match number {
         0 => panic!("zero"),
@@ -226,7 +227,7 @@ impl Actor for Slow {
 async fn a_shutdown_ends_by_its_deadline_while_a_state_is_being_dropped() {
     let system = crate::builder("test").start();
     let (drop_it, may_drop) = mpsc::channel();
-    let slow = system.spawn(Slow(Mutex::new(Some(may_drop))), ()).await.unwrap();
+    let slow = system.spawn_either(Slow(Mutex::new(Some(may_drop))), ()).await.unwrap();
     slow.stop();
     let shutdown = system.shutdown(Duration::from_millis(100));
     let report = tokio::time::timeout(Duration::from_secs(60), shutdown).await.unwrap();

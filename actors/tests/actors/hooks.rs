@@ -3,6 +3,7 @@
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, Exit, Message, Myself, Reply, TellError,
 };
+use umbel_testkit::either::Either;
 
 /// An actor that does its work before it returns a future, and not in the future.
 struct Hasty;
@@ -43,7 +44,7 @@ impl Actor for Hasty {
 #[tokio::test]
 async fn a_hook_may_do_its_work_before_it_returns_its_future() {
     let system = crate::builder("swift").start();
-    let hasty = system.spawn(Hasty, ()).await.unwrap();
+    let hasty = system.spawn_either(Hasty, ()).await.unwrap();
     assert_eq!(hasty.ask(Haste::Own).await.unwrap(), format!("swift: {hasty}"));
     let watch = hasty.watch();
     hasty.tell(Haste::Panic).await.unwrap();
@@ -70,8 +71,9 @@ impl Actor for Sender {
 async fn a_start_hook_distinguishes_actors_of_other_systems_from_its_own() {
     let (here, there) = (crate::builder("here").start(), crate::builder("there").start());
     // Both actors are the first ones of their system and have the same id. One has not started yet.
-    let absent = there.child("absent", || -> (Sender, ()) { unreachable!("it never starts") });
+    let absent =
+        there.child_either("absent", || -> (Sender, ()) { unreachable!("it never starts") });
     let to = absent.handle().clone();
     assert!(matches!(to.try_tell(Letter), Err(TellError::Restarting(_))));
-    here.spawn(Sender(to), ()).await.expect_err("the letter has no receiver");
+    here.spawn_either(Sender(to), ()).await.expect_err("the letter has no receiver");
 }

@@ -37,7 +37,7 @@ fn builder(name: &str) -> SystemBuilder {
 }
 
 #[test]
-fn actors_that_handle_batches_pass_the_same_tests() {
+fn simple_actors_pass_the_same_tests() {
     rerun::modules(&[
         "drops",
         "hooks",

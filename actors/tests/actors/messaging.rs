@@ -9,6 +9,7 @@ use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, DeadLetterReason, Exit, Message,
     Myself, Reply, SpawnError, SpawnOptions, System, TellError,
 };
+use umbel_testkit::either::Either;
 
 #[derive(Message)]
 enum Note {
@@ -93,7 +94,7 @@ async fn notebook(capacity: usize) -> (System, Address<Note>, Arc<Semaphore>) {
     let system = crate::builder("test").seed(1).start();
     let (actor, pace) = Notebook::paced();
     let options = SpawnOptions { mailbox_capacity: Some(capacity), ..SpawnOptions::default() };
-    let address = system.spawn_with(options, actor, ()).await.unwrap();
+    let address = system.spawn_either_with(options, actor, ()).await.unwrap();
     (system, address, pace)
 }
 
@@ -112,7 +113,7 @@ async fn fill(address: &Address<Note>, capacity: u64) {
 #[tokio::test]
 async fn messages_arrive_in_the_order_in_which_they_were_sent() {
     let system = crate::builder("test").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     for number in 0..5_000 {
         notebook.tell(Note::Write(number)).await.unwrap();
     }
@@ -172,7 +173,7 @@ async fn when_a_handler_suspends_a_waiting_sender_gets_any_free_permit() {
 #[tokio::test]
 async fn an_ask_fails_at_once_when_its_handler_panics() {
     let system = crate::builder("test").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let asked = Instant::now();
     let answer = notebook.ask_within(Duration::from_secs(60), Note::Panic).await;
     assert_eq!(answer, Err(AskError::Dropped));
@@ -195,7 +196,7 @@ async fn an_ask_in_the_mailbox_of_a_stopping_actor_does_not_wait_for_post_stop()
     let system = crate::builder("test").start();
     let slow_end = Notebook { stop_takes: Duration::from_secs(3), ..Notebook::paced().0 };
     let pace = slow_end.pace.clone();
-    let notebook = system.spawn(slow_end, ()).await.unwrap();
+    let notebook = system.spawn_either(slow_end, ()).await.unwrap();
     notebook.tell(Note::Write(0)).await.unwrap();
     let asked = Instant::now();
     let ask = notebook.ask_within(Duration::from_secs(60), Note::Read);
@@ -211,7 +212,7 @@ async fn an_ask_in_the_mailbox_of_a_stopping_actor_does_not_wait_for_post_stop()
 #[tokio::test(start_paused = true)]
 async fn an_ask_fails_at_its_deadline_and_the_handler_can_see_it() {
     let system = crate::builder("test").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let within = Duration::from_millis(300);
     let asked = Instant::now();
     let answer = notebook.ask_within(within, Note::Keep).await;
@@ -247,7 +248,7 @@ async fn the_wait_for_room_counts_against_the_deadline_of_an_ask() {
 #[tokio::test]
 async fn a_message_to_an_ended_actor_is_returned() {
     let system = crate::builder("test").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let end = notebook.watch();
     notebook.stop();
     assert_eq!(end.await, Exit::Stopped);
@@ -261,12 +262,12 @@ async fn a_message_to_an_ended_actor_is_returned() {
 #[tokio::test]
 async fn a_watch_resolves_with_the_reason_of_the_end() {
     let system = crate::builder("test").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let end = notebook.watch();
     notebook.tell(Note::Fail).await.unwrap();
     assert_eq!(end.await, Exit::Failed("asked to fail".into()));
 
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let end = notebook.watch();
     let _ = notebook.ask(Note::Panic).await;
     assert_eq!(end.await, Exit::Failed("panicked: asked to panic".into()));
@@ -290,7 +291,7 @@ async fn unread_messages_become_dead_letters() {
 #[tokio::test]
 async fn an_actor_knows_its_own_address_and_system_in_its_hooks_only() {
     let system = crate::builder("home").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let (address, own) = notebook.ask(Note::WhoAmI).await.unwrap();
     assert_eq!(address, notebook);
     assert_eq!(own.name(), "home");
@@ -303,9 +304,9 @@ async fn an_actor_knows_its_own_address_and_system_in_its_hooks_only() {
 async fn a_name_is_unique_while_its_actor_runs_and_free_afterwards() {
     let system = crate::builder("test").start();
     let named = || SpawnOptions { name: Some("notes".into()), ..SpawnOptions::default() };
-    let first = system.spawn_with(named(), Notebook::fast(), ()).await.unwrap();
+    let first = system.spawn_either_with(named(), Notebook::fast(), ()).await.unwrap();
     assert_eq!(system.whereis::<Note>("notes"), Some(first.clone()));
-    let taken = system.spawn_with(named(), Notebook::fast(), ()).await;
+    let taken = system.spawn_either_with(named(), Notebook::fast(), ()).await;
     assert!(matches!(taken, Err(SpawnError::NameTaken(name)) if name == "notes"));
     let end = first.watch();
     first.stop();
@@ -313,7 +314,7 @@ async fn a_name_is_unique_while_its_actor_runs_and_free_afterwards() {
     while system.whereis::<Note>("notes").is_some() {
         tokio::task::yield_now().await;
     }
-    system.spawn_with(named(), Notebook::fast(), ()).await.unwrap();
+    system.spawn_either_with(named(), Notebook::fast(), ()).await.unwrap();
 }
 
 struct Stillborn;
@@ -332,7 +333,7 @@ impl Actor for Stillborn {
 async fn a_failed_start_returns_an_error_and_frees_the_name() {
     let system = crate::builder("test").start();
     let named = SpawnOptions { name: Some("stillborn".into()), ..SpawnOptions::default() };
-    let failed = system.spawn_with(named, Stillborn, ()).await;
+    let failed = system.spawn_either_with(named, Stillborn, ()).await;
     assert!(matches!(failed, Err(SpawnError::Failed(_))));
     assert!(system.whereis::<Note>("stillborn").is_none());
     assert_eq!(system.top_level_actors(), 0);
@@ -341,7 +342,7 @@ async fn a_failed_start_returns_an_error_and_frees_the_name() {
 #[tokio::test(start_paused = true)]
 async fn a_timer_fires_once_and_an_interval_until_it_is_cancelled() {
     let system = crate::builder("test").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let _once = system.send_after(Duration::from_millis(150), &notebook, Note::Write(100));
     let mut number = 0;
     let often = system.send_interval(Duration::from_millis(100), &notebook, move || {
@@ -357,7 +358,7 @@ async fn a_timer_fires_once_and_an_interval_until_it_is_cancelled() {
 #[tokio::test(start_paused = true)]
 async fn a_cancelled_timer_sends_nothing_and_a_timer_ends_with_its_actor() {
     let system = crate::builder("test").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let cancelled = system.send_after(Duration::from_secs(1), &notebook, Note::Write(1));
     let orphan = system.send_after(Duration::from_secs(3600), &notebook, Note::Write(2));
     cancelled.cancel();
@@ -372,9 +373,9 @@ async fn a_cancelled_timer_sends_nothing_and_a_timer_ends_with_its_actor() {
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_stops_the_youngest_actor_first_and_kills_late_ones() {
     let system = crate::builder("test").start();
-    let first = system.spawn(Notebook::fast(), ()).await.unwrap();
-    let stuck = system.spawn(Notebook::fast(), ()).await.unwrap();
-    let last = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let first = system.spawn_either(Notebook::fast(), ()).await.unwrap();
+    let stuck = system.spawn_either(Notebook::fast(), ()).await.unwrap();
+    let last = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let _never = tokio::spawn({
         let stuck = stuck.clone();
         async move { stuck.ask_within(Duration::from_secs(600), Note::Hold).await }
@@ -393,7 +394,7 @@ async fn a_shutdown_stops_the_youngest_actor_first_and_kills_late_ones() {
     assert_eq!(ended.recv().await.unwrap(), ("last", Exit::Stopped));
     assert_eq!(ended.recv().await.unwrap(), ("stuck", Exit::Killed));
     assert_eq!(ended.recv().await.unwrap(), ("first", Exit::Stopped));
-    let late = system.spawn(Notebook::fast(), ()).await;
+    let late = system.spawn_either(Notebook::fast(), ()).await;
     assert!(matches!(late, Err(SpawnError::ShuttingDown(_))));
     system.stopped().await;
 }
@@ -401,7 +402,7 @@ async fn a_shutdown_stops_the_youngest_actor_first_and_kills_late_ones() {
 #[tokio::test(start_paused = true)]
 async fn an_ask_expires_after_the_actor_that_took_it_has_ended() {
     let system = crate::builder("test").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     // The actor takes the request and passes the reply on. Then it ends, and no answer is sent.
     let (hand_on, handed) = tokio::sync::oneshot::channel();
     let within = Duration::from_secs(30);
@@ -422,7 +423,7 @@ async fn an_ask_expires_after_the_actor_that_took_it_has_ended() {
 #[tokio::test(start_paused = true)]
 async fn a_reply_that_was_passed_on_can_answer_after_its_actor_has_ended() {
     let system = crate::builder("test").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let (hand_on, handed) = tokio::sync::oneshot::channel();
     let asking = tokio::spawn({
         let notebook = notebook.clone();
@@ -439,8 +440,8 @@ async fn a_reply_that_was_passed_on_can_answer_after_its_actor_has_ended() {
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_started_by_an_actor_continues_after_its_end() {
     let system = crate::builder("test").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
-    let other = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
+    let other = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     other.tell(Note::ShutDown).await.unwrap();
     system.stopped().await;
     assert!(notebook.is_gone() && other.is_gone());
@@ -449,7 +450,7 @@ async fn a_shutdown_started_by_an_actor_continues_after_its_end() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_tells_casts_and_cancelled_tells_all_permits_are_released() {
     let system = crate::builder("test").start();
-    let notebook = system.spawn(Notebook::fast(), ()).await.unwrap();
+    let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let producers: Vec<_> = (0..8)
         .map(|_| {
             let notebook = notebook.clone();

@@ -8,6 +8,7 @@ use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, Message, Probe, Reply, Strategy, Supervisor,
     SupervisorRef, System,
 };
+use umbel_testkit::either::Either;
 
 #[derive(Message)]
 enum Job {
@@ -43,7 +44,7 @@ impl Actor for Worker {
 }
 
 async fn worker(system: &System, probe: Option<Probe>) -> (SupervisorRef, Address<Job>) {
-    let mut child = system.child("worker", || (Worker, ()));
+    let mut child = system.child_either("worker", || (Worker, ()));
     if let Some(probe) = probe {
         child = child.probe(probe);
     }

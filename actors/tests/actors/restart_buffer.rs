@@ -13,6 +13,7 @@ use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, Backoff, ChildOptions, DeadLetterReason, Exit,
     Message, Strategy, Supervisor, SupervisorRef, System,
 };
+use umbel_testkit::either::Either;
 
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -116,7 +117,7 @@ impl Bench {
         let throughput = NonZeroUsize::new(throughput);
         let options = ChildOptions { throughput, ..ChildOptions::default() };
         let child = system
-            .child_with("writer", options, move || (Writer(made.clone()), ()))
+            .child_either_with("writer", options, move || (Writer(made.clone()), ()))
             .backoff(Backoff::constant(AWAY));
         let address = child.handle().clone();
         let tree = Supervisor::new("tree", Strategy::OneForOne).child(child);

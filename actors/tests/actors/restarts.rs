@@ -9,6 +9,7 @@ use umbel_actors::{
     Reply, Restart, Strategy, Supervisor, TellError,
     supervision::{EventKind, Observed},
 };
+use umbel_testkit::either::Either;
 
 #[derive(Message)]
 enum Order {
@@ -52,7 +53,7 @@ fn phoenix() -> impl Fn() -> (Phoenix, ()) + Send + Sync + 'static {
 #[tokio::test]
 async fn an_address_stays_valid_after_a_restart() {
     let system = crate::builder("test").start();
-    let child = system.child("phoenix", phoenix());
+    let child = system.child_either("phoenix", phoenix());
     let address = child.handle().clone();
     let tree = Supervisor::new("tree", Strategy::OneForOne)
         .intensity(10, Duration::from_secs(5))
@@ -72,7 +73,7 @@ async fn an_address_stays_valid_after_a_restart() {
 #[tokio::test]
 async fn when_a_handler_crashes_its_ask_fails_at_once_and_the_next_one_is_answered() {
     let system = crate::builder("test").start();
-    let child = system.child("phoenix", phoenix());
+    let child = system.child_either("phoenix", phoenix());
     let address = child.handle().clone();
     let tree = Supervisor::new("tree", Strategy::OneForOne).child(child);
     let _tree = system.supervise(tree).await.unwrap();
@@ -86,8 +87,9 @@ async fn when_a_handler_crashes_its_ask_fails_at_once_and_the_next_one_is_answer
 #[tokio::test(start_paused = true)]
 async fn between_two_lives_tell_waits_and_try_tell_says_so() {
     let system = crate::builder("test").start();
-    let child =
-        system.child("phoenix", phoenix()).backoff(Backoff::constant(Duration::from_secs(3)));
+    let child = system
+        .child_either("phoenix", phoenix())
+        .backoff(Backoff::constant(Duration::from_secs(3)));
     let address = child.handle().clone();
     let tree = Supervisor::new("tree", Strategy::OneForOne).child(child);
     let _tree = system.supervise(tree).await.unwrap();
@@ -106,7 +108,7 @@ async fn during_a_back_off_an_actor_is_restarting_and_does_not_look_idle() {
     let system = crate::builder("test").start();
     let backoff = Backoff::constant(Duration::from_secs(3));
     let options = ChildOptions { mailbox_capacity: Some(7), ..ChildOptions::default() };
-    let child = system.child_with("phoenix", options, phoenix()).backoff(backoff);
+    let child = system.child_either_with("phoenix", options, phoenix()).backoff(backoff);
     let address = child.handle().clone();
     assert!(address.is_restarting(), "it has not started yet");
     let tree = Supervisor::new("tree", Strategy::OneForOne).child(child);
@@ -128,7 +130,7 @@ async fn during_a_back_off_an_actor_is_restarting_and_does_not_look_idle() {
 #[tokio::test]
 async fn a_child_that_is_not_restarted_leaves_a_closed_address() {
     let system = crate::builder("test").start();
-    let child = system.child("phoenix", phoenix()).restart(Restart::Temporary);
+    let child = system.child_either("phoenix", phoenix()).restart(Restart::Temporary);
     let address = child.handle().clone();
     let tree = Supervisor::new("tree", Strategy::OneForOne).child(child);
     let _tree = system.supervise(tree).await.unwrap();
@@ -145,7 +147,7 @@ async fn a_child_that_is_not_restarted_leaves_a_closed_address() {
 #[tokio::test]
 async fn when_a_supervisor_gives_up_its_childrens_addresses_are_closed() {
     let system = crate::builder("test").start();
-    let child = system.child("phoenix", phoenix());
+    let child = system.child_either("phoenix", phoenix());
     let address = child.handle().clone();
     let tree = Supervisor::new("tree", Strategy::OneForOne)
         .intensity(0, Duration::from_secs(5))
@@ -162,8 +164,8 @@ async fn when_a_supervisor_gives_up_its_childrens_addresses_are_closed() {
 #[tokio::test]
 async fn a_child_whose_name_is_taken_does_not_start_and_the_supervisor_reports_it() {
     let system = crate::builder("test").start();
-    let first = system.child("phoenix", phoenix());
-    let second = system.child("phoenix", phoenix());
+    let first = system.child_either("phoenix", phoenix());
+    let second = system.child_either("phoenix", phoenix());
     let address = second.handle().clone();
     let tree = Supervisor::new("tree", Strategy::OneForOne).child(second);
     let failed = system.supervise(tree).await.unwrap_err();
@@ -181,10 +183,10 @@ async fn a_child_whose_name_is_taken_does_not_start_and_the_supervisor_reports_i
 #[tokio::test]
 async fn supervision_events_are_received_from_the_first_start() {
     let system = crate::builder("test").start();
-    let _first = system.child("taken", phoenix());
+    let _first = system.child_either("taken", phoenix());
     let tree = Supervisor::new("tree", Strategy::OneForOne)
-        .child(system.child("phoenix", phoenix()))
-        .child(system.child("taken", phoenix()));
+        .child(system.child_either("phoenix", phoenix()))
+        .child(system.child_either("taken", phoenix()));
     let mut events = tree.events();
     let failed = system.supervise(tree).await;
     assert!(failed.is_err(), "the name is taken");
@@ -247,7 +249,7 @@ async fn an_incarnation_starts_after_everything_of_the_last_one_is_dropped() {
     let system = crate::builder("owners").start();
     let (owners, (incarnations, mut begun)) =
         (Arc::default(), tokio::sync::mpsc::unbounded_channel());
-    let child = system.child("it", move || {
+    let child = system.child_either("it", move || {
         let (owners, incarnations) = (Arc::clone(&owners), incarnations.clone());
         (Owner { owners, incarnations }, ())
     });
@@ -270,7 +272,7 @@ async fn a_killed_supervisor_is_restarted_with_its_named_children() {
     let sub = ChildSpec::supervisor("sub", move || {
         let incarnations = incarnations.clone();
         Supervisor::new("sub", Strategy::OneForOne)
-            .child(inner.child("phoenix", move || incarnations()))
+            .child(inner.child_either("phoenix", move || incarnations()))
     });
     let root = Supervisor::new("root", Strategy::OneForOne).child(sub);
     let root = system.supervise(root).await.unwrap();

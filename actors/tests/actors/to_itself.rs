@@ -8,6 +8,7 @@ use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, AskError, ChildOptions, Message, Myself, Reply,
     SpawnError, SpawnOptions, Strategy, Supervisor, TellError,
 };
+use umbel_testkit::either::Either;
 
 const CAPACITY: usize = 4;
 
@@ -85,7 +86,7 @@ fn small() -> SpawnOptions {
 #[tokio::test(start_paused = true)]
 async fn a_tell_to_itself_with_a_full_mailbox_fails_at_once() {
     let system = crate::builder("test").start();
-    let worker = system.spawn_with(small(), worker(0), ()).await.unwrap();
+    let worker = system.spawn_either_with(small(), worker(0), ()).await.unwrap();
     let asked = Instant::now();
     assert_eq!(worker.ask(|reply| Work::Split(4, reply)).await, Ok(Ok(())));
     assert_eq!(worker.ask(Work::Done).await, Ok(4));
@@ -98,9 +99,9 @@ async fn a_tell_to_itself_with_a_full_mailbox_fails_at_once() {
 async fn a_start_hook_that_overfills_its_own_mailbox_fails_instead_of_hanging() {
     let system = crate::builder("test").start();
     let begun = Instant::now();
-    let full = system.spawn_with(small(), worker(4), ()).await.unwrap();
+    let full = system.spawn_either_with(small(), worker(4), ()).await.unwrap();
     assert_eq!(full.ask(Work::Done).await, Ok(4));
-    let overfull = system.spawn_with(small(), worker(5), ()).await;
+    let overfull = system.spawn_either_with(small(), worker(5), ()).await;
     assert!(matches!(overfull, Err(SpawnError::Failed(why)) if why.to_string().contains("full")));
     assert_eq!(begun.elapsed(), Duration::ZERO);
 }
@@ -110,7 +111,7 @@ async fn a_tell_to_itself_while_stopping_fails_and_the_actor_restarts() {
     let system = crate::builder("test").start();
     let (at_the_end, mut ends) = unbounded_channel();
     let options = ChildOptions { mailbox_capacity: Some(CAPACITY), ..ChildOptions::default() };
-    let child = system.child_with("worker", options, move || {
+    let child = system.child_either_with("worker", options, move || {
         (Worker { first: 0, at_the_end: at_the_end.clone() }, ())
     });
     let address = child.handle().clone();
@@ -126,7 +127,7 @@ async fn a_tell_to_itself_while_stopping_fails_and_the_actor_restarts() {
 #[tokio::test(start_paused = true)]
 async fn an_ask_to_itself_fails_with_the_cause() {
     let system = crate::builder("test").start();
-    let worker = system.spawn_with(small(), worker(0), ()).await.unwrap();
+    let worker = system.spawn_either_with(small(), worker(0), ()).await.unwrap();
     let within = Duration::from_secs(1);
     let ask = || worker.ask(|reply| Work::AskYourself(within, reply));
     let asked = Instant::now();

@@ -11,6 +11,7 @@ use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, ChildOptions, DeadLetterReason, Exit,
     Message, Reply, Restart, Strategy, Supervisor, SupervisorRef, System,
 };
+use umbel_testkit::either::Either;
 
 #[derive(Message)]
 enum Note {
@@ -78,7 +79,7 @@ async fn writer(
     restart: Restart,
 ) -> (SupervisorRef, Address<Note>) {
     let desk = desk.clone();
-    let child = system.child_with("writer", options, move || (Writer(desk.clone()), ()));
+    let child = system.child_either_with("writer", options, move || (Writer(desk.clone()), ()));
     let address = child.handle().clone();
     let tree = Supervisor::new("tree", Strategy::OneForOne)
         .intensity(10, Duration::from_secs(5))
@@ -239,7 +240,7 @@ async fn despite_crashes_each_message_is_read_once_except_those_being_handled() 
     let options = ChildOptions { mailbox_capacity: Some(64), ..kept() };
     let child = {
         let desk = desk.clone();
-        system.child_with("writer", options, move || (Writer(desk.clone()), ()))
+        system.child_either_with("writer", options, move || (Writer(desk.clone()), ()))
     };
     let address = child.handle().clone();
     let tree = Supervisor::new("tree", Strategy::OneForOne)

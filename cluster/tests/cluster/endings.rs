@@ -11,6 +11,7 @@ use umbel_cluster::{
     RegisterError, TcpTransport, Transport,
 };
 use umbel_protocol::{Identity, PeerState};
+use umbel_testkit::either::Either;
 
 /// A short time, far below the maximum silence after which every failure is noticed.
 const SOON: Duration = Duration::from_millis(100);
@@ -101,8 +102,8 @@ struct Pair {
 
 impl Pair {
     async fn new(a: Node, b: Node) -> Self {
-        let on_a = a.spawn(Holder, ()).await.unwrap();
-        let on_b = b.spawn(Holder, ()).await.unwrap();
+        let on_a = a.system().spawn_either(Holder, ()).await.unwrap();
+        let on_b = b.system().spawn_either(Holder, ()).await.unwrap();
         a.register("on a", &on_a).await.unwrap();
         b.register("on b", &on_b).await.unwrap();
         let a_from_b = b.resolve("on a").await.unwrap();
@@ -184,7 +185,7 @@ async fn a_killed_node_has_no_peers_and_its_watches_complete() {
     let network = MemoryNetwork::new();
     let a = start(&network, "a", &[]).await;
     let b = start(&network, "b", &["a"]).await;
-    let idle = b.spawn(Idle, ()).await.unwrap();
+    let idle = b.system().spawn_either(Idle, ()).await.unwrap();
     b.register("idle", &idle).await.unwrap();
     let remote = a.resolve::<Nothing>("idle").await.unwrap();
     let end = remote.watch();
@@ -397,7 +398,8 @@ async fn an_actor_that_makes_its_node_leave_does_not_wait_for_itself() {
         let a = start(&network, "a", &[]).await;
         let b = start(&network, "b", &["a"]).await;
         let (left_after, mut left) = mpsc::unbounded_channel();
-        let quitter = a.spawn(Quitter { node: a.clone(), left_after }, ()).await.unwrap();
+        let quitter =
+            a.system().spawn_either(Quitter { node: a.clone(), left_after }, ()).await.unwrap();
         a.register("quitter", &quitter).await.unwrap();
         let remote = b.resolve::<Quit>("quitter").await.unwrap();
         let caller = if asked_by_a_peer { remote.clone() } else { quitter.clone() };

@@ -14,6 +14,7 @@ use umbel_cluster::{
     RegisterError, ResolveError,
 };
 use umbel_protocol::Identity;
+use umbel_testkit::either::Either;
 
 /// Time is paused, so it only advances when all tasks are idle.
 const LONG: Duration = Duration::from_secs(600);
@@ -68,7 +69,7 @@ impl Pair {
         let a = start(&network, "a", &[]).await;
         let b = start(&network, "b", &["a"]).await;
         assert!(b.wait_for_peers(1, LONG).await);
-        let worker = a.spawn(Worker(1), ()).await.unwrap();
+        let worker = a.system().spawn_either(Worker(1), ()).await.unwrap();
         Self { a, b, worker }
     }
 
@@ -225,7 +226,7 @@ async fn an_actor_without_a_check_is_always_healthy() {
 async fn with_restart_unhealthy_a_stuck_child_is_restarted_by_its_supervisor() {
     let Pair { a, b, .. } = Pair::new().await;
     let lives = Arc::new(AtomicU64::new(0));
-    let child = a.system().child("child", {
+    let child = a.system().child_either("child", {
         let lives = lives.clone();
         move || (Worker(lives.fetch_add(1, Ordering::Relaxed) + 1), ())
     });
@@ -254,7 +255,8 @@ async fn an_actor_in_its_back_off_is_not_picked_on_any_node_until_it_has_restart
         let mut tree = Supervisor::new("tree", Strategy::OneForOne);
         let mut workers = Vec::new();
         for place in 0..2 {
-            let child = a.system().child(format!("{name}.{place}"), move || (Worker(place), ()));
+            let child =
+                a.system().child_either(format!("{name}.{place}"), move || (Worker(place), ()));
             workers.push(child.handle().clone());
             tree = tree.child(child.backoff(Backoff::constant(BACKOFF)));
         }
@@ -329,7 +331,7 @@ async fn with_an_invalid_health_config_registration_fails() {
 #[tokio::test(start_paused = true)]
 async fn least_loaded_picks_the_actor_with_the_shortest_queue() {
     let Pair { a, b, worker: busy } = Pair::new().await;
-    let idle = a.spawn(Worker(2), ()).await.unwrap();
+    let idle = a.system().spawn_either(Worker(2), ()).await.unwrap();
     for worker in [&busy, &idle] {
         // Without checks, the worker is picked only by its load.
         let offer = Offer { check: HealthCheck::None, ..Offer::default() };

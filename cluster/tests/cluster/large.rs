@@ -12,6 +12,7 @@ use umbel_actors::{
 };
 use umbel_cluster::{MemoryNetwork, Node, NodeConfig};
 use umbel_protocol::Identity;
+use umbel_testkit::either::Either;
 
 const SOON: Duration = Duration::from_secs(60);
 const MIB: usize = 1 << 20;
@@ -137,7 +138,7 @@ impl Pair {
 }
 
 async fn keeper(on: &Node, name: &str, seen_from: &Node) -> Address<Store> {
-    let keeper = on.spawn(Keeper, ()).await.unwrap();
+    let keeper = on.system().spawn_either(Keeper, ()).await.unwrap();
     on.register(name, &keeper).await.unwrap();
     seen_from.resolve_within(SOON, name).await.unwrap()
 }
@@ -353,7 +354,7 @@ async fn a_leaving_node_sends_its_large_messages_first() {
 #[tokio::test]
 async fn a_large_message_to_a_stopped_actor_is_refused() {
     let Pair { a, b, keeper, network: _ } = Pair::new().await;
-    let gone = a.spawn(Keeper, ()).await.unwrap();
+    let gone = a.system().spawn_either(Keeper, ()).await.unwrap();
     a.register("gone", &gone).await.unwrap();
     let remote: Address<Store> = b.resolve_within(SOON, "gone").await.unwrap();
     let end = gone.watch();

@@ -41,7 +41,7 @@ fn builder() -> NodeBuilder {
 }
 
 #[test]
-fn actors_that_handle_batches_pass_the_same_tests() {
+fn simple_actors_pass_the_same_tests() {
     rerun::modules(&[
         "endings",
         "health",

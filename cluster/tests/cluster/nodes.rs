@@ -11,6 +11,7 @@ use umbel_cluster::{
     Authority, Change, IssueOptions, MemoryNetwork, Node, NodeConfig, ResolveError,
 };
 use umbel_protocol::Identity;
+use umbel_testkit::either::Either;
 
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -97,7 +98,7 @@ impl Pair {
         let house = House::new();
         let a = house.node("a", &[]).await;
         let b = house.node("b", &[&a]).await;
-        let greeter = a.spawn(Greeter("a"), ()).await.unwrap();
+        let greeter = a.system().spawn_either(Greeter("a"), ()).await.unwrap();
         a.register("greeter", &greeter).await.unwrap();
         let remote = b.resolve::<Greet>("greeter").await.unwrap();
         Self { a, b, greeter, remote }
@@ -121,7 +122,7 @@ async fn an_actor_of_another_node_answers() {
     let house = House::new();
     let a = house.node("a", &[]).await;
     let b = house.node("b", &[&a]).await;
-    let greeter = a.spawn(Greeter("a"), ()).await.unwrap();
+    let greeter = a.system().spawn_either(Greeter("a"), ()).await.unwrap();
     a.register("greeter", &greeter).await.unwrap();
     let greeter = b.resolve::<Greet>("greeter").await.unwrap();
     assert_eq!(greeter.node(), Some("a"));
@@ -146,9 +147,9 @@ async fn addresses_and_replies_stay_valid_when_they_are_forwarded_between_three_
     let b = house.node("b", &[&a]).await;
     let c = house.node("c", &[&a]).await;
     linked(&[&a, &b, &c]).await;
-    let here = a.spawn(Greeter("a"), ()).await.unwrap();
+    let here = a.system().spawn_either(Greeter("a"), ()).await.unwrap();
     for (node, name) in [(&b, "b"), (&c, "c")] {
-        let greeter = node.spawn(Greeter(name), ()).await.unwrap();
+        let greeter = node.system().spawn_either(Greeter(name), ()).await.unwrap();
         node.register(name, &greeter).await.unwrap();
     }
     let on_b = a.resolve::<Greet>("b").await.unwrap();
@@ -246,7 +247,7 @@ async fn messages_to_a_restarting_remote_actor_are_handled_by_its_next_incarnati
     let b = house.node("b", &[&a]).await;
     let child = a
         .system()
-        .child("greeter", || (Greeter("a"), ()))
+        .child_either("greeter", || (Greeter("a"), ()))
         .backoff(Backoff::constant(Duration::from_millis(500)));
     let greeter = child.handle().clone();
     let tree = Supervisor::new("tree", Strategy::OneForOne).child(child);
@@ -347,7 +348,7 @@ async fn after_a_cut_the_link_and_the_registered_actors_come_back() {
     };
     let a = start("a", &[]).await;
     let b = start("b", &["a"]).await;
-    let greeter = a.spawn(Greeter("a"), ()).await.unwrap();
+    let greeter = a.system().spawn_either(Greeter("a"), ()).await.unwrap();
     a.register("greeter", &greeter).await.unwrap();
     let remote = b.resolve::<Greet>("greeter").await.unwrap();
     let asking = remote.clone();

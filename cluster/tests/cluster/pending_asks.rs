@@ -15,6 +15,7 @@ use umbel_actors::{
 };
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_protocol::Identity;
+use umbel_testkit::either::Either;
 
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -116,7 +117,7 @@ impl House {
             let seed = names.first().filter(|first| *first != name).copied();
             let node = builder.join(seed).start().await.unwrap();
             let worker = Worker::new();
-            let address = node.spawn(worker.clone(), ()).await.unwrap();
+            let address = node.system().spawn_either(worker.clone(), ()).await.unwrap();
             node.register(name, &address).await.unwrap();
             nodes.push((node, worker));
         }
@@ -260,7 +261,7 @@ async fn a_message_with_two_replies_is_handled_while_one_caller_still_waits() {
     let house = House::new(&["a", "b"]).await;
     let on_b = house.address(0, "b").await;
     let system = System::new("elsewhere");
-    let elsewhere = system.spawn(Worker::new(), ()).await.unwrap();
+    let elsewhere = system.spawn_either(Worker::new(), ()).await.unwrap();
     for (waits, begun) in [(LONG, true), (SHORT, false)] {
         on_b.tell(Work::Wait).await.unwrap();
         let taken = Arc::new(Mutex::new(None));

@@ -18,6 +18,7 @@ use umbel_cluster::{
     Transport, TransportError,
 };
 use umbel_protocol::Identity;
+use umbel_testkit::either::Either;
 
 #[derive(Clone, Debug, PartialEq, Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -257,7 +258,7 @@ impl Actor for Echoer {
 #[tokio::test(start_paused = true)]
 async fn a_stalled_subscriber_is_disconnected_and_blocks_nothing_else() {
     let house = House::new(&["a", "b"]).await;
-    let echoer = house.nodes[1].spawn(Echoer, ()).await.unwrap();
+    let echoer = house.nodes[1].system().spawn_either(Echoer, ()).await.unwrap();
     house.nodes[1].register("echoer", &echoer).await.unwrap();
     let echoer = house.nodes[0].resolve::<Echo>("echoer").await.unwrap();
     let mut stalled = house.topic(1).subscribe_with(4, Overflow::Wait).unwrap();

@@ -12,6 +12,7 @@ use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, Message, Reply, System,
 };
 use umbel_cluster::{Authority, IssueOptions};
+use umbel_testkit::either::Either;
 
 const QUESTIONS: usize = if cfg!(debug_assertions) { 20_000 } else { 1_000_000 };
 const ASKERS: usize = 500;
@@ -124,7 +125,7 @@ async fn assert_nothing_is_left(sphinx: &Address<Riddle>, what: &str) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn asks_that_time_out_leave_no_replies_and_no_memory_behind() {
     let system = System::new("test");
-    let sphinx = system.spawn(Sphinx, ()).await.unwrap();
+    let sphinx = system.spawn_either(Sphinx, ()).await.unwrap();
     assert_nothing_is_left(&sphinx, "on one machine").await;
     assert_eq!(sphinx.depth(), Some(0));
 
@@ -135,7 +136,7 @@ async fn asks_that_time_out_leave_no_replies_and_no_memory_behind() {
     };
     let a = node("a").start().await.unwrap();
     let b = node("b").join(a.address()).start().await.unwrap();
-    let sphinx = a.spawn(Sphinx, ()).await.unwrap();
+    let sphinx = a.system().spawn_either(Sphinx, ()).await.unwrap();
     a.register("sphinx", &sphinx).await.unwrap();
     let remote = b.resolve::<Riddle>("sphinx").await.unwrap();
     assert_nothing_is_left(&remote, "over a link").await;

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message, Reply};
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_protocol::Identity;
+use umbel_testkit::either::Either;
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -95,7 +96,7 @@ impl Actor for Publisher {
 #[tokio::test]
 async fn a_subscriber_that_waits_until_known_receives_every_later_message() {
     let (a, b) = two_nodes(&MemoryNetwork::new()).await;
-    let publisher = a.spawn(Publisher(a.clone()), ()).await.unwrap();
+    let publisher = a.system().spawn_either(Publisher(a.clone()), ()).await.unwrap();
     a.register("publisher", &publisher).await.unwrap();
     let publisher = b.resolve::<Publish>("publisher").await.unwrap();
     for round in 0..200 {

@@ -7,6 +7,7 @@ use tokio::time::timeout;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Exit, Message, Reply};
 use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, Node};
 use umbel_protocol::{Identity, Reason};
+use umbel_testkit::either::Either;
 
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -57,7 +58,7 @@ async fn start(authority: &Authority, name: &str, seed: Option<String>) -> Node 
 
 /// Starts an actor on `a`. Returns its address on `a`, and its address as `b` resolves it.
 async fn soldier(a: &Node, b: &Node, name: &str) -> (Address<Order>, Address<Order>) {
-    let soldier = a.spawn(Soldier, ()).await.unwrap();
+    let soldier = a.system().spawn_either(Soldier, ()).await.unwrap();
     a.register(name, &soldier).await.unwrap();
     let remote = b.resolve::<Order>(name).await.unwrap();
     remote.ask(Order::Ready).await.unwrap();
@@ -100,7 +101,7 @@ async fn a_watch_on_another_node_reports_why_the_actor_stopped() {
 /// registration that is made now arrives after the watches.
 async fn until_watched(a: &Node, b: &Node, name: &str) {
     let name = format!("after {name}");
-    let last = b.spawn(Soldier, ()).await.unwrap();
+    let last = b.system().spawn_either(Soldier, ()).await.unwrap();
     b.register(&name, &last).await.unwrap();
     a.resolve::<Order>(&name).await.unwrap();
 }

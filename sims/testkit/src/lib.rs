@@ -5,6 +5,8 @@
 
 #[cfg(feature = "cluster")]
 pub mod cluster;
+#[cfg(feature = "either")]
+pub mod either;
 #[cfg(feature = "harness")]
 pub mod harness;
 #[cfg(feature = "modules")]
