@@ -1,10 +1,11 @@
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use axum::body::{Body, HttpBody, to_bytes};
 use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 /// Maximum size of a plain-text error response that becomes the detail of a problem.
 const TEXT_BYTES_MAX: u64 = 4096;
@@ -25,14 +26,20 @@ pub struct Problem {
     kind: Cow<'static, str>,
     title: Option<Cow<'static, str>>,
     detail: Option<String>,
-    more: Map<String, Value>,
+    more: BTreeMap<String, Value>,
 }
 
 impl Problem {
     /// Creates a problem with a status. The title is the standard text of the status.
     #[must_use]
     pub fn new(status: StatusCode) -> Self {
-        Self { status, kind: "about:blank".into(), title: None, detail: None, more: Map::new() }
+        Self {
+            status,
+            kind: "about:blank".into(),
+            title: None,
+            detail: None,
+            more: BTreeMap::new(),
+        }
     }
 
     /// Sets the kind of problem: a URI (the member `type`), and its title.
@@ -76,7 +83,7 @@ impl Problem {
         if let Some(detail) = self.detail {
             members.insert("detail".into(), json!(detail));
         }
-        Body::from(Value::Object(members).to_string())
+        Body::from(Value::from_iter(members).to_string())
     }
 
     /// Converts an error response to a problem if it has no body, or a short one in plain text. The

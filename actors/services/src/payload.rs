@@ -130,6 +130,14 @@ impl Payload {
         }
     }
 
+    /// Returns JSON text that is equal for equal values, also with serde_json's `preserve_order`.
+    pub(crate) fn cache_key(&self) -> Result<Vec<u8>, PayloadError> {
+        let Form::Tree(value) = &self.0 else { return self.text() };
+        let mut value = value.clone();
+        value.sort_all_objects();
+        Ok(serde_json::to_vec(&value)?)
+    }
+
     /// Returns the value as JSON text, with its keys in the order of the type's fields.
     pub(crate) fn text(&self) -> Result<Vec<u8>, PayloadError> {
         Ok(match &self.0 {

@@ -102,7 +102,8 @@ impl Case {
     }
 }
 
-fn object(value: Value) -> Map<String, Value> {
+fn object(mut value: Value) -> Map<String, Value> {
+    value.sort_all_objects();
     let Value::Object(members) = value else { panic!("params must be an object: {value}") };
     members
 }

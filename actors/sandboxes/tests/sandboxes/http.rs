@@ -69,7 +69,9 @@ async fn every_operation_of_the_openapi_page_answers_its_example_as_described() 
             let answer: Value = response.json().await.unwrap_or_default();
             assert!(described.is_object(), "{route}: {answer}");
             let keys = |object: &Value| {
-                object.as_object().map(|object| object.keys().cloned().collect::<Vec<_>>())
+                object
+                    .as_object()
+                    .map(|object| std::collections::BTreeSet::from_iter(object.keys().cloned()))
             };
             assert_eq!(keys(&answer), keys(&schema(described)["properties"]), "{route}");
             operations += 1;

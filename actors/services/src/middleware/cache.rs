@@ -115,7 +115,7 @@ fn key(call: &Call) -> Option<Key> {
         return None;
     }
     let headers = context.headers.clone().into_iter().collect();
-    let request = call.request.text().ok()?;
+    let request = call.request.cache_key().ok()?;
     Some((context.service.clone(), context.method.to_string(), headers, request))
 }
 
