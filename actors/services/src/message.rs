@@ -25,6 +25,24 @@ pub enum ServiceMessage {
     Look,
 }
 
+/// The method that asks for a remembered outcome. An older host answers that it has no such method.
+pub(crate) const OUTCOME_OF: &str = "umbel.outcome_of";
+
+impl ServiceMessage {
+    pub(crate) fn outcome_of(id: RequestId, reply: Reply<Outcome>) -> Self {
+        Self::Call(Box::new(Request {
+            method: OUTCOME_OF.into(),
+            id,
+            attempt: 1,
+            is_idempotent: true,
+            is_repeatable: false,
+            headers: BTreeMap::new(),
+            payload: Payload::json(serde_json::Value::Null),
+            reply,
+        }))
+    }
+}
+
 /// A request, as it is sent to a service.
 #[derive(Serialize, Deserialize)]
 pub struct Request {

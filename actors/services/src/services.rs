@@ -348,6 +348,20 @@ impl ServiceHandle {
         answer.to_json().map_err(|why| CallError::BadAnswer { why: why.to_string() })
     }
 
+    /// Asks all instances for the outcome of an earlier call with [`CallOptions::id`], and never
+    /// executes it. Waits for a request that still runs, for at most the service's deadline.
+    ///
+    /// Returns `None` if no instance remembers that it executed the request. It may have run nevertheless.
+    pub async fn outcome_of(&self, id: RequestId) -> Option<Result<Value, CallError>> {
+        let instances = self.handles.of(&self.service).instances();
+        let ask = |reply| ServiceMessage::outcome_of(id, reply);
+        let asks = instances.iter().map(|it| it.address.ask_within(self.options.deadline, ask));
+        join_all(asks).await.into_iter().flatten().find_map(|outcome| match outcome {
+            Ok(answer) => answer.to_json().ok().map(Ok),
+            Err(why) => (why.executed() == crate::Executed::Yes).then_some(Err(why)),
+        })
+    }
+
     /// Asks all instances of the service, on all nodes, for their statistics. Waits for each for at
     /// most [`umbel_actors::ASK_DEADLINE`].
     pub async fn figures(&self) -> Vec<(Instance, Result<Figures, AskError>)> {

@@ -85,6 +85,15 @@ impl<W, O: Clone> Deduplicator<W, O> {
         }
     }
 
+    /// Treats a known id as `admit` does, but leaves an unknown one unknown.
+    pub(crate) fn look_up(&mut self, now: Instant, id: RequestId, caller: W) -> Admitted<W, O> {
+        let admitted = self.admit(now, id, caller);
+        if matches!(admitted, Admitted::New(_)) {
+            self.entries.remove(&id);
+        }
+        admitted
+    }
+
     fn remove_oldest(&mut self) {
         if let Some((_, id)) = self.expirations.pop_front() {
             self.entries.remove(&id);

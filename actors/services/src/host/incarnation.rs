@@ -73,6 +73,17 @@ impl<S: Service> Incarnation<S> {
         let Request { method, id, attempt, is_idempotent, is_repeatable, headers, payload, reply } =
             request;
         let Some(index) = self.methods.index(&method) else {
+            let reply = match method == crate::message::OUTCOME_OF {
+                false => reply,
+                true => match self.deduplicator.lock().look_up(now, id, reply) {
+                    Admitted::New(reply) | Admitted::TooMany(reply) => reply,
+                    Admitted::Joined => return self.shared.record_repeat(),
+                    Admitted::Known(reply, outcome) => {
+                        self.shared.record_repeat();
+                        return reply.send(outcome);
+                    }
+                },
+            };
             let (service, known) = (self.shared.name.to_string(), self.methods.names());
             let why = CallError::NoSuchMethod { service, method: method.into_owned(), known };
             return self.refuse(reply, why);
