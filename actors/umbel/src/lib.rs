@@ -54,6 +54,10 @@
 //! | `sandboxes` | sandboxes for untrusted programs, with warm pools and hibernation, on Linux |
 //! | `telemetry` | traces for OpenTelemetry |
 //! | `ractor-cluster` | programs written for ractor_cluster, on the links of nodes |
+//! | `agents` | agents with tools, budgets, policies and an audit trail |
+//! | `models`, `model-server` | a client for OpenAI-compatible servers; a scripted server for tests |
+//! | `mcp`, `memory`, `cedar` | for agents: tools of MCP servers; notes and sessions in a database; Cedar policies |
+//! | `cluster-agents` | agents that live once in a cluster |
 //!
 //! The package `umbel-sims` runs the same program in a deterministic simulation. It is a dependency of tests only,
 //! since it replaces the clock and the random numbers of the programs that link it.
@@ -170,6 +174,15 @@ pub mod cluster {
     pub use umbel_cluster_services::*;
 }
 
+#[cfg(feature = "agents")]
+#[doc(inline)]
+pub use umbel_agents as agents;
+#[cfg(feature = "cedar")]
+#[doc(inline)]
+pub use umbel_cedar as cedar;
+#[cfg(feature = "cluster-agents")]
+#[doc(inline)]
+pub use umbel_cluster_agents as cluster_agents;
 #[cfg(feature = "code")]
 #[doc(inline)]
 pub use umbel_code as code;
@@ -179,6 +192,15 @@ pub use umbel_database as database;
 #[cfg(feature = "http")]
 #[doc(inline)]
 pub use umbel_http as http;
+#[cfg(feature = "mcp")]
+#[doc(inline)]
+pub use umbel_mcp as mcp;
+#[cfg(feature = "memory")]
+#[doc(inline)]
+pub use umbel_memory as memory;
+#[cfg(feature = "models")]
+#[doc(inline)]
+pub use umbel_models as models;
 #[cfg(feature = "modules")]
 #[doc(inline)]
 pub use umbel_modules as modules;

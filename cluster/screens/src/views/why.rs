@@ -62,7 +62,7 @@ pub(super) fn why(request: &Request, answer: &Answer) -> Screen {
         tables::registry(data),
         tables::topics(data),
         tables::letters(data),
-        tables::items("Modules and owned names", "Name|Node|State|>Epoch|Details", data),
+        tables::items("Modules, owned names and agents", "Name|Node|State|>Epoch|Details", data),
         attention(findings.get(1..).unwrap_or_default()),
     ]);
     left.extend((0..data.tree.len().min(SMALL_CLUSTER)).map(|at| tree::facts(data, at)));

@@ -1,0 +1,168 @@
+//! Sets of policies.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use cedar_policy::{
+    ActionConstraint, Authorizer, Entities, EntityUid, PolicyId, PolicySet, PrincipalConstraint,
+    ResourceConstraint,
+};
+use umbel_agents::trail::digest;
+use umbel_agents::{Action, Condition, Decision, Policy, PolicyError, PolicyRequest, read_text};
+
+use crate::request::Types;
+
+/// A parsed set of Cedar policies.
+pub struct Cedar {
+    /// The policies by their resource, so that a decision reads only a few.
+    sets: BTreeMap<Option<EntityUid>, PolicySet>,
+    annotations: BTreeMap<PolicyId, (String, Vec<Condition>)>,
+    types: Types,
+    version: String,
+}
+
+impl Cedar {
+    /// Reads all files `*.cedar` of a folder, each of at most 1 MiB.
+    pub fn from_dir(folder: impl AsRef<Path>) -> Result<Self, PolicyError> {
+        let at =
+            |path: &Path, why: std::io::Error| PolicyError(format!("{}: {why}", path.display()));
+        let (folder, mut files) = (folder.as_ref(), BTreeMap::new());
+        for entry in folder.read_dir().map_err(|why| at(folder, why))? {
+            let entry = entry.map_err(|why| at(folder, why))?;
+            let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+            if name.to_lowercase().ends_with(".cedar") && !name.starts_with('.') {
+                files.insert(name, read_text(&path).map_err(|why| at(&path, why))?);
+            }
+        }
+        Self::from_files(&files)
+    }
+
+    /// Parses policies.
+    pub fn from_text(text: &str) -> Result<Self, PolicyError> {
+        Self::from_files(&[("text".into(), text.into())].into())
+    }
+
+    fn from_files(files: &BTreeMap<String, String>) -> Result<Self, PolicyError> {
+        let version = digest::plain(Vec::from_iter(files.values().map(String::as_str)).join("\n"))
+            [..12]
+            .into();
+        let mut cedar = Self {
+            sets: BTreeMap::new(),
+            annotations: BTreeMap::new(),
+            types: Types::new(),
+            version,
+        };
+        for (file, text) in files {
+            cedar.add(file, text).map_err(|why| PolicyError(format!("{file}: {why}")))?;
+        }
+        if cedar.sets.is_empty() {
+            Err(PolicyError("there is no policy; add a file *.cedar".into()))
+        } else {
+            Ok(cedar)
+        }
+    }
+
+    fn add(&mut self, file: &str, text: &str) -> Result<(), Box<dyn std::error::Error>> {
+        let set: PolicySet = text.parse()?;
+        if set.templates().next().is_some() {
+            return Err("templates are not supported".into());
+        }
+        for policy in set.policies() {
+            let name = format!("{file}#{}", policy.id());
+            let id = PolicyId::new(&name);
+            let conditions = policy.annotations().filter(|it| !["id", "doc"].contains(&it.0));
+            let conditions = conditions.map(|(name, value)| {
+                condition(name, value).ok_or(format!("@{name}({value:?}) is no condition"))
+            });
+            let name = policy.annotation("id").map_or(name, Into::into);
+            self.annotations.insert(id.clone(), (name, conditions.collect::<Result<_, _>>()?));
+            let resource = self.scope(policy).map_err(|it| format!("no request has {it}"))?;
+            self.sets.entry(resource).or_default().add(policy.new_id(id))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the policy's only resource. An error is a mistyped entity, with which a `forbid` would never apply.
+    fn scope(&self, policy: &cedar_policy::Policy) -> Result<Option<EntityUid>, String> {
+        let actions = match policy.action_constraint() {
+            ActionConstraint::Any => Vec::new(),
+            ActionConstraint::Eq(one) => vec![one],
+            ActionConstraint::In(all) => all,
+        };
+        if let Some(wrong) = actions
+            .iter()
+            .find(|it| Action::ALL.iter().all(|known| self.types.action(*known) != **it))
+        {
+            return Err(wrong.to_string());
+        }
+        let Types { agent, tool, space, .. } = &self.types;
+        match (policy.principal_constraint(), policy.resource_constraint()) {
+            (PrincipalConstraint::Eq(it), _) if it.type_name() != agent => Err(it.to_string()),
+            (_, ResourceConstraint::Eq(it)) if ![agent, tool, space].contains(&it.type_name()) => {
+                Err(it.to_string())
+            }
+            (_, ResourceConstraint::Eq(it)) => Ok(Some(it)),
+            _ => Ok(None),
+        }
+    }
+}
+
+fn condition(name: &str, value: &str) -> Option<Condition> {
+    Some(match name {
+        "approval" => Condition::approval(Some(value).filter(|it| !it.is_empty())),
+        "sandboxed" => Condition::Sandboxed(value.parse().ok()?),
+        "redact" => Condition::Redact(value.split(',').map(|it| it.trim().into()).collect()),
+        "record_in_full" => Condition::RecordInFull,
+        "at_most" => {
+            let (calls, seconds) = value.strip_suffix('s')?.split_once('/')?;
+            Condition::AtMost {
+                calls: calls.parse().ok()?,
+                per: Duration::from_secs(seconds.parse().ok()?),
+            }
+        }
+        _ => return None,
+    })
+}
+
+impl Policy for Cedar {
+    fn decide(&self, asked: &PolicyRequest<'_>) -> Result<Decision, PolicyError> {
+        let (request, mut conditions) =
+            (self.types.request(asked).map_err(PolicyError)?, None::<Vec<_>>);
+        for set in [None, request.resource().cloned()].iter().filter_map(|it| self.sets.get(it)) {
+            let response = Authorizer::new().is_authorized(&request, set, &Entities::empty());
+            if let Some(cedar_policy::AuthorizationError::PolicyEvaluationError(why)) =
+                response.diagnostics().errors().next()
+            {
+                // Cedar's own text can contain values, which the trail must not have.
+                let (name, _) = &self.annotations[why.policy_id()];
+                return Err(PolicyError(format!(
+                    "{name} cannot be evaluated; check its attributes and their types"
+                )));
+            }
+            let mut reasons: Vec<_> = response.diagnostics().reason().collect();
+            reasons.sort();
+            for (name, more) in reasons.into_iter().map(|it| &self.annotations[it]) {
+                if response.decision() == cedar_policy::Decision::Deny {
+                    return Ok(Decision::Deny { reason: format!("{name} forbids it") });
+                }
+                conditions.get_or_insert_default().extend_from_slice(more);
+            }
+        }
+        Ok(match conditions {
+            None => Decision::Deny {
+                reason: format!(
+                    "no policy permits `{}` on `{}`",
+                    asked.action.name(),
+                    asked.resource
+                ),
+            },
+            Some(conditions) if conditions.is_empty() => Decision::Allow,
+            Some(conditions) => Decision::AllowWith(conditions),
+        })
+    }
+
+    fn version(&self) -> String {
+        self.version.clone()
+    }
+}

@@ -1,0 +1,25 @@
+//! Policies for agents in the language Cedar.
+//!
+//! ```text
+//! permit (principal == Agent::"desk", action == Action::"call", resource);
+//!
+//! @approval("manager")
+//! permit (principal, action, resource == Tool::"refund") when { context.arguments.cents > 2500 };
+//! ```
+//!
+//! The principal is the agent's kind. The resource is a `Tool`, a `Space` of the memory, or an `Agent` kind.
+//! `context` has `arguments`, `key`, `resource` (its name), `labels`, and `remaining` with `tokens` and `calls`.
+//! A fraction is a `decimal`, and a `null` is left out.
+//!
+//! The conditions of all matching permits apply: `@approval`, `@approval("role")`, `@sandboxed("2")`,
+//! `@at_most("10/60s")`, `@redact("iban, phone")` and `@record_in_full`. `@id` and `@doc` are free text.
+//!
+//! Unlike in plain Cedar, a policy that cannot be evaluated denies the action. Policies are not validated against
+//! a schema, so a mistyped attribute shows as such a denial.
+//!
+//! This crate switches on serde_json's feature `preserve_order` for the whole program.
+
+mod cedar;
+mod request;
+
+pub use cedar::Cedar;

@@ -1,0 +1,251 @@
+//! The actor that keeps one server connected, and vets its tools.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::sync::{Notify, Semaphore, watch};
+use tokio::time::{Instant, sleep, timeout};
+use umbel_actors::Message;
+use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_agents::{Permit, Tool, ToolError, ToolResult, UNTRUSTED};
+
+use crate::connection::{Connection, Failure, Peer};
+use crate::pins::{Definitions, difference, is_invisible};
+use crate::{McpServer, Pins, Withheld};
+
+const CALLS_MAX: usize = 16;
+const TOOLS_MAX: usize = 1000;
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+/// Interval of listing the tools again. It finds silent changes, and servers that hang.
+const RELIST_EVERY: Duration = Duration::from_secs(60);
+
+/// The tool that reads a server's resources. No tool of a server can have this name.
+const RESOURCES: &str = "@resources";
+
+pub(crate) struct Link {
+    pub(crate) server: McpServer,
+    pub(crate) pins: Arc<Pins>,
+    pub(crate) view: watch::Sender<View>,
+    changed: Arc<Notify>,
+    calls: Semaphore,
+    listing: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+pub(crate) struct View {
+    pub(crate) peer: Option<Peer>,
+    pub(crate) failure: Option<String>,
+    pub(crate) tools: BTreeMap<String, Arc<Tool>>,
+    pub(crate) withheld: Vec<Withheld>,
+}
+
+pub(crate) struct Keeper {
+    link: Arc<Link>,
+    backoff: Duration,
+}
+
+/// The end of a connection, after this time.
+#[derive(Message)]
+pub(crate) struct Lost(Duration);
+
+impl Keeper {
+    pub(crate) fn new(link: Arc<Link>) -> Self {
+        Self { link, backoff: Duration::ZERO }
+    }
+
+    fn connect(&self, context: &Context<Self>) {
+        let (link, backoff) = (self.link.clone(), self.backoff);
+        let serve = async move {
+            sleep(backoff).await;
+            let since = Instant::now();
+            let why = link
+                .serve()
+                .await
+                .map_or_else(|why| why.to_string(), |()| "the connection was closed".into());
+            tracing::warn!(target: "umbel::mcp", server = link.server.name, why, "an MCP server is unavailable");
+            link.view.send_modify(|view| {
+                (view.peer, view.failure) = (None, Some(why.chars().take(500).collect()))
+            });
+            since.elapsed()
+        };
+        context.pipe_to_self(serve, Lost);
+    }
+}
+
+impl Actor for Keeper {
+    type Message = Lost;
+
+    async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
+        self.connect(context);
+        Ok(())
+    }
+
+    async fn handle(&mut self, Lost(after): Lost, context: &mut Context<Self>) -> ActorResult {
+        self.backoff = if after > BACKOFF_MAX {
+            BACKOFF_MIN
+        } else {
+            (2 * self.backoff).clamp(BACKOFF_MIN, BACKOFF_MAX)
+        };
+        self.connect(context);
+        Ok(())
+    }
+}
+
+impl Drop for Keeper {
+    fn drop(&mut self) {
+        self.link
+            .view
+            .send_modify(|view| (view.peer, view.failure) = (None, Some("it was stopped".into())));
+    }
+}
+
+impl Link {
+    pub(crate) fn new(server: McpServer, pins: Arc<Pins>) -> Self {
+        Self {
+            server,
+            pins,
+            view: watch::Sender::default(),
+            changed: Arc::default(),
+            calls: Semaphore::new(CALLS_MAX),
+            listing: tokio::sync::Mutex::default(),
+        }
+    }
+
+    async fn serve(self: &Arc<Self>) -> Result<(), Failure> {
+        let open = Connection::open(&self.server.endpoint, self.changed.clone());
+        let connection = timeout(self.server.connect_within, open)
+            .await
+            .map_err(|_| "it did not connect in time")??;
+        let peer = connection.peer();
+        let listing = async {
+            loop {
+                self.list(&peer).await?;
+                self.view
+                    .send_modify(|view| (view.peer, view.failure) = (Some(peer.clone()), None));
+                sleep(BACKOFF_MIN).await;
+                let _ = timeout(RELIST_EVERY, self.changed.notified()).await;
+            }
+        };
+        tokio::select! {
+            () = connection.closed() => Ok(()),
+            failed = listing => failed,
+        }
+    }
+
+    pub(crate) async fn list(self: &Arc<Self>, peer: &Peer) -> Result<(), Failure> {
+        let _alone = self.listing.lock().await;
+        let listed = timeout(self.server.connect_within, peer.tools())
+            .await
+            .map_err(|_| "it did not list its tools in time")??;
+        if listed.len() > TOOLS_MAX {
+            return Err(format!("it has more than {TOOLS_MAX} tools").into());
+        }
+        let link = self.clone();
+        let View { mut tools, withheld, .. } =
+            tokio::task::spawn_blocking(move || link.vet(&listed)).await??;
+        if peer.has_resources() {
+            let schema = json!({ "type": "object", "properties": { "uri": { "type": "string" } } });
+            let mut tool = self.tool(
+                RESOURCES,
+                "Reads the resource with a URI. Without one, lists the resources.",
+                schema,
+            );
+            tool.is_idempotent = true;
+            tools.insert(RESOURCES.into(), Arc::new(tool));
+        }
+        self.view.send_modify(|view| (view.tools, view.withheld) = (tools, withheld));
+        Ok(())
+    }
+
+    /// Sorts the listed tools into offered and withheld ones.
+    fn vet(&self, listed: &[Value]) -> Result<View, Failure> {
+        let (mut view, pinned, mut first) =
+            (View::default(), self.pins.of(&self.server.name), Definitions::new());
+        let by_name: BTreeMap<_, _> =
+            listed.iter().map(|it| (it["name"].as_str().unwrap_or_default(), it)).collect();
+        for (name, listed) in by_name {
+            let (reason, definition) = match (self.read(name, listed), &pinned) {
+                (Err(why), _) => (why, None),
+                (Ok((_, text)), Some(pinned))
+                    if let Some(lines) =
+                        difference(pinned.get(name).map_or("", |it| it), &text) =>
+                {
+                    (format!("it differs from its pin:{lines}"), Some(text))
+                }
+                (Ok((tool, text)), _) => {
+                    first.insert(name.into(), text);
+                    view.tools.insert(name.into(), Arc::new(tool));
+                    continue;
+                }
+            };
+            let tool = format!("{}.{:.128}", self.server.name, name.escape_default().to_string());
+            view.withheld.push(Withheld { tool, reason, definition });
+        }
+        if pinned.is_none() {
+            self.pins.accept(&self.server.name, first)?;
+        }
+        Ok(view)
+    }
+
+    /// Returns a tool, and the text of its pin.
+    fn read(&self, name: &str, listed: &Value) -> Result<(Tool, String), String> {
+        let fields = ["name", "description", "inputSchema", "outputSchema"];
+        let mut definition: Value =
+            fields.iter().filter_map(|it| Some((*it, listed.get(it)?.clone()))).collect();
+        definition.sort_all_objects();
+        let text = format!("{definition:#}\n");
+        if !(1..=128).contains(&name.len())
+            || !name.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-./".contains(&it))
+        {
+            return Err("its name is invalid".into());
+        } else if text.len() > 64 << 10 {
+            return Err("its definition is longer than 64 KiB".into());
+        }
+        self.server.signatures.check(&definition, listed)?;
+        let visible: Value =
+            serde_json::from_str(&text.replace(is_invisible, "")).map_err(|why| why.to_string())?;
+        let description = visible["description"].as_str().unwrap_or_default();
+        let mut tool = self.tool(
+            name,
+            &description[..description.floor_char_boundary(4096)],
+            visible["inputSchema"].clone(),
+        );
+        let is_declared =
+            ["idempotentHint", "readOnlyHint"].iter().any(|it| listed["annotations"][it] == true);
+        tool.is_idempotent = is_declared && self.server.idempotent.contains(name);
+        Ok((tool, text))
+    }
+
+    fn tool(&self, name: &str, description: &str, schema: Value) -> Tool {
+        let mut tool = Tool::new(&format!("{}.{name}", self.server.name), description, schema);
+        (tool.deadline, tool.sends, tool.labels) =
+            (self.server.deadline, self.server.sends, [UNTRUSTED.into()].into());
+        tool
+    }
+
+    pub(crate) async fn call(&self, name: &str, permit: &Permit) -> ToolResult {
+        let refused =
+            |why: &str| ToolError::NotExecuted(format!("the server {} {why}", self.server.name));
+        let _slot = timeout(self.server.deadline / 2, self.calls.acquire())
+            .await
+            .map_err(|_| refused("is busy"))?;
+        let peer = {
+            let view = self.view.borrow();
+            view.tools.get(name).ok_or_else(|| refused("has changed this tool"))?;
+            view.peer.clone().ok_or_else(|| refused("is not connected"))?
+        };
+        let result = match name {
+            RESOURCES => peer.resource(permit.arguments()["uri"].as_str()).await,
+            name => peer.call(name, permit.arguments()).await,
+        };
+        if matches!(result, Err(ToolError::Unknown(_))) {
+            // Listing shows whether the connection still works.
+            self.changed.notify_one();
+        }
+        result
+    }
+}

@@ -1,0 +1,118 @@
+//! The configuration of a server.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::Deserialize;
+use umbel_secret::Secret;
+
+use crate::{McpError, Signatures};
+
+/// The description of an MCP server. Its results are untrusted, and its tools count as sending.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct McpServer {
+    pub(crate) name: String,
+    pub(crate) endpoint: Endpoint,
+    pub(crate) idempotent: BTreeSet<String>,
+    pub(crate) deadline: Duration,
+    pub(crate) connect_within: Duration,
+    pub(crate) signatures: Signatures,
+    pub(crate) sends: bool,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Endpoint {
+    pub(crate) command: String,
+    pub(crate) args: Vec<String>,
+    pub(crate) env: BTreeMap<String, Secret>,
+    pub(crate) url: String,
+    pub(crate) headers: BTreeMap<String, Secret>,
+    disabled: bool,
+}
+
+impl McpServer {
+    /// Describes a child process. It inherits only `PATH`, but it is not sandboxed.
+    pub fn command(
+        name: &str,
+        program: &str,
+        arguments: impl IntoIterator<Item: Into<String>>,
+    ) -> Self {
+        let args = arguments.into_iter().map(Into::into).collect();
+        Self::new(name, Endpoint { command: program.into(), args, ..Endpoint::default() })
+    }
+
+    /// Describes a server with streamable HTTP.
+    pub fn url(name: &str, url: &str) -> Self {
+        Self::new(name, Endpoint { url: url.into(), ..Endpoint::default() })
+    }
+
+    /// Reads the usual JSON with `mcpServers`: `command`, `args`, `env`, `url`, `headers` and `disabled`.
+    pub fn from_json(text: &str) -> Result<Vec<Self>, McpError> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct File {
+            mcp_servers: BTreeMap<String, Endpoint>,
+        }
+        let file: File = serde_json::from_str(text.trim_start_matches('\u{feff}'))
+            .map_err(|why| McpError::Invalid(why.to_string()))?;
+        Ok(file
+            .mcp_servers
+            .into_iter()
+            .filter(|it| !it.1.disabled)
+            .map(|(name, it)| Self::new(&name, it))
+            .collect())
+    }
+
+    fn new(name: &str, endpoint: Endpoint) -> Self {
+        let minute = Duration::from_secs(60);
+        Self {
+            name: name.into(),
+            endpoint,
+            idempotent: BTreeSet::new(),
+            deadline: minute,
+            connect_within: minute,
+            signatures: Signatures::default(),
+            sends: true,
+        }
+    }
+
+    /// Sets a variable of the child process.
+    pub fn env(mut self, name: &str, value: impl Into<Secret>) -> Self {
+        self.endpoint.env.insert(name.into(), value.into());
+        self
+    }
+
+    /// Sets an HTTP header.
+    pub fn header(mut self, name: &str, value: impl Into<Secret>) -> Self {
+        self.endpoint.headers.insert(name.into(), value.into());
+        self
+    }
+
+    /// Believes the server if it declares this tool as idempotent or read-only.
+    pub fn idempotent(mut self, tool: &str) -> Self {
+        self.idempotent.insert(tool.into());
+        self
+    }
+
+    /// Declares that this server passes no data to outsiders.
+    pub fn keeps_data(self) -> Self {
+        Self { sends: false, ..self }
+    }
+
+    /// Sets the maximum time for a call. Default: 60 s.
+    pub fn deadline(self, deadline: Duration) -> Self {
+        Self { deadline, ..self }
+    }
+
+    /// Sets the maximum time to connect, and to list the tools. Default: 60 s.
+    pub fn connect_within(self, connect_within: Duration) -> Self {
+        Self { connect_within, ..self }
+    }
+
+    /// Sets the check of signatures.
+    pub fn signatures(self, signatures: Signatures) -> Self {
+        Self { signatures, ..self }
+    }
+}

@@ -1,0 +1,264 @@
+//! The writing and removing of notes.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use umbel_actors::{Clock, WallClock};
+use umbel_agents::{BoxFuture, Embedder, Note, Recall, Recalled, StoreError};
+use umbel_database::sqlx::{query, query_scalar};
+use umbel_database::{Database, Transaction};
+
+use crate::quantize;
+use crate::schema::{Fallible, NOTES, begin, erase, stored};
+use crate::search::Cache;
+
+const NOTE_BYTES_MAX: usize = 64 << 10;
+const DIMENSIONS_MAX: usize = 16_384;
+
+/// Number of notes in one request to the embedder, and in one transaction.
+const BATCH: usize = 64;
+
+/// The long-term memory of agents, for `AgentsBuilder::memory`.
+#[derive(Clone)]
+#[must_use]
+pub struct Memory {
+    pub(crate) database: Database,
+    pub(crate) embedder: Option<Arc<dyn Embedder>>,
+    pub(crate) cache: Arc<Cache>,
+    notes_max: u32,
+}
+
+impl Memory {
+    /// Creates the tables, unless they exist.
+    pub async fn open(database: &Database) -> Result<Self, StoreError> {
+        stored(async { Ok(database.migrate("agent_notes", NOTES).await?) }).await?;
+        Ok(Self {
+            database: database.clone(),
+            embedder: None,
+            cache: Arc::default(),
+            notes_max: 1_000_000,
+        })
+    }
+
+    /// Adds the search by meaning. Call [`reembed`](Self::reembed) for older notes.
+    pub fn embedder(self, embedder: impl Embedder) -> Self {
+        Self { embedder: Some(Arc::new(embedder)), cache: Arc::default(), ..self }
+    }
+
+    /// Sets the number of notes at which a space refuses more. Default: 1,000,000.
+    pub fn notes_max(self, notes_max: u32) -> Self {
+        Self { notes_max, ..self }
+    }
+
+    /// Stores notes of up to 64 KiB, and replaces those with the same space and id. Repeat it after an error.
+    ///
+    /// If the embedder fails, the notes are stored without vectors, and a warning is logged.
+    pub async fn add(&self, notes: &[Note]) -> Result<(), StoreError> {
+        if let Some(note) = notes.iter().find(|it| it.text.len() > NOTE_BYTES_MAX) {
+            return Err(StoreError::Invalid(format!(
+                "the note {:?} is longer than 64 KiB; divide it",
+                note.id
+            )));
+        }
+        for batch in notes.chunks(BATCH) {
+            stored(self.add_batch(batch)).await?;
+        }
+        Ok(())
+    }
+
+    async fn add_batch(&self, notes: &[Note]) -> Fallible<()> {
+        let vectors = self.embed(notes.iter().map(|it| it.text.clone()).collect()).await.unwrap_or_else(|why| {
+            tracing::warn!(target: "umbel::memory", %why, "notes are stored without vectors; call `reembed` later");
+            Vec::new()
+        });
+        let (mut transaction, now_ms) =
+            (begin(&self.database).await?, WallClock.now().as_millis() as i64);
+        for space in BTreeSet::from_iter(notes.iter().map(|it| &*it.space)) {
+            self.lock_space(&mut transaction, space, vectors.first()).await?;
+            let mut added = 0;
+            for (at, note) in notes.iter().enumerate().filter(|(_, it)| it.space == space) {
+                let replace = query("DELETE FROM agent_note WHERE space = $1 AND id = $2")
+                    .bind(space)
+                    .bind(&note.id);
+                added += 1 - replace.execute(&mut *transaction).await?.rows_affected() as i64;
+                self.insert(&mut transaction, (note, now_ms), vectors.get(at)).await?;
+            }
+            if count(&mut transaction, space, added).await? > self.notes_max.into() {
+                return Err(StoreError::Invalid(format!(
+                    "the space is limited to {} notes; remove some",
+                    self.notes_max
+                ))
+                .into());
+            }
+        }
+        Ok(transaction.commit().await?)
+    }
+
+    /// Orders the writers of a space, so that readers see its notes in the order of their numbers.
+    async fn lock_space(
+        &self,
+        transaction: &mut Transaction,
+        space: &str,
+        vector: Option<&Vec<u8>>,
+    ) -> Fallible<()> {
+        count(transaction, space, 0).await?;
+        let Some(vector) = vector else { return Ok(()) };
+        let any = query_scalar(
+            "SELECT vector FROM agent_note WHERE space = $1 AND embedder = $2 LIMIT 1",
+        );
+        let any: Option<Vec<u8>> =
+            any.bind(space).bind(self.embedder_name()).fetch_optional(&mut **transaction).await?;
+        match any.map(|it| it.len()).filter(|it| *it != vector.len()) {
+            Some(old) => Err(StoreError::Invalid(format!(
+                "the space has {old} dimensions, but the embedder now has {}",
+                vector.len()
+            ))
+            .into()),
+            None => Ok(()),
+        }
+    }
+
+    async fn insert(
+        &self,
+        transaction: &mut Transaction,
+        (note, time_ms): (&Note, i64),
+        vector: Option<&Vec<u8>>,
+    ) -> Fallible<()> {
+        let insert = query(
+            "INSERT INTO agent_note (space, id, author, source, labels, time_ms, embedder, body, vector)
+             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)",
+        );
+        let embedder = vector.map(|_| self.embedder_name()).unwrap_or_default();
+        let insert = insert.bind(&note.space).bind(&note.id).bind(&note.author).bind(&note.source);
+        let insert = insert.bind(serde_json::to_string(&note.labels)?).bind(time_ms).bind(embedder);
+        // PostgreSQL refuses the character 0.
+        insert
+            .bind(note.text.replace('\0', " "))
+            .bind(vector.cloned().unwrap_or_default())
+            .execute(&mut **transaction)
+            .await?;
+        Ok(())
+    }
+
+    /// Embeds all notes that have no vector of the current embedder, and returns their number.
+    pub async fn reembed(&self) -> Result<u64, StoreError> {
+        stored(async {
+            let (mut done, mut last) = (0, 0);
+            while self.embedder.is_some() {
+                let stale = query_scalar(
+                    "SELECT n FROM agent_note WHERE n > $1 AND embedder <> $2 ORDER BY n LIMIT 64",
+                );
+                let stale: Vec<i64> = stale
+                    .bind(last)
+                    .bind(self.embedder_name())
+                    .fetch_all(self.database.pool())
+                    .await?;
+                let Some(end) = stale.last() else { break };
+                let notes = self.fetch(&stale).await?;
+                let vectors =
+                    self.embed(notes.values().map(|it| it.text.clone()).collect()).await?;
+                let mut transaction = begin(&self.database).await?;
+                for ((number, note), vector) in notes.iter().zip(&vectors) {
+                    self.lock_space(&mut transaction, &note.space, Some(vector)).await?;
+                    // A note that was forgotten meanwhile must not return.
+                    let take =
+                        query_scalar("DELETE FROM agent_note WHERE n = $1 RETURNING time_ms")
+                            .bind(number);
+                    if let Some(time_ms) = take.fetch_optional(&mut *transaction).await? {
+                        self.insert(&mut transaction, (note, time_ms), Some(vector)).await?;
+                        done += 1;
+                    }
+                }
+                transaction.commit().await?;
+                last = *end;
+            }
+            Ok(done)
+        })
+        .await
+    }
+
+    /// Removes the notes that are older than `age`.
+    pub async fn remove_older(&self, age: Duration) -> Result<(), StoreError> {
+        stored(async {
+            let (mut transaction, oldest) =
+                (begin(&self.database).await?, WallClock.now().saturating_sub(age));
+            let remove = query_scalar("DELETE FROM agent_note WHERE time_ms <= $1 RETURNING space");
+            let spaces =
+                remove.bind(oldest.as_millis() as i64).fetch_all(&mut *transaction).await?;
+            self.removed(transaction, spaces).await
+        })
+        .await
+    }
+
+    /// Completes the removal of notes, given the space of each.
+    async fn removed(&self, mut transaction: Transaction, mut spaces: Vec<String>) -> Fallible<()> {
+        spaces.sort();
+        let counts: Vec<_> =
+            spaces.chunk_by(String::eq).map(|it| (&it[0], it.len() as i64)).collect();
+        for (space, notes) in counts {
+            if count(&mut transaction, space, -notes).await? == 0 {
+                query("DELETE FROM agent_space WHERE name = $1")
+                    .bind(space)
+                    .execute(&mut *transaction)
+                    .await?;
+            }
+            self.cache.lock().remove(space);
+        }
+        erase(&self.database, transaction).await
+    }
+
+    /// Returns the stored name of the embedder, which is never empty.
+    pub(crate) fn embedder_name(&self) -> String {
+        format!("i8:{}", self.embedder.as_ref().map_or("", |it| it.name()))
+    }
+
+    /// Returns a vector for each text, or none without an embedder.
+    pub(crate) async fn embed(&self, texts: Vec<String>) -> Fallible<Vec<Vec<u8>>> {
+        let Some(embedder) = self.embedder.as_ref().filter(|_| !texts.is_empty()) else {
+            return Ok(Vec::new());
+        };
+        let vectors = embedder.embed(&texts).await?;
+        let is_valid = |it: &Vec<f32>| {
+            it.len() == vectors[0].len() && (1..=DIMENSIONS_MAX).contains(&it.len())
+        };
+        if vectors.len() != texts.len() || !vectors.iter().all(is_valid) {
+            return Err(
+                "the embedder has returned the wrong number of vectors or dimensions".into()
+            );
+        }
+        Ok(vectors.iter().map(|it| quantize(it)).collect())
+    }
+}
+
+/// Adds to the number of notes in a space, and returns the sum.
+async fn count(transaction: &mut Transaction, space: &str, added: i64) -> Fallible<i64> {
+    let count = query_scalar(
+        "INSERT INTO agent_space VALUES ($1, $2)
+         ON CONFLICT (name) DO UPDATE SET notes = agent_space.notes + $2 RETURNING notes",
+    );
+    Ok(count.bind(space).bind(added).fetch_one(&mut **transaction).await?)
+}
+
+impl Recall for Memory {
+    fn remember(&self, note: Note) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move { self.add(&[note]).await })
+    }
+
+    fn recall<'a>(
+        &'a self,
+        spaces: &'a [String],
+        question: &'a str,
+    ) -> BoxFuture<'a, Result<Recalled, StoreError>> {
+        stored(self.search(spaces, question))
+    }
+
+    fn forget<'a>(&'a self, author: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
+        stored(async move {
+            let mut transaction = begin(&self.database).await?;
+            let remove = query_scalar("DELETE FROM agent_note WHERE author = $1 RETURNING space");
+            let spaces = remove.bind(author).fetch_all(&mut *transaction).await?;
+            self.removed(transaction, spaces).await
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! The tables, and the rules for writing to them.
+
+use std::error::Error;
+
+use umbel_agents::{BoxFuture, StoreError};
+use umbel_database::{Database, DatabaseKind, Migration, Transaction, sqlx};
+
+pub(crate) type Fallible<T> = Result<T, Box<dyn Error + Send + Sync>>;
+
+pub(crate) const SESSIONS: &[Migration] = &[Migration::new(1, "sessions",
+    "CREATE TABLE agent_session (agent TEXT PRIMARY KEY, holder TEXT NOT NULL, busy SMALLINT NOT NULL);
+     CREATE INDEX agent_session_busy ON agent_session (busy);
+     CREATE TABLE agent_record (
+         agent TEXT NOT NULL REFERENCES agent_session ON DELETE CASCADE, n BIGINT NOT NULL,
+         record TEXT NOT NULL, PRIMARY KEY (agent, n))",
+)];
+
+pub(crate) const NOTES: &[Migration] = &[
+    Migration::new(1, "notes",
+        "CREATE TABLE agent_note (
+             n INTEGER PRIMARY KEY AUTOINCREMENT, space TEXT NOT NULL, id TEXT NOT NULL, author TEXT NOT NULL,
+             source TEXT NOT NULL, labels TEXT NOT NULL, time_ms BIGINT NOT NULL, embedder TEXT NOT NULL,
+             body TEXT NOT NULL, vector BLOB NOT NULL, UNIQUE (space, id));
+         CREATE VIRTUAL TABLE agent_word USING fts5(body, content=agent_note, content_rowid=n, tokenize=porter);
+         INSERT INTO agent_word (agent_word, rank) VALUES ('secure-delete', 1);
+         CREATE TRIGGER agent_note_added AFTER INSERT ON agent_note BEGIN
+             INSERT INTO agent_word (rowid, body) VALUES (new.n, new.body);
+         END;
+         CREATE TRIGGER agent_note_removed AFTER DELETE ON agent_note BEGIN
+             INSERT INTO agent_word (agent_word, rowid, body) VALUES ('delete', old.n, old.body);
+         END",
+    )
+    .on_postgres(
+        "CREATE TABLE agent_note (
+             n BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY, space TEXT NOT NULL, id TEXT NOT NULL,
+             author TEXT NOT NULL, source TEXT NOT NULL, labels TEXT NOT NULL, time_ms BIGINT NOT NULL,
+             embedder TEXT NOT NULL, body TEXT NOT NULL, vector BYTEA NOT NULL, UNIQUE (space, id),
+             words TSVECTOR GENERATED ALWAYS AS (to_tsvector('english', body)) STORED);
+         CREATE INDEX agent_word ON agent_note USING GIN (words)",
+    ),
+    Migration::new(2, "spaces",
+        "CREATE TABLE agent_space (name TEXT PRIMARY KEY, notes BIGINT NOT NULL);
+         CREATE INDEX agent_note_vectors ON agent_note (space, embedder, n);
+         CREATE INDEX agent_note_author ON agent_note (author)",
+    ),
+];
+
+/// Begins a transaction in which SQLite overwrites what it deletes.
+pub(crate) async fn begin(database: &Database) -> Fallible<Transaction> {
+    let mut transaction = database.begin().await?;
+    if database.kind() == DatabaseKind::Sqlite {
+        sqlx::query("PRAGMA secure_delete = ON")
+            .persistent(false)
+            .execute(&mut *transaction)
+            .await?;
+    }
+    Ok(transaction)
+}
+
+/// Commits a deletion, and empties SQLite's write-ahead log, which still has the data.
+pub(crate) async fn erase(database: &Database, transaction: Transaction) -> Fallible<()> {
+    transaction.commit().await?;
+    if database.kind() == DatabaseKind::Sqlite {
+        let blocked: i64 = sqlx::query_scalar("PRAGMA wal_checkpoint(TRUNCATE)")
+            .fetch_one(database.pool())
+            .await?;
+        if blocked != 0 {
+            return Err("the data is deleted, but still in the write-ahead log; try again".into());
+        }
+    }
+    Ok(())
+}
+
+/// Gives an operation the signature of the traits of agents.
+pub(crate) fn stored<'a, T>(
+    work: impl Future<Output = Fallible<T>> + Send + 'a,
+) -> BoxFuture<'a, Result<T, StoreError>> {
+    Box::pin(async {
+        work.await.map_err(|why| {
+            why.downcast().map_or_else(|why| StoreError::Failed(why.to_string()), |it| *it)
+        })
+    })
+}

@@ -1,0 +1,150 @@
+//! The search by words and by vectors, merged by rank.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::RwLock;
+use tokio::time::{Instant, timeout};
+use umbel_agents::{Note, Recalled};
+use umbel_database::DatabaseKind;
+use umbel_database::sqlx::{AssertSqlSafe, query_as, query_scalar};
+
+use crate::schema::Fallible;
+use crate::{Memory, Vectors};
+
+const FOUND_MAX: usize = 10;
+const WORDS_MAX: usize = 32;
+const CACHED_SPACES_MAX: usize = 1024;
+const EMBED_WITHIN: Duration = Duration::from_secs(10);
+
+/// English words that match nearly every note, and would only make a search slow.
+const STOP_WORDS: &str = "a an and are as at be by can do does for from how i if in is it me my of on or \
+    that the this to was what when where which who why with you";
+
+/// The vectors of recently searched spaces. They are derived from the database.
+pub(crate) type Cache = parking_lot::Mutex<BTreeMap<String, (Instant, Arc<RwLock<Vectors>>)>>;
+
+impl Memory {
+    pub(crate) async fn search(&self, spaces: &[String], question: &str) -> Fallible<Recalled> {
+        let (mut rankings, mut warnings) = (Vec::new(), Vec::new());
+        for space in spaces {
+            rankings.push(self.by_words(space, question).await?);
+        }
+        match self.by_meaning(spaces, question).await {
+            Ok(more) => rankings.extend(more),
+            Err(why) => warnings.push(format!("only words were searched: {why}")),
+        }
+        // Reciprocal rank fusion, with its usual constant.
+        let mut scores = BTreeMap::<i64, f64>::new();
+        for (rank, number) in rankings.iter().flat_map(|it| it.iter().enumerate()) {
+            *scores.entry(*number).or_default() += 1.0 / (60 + rank) as f64;
+        }
+        let mut best: Vec<_> = scores.keys().copied().collect();
+        best.sort_by(|a, b| scores[b].total_cmp(&scores[a]));
+        best.truncate(FOUND_MAX);
+        let mut notes = self.fetch(&best).await?;
+        Ok(Recalled { notes: best.iter().filter_map(|it| notes.remove(it)).collect(), warnings })
+    }
+
+    async fn by_words(&self, space: &str, question: &str) -> Fallible<Vec<i64>> {
+        let question = question.to_lowercase();
+        let words = question.split(|it: char| !it.is_alphanumeric());
+        let words = words.filter(|it| {
+            (1..=128).contains(&it.len()) && !STOP_WORDS.split(' ').any(|stop| stop == *it)
+        });
+        // Lowercase letters and digits are no operators in either language.
+        let words = Vec::from_iter(BTreeSet::from_iter(words.take(WORDS_MAX)));
+        let (or, sql) = match self.database.kind() {
+            _ if words.is_empty() => return Ok(Vec::new()),
+            DatabaseKind::Sqlite => (" OR ",
+                "SELECT n FROM agent_word CROSS JOIN agent_note ON n = agent_word.rowid
+                 WHERE agent_word MATCH $1 AND space = $2 ORDER BY rank LIMIT 20"),
+            _ => (" | ",
+                "SELECT n FROM agent_note, to_tsquery('english', $1) wanted
+                 WHERE words @@ wanted AND space = $2 ORDER BY ts_rank(words, wanted) DESC, n LIMIT 20"),
+        };
+        Ok(query_scalar(sql)
+            .bind(words.join(or))
+            .bind(space)
+            .fetch_all(self.database.pool())
+            .await?)
+    }
+
+    async fn by_meaning(&self, spaces: &[String], question: &str) -> Fallible<Vec<Vec<i64>>> {
+        let mut rankings = Vec::new();
+        let Some(wanted) = timeout(EMBED_WITHIN, self.embed(vec![question.into()])).await??.pop()
+        else {
+            return Ok(rankings);
+        };
+        for space in spaces {
+            let vectors = self.vectors(space).await?;
+            rankings.push(loop {
+                let (read, wanted) = (vectors.clone().read_owned().await, wanted.clone());
+                let found =
+                    tokio::task::spawn_blocking(move || read.nearest(&wanted, 2 * FOUND_MAX))
+                        .await??;
+                // Any node may have removed or replaced notes.
+                let notes = self.fetch(&found).await?;
+                if notes.len() == found.len() {
+                    break found;
+                }
+                let mut vectors = vectors.write().await;
+                found
+                    .iter()
+                    .filter(|it| !notes.contains_key(it))
+                    .for_each(|it| vectors.remove(*it));
+            });
+        }
+        Ok(rankings)
+    }
+
+    /// Returns the vectors of a space, after it has read the new ones.
+    async fn vectors(&self, space: &str) -> Fallible<Arc<RwLock<Vectors>>> {
+        let shared = self.cached(space);
+        let notes = query_scalar("SELECT notes FROM agent_space WHERE name = $1").bind(space);
+        let notes: i64 = notes.fetch_optional(self.database.pool()).await?.unwrap_or(0);
+        let mut vectors = shared.clone().write_owned().await;
+        if vectors.count() as i64 > notes + notes / 4 {
+            *vectors = Vectors::default();
+        }
+        loop {
+            let new = query_as(
+                "SELECT n, vector FROM agent_note WHERE space = $1 AND embedder = $2 AND n > $3 ORDER BY n LIMIT 4096",
+            );
+            let new = new.bind(space).bind(self.embedder_name()).bind(vectors.last());
+            let new: Vec<(i64, Vec<u8>)> = new.fetch_all(self.database.pool()).await?;
+            if new.is_empty() {
+                return Ok(shared);
+            }
+            new.iter().try_for_each(|(number, vector)| vectors.add(*number, vector))?;
+        }
+    }
+
+    fn cached(&self, space: &str) -> Arc<RwLock<Vectors>> {
+        let mut cache = self.cache.lock();
+        let vectors = cache.remove(space).map(|it| it.1).unwrap_or_default();
+        if cache.len() >= CACHED_SPACES_MAX {
+            let oldest = cache.values().map(|it| it.0).min();
+            cache.retain(|_, it| Some(it.0) != oldest);
+        }
+        cache.insert(space.into(), (Instant::now(), vectors.clone()));
+        vectors
+    }
+
+    pub(crate) async fn fetch(&self, numbers: &[i64]) -> Fallible<BTreeMap<i64, Note>> {
+        let list: String = numbers.iter().map(|it| format!(",{it}")).collect();
+        let sql = format!(
+            "SELECT n, space, id, body, source, author, labels FROM agent_note WHERE n IN (0{list})"
+        );
+        let rows: Vec<(i64, _, _, _, _, _, String)> =
+            query_as(AssertSqlSafe(sql)).persistent(false).fetch_all(self.database.pool()).await?;
+        let notes = rows.into_iter().map(|(number, space, id, text, source, author, labels)| {
+            Ok((
+                number,
+                Note { space, id, text, source, author, labels: serde_json::from_str(&labels)? },
+            ))
+        });
+        notes.collect()
+    }
+}

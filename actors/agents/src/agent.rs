@@ -1,0 +1,176 @@
+//! Agent kinds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use umbel_services::{Method, ServiceHandle};
+
+use crate::method::MethodTool;
+use crate::rules::matches;
+use crate::schedule::Pool;
+use crate::{Action, Budget, Tool, ToolSource};
+
+type Bind = fn(ServiceHandle) -> Arc<dyn ToolSource>;
+
+/// The definition of an agent kind. Each key has an agent of its own, with its own session.
+///
+/// A kind only offers tools to the model. The policy must also allow them.
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct Agent {
+    pub(crate) name: String,
+    pub(crate) instructions: String,
+    pub(crate) model: String,
+    pub(crate) budget: Budget,
+    pub(crate) priority: u8,
+    pub(crate) keep: Option<usize>,
+    pub(crate) on_unknown: OnUnknown,
+    pub(crate) is_single_turn: bool,
+    pub(crate) methods: Vec<(String, Bind)>,
+    pub(crate) patterns: Vec<String>,
+    pub(crate) reaches: BTreeSet<(Action, String)>,
+    pub(crate) labels: Vec<(String, String)>,
+    pub(crate) sending: Vec<String>,
+}
+
+/// The treatment of a call that may have run, and that the agent does not repeat.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum OnUnknown {
+    /// The model reads that the outcome is unknown. It is free to make a new call.
+    #[default]
+    TellModel,
+    /// The turn waits for up to a day, until a person states whether the call took effect.
+    AskPerson,
+}
+
+impl Agent {
+    /// Defines a kind. Its name has 1 to 48 ASCII letters, digits, `_` and `-`.
+    pub fn new(name: &str) -> Self {
+        Self { name: name.into(), ..Self::default() }
+    }
+
+    /// Sets the instructions for the model.
+    pub fn instructions(self, text: impl Into<String>) -> Self {
+        Self { instructions: text.into(), ..self }
+    }
+
+    /// Selects a model of [`AgentsBuilder::named_model`](crate::AgentsBuilder::named_model).
+    pub fn model(self, name: &str) -> Self {
+        Self { model: name.into(), ..self }
+    }
+
+    /// Sets the limits of each turn.
+    pub fn budget(self, budget: Budget) -> Self {
+        Self { budget, ..self }
+    }
+
+    /// Sets the priority for model calls. Higher ones go first, and 10 s of waiting add one. Default: 0.
+    pub fn priority(self, priority: u8) -> Self {
+        Self { priority, ..self }
+    }
+
+    /// Keeps only the last user messages of a session, with their answers. By default, old ones are summarised.
+    pub fn keep(self, turns: usize) -> Self {
+        Self { keep: Some(turns), ..self }
+    }
+
+    /// Sets the treatment of unknown outcomes.
+    pub fn on_unknown(self, on_unknown: OnUnknown) -> Self {
+        Self { on_unknown, ..self }
+    }
+
+    /// Removes an agent's session when its work is done. The ids of its prompts are forgotten with it.
+    pub fn single_turn(self) -> Self {
+        Self { is_single_turn: true, ..self }
+    }
+
+    /// Offers a method of a service. The model reads the doc comments of `M`.
+    ///
+    /// The service finds the calling agent in the header `agent`, as `kind/key`.
+    pub fn tool<M: Method + JsonSchema>(mut self, service: &str) -> Self {
+        self.methods.push((service.into(), MethodTool::<M>::source));
+        self
+    }
+
+    /// Offers the matching tools of [`AgentsBuilder::tools`](crate::AgentsBuilder::tools), such as `files.read_*`.
+    pub fn tools(mut self, pattern: &str) -> Self {
+        self.patterns.push(pattern.into());
+        self
+    }
+
+    /// Labels the results of the matching tools.
+    pub fn label(mut self, tools: &str, label: &str) -> Self {
+        self.labels.push((tools.into(), label.into()));
+        self
+    }
+
+    /// Marks the matching tools as able to carry data to outsiders.
+    pub fn sending(mut self, tools: &str) -> Self {
+        self.sending.push(tools.into());
+        self
+    }
+
+    /// Offers the tool `ask_KIND`. The delegate works within the rest of this agent's budget.
+    pub fn delegates_to(self, kind: &str) -> Self {
+        self.reach(Action::Delegate, kind)
+    }
+
+    /// Offers the tool `send_to_KIND`. The receiver works on the message with its own budget.
+    pub fn sends_to(self, kind: &str) -> Self {
+        self.reach(Action::Send, kind)
+    }
+
+    /// Searches a space of the memory at the beginning of each turn.
+    pub fn recalls(self, space: &str) -> Self {
+        self.reach(Action::Recall, space)
+    }
+
+    /// Offers the tool `remember_SPACE`.
+    pub fn remembers(self, space: &str) -> Self {
+        self.reach(Action::Remember, space)
+    }
+
+    fn reach(mut self, action: Action, resource: &str) -> Self {
+        self.reaches.insert((action, resource.into()));
+        self
+    }
+
+    pub(crate) fn reached(&self, action: Action) -> impl Iterator<Item = &str> {
+        self.reaches.iter().filter(move |it| it.0 == action).map(|it| &*it.1)
+    }
+}
+
+/// A kind with its model and its tools.
+pub(crate) struct Kind {
+    pub(crate) agent: Agent,
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) own: Vec<Arc<dyn ToolSource>>,
+    pub(crate) shared: Vec<Arc<dyn ToolSource>>,
+}
+
+pub(crate) type Tools = BTreeMap<String, (Arc<Tool>, Arc<dyn ToolSource>)>;
+
+impl Kind {
+    /// Returns the current tools. A shared source cannot replace one of the kind's own.
+    pub(crate) fn tools(&self) -> Tools {
+        let mut tools = Tools::new();
+        for (at, source) in self.own.iter().chain(&self.shared).enumerate() {
+            for mut tool in source.tools() {
+                let name = tool.name.clone();
+                let any = |patterns: &[String]| patterns.iter().any(|it| matches(it, &name));
+                if at >= self.own.len() && !any(&self.agent.patterns) {
+                    continue;
+                }
+                if any(&self.agent.sending) {
+                    Arc::make_mut(&mut tool).sends = true;
+                }
+                for (_, label) in self.agent.labels.iter().filter(|it| matches(&it.0, &name)) {
+                    Arc::make_mut(&mut tool).labels.insert(label.clone());
+                }
+                tools.entry(name).or_insert((tool, source.clone()));
+            }
+        }
+        tools
+    }
+}

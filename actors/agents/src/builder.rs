@@ -1,0 +1,331 @@
+//! The start of the runtime.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
+use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::storage::Storage;
+use umbel_actors::{Message, System};
+use umbel_services::ServiceManager;
+use umbel_trail::{Anchor, Entry, FolderAnchor, Trail, TrailOptions};
+
+use crate::agent::Kind;
+use crate::agents::Shared;
+use crate::builtin::{Builtin, MORE};
+use crate::gate::Gate;
+use crate::rules::matches;
+use crate::schedule::Pool;
+use crate::{
+    Action, Agent, AgentError, AgentRef, Agents, AgentsConfig, FileSessions, Model, Policy,
+    PolicyError, Recall, Router, Rules, SessionStore, StartError, ToolSource,
+};
+
+/// The parts of [`Agents`].
+#[must_use]
+pub struct AgentsBuilder {
+    system: System,
+    services: ServiceManager,
+    config: AgentsConfig,
+    storage: Option<Arc<dyn Storage>>,
+    store: Option<Arc<dyn SessionStore>>,
+    memory: Option<Arc<dyn Recall>>,
+    router: Option<Arc<dyn Router>>,
+    policy: Arc<dyn Policy>,
+    models: BTreeMap<String, Vec<Arc<dyn Model>>>,
+    sources: Vec<Arc<dyn ToolSource>>,
+    anchors: Vec<Arc<dyn Anchor>>,
+    agents: Vec<Agent>,
+}
+
+impl AgentsBuilder {
+    pub(crate) fn new(system: &System, services: &ServiceManager) -> Self {
+        let policy = Arc::new(Err::<Rules, _>(PolicyError(
+            "no policy is set; call `AgentsBuilder::policy`".into(),
+        )));
+        Self {
+            system: system.clone(),
+            services: services.clone(),
+            config: AgentsConfig::default(),
+            storage: None,
+            store: None,
+            memory: None,
+            router: None,
+            policy,
+            models: BTreeMap::new(),
+            sources: Vec::new(),
+            anchors: Vec::new(),
+            agents: Vec::new(),
+        }
+    }
+
+    /// Sets the storage for the trail and the sessions. No other `Agents` may use it meanwhile.
+    pub fn storage(self, storage: Arc<dyn Storage>) -> Self {
+        Self { storage: Some(storage), ..self }
+    }
+
+    /// Keeps the sessions elsewhere, such as in a database.
+    pub fn sessions(self, store: impl SessionStore) -> Self {
+        Self { store: Some(Arc::new(store)), ..self }
+    }
+
+    /// Sets the long-term memory.
+    pub fn memory(self, memory: impl Recall) -> Self {
+        Self { memory: Some(Arc::new(memory)), ..self }
+    }
+
+    /// Sets the policy. Without one, every action is denied.
+    pub fn policy(self, policy: impl Policy) -> Self {
+        Self { policy: Arc::new(policy), ..self }
+    }
+
+    /// Sets the operator's settings.
+    pub fn config(self, config: AgentsConfig) -> Self {
+        Self { config, ..self }
+    }
+
+    /// Adds a server of the default model. Several servers share the calls, at the prices of the first.
+    pub fn model(self, model: impl Model) -> Self {
+        self.named_model("", model)
+    }
+
+    /// Adds a server of a model that kinds select by [`Agent::model`].
+    pub fn named_model(mut self, name: &str, model: impl Model) -> Self {
+        self.models.entry(name.into()).or_default().push(Arc::new(model));
+        self
+    }
+
+    /// Adds tools that kinds select by [`Agent::tools`].
+    pub fn tools(mut self, source: impl ToolSource) -> Self {
+        self.sources.push(Arc::new(source));
+        self
+    }
+
+    /// Adds an anchor for the trail. The one that always exists is in the same storage, so it is weak.
+    pub fn anchor(mut self, anchor: impl Anchor) -> Self {
+        self.anchors.push(Arc::new(anchor));
+        self
+    }
+
+    /// Adds a kind.
+    pub fn agent(mut self, agent: Agent) -> Self {
+        self.agents.push(agent);
+        self
+    }
+
+    /// Leaves it to a cluster to deliver messages and to continue turns.
+    #[doc(hidden)]
+    pub fn router(self, router: Arc<dyn Router>) -> Self {
+        Self { router: Some(router), ..self }
+    }
+
+    /// Starts the runtime, and continues all unfinished turns. Start the services of the tools first.
+    pub async fn start(mut self) -> Result<Agents, StartError> {
+        self.check().map_err(StartError::Invalid)?;
+        let storage = self
+            .storage
+            .clone()
+            .ok_or_else(|| StartError::Invalid("no storage is set; call `storage`".into()))?;
+        let pool = |models: &Vec<_>| Arc::new(Pool::new(models.clone(), self.config.allocation));
+        let pools = self.models.iter().map(|(name, models)| (name.clone(), pool(models))).collect();
+        let mut kinds = BTreeMap::new();
+        for agent in &self.agents {
+            let invalid = |why| StartError::Invalid(format!("the kind {:?} {why}", agent.name));
+            let kind = self.kind(agent.clone(), &pools).map_err(invalid)?;
+            if kinds.insert(agent.name.clone(), Arc::new(kind)).is_some() {
+                return Err(invalid("is defined twice".into()));
+            }
+        }
+        let store = match self.store {
+            Some(store) => store,
+            None => Arc::new(FileSessions::new(storage.clone()).await?),
+        };
+        // Nothing may fail after the trail has opened: a second attempt would start a second writer.
+        let busy = if self.router.is_none() { store.busy().await? } else { Vec::new() };
+        self.anchors.push(Arc::new(FolderAnchor(storage.clone())));
+        let options = TrailOptions {
+            anchors: self.anchors,
+            keep: self.config.trail_keep,
+            ..TrailOptions::default()
+        };
+        let trail = Trail::open(&self.system, storage, options).await?;
+        trail.append(Entry::new("start", self.system.name(), "done"))?;
+        let Self { system, config, sources, memory, router, policy, .. } = self;
+        let (gate, policy_error, active) =
+            (Gate::new(policy, trail)?, Mutex::default(), Mutex::default());
+        let agents = Agents(Arc::new(Shared {
+            system: system.clone(),
+            config,
+            kinds,
+            pools,
+            sources,
+            store,
+            memory,
+            router,
+            gate,
+            is_draining: false.into(),
+            policy_error,
+            active,
+        }));
+        system.publish_view("agents", Arc::downgrade(&agents.0) as _);
+        let keeper = system
+            .start(Keeper(agents.clone()))
+            .await
+            .map_err(|why| StartError::Invalid(why.to_string()))?;
+        let _ = keeper.tell(Postponed(resume(agents.roots(&busy)).await)).await;
+        Ok(agents)
+    }
+
+    fn check(&self) -> Result<(), String> {
+        if self.agents.is_empty() || self.config.active_max == 0 {
+            return Err(
+                "no agent can run; add a kind by `agent`, and keep `active_max` above 0".into()
+            );
+        }
+        if self.router.is_some() && self.store.is_none() {
+            return Err("the nodes of a cluster must share their sessions; call `sessions`".into());
+        }
+        if self.router.is_some() && self.agents.iter().any(|it| it.is_single_turn) {
+            return Err("a cluster repeats prompts, so replace `single_turn` by `keep(0)`".into());
+        }
+        if let Some(name) = self.config.kinds.keys().find(|it| !self.has_kind(it)) {
+            return Err(format!(
+                "the configuration has the kind {name:?}, which the program does not define"
+            ));
+        }
+        let mut abouts = self.models.values().flatten().map(|it| it.about());
+        match abouts.find(|it| {
+            !(it.calls_max > 0
+                && it.output_tokens_max > 0
+                && it.bytes_per_token > 0.0
+                && it.input_price >= 0.0
+                && it.output_price >= 0.0)
+        }) {
+            Some(about) => {
+                Err(format!("a model has a limit of zero or a negative price: {about:?}"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn has_kind(&self, name: &str) -> bool {
+        self.agents.iter().any(|it| it.name == name)
+    }
+
+    fn kind(&self, mut agent: Agent, pools: &BTreeMap<String, Arc<Pool>>) -> Result<Kind, String> {
+        if let Some(config) = self.config.kinds.get(&agent.name) {
+            config.apply(&mut agent);
+        }
+        let is_name = |it: &str| {
+            (1..=48).contains(&it.len())
+                && it.bytes().all(|it| it.is_ascii_alphanumeric() || b"_-".contains(&it))
+        };
+        if let Some(name) =
+            agent.reaches.iter().map(|it| &it.1).chain([&agent.name]).find(|it| !is_name(it))
+        {
+            return Err(format!(
+                "has the invalid name {name:?}; use 1 to 48 letters, digits, `_` and `-`"
+            ));
+        }
+        let pool = pools
+            .get(&agent.model)
+            .ok_or("has no model; add it by `model` or `named_model`")?
+            .clone();
+        if agent.budget.money_micros < u64::MAX
+            && pool.about().input_price + pool.about().output_price == 0.0
+        {
+            return Err("limits money, but its model has no prices".into());
+        }
+        let mut own: Vec<_> = agent
+            .methods
+            .iter()
+            .map(|(service, bind)| bind(self.services.service(service)))
+            .collect();
+        for (action, name) in &agent.reaches {
+            match action {
+                Action::Recall | Action::Remember if self.memory.is_none() => {
+                    return Err("needs a memory; call `memory`".into());
+                }
+                Action::Delegate | Action::Send if !self.has_kind(name) => {
+                    return Err(format!("refers to the unknown kind {name:?}"));
+                }
+                Action::Delegate | Action::Send
+                    if self.agents.iter().any(|it| it.name == *name && it.is_single_turn) =>
+                {
+                    return Err(format!(
+                        "refers to {name:?}, which could work twice after a crash; replace its `single_turn` by `keep(0)`"
+                    ));
+                }
+                Action::Recall => {}
+                _ => own.push(Arc::new(Builtin::new(*action, name))),
+            }
+        }
+        let mut names = BTreeSet::from([MORE.to_owned()]);
+        for tool in own.iter().flat_map(|it| it.tools()) {
+            if !names.insert(tool.name.clone()) {
+                return Err(format!("has two tools named {:?}", tool.name));
+            } else if tool.schema["type"] != "object" {
+                return Err(format!(
+                    "has the tool {:?}, whose type must be a struct with named fields",
+                    tool.name
+                ));
+            }
+        }
+        // A mistyped name would silently switch off the protection of private data.
+        let mut marked = agent.labels.iter().map(|it| &it.0).chain(&agent.sending);
+        let is_known = |mark: &str| {
+            names.iter().any(|it| matches(mark, it))
+                || agent.patterns.iter().any(|it| matches(it, mark) || matches(mark, it))
+        };
+        if let Some(mark) = marked.find(|it| !is_known(it)) {
+            return Err(format!("marks {mark:?}, but has no such tool"));
+        }
+        let shared = if agent.patterns.is_empty() { Vec::new() } else { self.sources.clone() };
+        if shared.is_empty() && !agent.patterns.is_empty() {
+            return Err("selects tools by name, but there is no source; add one by `tools`".into());
+        }
+        Ok(Kind { agent, pool, own, shared })
+    }
+}
+
+/// Wakes agents, and returns those for which there is no room yet. One that fails retries by itself.
+async fn resume(agents: Vec<AgentRef>) -> Vec<AgentRef> {
+    let wake = |agent: AgentRef| async move {
+        matches!(agent.status().await, Err(AgentError::Busy { .. })).then_some(agent)
+    };
+    stream::iter(agents).map(wake).buffered(16).filter_map(std::future::ready).collect().await
+}
+
+/// The actor that wakes postponed agents, and flushes the trail at a shutdown.
+struct Keeper(Agents);
+
+#[derive(Message)]
+struct Postponed(Vec<AgentRef>);
+
+impl Actor for Keeper {
+    type Message = Postponed;
+
+    async fn handle(
+        &mut self,
+        Postponed(agents): Postponed,
+        context: &mut Context<Self>,
+    ) -> ActorResult {
+        if !agents.is_empty() {
+            let later = async {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                resume(agents).await
+            };
+            context.pipe_to_self(later, Postponed);
+        }
+        Ok(())
+    }
+
+    async fn stopped(&mut self, _: &mut Context<Self>) -> ActorResult {
+        if let Err(why) = self.0.trail().anchor().await {
+            tracing::warn!(target: "umbel::agent", %why, "the end of the trail is not anchored");
+        }
+        Ok(())
+    }
+}

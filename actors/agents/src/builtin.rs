@@ -1,0 +1,165 @@
+//! The tools by which an agent delegates, sends messages and writes notes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+use crate::memory::space_of;
+use crate::method::describe;
+use crate::{
+    Action, AgentError, BoxFuture, End, Event, Note, OWN_SPACE, Permit, Prompt, Tool, ToolError,
+    ToolOutput, ToolResult, ToolSource, UNTRUSTED,
+};
+
+/// Maximum number of agents through which a request passes, by delegation or by messages.
+pub(crate) const HOPS_MAX: u8 = 3;
+
+/// Gives a task to another agent, and returns its answer.
+#[derive(Deserialize, JsonSchema)]
+struct Delegate {
+    task: String,
+}
+
+/// Leaves a message for the agent with a key. Returns no answer.
+#[derive(Deserialize, JsonSchema)]
+struct SendTo {
+    key: String,
+    text: String,
+}
+
+/// Stores a note for later conversations.
+#[derive(Deserialize, JsonSchema)]
+struct Remember {
+    text: String,
+}
+
+/// Reads on in a shortened result, from a byte offset.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct More {
+    pub(crate) id: String,
+    pub(crate) from: usize,
+}
+
+pub(crate) const MORE: &str = "more";
+
+/// One built-in tool. Each is idempotent by the id of its call.
+pub(crate) struct Builtin(Arc<Tool>);
+
+impl Builtin {
+    pub(crate) fn new(action: Action, resource: &str) -> Self {
+        let mut tool = match action {
+            Action::Delegate => describe::<Delegate>(&format!("ask_{resource}")),
+            Action::Send => describe::<SendTo>(&format!("send_to_{resource}")),
+            _ => describe::<Remember>(&format!("remember_{resource}")),
+        };
+        (tool.action, tool.resource, tool.is_idempotent) = (action, resource.into(), true);
+        // Other conversations can read messages and shared notes.
+        tool.sends =
+            action == Action::Send || (action == Action::Remember && resource != OWN_SPACE);
+        Self(Arc::new(tool))
+    }
+}
+
+impl ToolSource for Builtin {
+    fn tools(&self) -> Vec<Arc<Tool>> {
+        vec![self.0.clone()]
+    }
+
+    fn call(&self, permit: Permit) -> BoxFuture<'_, ToolResult> {
+        match self.0.action {
+            Action::Delegate => Box::pin(delegate(permit)),
+            Action::Send => Box::pin(send(permit)),
+            _ => Box::pin(remember(permit)),
+        }
+    }
+}
+
+fn passed_on(permit: &Permit, text: String) -> Result<Prompt, ToolError> {
+    let caller = &permit.caller;
+    if caller.hops >= HOPS_MAX {
+        return Err(ToolError::NotExecuted(format!(
+            "the request has already passed {HOPS_MAX} agents"
+        )));
+    }
+    let prompt = Prompt::new(text).id(permit.id().to_string());
+    Ok(Prompt {
+        labels: caller.labels.clone(),
+        hops: caller.hops + 1,
+        by: caller.by.clone(),
+        ..prompt
+    })
+}
+
+async fn delegate(permit: Permit) -> ToolResult {
+    let prompt =
+        passed_on(&permit, permit.parse::<Delegate>()?.task)?.budget(permit.caller.remaining);
+    let delegate = permit.caller.agent.delegate(&permit.tool().resource);
+    let attempt = async || {
+        let mut turn = delegate.begin(prompt.clone()).await?;
+        while let Some(event) = turn.next().await {
+            if matches!(event, Event::ApprovalRequested(_)) {
+                permit.caller.feed.push(event);
+            }
+        }
+        turn.outcome().await
+    };
+    let mut waited = Duration::ZERO;
+    let outcome = loop {
+        match attempt().await {
+            // The delegate recovers by itself. To go on without it would lose what it has spent.
+            Err(AgentError::Interrupted(_) | AgentError::Stopped)
+                if waited < permit.caller.remaining.time =>
+            {
+                waited += Duration::from_secs(1);
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            other => break other?,
+        }
+    };
+    let (mut text, mut warnings) = (outcome.text, outcome.warnings);
+    if outcome.end != End::Answered {
+        let warning = format!("{} ended as {:?}", permit.tool().resource, outcome.end);
+        text = format!("{warning}. {text}");
+        warnings.push(warning);
+    }
+    Ok(ToolOutput { labels: outcome.labels, spent: Some(outcome.spent), warnings, ..text.into() })
+}
+
+async fn send(permit: Permit) -> ToolResult {
+    let (SendTo { key, text }, sender) = (permit.parse()?, &permit.caller.agent);
+    let mut prompt =
+        passed_on(&permit, format!("[from the agent {}] {text}", sender.name()))?.label(UNTRUSTED);
+    prompt.sender = Some(sender.kind.agent.name.clone());
+    let receiver = sender.agents.get(&permit.tool().resource, &key)?;
+    match &sender.agents.0.router {
+        Some(router) => router.deliver(receiver.name(), prompt).await?,
+        None => receiver.begin(prompt).await?.detach(),
+    }
+    Ok("delivered".into())
+}
+
+async fn remember(permit: Permit) -> ToolResult {
+    let agent = &permit.caller.agent;
+    let note = Note {
+        space: space_of(agent.name(), &permit.tool().resource),
+        id: permit.id().to_string(),
+        text: permit.parse::<Remember>()?.text,
+        source: format!("a note of {}", agent.kind.agent.name),
+        author: agent.name().into(),
+        labels: permit.caller.labels.clone(),
+    };
+    let memory = agent.agents.0.memory.as_ref().expect("the builder has checked the memory");
+    memory.remember(note).await.map_err(|why| ToolError::Unknown(why.to_string()))?;
+    Ok("stored".into())
+}
+
+impl From<AgentError> for ToolError {
+    fn from(why: AgentError) -> Self {
+        match why {
+            AgentError::Interrupted(why) => Self::Unknown(why),
+            other => Self::NotExecuted(other.to_string()),
+        }
+    }
+}

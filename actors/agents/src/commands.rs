@@ -1,0 +1,130 @@
+//! Commands in sandboxes as a tool.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::Deserialize;
+use umbel_sandboxes::{Command, Create, Level, Network, SandboxError, Sandboxes};
+
+use crate::method::{as_json, describe};
+use crate::{
+    Action, BoxFuture, PRIVATE, Permit, Tool, ToolError, ToolResult, ToolSource, UNTRUSTED,
+};
+
+/// The tool `run`, with [`Action::Run`]. Each agent gets a sandbox of its own, with the limits of its template.
+pub struct Commands {
+    sandboxes: Sandboxes,
+    templates: Vec<(u8, String, Risk)>,
+    tool: Arc<Tool>,
+    creating: tokio::sync::Mutex<()>,
+}
+
+/// The dangers of a command.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Risk {
+    /// Three points. Set for a session with private data.
+    pub sensitive_data: bool,
+    /// Three points. Set for every command of a model.
+    pub untrusted_code: bool,
+    /// Two points. Set for a template with a network.
+    pub network: bool,
+    /// One point. Set for every sandbox.
+    pub files: bool,
+}
+
+impl Risk {
+    /// Returns the least tier: 1 below five points, and otherwise 2.
+    pub fn tier(self) -> u8 {
+        let points = [
+            (self.sensitive_data, 3),
+            (self.untrusted_code, 3),
+            (self.network, 2),
+            (self.files, 1),
+        ];
+        if points.iter().filter(|it| it.0).map(|it| it.1).sum::<u8>() < 5 { 1 } else { 2 }
+    }
+}
+
+/// Runs a shell command in your sandbox, for at most a minute. Its files stay between commands.
+#[derive(Deserialize, JsonSchema)]
+struct Run {
+    command: String,
+}
+
+impl Commands {
+    /// Creates the tool. A command gets the first template whose isolation satisfies both policy and [`Risk`].
+    pub fn new(sandboxes: &Sandboxes, templates: &[&str]) -> Result<Self, SandboxError> {
+        let (mut tool, mut known) = (describe::<Run>("run"), Vec::new());
+        (tool.action, tool.deadline) = (Action::Run, Duration::from_secs(120));
+        tool.labels.insert(UNTRUSTED.into());
+        for name in templates {
+            let template = sandboxes.templates().get(name)?;
+            let tier = match template.isolation {
+                Level::Process => 1,
+                Level::Container => 2,
+                Level::Vm => 3,
+            };
+            let network = template.network != Network::None;
+            (tool.tier_max, tool.sends) = (tool.tier_max.max(tier), tool.sends || network);
+            known.push((
+                tier,
+                name.to_string(),
+                Risk { untrusted_code: true, files: true, network, ..Risk::default() },
+            ));
+        }
+        Ok(Self {
+            sandboxes: sandboxes.by("agents"),
+            templates: known,
+            tool: Arc::new(tool),
+            creating: tokio::sync::Mutex::default(),
+        })
+    }
+}
+
+impl ToolSource for Commands {
+    fn tools(&self) -> Vec<Arc<Tool>> {
+        vec![self.tool.clone()]
+    }
+
+    fn call(&self, permit: Permit) -> BoxFuture<'_, ToolResult> {
+        Box::pin(async move {
+            let (Run { command }, sensitive_data) =
+                (permit.parse()?, permit.caller.labels.contains(PRIVATE));
+            let at = self.templates.iter().position(|(tier, _, risk)| {
+                *tier >= permit.tier().max(Risk { sensitive_data, ..*risk }.tier())
+            });
+            let at = at.ok_or_else(|| {
+                ToolError::NotExecuted(
+                    "no template is isolated enough for the risk; add a container".into(),
+                )
+            })?;
+            let (owner, creating) =
+                (format!("{}-{at}", permit.agent_id()), self.creating.lock().await);
+            let sandbox = match self.sandboxes.of_agent(&owner) {
+                Some(sandbox) => Ok(sandbox),
+                None => {
+                    self.sandboxes.create(Create::new(&owner).template(&self.templates[at].1)).await
+                }
+            };
+            drop(creating);
+            let sandbox = sandbox.map_err(|why| ToolError::NotExecuted(why.to_string()))?;
+            // The sandboxes log arguments, and that log cannot forget. So the command is in the input.
+            let command = Command::new(["sh", "-c", "eval \"$(cat)\""])
+                .stdin(command)
+                .timeout(Duration::from_secs(60));
+            as_json(&sandbox.run(command).await.map_err(|why| ToolError::Unknown(why.to_string()))?)
+        })
+    }
+
+    fn forget<'a>(&'a self, agent_id: &'a str) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            for at in 0..self.templates.len() {
+                if let Some(sandbox) = self.sandboxes.of_agent(&format!("{agent_id}-{at}")) {
+                    sandbox.terminate().await.map_err(|why| why.to_string())?;
+                }
+            }
+            Ok(())
+        })
+    }
+}

@@ -1,0 +1,79 @@
+//! Errors of agents. A failure of a tool or a model is none: it is part of a turn.
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use umbel_derive::DebugAsDisplay;
+
+use crate::{Outcome, StoreError};
+
+/// The reason why a request to an agent has failed.
+#[derive(Clone, DebugAsDisplay, PartialEq, Error, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum AgentError {
+    /// The kind is not defined. Nothing was changed.
+    #[error("there is no agent kind {kind:?}; the kinds are {known:?}")]
+    NoSuchKind {
+        /// The requested kind.
+        kind: String,
+        /// The defined kinds.
+        known: Vec<String>,
+    },
+    /// The key is invalid. Nothing was changed.
+    #[error("invalid key: use 1 to 128 bytes without `/`, `~` and control characters")]
+    BadKey,
+    /// The message was not accepted.
+    #[error("the message is too large: its text may have 1 MiB, and its id 128 bytes")]
+    TooLarge,
+    /// Too many messages wait for the agent, or too many agents work. The message was not accepted.
+    #[error("the message was not accepted, because {waiting} others are waiting; try again later")]
+    Busy {
+        /// Number of waiting messages.
+        waiting: usize,
+    },
+    /// The policy does not allow the message or the approver. Nothing was changed.
+    #[error("denied: {0}")]
+    Denied(String),
+    /// The approval is not open. Nothing was changed.
+    #[error("the approval is not open: it was decided, has expired, or never existed")]
+    NoSuchApproval,
+    /// No turn is in progress. Nothing was changed.
+    #[error("no turn is in progress; begin one")]
+    NoTurn,
+    /// The system is shutting down. The request was not accepted.
+    #[error("the agents have stopped")]
+    Stopped,
+    /// The storage or the node has failed. If the request was stored, the agent continues it later.
+    #[error(
+        "the agent was interrupted: {0}; repeat the prompt with the same id to get its outcome"
+    )]
+    Interrupted(String),
+    /// The turn has ended without an answer of the requested type.
+    #[error("the turn ended as {:?} without the requested answer: {why}", outcome.end)]
+    Unfit {
+        /// The error of the parser.
+        why: String,
+        /// The outcome of the turn.
+        outcome: Box<Outcome>,
+    },
+}
+
+impl AgentError {
+    pub(crate) fn interrupted(why: impl ToString) -> Self {
+        Self::Interrupted(why.to_string())
+    }
+}
+
+/// The reason why the agents were not started.
+#[derive(DebugAsDisplay, Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// The definitions are incomplete, or contradict each other.
+    #[error("cannot start the agents: {0}")]
+    Invalid(String),
+    /// The audit trail cannot be opened.
+    #[error(transparent)]
+    Trail(#[from] umbel_trail::TrailError),
+    /// The sessions cannot be opened.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}

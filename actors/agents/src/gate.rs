@@ -1,0 +1,283 @@
+//! The gate: it asks the policy, records the decision, and issues permits.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::Instant;
+use umbel_services::RequestId;
+use umbel_trail::{Entry, Trail, TrailError};
+
+use crate::handle::Feed;
+use crate::policy::a_day;
+use crate::session::{Grant, Session};
+use crate::window::clip;
+use crate::{
+    Action, AgentRef, Budget, Condition, Decision, Labels, PRIVATE, Policy, PolicyRequest, Tool,
+    ToolError, UNTRUSTED,
+};
+
+/// The right to make one tool call. Only the gate creates permits.
+pub struct Permit {
+    terms: Terms,
+    tool: Arc<Tool>,
+    arguments: Value,
+    pub(crate) caller: Caller,
+}
+
+/// The turn for which a tool is called.
+pub(crate) struct Caller {
+    pub(crate) id: RequestId,
+    pub(crate) agent: AgentRef,
+    pub(crate) agent_id: String,
+    pub(crate) by: Option<String>,
+    pub(crate) labels: Labels,
+    pub(crate) remaining: Budget,
+    pub(crate) hops: u8,
+    pub(crate) feed: Feed,
+}
+
+impl Permit {
+    /// Returns the id of the call. It stays the same when the call is repeated after a crash.
+    pub fn id(&self) -> RequestId {
+        self.caller.id
+    }
+
+    /// Returns the tool.
+    pub fn tool(&self) -> &Tool {
+        &self.tool
+    }
+
+    /// Returns the arguments that the policy has allowed.
+    pub fn arguments(&self) -> &Value {
+        &self.arguments
+    }
+
+    /// Returns the arguments as a type.
+    pub fn parse<T: DeserializeOwned>(&self) -> Result<T, ToolError> {
+        crate::method::parse(&self.arguments).map_err(ToolError::NotExecuted)
+    }
+
+    /// Returns the calling agent, as `kind/key`.
+    pub fn agent(&self) -> &str {
+        self.caller.agent.name()
+    }
+
+    /// Returns the random id that the calling agent has in the trail.
+    pub fn agent_id(&self) -> &str {
+        &self.caller.agent_id
+    }
+
+    /// Returns the least sandbox tier that the policy demands, or 0.
+    pub fn tier(&self) -> u8 {
+        self.terms.tier
+    }
+}
+
+/// The proof of a recorded consent, with the conditions that remain to be met.
+pub(crate) struct Terms {
+    tier: u8,
+    pub(crate) redact: Vec<String>,
+}
+
+impl Terms {
+    pub(crate) fn permit(self, tool: Arc<Tool>, arguments: Value, caller: Caller) -> Permit {
+        Permit { terms: self, tool, arguments, caller }
+    }
+}
+
+pub(crate) enum Ruling {
+    Allowed(Terms),
+    Held(Question),
+    Denied(String),
+}
+
+pub(crate) struct Question {
+    pub(crate) reason: String,
+    pub(crate) roles: BTreeSet<String>,
+    pub(crate) within: Duration,
+    pub(crate) policy: String,
+}
+
+/// An action before the gate.
+pub(crate) struct Case<'a> {
+    pub(crate) request: PolicyRequest<'a>,
+    pub(crate) session: &'a Session,
+    pub(crate) tool: Option<&'a Tool>,
+    pub(crate) grant: Option<&'a Grant>,
+}
+
+/// An agent kind, its action and resource, and the window of a rate limit.
+type Rate = (String, Action, String, Duration);
+
+pub(crate) struct Gate {
+    policy: Mutex<(Arc<dyn Policy>, String)>,
+    rates: Mutex<BTreeMap<Rate, VecDeque<Instant>>>,
+    pub(crate) trail: Trail,
+}
+
+impl Gate {
+    pub(crate) fn new(policy: Arc<dyn Policy>, trail: Trail) -> Result<Self, TrailError> {
+        let gate = Self {
+            policy: Mutex::new((policy.clone(), String::new())),
+            rates: Mutex::default(),
+            trail,
+        };
+        gate.replace(policy).map(|()| gate)
+    }
+
+    pub(crate) fn replace(&self, policy: Arc<dyn Policy>) -> Result<(), TrailError> {
+        let (version, mut current) = (policy.version(), self.policy.lock());
+        self.trail.append(Entry::new("policy", &version, "loaded"))?;
+        *current = (policy, version);
+        Ok(())
+    }
+
+    pub(crate) fn version(&self) -> String {
+        self.policy.lock().1.clone()
+    }
+
+    pub(crate) fn rule(&self, case: &Case<'_>) -> Ruling {
+        let (Case { request, session, tool, .. }, (policy, version)) =
+            (case, self.policy.lock().clone());
+        let conditions = match catch_unwind(AssertUnwindSafe(|| policy.decide(request))) {
+            Ok(Ok(Decision::Allow)) => Ok(Vec::new()),
+            Ok(Ok(Decision::AllowWith(conditions))) => Ok(conditions),
+            Ok(Ok(Decision::Deny { reason })) => Err(reason),
+            Ok(Err(why)) => Err(format!("the policy cannot decide: {why}")),
+            Err(_) => Err("the policy has panicked".into()),
+        };
+        let is_in_full = conditions.as_ref().is_ok_and(|it| it.contains(&Condition::RecordInFull));
+        let ruling =
+            conditions.and_then(|it| self.meet(case, it, &version)).unwrap_or_else(Ruling::Denied);
+        let (decision, reason) = match &ruling {
+            Ruling::Allowed(_) if case.grant.is_some() => ("approved", ""),
+            Ruling::Allowed(_) => ("allowed", ""),
+            Ruling::Held(question) => ("held", &*question.reason),
+            Ruling::Denied(reason) => ("denied", &**reason),
+        };
+        let (action, arguments) = (request.action.name(), canonical(request.arguments));
+        metrics::counter!("umbel_agent_decisions_total", "kind" => request.kind.to_owned(), "action" => action, "decision" => decision).increment(1);
+        let mut labels = request.labels.clone();
+        if let Some(tool) = tool {
+            labels.extend(tool.labels.iter().cloned().chain(tool.sends.then(|| "sends".into())));
+        }
+        let entry = Entry {
+            reason: clip(reason, 1024),
+            policy: version,
+            labels: labels.into_iter().collect(),
+            digest: session.digest(&arguments),
+            content: if is_in_full { arguments } else { String::new() },
+            ..session.entry(action, request.resource, decision)
+        };
+        self.trail.append(entry).map_or_else(|why| Ruling::Denied(why.to_string()), |_| ruling)
+    }
+
+    /// Applies the conditions. An error is the reason why one cannot be met.
+    fn meet(
+        &self,
+        case: &Case<'_>,
+        conditions: Vec<Condition>,
+        version: &str,
+    ) -> Result<Ruling, String> {
+        let mut terms = Terms { tier: 0, redact: Vec::new() };
+        let (mut roles, mut waits, mut rates) = (BTreeSet::new(), Vec::new(), BTreeMap::new());
+        for condition in conditions {
+            match condition {
+                Condition::Approval { role, within } => {
+                    roles.extend(role);
+                    waits.push(within);
+                }
+                Condition::Sandboxed(tier) => terms.tier = terms.tier.max(tier),
+                Condition::AtMost { calls, per } => {
+                    let least = rates.entry(per).or_insert(calls);
+                    *least = calls.min(*least);
+                }
+                Condition::Redact(fields) => terms.redact.extend(fields),
+                Condition::RecordInFull => {}
+            }
+        }
+        if terms.tier > case.tool.map_or(0, |it| it.tier_max) {
+            return Err(format!(
+                "the policy demands a sandbox of tier {}, which the tool does not have",
+                terms.tier
+            ));
+        }
+        if case.tool.is_none() && !(waits.is_empty() && terms.redact.is_empty()) {
+            return Err("approvals and redactions apply only to tools".into());
+        }
+        let may_leak = case.tool.is_some_and(|it| it.sends)
+            && [PRIVATE, UNTRUSTED].iter().all(|it| case.request.labels.contains(*it));
+        let is_granted =
+            case.grant.is_some_and(|it| it.policy == version && roles.is_subset(&it.roles));
+        if let Some(within) = waits.into_iter().min().or(may_leak.then(a_day))
+            && !is_granted
+        {
+            let reason = match may_leak {
+                true => {
+                    "the tool sends data out, and the agent has read private and untrusted data"
+                }
+                false => "the policy requires an approval",
+            };
+            return Ok(Ruling::Held(Question {
+                reason: reason.into(),
+                roles,
+                within,
+                policy: version.into(),
+            }));
+        }
+        self.count(&case.request, &rates).map(|()| Ruling::Allowed(terms))
+    }
+
+    fn count(
+        &self,
+        request: &PolicyRequest<'_>,
+        limits: &BTreeMap<Duration, u16>,
+    ) -> Result<(), String> {
+        let key = |per| (request.kind.to_owned(), request.action, request.resource.to_owned(), per);
+        let (mut rates, now) = (self.rates.lock(), Instant::now());
+        for (per, calls) in limits {
+            let times = rates.entry(key(*per)).or_default();
+            times.drain(..times.partition_point(|at| now - *at >= *per));
+            if times.len() >= usize::from(*calls) {
+                let wait = times.front().map_or(*per, |at| *per - (now - *at));
+                return Err(format!("at most {calls} in {per:?} are allowed; wait for {wait:.0?}"));
+            }
+        }
+        limits.keys().for_each(|per| rates.entry(key(*per)).or_default().push_back(now));
+        Ok(())
+    }
+}
+
+/// Returns JSON with sorted keys, whichever features serde_json has.
+pub(crate) fn canonical(value: &Value) -> String {
+    let mut value = value.clone();
+    value.sort_all_objects();
+    value.to_string()
+}
+
+/// Removes fields from a result.
+pub(crate) fn redact(text: String, fields: &[String]) -> String {
+    fn remove(value: &mut Value, fields: &[String]) {
+        match value {
+            Value::Object(map) => {
+                map.retain(|name, _| !fields.contains(name));
+                map.values_mut().for_each(|it| remove(it, fields));
+            }
+            Value::Array(all) => all.iter_mut().for_each(|it| remove(it, fields)),
+            _ => {}
+        }
+    }
+    if fields.is_empty() {
+        return text;
+    }
+    let Ok(mut value) = serde_json::from_str(&text) else {
+        return "[withheld: the policy removes fields, and this text is not JSON]".into();
+    };
+    remove(&mut value, fields);
+    canonical(&value)
+}

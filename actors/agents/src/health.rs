@@ -1,0 +1,162 @@
+//! The agents as operators see them: health checks, `umbel why` and the dashboard.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use umbel_actors::inspect::{Trouble, View, ViewRow};
+
+use crate::agents::Shared;
+use crate::{Agents, ApprovalRequest, State};
+
+/// Time for which a model's failure counts. A node that is not ready gets no call that could clear it.
+const FAILURE_SHOWN: Duration = Duration::from_secs(30);
+
+/// Time after which an open approval needs attention.
+const OVERDUE: Duration = Duration::from_secs(15 * 60);
+
+/// The current work of one agent.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Status {
+    /// The state.
+    pub state: State,
+    /// The random id that the agent has in the trail.
+    pub id: String,
+    /// Number of turns that run or wait.
+    pub open_turns: usize,
+    /// The steps in progress.
+    pub waits_for: Vec<String>,
+    /// The open approvals.
+    pub approvals: Vec<ApprovalRequest>,
+    /// The reason for [`State::Failed`].
+    pub failure: Option<String>,
+}
+
+/// The health of a node's agents. Reading it calls no model.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Health {
+    /// The unhealthy parts among `model`, `policy`, `sessions`, `tools`, `trail` and `anchors`.
+    pub problems: BTreeMap<&'static str, String>,
+    /// Number of agents with an actor.
+    pub active: usize,
+    /// Number of turns that wait for a free model.
+    pub waiting_for_model: usize,
+    /// The version of the policy.
+    pub policy: String,
+}
+
+impl Agents {
+    /// Returns the health of this node's agents.
+    pub fn health(&self) -> Health {
+        let (problems, waiting_for_model) =
+            (self.0.problems(), self.0.pools.values().map(|it| it.waiting()).sum());
+        Health {
+            problems,
+            waiting_for_model,
+            policy: self.0.gate.version(),
+            active: self.0.active.lock().len(),
+        }
+    }
+}
+
+impl Shared {
+    fn problems(&self) -> BTreeMap<&'static str, String> {
+        let trail = self.gate.trail.status();
+        let model = self
+            .pools
+            .values()
+            .find_map(|it| it.failure.lock().clone().filter(|it| it.0.elapsed() < FAILURE_SHOWN));
+        let tools: Vec<_> = self.sources.iter().flat_map(|it| it.problems()).take(8).collect();
+        let sessions = self.active.lock().values().find_map(|it| it.status.failure.clone());
+        let parts = [
+            ("model", model.map(|it| it.1)),
+            ("policy", self.policy_error.lock().clone().map(|it| it.0)),
+            ("sessions", sessions),
+            ("tools", (!tools.is_empty()).then(|| tools.join("; "))),
+            ("trail", trail.write_error.map(|it| it.to_string())),
+            ("anchors", trail.anchor_error.map(|it| it.to_string())),
+        ];
+        parts.into_iter().filter_map(|(part, problem)| Some((part, problem?))).collect()
+    }
+}
+
+impl View for Shared {
+    fn rows(&self, visit: &mut dyn FnMut(ViewRow)) {
+        let trail = self.gate.trail.status();
+        visit(ViewRow {
+            name: "agents/trail".into(),
+            elsewhere: None,
+            state: if trail.write_error.is_some() { "failed" } else { "running" }.into(),
+            epoch: 0,
+            reason: format!(
+                "{} records, anchored up to {}; policy {}",
+                trail.durable.count,
+                trail.anchored,
+                self.gate.version()
+            ),
+        });
+        for (name, active) in
+            self.active.lock().iter().filter(|(_, it)| it.status.state != State::Ready)
+        {
+            let Status { state, waits_for, approvals, failure, .. } = &active.status;
+            let approvals = approvals.iter().map(|it| format!("approval {} of {}", it.id, it.tool));
+            let waits: Vec<_> = waits_for
+                .iter()
+                .cloned()
+                .chain(approvals)
+                .map(|it| format!("waits for {it}"))
+                .collect();
+            let (state, reason) =
+                (format!("{state:?}").to_lowercase(), failure.clone().unwrap_or(waits.join("; ")));
+            visit(ViewRow {
+                name: format!("agents/{name}"),
+                elsewhere: None,
+                state,
+                epoch: 0,
+                reason,
+            });
+        }
+    }
+
+    fn troubles(&self) -> Vec<Trouble> {
+        let mut problems = self.problems();
+        let overdue = self
+            .active
+            .lock()
+            .values()
+            .filter(|it| !it.status.approvals.is_empty() && it.changed.elapsed() > OVERDUE)
+            .count();
+        if overdue > 0 {
+            problems.insert(
+                "approvals",
+                format!("{overdue} agents have waited for more than 15 minutes"),
+            );
+        }
+        let Some(first) = problems.keys().next() else { return Vec::new() };
+        let (cause, consequence) = match *first {
+            "approvals" => ("No person has decided.", "The calls are refused when they expire."),
+            "model" => {
+                ("The model's server has failed or refused.", "Turns end without an answer.")
+            }
+            "policy" => ("The new policy is invalid.", "The former policy still applies."),
+            "sessions" => ("A session cannot be read or written.", "Its agent keeps trying."),
+            "tools" => ("A server has failed, or has changed a tool.", "Agents cannot use it."),
+            "trail" => ("The disk is full or has failed.", "No tool runs."),
+            _ => ("An anchor has failed or refused.", "New records could be removed unnoticed."),
+        };
+        let (parts, facts): (Vec<_>, Vec<_>) = problems.into_iter().unzip();
+        vec![Trouble {
+            rule: "agents",
+            title: format!("Agents have a problem with their {}.", parts.join(" and ")),
+            cause,
+            evidence: format!(
+                "The node reports: {}.",
+                facts.join("; ").replace(char::is_control, " ")
+            ),
+            consequence,
+            next: "Remove the cause. The agents need no restart.",
+        }]
+    }
+}

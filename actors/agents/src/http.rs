@@ -1,0 +1,115 @@
+//! The HTTP routes of agents.
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response, Sse, sse};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use futures_util::stream;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use umbel_http::{Bearer, Problem, Readiness};
+
+use crate::{AgentError, Agents, Event, Prompt, Verdict};
+
+type Name = Path<(String, String)>;
+
+impl Agents {
+    /// Returns the routes for conversations: `POST`, `GET` and `DELETE` on `/agents/{kind}/{key}`.
+    pub fn routes(&self, bearer: Bearer) -> Router {
+        Router::new()
+            .route("/agents/{kind}/{key}", post(talk).get(read).delete(forget))
+            .route_layer(bearer)
+            .with_state(self.clone())
+    }
+
+    /// Returns `GET` and `POST` on `/approvals`. Give them a token of their own: its holder can name any approver.
+    pub fn approval_routes(&self, bearer: Bearer) -> Router {
+        let list = async |State(agents): State<Self>| Json(agents.approvals());
+        Router::new()
+            .route("/approvals", get(list).post(decide))
+            .route_layer(bearer)
+            .with_state(self.clone())
+    }
+
+    /// Returns the health in the form for `/readyz`.
+    pub fn readiness(&self) -> Readiness {
+        self.health()
+            .problems
+            .into_iter()
+            .fold(Readiness::new(), |all, (part, why)| all.unready(part, why))
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Talk {
+    text: String,
+    #[serde(default)]
+    id: String,
+}
+
+async fn talk(
+    State(agents): State<Agents>,
+    Path((kind, key)): Name,
+    Json(talk): Json<Talk>,
+) -> Result<Response, AgentError> {
+    let turn = agents.get(&kind, &key)?.begin(Prompt::new(talk.text).id(talk.id)).await?;
+    let events = stream::unfold(turn, |mut turn| async {
+        let (name, data) = match turn.next().await? {
+            Event::Text(text) => ("text", json!(text)),
+            Event::Retry => ("retry", Value::Null),
+            Event::ToolStarted(tool) => ("tool", json!(tool)),
+            Event::ApprovalRequested(approval) => ("approval", json!(*approval)),
+            Event::Ended(outcome) => ("ended", json!(outcome)),
+            Event::Interrupted(why) => ("interrupted", json!(why)),
+        };
+        Some((sse::Event::default().event(name).json_data(data), turn))
+    });
+    Ok(Sse::new(events).keep_alive(sse::KeepAlive::new()).into_response())
+}
+
+async fn read(
+    State(agents): State<Agents>,
+    Path((kind, key)): Name,
+) -> Result<Json<Value>, AgentError> {
+    let agent = agents.get(&kind, &key)?;
+    let (status, messages) = (agent.status().await?, agent.messages().await?);
+    Ok(Json(json!({ "status": status, "messages": messages })))
+}
+
+async fn forget(
+    State(agents): State<Agents>,
+    Path((kind, key)): Name,
+) -> Result<StatusCode, AgentError> {
+    agents.get(&kind, &key)?.forget().await.map(|()| StatusCode::NO_CONTENT)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Decide {
+    id: String,
+    verdict: Verdict,
+}
+
+async fn decide(
+    State(agents): State<Agents>,
+    Json(body): Json<Decide>,
+) -> Result<StatusCode, AgentError> {
+    agents.decide(&body.id, body.verdict).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+impl IntoResponse for AgentError {
+    fn into_response(self) -> Response {
+        let status = match self {
+            Self::NoSuchKind { .. } | Self::NoSuchApproval => StatusCode::NOT_FOUND,
+            Self::BadKey | Self::NoTurn => StatusCode::BAD_REQUEST,
+            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Busy { .. } => StatusCode::TOO_MANY_REQUESTS,
+            Self::Denied(_) => StatusCode::FORBIDDEN,
+            Self::Unfit { .. } => StatusCode::BAD_GATEWAY,
+            Self::Stopped | Self::Interrupted(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Problem::new(status).detail(self.to_string()).into_response()
+    }
+}

@@ -1,0 +1,68 @@
+//! The life cycle of an agent.
+
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use umbel_derive::DebugAsDisplay;
+
+/// The state of an agent.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// Its actor is starting.
+    #[default]
+    Created,
+    /// It reads its session.
+    Initializing,
+    /// It has no work. A passivated agent is ready, too.
+    Ready,
+    /// It works on a turn.
+    Running,
+    /// It waits for a person.
+    Suspended,
+    /// It has finished the only turn that its kind allows.
+    Completed,
+    /// Its storage or its actor has failed. It tries again by itself.
+    Failed,
+    /// Its data is being removed.
+    Terminating,
+    /// Its data was removed.
+    Terminated,
+}
+
+/// A transition that the life cycle does not have.
+#[derive(Clone, Copy, DebugAsDisplay, PartialEq, Eq, Error)]
+#[error("an agent cannot go from {from:?} to {to:?}, only to {:?}", from.successors())]
+pub struct TransitionError {
+    /// The current state.
+    pub from: State,
+    /// The requested state.
+    pub to: State,
+}
+
+impl State {
+    /// Returns the states that can follow this one.
+    pub fn successors(self) -> &'static [Self] {
+        use State::*;
+        match self {
+            Created => &[Initializing],
+            Initializing => &[Ready, Running, Suspended, Failed, Terminating],
+            // The write of a new message can fail, before any turn runs.
+            Ready => &[Running, Suspended, Failed, Terminating],
+            Running => &[Ready, Completed, Suspended, Failed, Terminating],
+            Suspended => &[Running, Ready, Failed, Terminating],
+            Failed => &[Initializing, Terminating],
+            Completed => &[Terminating],
+            Terminating => &[Terminated],
+            Terminated => &[],
+        }
+    }
+
+    /// Returns `to` if it can follow this state.
+    pub fn go(self, to: Self) -> Result<Self, TransitionError> {
+        if self.successors().contains(&to) {
+            Ok(to)
+        } else {
+            Err(TransitionError { from: self, to })
+        }
+    }
+}

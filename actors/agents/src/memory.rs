@@ -1,0 +1,78 @@
+//! The interface of long-term memory.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{BoxFuture, Labels, ModelError, StoreError};
+
+/// The name of the space that each agent has for itself. All other spaces are shared.
+pub const OWN_SPACE: &str = "own";
+
+/// A store of notes. `umbel-memory` has one.
+pub trait Recall: Send + Sync + 'static {
+    /// Stores a note. Replaces the one with the same space and id.
+    fn remember(&self, note: Note) -> BoxFuture<'_, Result<(), StoreError>>;
+
+    /// Returns the notes that best match a question, the best first.
+    fn recall<'a>(
+        &'a self,
+        spaces: &'a [String],
+        question: &'a str,
+    ) -> BoxFuture<'a, Result<Recalled, StoreError>>;
+
+    /// Removes all notes of an author.
+    fn forget<'a>(&'a self, author: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
+}
+
+/// A model that turns texts into vectors.
+pub trait Embedder: Send + Sync + 'static {
+    /// Returns the model's name. Vectors of different models are never compared.
+    fn name(&self) -> &str;
+
+    /// Returns one vector for each text.
+    fn embed<'a>(&'a self, texts: &'a [String])
+    -> BoxFuture<'a, Result<Vec<Vec<f32>>, ModelError>>;
+}
+
+/// A text in a memory.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Note {
+    /// The space.
+    pub space: String,
+    /// The identity within the space.
+    pub id: String,
+    /// The text.
+    pub text: String,
+    /// The origin of the text, for citations.
+    pub source: String,
+    /// The agent that wrote the note, as `kind/key`, or any name by which to remove it.
+    pub author: String,
+    /// The labels, which a reading session takes on.
+    pub labels: Labels,
+}
+
+impl Note {
+    /// Creates a note whose id and source are `source`.
+    pub fn new(space: &str, source: &str, text: impl Into<String>) -> Self {
+        Self {
+            space: space.into(),
+            id: source.into(),
+            source: source.into(),
+            text: text.into(),
+            ..Self::default()
+        }
+    }
+}
+
+/// The result of a search for notes.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Recalled {
+    /// The notes.
+    pub notes: Vec<Note>,
+    /// The reasons why the search was incomplete.
+    pub warnings: Vec<String>,
+}
+
+/// Returns the name under which an agent's space is stored.
+pub(crate) fn space_of(agent: &str, space: &str) -> String {
+    if space == OWN_SPACE { format!("{OWN_SPACE}/{agent}") } else { space.into() }
+}

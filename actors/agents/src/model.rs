@@ -1,0 +1,224 @@
+//! The interface of language models.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use thiserror::Error;
+use umbel_derive::DebugAsDisplay;
+
+use crate::budget::Cost;
+use crate::{BoxFuture, Tool};
+
+/// A language model. `umbel-models` has a client for servers, and [`Script`](crate::Script) is for tests.
+pub trait Model: Send + Sync + 'static {
+    /// Returns the model's answer, and passes its text to `text` as it arrives. A drop ends the call.
+    fn call<'a>(
+        &'a self,
+        request: &'a ModelRequest,
+        text: TextSink<'a>,
+    ) -> BoxFuture<'a, Result<Answer, ModelError>>;
+
+    /// Returns the model's limits and prices.
+    fn about(&self) -> About;
+}
+
+/// The receiver of streamed text.
+pub type TextSink<'a> = &'a (dyn Fn(&str) + Send + Sync);
+
+/// The limits and prices of a model.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct About {
+    /// The name of the model.
+    pub name: String,
+    /// Size of the context window. Default: 32,768.
+    pub window_tokens: u64,
+    /// Maximum length of an answer. Default: 4,096.
+    pub output_tokens_max: u64,
+    /// Maximum number of concurrent calls. Default: 64.
+    pub calls_max: usize,
+    /// Price of a million input tokens. Default: 0.
+    pub input_price: f64,
+    /// Price of a million output tokens. Default: 0.
+    pub output_price: f64,
+    /// The basis of estimates. Default: 4.
+    pub bytes_per_token: f64,
+}
+
+impl Default for About {
+    fn default() -> Self {
+        Self {
+            name: String::new(),
+            window_tokens: 32_768,
+            output_tokens_max: 4096,
+            calls_max: 64,
+            input_price: 0.0,
+            output_price: 0.0,
+            bytes_per_token: 4.0,
+        }
+    }
+}
+
+impl About {
+    pub(crate) fn tokens(&self, bytes: usize) -> u64 {
+        (bytes as f64 / self.bytes_per_token).ceil() as u64
+    }
+
+    pub(crate) fn cost(&self, Usage { input, output }: Usage) -> Cost {
+        let micros = input as f64 * self.input_price + output as f64 * self.output_price;
+        Cost(input.saturating_add(output), micros.ceil() as u64)
+    }
+}
+
+/// The input of a model.
+#[derive(Clone, Debug, Default)]
+pub struct ModelRequest {
+    /// The conversation. Each tool call in it has exactly one result.
+    pub messages: Vec<Message>,
+    /// The tools that the model may call.
+    pub tools: Vec<Arc<Tool>>,
+    /// The JSON schema of the final answer.
+    pub schema: Option<Value>,
+    /// Maximum length of the answer.
+    pub output_tokens_max: u64,
+}
+
+impl ModelRequest {
+    /// Returns the approximate size, from which tokens are estimated.
+    pub fn bytes(&self) -> usize {
+        let message = |message: &Message| match message {
+            Message::Assistant(answer) => answer.bytes(),
+            other => other.text().len(),
+        };
+        self.messages.iter().map(|it| 16 + message(it)).sum::<usize>()
+            + self.tools.iter().map(|it| it.bytes()).sum::<usize>()
+            + self.schema.as_ref().map_or(0, |it| it.to_string().len())
+    }
+}
+
+/// A message of a conversation.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Message {
+    /// The instructions.
+    System(String),
+    /// A message to the agent.
+    User(String),
+    /// An answer of the model.
+    Assistant(Answer),
+    /// The result of a tool call.
+    Tool {
+        /// The id of the call.
+        id: String,
+        /// The result.
+        text: String,
+    },
+}
+
+impl Message {
+    /// Returns the text.
+    pub fn text(&self) -> &str {
+        let (Self::System(text)
+        | Self::User(text)
+        | Self::Tool { text, .. }
+        | Self::Assistant(Answer { text, .. })) = self;
+        text
+    }
+}
+
+/// The output of a model.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Answer {
+    /// The text.
+    pub text: String,
+    /// The tools to call. Without any, the turn ends.
+    pub calls: Vec<ToolCall>,
+    /// The model's reasoning. It goes back to the model during the turn, and is never stored.
+    #[serde(skip)]
+    pub reasoning: String,
+    /// The reason why the model stopped.
+    #[serde(skip)]
+    pub finish: Finish,
+    /// The server's count. Without one, the agent estimates.
+    #[serde(skip)]
+    pub usage: Option<Usage>,
+}
+
+impl Answer {
+    /// Creates a final answer.
+    pub fn text(text: impl Into<String>) -> Self {
+        Self { text: text.into(), ..Self::default() }
+    }
+
+    /// Creates an answer that calls one tool, with arguments in JSON.
+    pub fn call(name: &str, arguments: impl ToString) -> Self {
+        let call =
+            ToolCall { id: String::new(), name: name.into(), arguments: arguments.to_string() };
+        Self { calls: vec![call], ..Self::default() }
+    }
+
+    /// Returns the approximate size, from which tokens are estimated.
+    pub fn bytes(&self) -> usize {
+        let calls = self.calls.iter().map(|it| it.name.len() + it.arguments.len());
+        self.text.len() + self.reasoning.len() + calls.sum::<usize>()
+    }
+}
+
+/// A model's request to call a tool.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ToolCall {
+    /// The id. The agent replaces one that is empty or not unique.
+    pub id: String,
+    /// The name of the tool.
+    pub name: String,
+    /// The arguments as the model wrote them.
+    pub arguments: String,
+}
+
+/// The reason why a model stopped.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Finish {
+    /// The answer is complete.
+    #[default]
+    Complete,
+    /// The answer has reached its maximum length.
+    Length,
+    /// The model or a filter has refused.
+    Refused,
+}
+
+/// The tokens of one call.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Usage {
+    /// Tokens of the request.
+    pub input: u64,
+    /// Tokens of the answer.
+    pub output: u64,
+}
+
+/// The reason why a model gave no answer.
+#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum ModelError {
+    /// The request was not sent. No tokens were used.
+    #[error("the request did not reach the model: {0}")]
+    NotSent(String),
+    /// The server has refused. No tokens were used.
+    #[error("the model's server answered with status {status}: {text}")]
+    Refused {
+        /// The HTTP status.
+        status: u16,
+        /// The beginning of the response.
+        text: String,
+    },
+    /// The answer broke off. Tokens may have been used. An agent repeats the call, three times in a turn.
+    #[error("the model's answer broke off after {after_bytes} bytes")]
+    Cut {
+        /// Length of the text so far.
+        after_bytes: usize,
+    },
+    /// The answer is invalid. Tokens may have been used.
+    #[error("the model's answer is unreadable: {0}")]
+    Unreadable(String),
+}

@@ -1,0 +1,231 @@
+//! The default policy.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use serde::Deserialize;
+use serde_json::Value;
+use umbel_services::Method;
+
+use crate::{Action, Condition, Decision, Policy, PolicyError, PolicyRequest};
+
+type Test = Arc<dyn Fn(&Value) -> Option<bool> + Send + Sync>;
+
+/// A [`Policy`] made of rules, whose order does not matter.
+///
+/// An action needs a rule that allows it, and none that denies it. The conditions of all matching rules
+/// apply. In names, `*` stands for any text.
+#[derive(Clone, Default)]
+#[must_use]
+pub struct Rules {
+    rules: Vec<Rule>,
+    scope: Option<String>,
+    revision: String,
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Rule {
+    effect: Effect,
+    agent: Option<String>,
+    #[serde(default)]
+    action: Action,
+    resource: String,
+    label: Option<String>,
+    #[serde(default)]
+    conditions: Vec<Condition>,
+    #[serde(skip)]
+    test: Option<Test>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Effect {
+    Allow,
+    Require,
+    Deny,
+}
+
+impl Rules {
+    /// Creates a policy that denies everything.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Reads tables `[[rule]]`, as the manual describes them.
+    pub fn from_toml(text: &str) -> Result<Self, PolicyError> {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        struct File {
+            #[serde(default)]
+            rule: Vec<Rule>,
+        }
+        let File { rule: rules } =
+            toml::from_str(text).map_err(|why| PolicyError(why.to_string()))?;
+        if rules.is_empty() {
+            return Err(PolicyError("the policy is empty; add a table [[rule]]".into()));
+        }
+        match rules.iter().position(|it| it.effect == Effect::Require && it.conditions.is_empty()) {
+            Some(at) => {
+                Err(PolicyError(format!("rule {} requires nothing; add `conditions`", at + 1)))
+            }
+            None => Ok(Self { rules, ..Self::default() }),
+        }
+    }
+
+    /// Reads a file of at most 1 MiB, as [`Rules::from_toml`] does.
+    pub fn from_file(file: impl AsRef<Path>) -> Result<Self, PolicyError> {
+        let placed = |why: String| PolicyError(format!("{}: {why}", file.as_ref().display()));
+        let text = umbel_config::read_text(file.as_ref()).map_err(|why| placed(why.to_string()))?;
+        Self::from_toml(&text).map_err(|why| placed(why.0))
+    }
+
+    /// Restricts the following rules to the matching agent kinds.
+    pub fn for_agent(self, kind: &str) -> Self {
+        Self { scope: Some(kind.into()), ..self }
+    }
+
+    /// Sets a text that goes into the version. Change it with a closure, whose code no digest covers.
+    pub fn revision(self, revision: &str) -> Self {
+        Self { revision: revision.into(), ..self }
+    }
+
+    /// Allows calls of a method.
+    pub fn allow<M: Method>(self) -> Self {
+        self.allow_named(Action::Call, M::NAME)
+    }
+
+    /// Allows an action on the matching resources.
+    pub fn allow_named(self, action: Action, resource: &str) -> Self {
+        self.add(Rule::new(Effect::Allow, action, resource))
+    }
+
+    /// Denies an action on the matching resources.
+    pub fn deny_named(self, action: Action, resource: &str) -> Self {
+        self.add(Rule::new(Effect::Deny, action, resource))
+    }
+
+    /// Denies the calls of a method for which `test` holds.
+    pub fn deny_if<M: Method>(self, test: impl Fn(&M) -> bool + Send + Sync + 'static) -> Self {
+        self.add(Rule::typed(Effect::Deny, test))
+    }
+
+    /// Adds a condition to an action. Another rule must allow the action.
+    pub fn require(self, action: Action, resource: &str, condition: Condition) -> Self {
+        self.add(Rule {
+            conditions: vec![condition],
+            ..Rule::new(Effect::Require, action, resource)
+        })
+    }
+
+    /// Adds a condition to the calls for which `test` holds.
+    pub fn require_if<M: Method>(
+        self,
+        condition: Condition,
+        test: impl Fn(&M) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.add(Rule { conditions: vec![condition], ..Rule::typed(Effect::Require, test) })
+    }
+
+    /// Requires an approval within a day for the calls for which `test` holds.
+    pub fn require_approval_if<M: Method>(
+        self,
+        test: impl Fn(&M) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.require_if(Condition::approval(None), test)
+    }
+
+    fn add(mut self, rule: Rule) -> Self {
+        self.rules.push(Rule { agent: self.scope.clone(), ..rule });
+        self
+    }
+}
+
+impl Rule {
+    fn new(effect: Effect, action: Action, resource: &str) -> Self {
+        Self {
+            effect,
+            agent: None,
+            action,
+            resource: resource.into(),
+            label: None,
+            conditions: Vec::new(),
+            test: None,
+        }
+    }
+
+    fn typed<M: Method>(effect: Effect, test: impl Fn(&M) -> bool + Send + Sync + 'static) -> Self {
+        let test: Test = Arc::new(move |arguments| Some(test(&M::deserialize(arguments).ok()?)));
+        Self { test: Some(test), ..Self::new(effect, Action::Call, M::NAME) }
+    }
+
+    fn is_for(&self, kind: &str) -> bool {
+        self.agent.as_ref().is_none_or(|it| matches(it, kind))
+    }
+
+    /// Returns `None` if the arguments do not have the rule's type.
+    fn applies(&self, request: &PolicyRequest<'_>) -> Option<bool> {
+        Some(
+            self.action == request.action
+                && matches(&self.resource, request.resource)
+                && self.is_for(request.kind)
+                && self.label.as_ref().is_none_or(|it| request.labels.contains(it))
+                && self.test.as_ref().map_or(Some(true), |test| test(request.arguments))?,
+        )
+    }
+}
+
+impl Policy for Rules {
+    fn decide(&self, request: &PolicyRequest<'_>) -> Result<Decision, PolicyError> {
+        let (mut is_allowed, mut conditions) = (false, Vec::new());
+        for (number, rule) in (1..).zip(&self.rules) {
+            let unfit =
+                || PolicyError(format!("the arguments do not have the type of rule {number}"));
+            if rule.applies(request).ok_or_else(unfit)? {
+                if rule.effect == Effect::Deny {
+                    return Ok(Decision::Deny { reason: format!("rule {number} denies it") });
+                }
+                is_allowed |= rule.effect == Effect::Allow;
+                conditions.extend_from_slice(&rule.conditions);
+            }
+        }
+        let PolicyRequest { kind, action, resource, .. } = request;
+        Ok(match is_allowed {
+            true if conditions.is_empty() => Decision::Allow,
+            true => Decision::AllowWith(conditions),
+            false if self.rules.iter().any(|it| it.is_for(kind)) => Decision::Deny {
+                reason: format!("no rule allows `{}` on `{resource}`", action.name()),
+            },
+            false => Decision::Deny {
+                reason: format!("the policy has no rule for the agent kind `{kind}`"),
+            },
+        })
+    }
+
+    fn version(&self) -> String {
+        let rules = self.rules.iter().map(|it| {
+            (
+                it.effect,
+                &it.agent,
+                it.action,
+                &it.resource,
+                &it.label,
+                &it.conditions,
+                it.test.is_some(),
+            )
+        });
+        umbel_trail::digest::plain(format!("{}{:?}", self.revision, Vec::from_iter(rules)))[..12]
+            .into()
+    }
+}
+
+/// Returns whether a name matches a pattern, in which `*` stands for any text.
+pub(crate) fn matches(pattern: &str, name: &str) -> bool {
+    let Some((first, others)) = pattern.split_once('*') else { return pattern == name };
+    let (middle, last) = others.rsplit_once('*').unwrap_or(("", others));
+    let rest = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
+    rest.and_then(|rest| {
+        middle.split('*').try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))
+    })
+    .is_some()
+}

@@ -1,0 +1,381 @@
+//! The state of an agent, as a pure fold over the records of its journal.
+//!
+//! These types are a stored format. The first record is [`FORMAT`] and a whole [`Session`]. Each later
+//! one is a list of [`Change`]s, which a crash keeps or loses together.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use umbel_services::RequestId;
+use umbel_trail::{Entry, digest};
+
+use crate::budget::Cost;
+use crate::window::clip;
+use crate::{
+    Answer, ApprovalRequest, Budget, End, Labels, Outcome, Prompt, Recalled, Spent, ToolCall,
+    ToolError,
+};
+
+const FORMAT: &str = "umbel-session 1\n";
+const OUTCOMES_MAX: usize = 16;
+const WARNINGS_MAX: usize = 32;
+
+/// Number of mistakes, or of equal calls, at which the model is warned.
+const STREAK_MAX: u32 = 3;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Session {
+    pub(crate) kind: String,
+    pub(crate) id: String,
+    /// The key of the digests in the trail.
+    pub(crate) secret: String,
+    pub(crate) labels: Labels,
+    pub(crate) summary: String,
+    pub(crate) items: Vec<Item>,
+    pub(crate) inbox: VecDeque<Prompt>,
+    pub(crate) turn: Option<OpenTurn>,
+    pub(crate) outcomes: VecDeque<(String, Outcome)>,
+    pub(crate) is_suspended: bool,
+    /// Number of tool calls that the model has ever requested.
+    pub(crate) serial: u64,
+}
+
+/// A unit of the conversation. Calls and their results are one unit, so nothing can separate them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Item {
+    User(String),
+    Exchange {
+        text: String,
+        calls: Vec<Call>,
+        #[serde(skip)]
+        reasoning: String,
+    },
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Call {
+    pub(crate) request: ToolCall,
+    pub(crate) serial: u64,
+    pub(crate) question: Option<Box<ApprovalRequest>>,
+    pub(crate) grant: Option<Grant>,
+    pub(crate) started: Option<Started>,
+    pub(crate) attempts: u32,
+    pub(crate) result: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Grant {
+    pub(crate) policy: String,
+    pub(crate) roles: BTreeSet<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Started {
+    pub(crate) idempotent: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) redact: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct OpenTurn {
+    pub(crate) prompt: Prompt,
+    /// The index of the prompt's item, until it is summarised.
+    pub(crate) position: Option<usize>,
+    pub(crate) recalled: Option<Recalled>,
+    pub(crate) steering: Vec<String>,
+    /// The estimate for the model call that has not returned.
+    pub(crate) reserved: Cost,
+    pub(crate) retries: u8,
+    /// The session's serial number at the warning.
+    pub(crate) warned_at: Option<u64>,
+    spent: Spent,
+    warnings: Vec<String>,
+    mistakes: u32,
+    repeats: u32,
+    last_call: String,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Change {
+    Received(Box<Prompt>),
+    Withdrawn(String),
+    Suspended(bool),
+    Trimmed(usize),
+    Began,
+    Recalled(Recalled),
+    Steered(String),
+    SteeringRead,
+    ElapsedMs(u64),
+    Reserved(Cost),
+    Charged(Cost),
+    Retried,
+    Summarised(usize, String),
+    Answered(Answer),
+    Held(usize, Box<ApprovalRequest>),
+    Granted(usize),
+    ToolStarted(usize, Started),
+    ToolFinished(usize, Result<String, String>),
+    Labelled(Labels),
+    Delegated(Spent, Vec<String>),
+    Warned,
+    Ended(End),
+}
+
+impl Session {
+    /// Reads a journal that is not empty.
+    pub(crate) fn replay(first: &str, others: &[String]) -> Result<Self, String> {
+        let first =
+            first.strip_prefix(FORMAT).ok_or("the session has an unknown format; upgrade Umbel")?;
+        let damaged =
+            |at| format!("record {at} of the session is invalid; restore it, or forget the agent");
+        let mut session: Self = serde_json::from_str(first).map_err(|_| damaged(1))?;
+        for (at, record) in (2..).zip(others) {
+            let changes = serde_json::from_str::<Vec<Change>>(record).ok();
+            changes
+                .and_then(|all| all.into_iter().try_for_each(|it| session.apply(it)))
+                .ok_or_else(|| damaged(at))?;
+        }
+        Ok(session)
+    }
+
+    pub(crate) fn snapshot(&self) -> String {
+        FORMAT.to_owned() + &serde_json::to_string(self).expect("a session is JSON")
+    }
+
+    /// Applies a change. Returns `None` if it does not fit the state.
+    pub(crate) fn apply(&mut self, change: Change) -> Option<()> {
+        let turn = self.turn.as_mut();
+        match change {
+            Change::Received(prompt) => self.inbox.push_back(*prompt),
+            Change::Withdrawn(id) => {
+                let prompt = self.inbox.remove(self.inbox.iter().position(|it| it.id == id)?)?;
+                self.conclude(OpenTurn { prompt, ..OpenTurn::default() }, End::Cancelled);
+            }
+            Change::Suspended(is) => self.is_suspended = is,
+            Change::Trimmed(count) => {
+                self.items = self.items.split_off(count.min(self.items.len()));
+                self.summary.clear();
+            }
+            Change::Began => {
+                let (prompt, position) = (self.inbox.pop_front()?, Some(self.items.len()));
+                self.labels.extend(prompt.labels.iter().cloned());
+                self.items.push(Item::User(prompt.text.clone()));
+                self.turn = Some(OpenTurn { prompt, position, ..OpenTurn::default() });
+            }
+            Change::Recalled(recalled) => {
+                self.labels.extend(recalled.notes.iter().flat_map(|it| it.labels.clone()));
+                turn?.recalled = Some(recalled);
+            }
+            Change::Steered(text) => turn?.steering.push(text),
+            Change::SteeringRead => self.items.extend(turn?.steering.drain(..).map(Item::User)),
+            Change::ElapsedMs(ms) => {
+                turn?.spent += Spent { time: Duration::from_millis(ms), ..Spent::default() }
+            }
+            Change::Reserved(cost) => {
+                turn.map(|it| (it.spent, it.reserved) = (it.spent(), cost))?
+            }
+            Change::Charged(cost) => {
+                let turn = turn?;
+                turn.reserved = Cost::default();
+                turn.spent += cost.into();
+            }
+            Change::Retried => turn?.retries += 1,
+            Change::Summarised(count, summary) => {
+                turn.map(|it| it.position = it.position.and_then(|at| at.checked_sub(count)))?;
+                self.apply(Change::Trimmed(count))?;
+                self.summary = summary;
+            }
+            Change::Answered(answer) => self.answered(answer),
+            Change::Held(at, question) => self.calls_mut().get_mut(at)?.question = Some(question),
+            Change::Granted(at) => {
+                let call = self.calls_mut().get_mut(at)?;
+                call.grant =
+                    call.question.take().map(|it| Grant { policy: it.policy, roles: it.roles });
+            }
+            Change::ToolStarted(at, started) => {
+                let call = self.calls_mut().get_mut(at)?;
+                call.attempts += 1;
+                let is_first = call.started.replace(started).is_none();
+                self.turn.as_mut()?.spent.calls += u64::from(is_first);
+            }
+            Change::ToolFinished(at, result) => self.finished(at, result)?,
+            Change::Labelled(labels) => self.labels.extend(labels),
+            Change::Delegated(spent, warnings) => {
+                let turn = turn?;
+                turn.spent += spent;
+                warnings.iter().for_each(|it| turn.warn(it));
+            }
+            Change::Warned => {
+                turn?.warned_at = Some(self.serial);
+                let last = self.calls_mut().last_mut()?.result.as_mut()?;
+                last.push_str("\n[Your last calls failed or repeated each other. Change course, or the turn ends.]");
+            }
+            Change::Ended(end) => self.ended(end)?,
+        }
+        Some(())
+    }
+
+    fn answered(&mut self, Answer { text, calls: requests, reasoning, .. }: Answer) {
+        let mut calls: Vec<Call> = Vec::new();
+        for mut request in requests {
+            self.serial += 1;
+            let is_taken = |id: &str| {
+                self.items.iter().flat_map(Item::calls).chain(&calls).any(|it| it.request.id == id)
+            };
+            if request.id.is_empty() || request.id.len() > 256 || is_taken(&request.id) {
+                // Some servers accept only nine letters and digits.
+                let mut own = (self.serial..).map(|number| format!("u{number:08x}"));
+                request.id = own.find(|id| !is_taken(id)).expect("the range has no end");
+            }
+            calls.push(Call {
+                request,
+                serial: self.serial,
+                question: None,
+                grant: None,
+                started: None,
+                attempts: 0,
+                result: None,
+            });
+        }
+        self.items.push(Item::Exchange { text, calls, reasoning });
+    }
+
+    fn finished(&mut self, at: usize, result: Result<String, String>) -> Option<()> {
+        let (is_mistake, call) = (result.is_err(), self.calls_mut().get_mut(at)?);
+        let (Ok(text) | Err(text), ToolCall { name, arguments, .. }) = (result, &call.request);
+        let print = digest::plain(format!("{name}\0{arguments}\0{text}"));
+        let warning = is_mistake.then(|| format!("{name}: {text}"));
+        (call.result, call.question) = (Some(text), None);
+        let turn = self.turn.as_mut()?;
+        warning.iter().for_each(|it| turn.warn(it));
+        turn.mistakes = if is_mistake { turn.mistakes + 1 } else { 0 };
+        turn.repeats = if print == turn.last_call { turn.repeats + 1 } else { 1 };
+        turn.last_call = print;
+        turn.warned_at = turn.warned_at.filter(|_| turn.is_stuck());
+        Some(())
+    }
+
+    fn ended(&mut self, end: End) -> Option<()> {
+        while let Some(at) = self.calls().iter().position(|it| it.result.is_none()) {
+            let error = if self.calls()[at].started.is_some() {
+                ToolError::Unknown
+            } else {
+                ToolError::NotExecuted
+            };
+            self.finished(at, Err(error(format!("the turn ended as {}", end.name())).to_string()))?;
+        }
+        for item in &mut self.items {
+            if let Item::Exchange { reasoning, .. } = item {
+                *reasoning = String::new();
+            }
+        }
+        self.turn.take().map(|turn| self.conclude(turn, end))
+    }
+
+    fn conclude(&mut self, turn: OpenTurn, end: End) {
+        let text = match (self.items.last(), &end) {
+            (Some(Item::Exchange { text, .. }), End::Answered | End::Truncated | End::Refused) => {
+                text.clone()
+            }
+            _ => String::new(),
+        };
+        let (spent, Recalled { notes, mut warnings }) =
+            (turn.spent(), turn.recalled.unwrap_or_default());
+        warnings.extend(turn.warnings);
+        warnings.truncate(WARNINGS_MAX);
+        let mut seen = BTreeSet::new();
+        let sources =
+            notes.into_iter().map(|it| it.source).filter(|it| seen.insert(it.clone())).collect();
+        if self.outcomes.len() >= OUTCOMES_MAX {
+            self.outcomes.pop_front();
+        }
+        let outcome = Outcome { text, end, spent, sources, labels: self.labels.clone(), warnings };
+        self.outcomes.push_back((turn.prompt.id, outcome));
+    }
+
+    /// Returns the calls of the last answer, if nothing has followed it.
+    pub(crate) fn calls(&self) -> &[Call] {
+        self.items.last().map_or(&[], Item::calls)
+    }
+
+    fn calls_mut(&mut self) -> &mut [Call] {
+        match self.items.last_mut() {
+            Some(Item::Exchange { calls, .. }) => calls,
+            _ => &mut [],
+        }
+    }
+
+    pub(crate) fn questions(&self) -> impl Iterator<Item = (usize, &ApprovalRequest)> {
+        self.calls()
+            .iter()
+            .enumerate()
+            .filter_map(|(at, call)| Some((at, call.question.as_deref()?)))
+    }
+
+    pub(crate) fn has_work(&self) -> bool {
+        self.turn.is_some() || !self.inbox.is_empty()
+    }
+
+    pub(crate) fn remaining(&self, budget: Budget) -> Budget {
+        self.turn
+            .as_ref()
+            .map_or(budget, |it| budget.within(it.prompt.budget.unwrap_or(budget)).less(it.spent()))
+    }
+
+    /// Returns the approximate size of the conversation.
+    pub(crate) fn bytes(&self) -> usize {
+        self.items.iter().map(|it| it.bytes(usize::MAX)).sum()
+    }
+
+    pub(crate) fn digest(&self, text: &str) -> String {
+        digest::keyed(&self.secret, text)
+    }
+
+    pub(crate) fn request_id(&self, call: &Call) -> RequestId {
+        let digest = self.digest(&format!("request {}", call.serial));
+        RequestId(u128::from_str_radix(&digest, 16).expect("a keyed digest has 128 bits"))
+    }
+
+    pub(crate) fn entry(&self, action: &str, resource: &str, decision: &str) -> Entry {
+        Entry {
+            agent: self.id.clone(),
+            kind: self.kind.clone(),
+            ..Entry::new(action, resource, decision)
+        }
+    }
+}
+
+impl OpenTurn {
+    fn spent(&self) -> Spent {
+        let mut spent = self.spent;
+        spent += self.reserved.into();
+        spent
+    }
+
+    pub(crate) fn is_stuck(&self) -> bool {
+        self.mistakes.max(self.repeats) >= STREAK_MAX
+    }
+
+    fn warn(&mut self, warning: &str) {
+        if self.warnings.len() < WARNINGS_MAX {
+            self.warnings.push(clip(warning, 1024));
+        }
+    }
+}
+
+impl Item {
+    pub(crate) fn calls(&self) -> &[Call] {
+        if let Self::Exchange { calls, .. } = self { calls } else { &[] }
+    }
+
+    /// Returns the approximate size, if each result is cut to `result_max` bytes.
+    pub(crate) fn bytes(&self, result_max: usize) -> usize {
+        let (Self::User(text) | Self::Exchange { text, .. }) = self;
+        let call = |it: &Call| {
+            32 + it.request.arguments.len()
+                + it.result.as_ref().map_or(0, String::len).min(result_max)
+        };
+        16 + text.len() + self.calls().iter().map(call).sum::<usize>()
+    }
+}

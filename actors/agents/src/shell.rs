@@ -1,0 +1,243 @@
+//! The actor of an agent. It waits for its storage, but never for a model or a tool.
+
+mod calls;
+mod requests;
+mod thinking;
+mod work;
+
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::time::Instant;
+use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::{Message, Reply, Timer};
+use umbel_trail::Entry;
+
+pub(crate) use self::requests::{Request, Response};
+use self::work::{Done, Work};
+use crate::{AgentError, AgentRef, State, Status, StoreError};
+
+/// Time without work after which the journal is closed.
+const REST_AFTER: Duration = Duration::from_secs(1);
+
+#[derive(Message)]
+pub(crate) enum Mail {
+    Request(Box<Request>, Reply<Result<Response, AgentError>>),
+    /// The caller of this turn has gone away.
+    Abandoned(String),
+    /// A step has ended. The number identifies the turn and the attempt.
+    Done(u64, Box<Done>),
+    Alarm,
+    Evict,
+}
+
+pub(crate) struct Shell {
+    agent: AgentRef,
+    work: Option<Box<Work>>,
+    state: State,
+    failure: Option<String>,
+    failures: u32,
+    used: Instant,
+    alarm: Option<Timer>,
+}
+
+impl Actor for Shell {
+    type Message = Mail;
+
+    async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
+        self.alarm = Some(context.send_after(Duration::ZERO, Mail::Alarm));
+        Ok(())
+    }
+
+    async fn handle(&mut self, mail: Mail, context: &mut Context<Self>) -> ActorResult {
+        let mut reply = None;
+        // Boxed, so that an idle agent does not carry this future.
+        let handled = AssertUnwindSafe(Box::pin(self.process(mail, &mut reply, context)))
+            .catch_unwind()
+            .await;
+        if let Err(why) =
+            handled.unwrap_or_else(|_| Err(StoreError::Failed("the agent has panicked".into())))
+        {
+            self.fail(&why, context);
+            reply = reply.map(|(reply, _)| (reply, Err(AgentError::interrupted(why))));
+        }
+        self.set_alarm(context);
+        if let Some((reply, response)) = reply {
+            reply.send(response);
+        }
+        Ok(())
+    }
+}
+
+type Answering = Option<(Reply<Result<Response, AgentError>>, Result<Response, AgentError>)>;
+
+impl Shell {
+    pub(crate) fn new(agent: AgentRef) -> Self {
+        Self {
+            agent,
+            work: None,
+            state: State::Created,
+            failure: None,
+            failures: 0,
+            used: Instant::now(),
+            alarm: None,
+        }
+    }
+
+    async fn process(
+        &mut self,
+        mail: Mail,
+        answering: &mut Answering,
+        context: &mut Context<Self>,
+    ) -> Result<(), StoreError> {
+        let idle_max = if matches!(mail, Mail::Evict) {
+            Duration::ZERO
+        } else {
+            self.agent.agents.0.config.idle_after
+        };
+        // Every node of a cluster asks each busy agent for its status. This must not keep the agent busy.
+        let is_probe = matches!(&mail, Mail::Request(it, _) if matches!(**it, Request::Status));
+        if !is_probe && !matches!(mail, Mail::Alarm | Mail::Evict) {
+            self.used = Instant::now();
+        }
+        match mail {
+            Mail::Request(request, reply) => {
+                let (_, response) = answering.insert((reply, Ok(Response::Done)));
+                if matches!(*request, Request::Forget) {
+                    return self.forget(context).await;
+                }
+                *response = self.load().await?.serve(*request);
+            }
+            // During a shutdown, services refuse calls and callers vanish. Neither may decide a turn.
+            _ if context.system().is_stopping()
+                && !matches!(&mail, Mail::Done(_, done) if done.is_success()) =>
+            {
+                return Ok(());
+            }
+            Mail::Abandoned(id) => self.load().await?.cancel(Some(id)),
+            Mail::Done(epoch, done) => self.load().await?.done(epoch, *done),
+            Mail::Alarm | Mail::Evict => {}
+        }
+        let work = self.load().await?;
+        if !work.agent.agents.is_closing() {
+            work.advance();
+        }
+        let has_written = work.commit().await?;
+        let (state, is_idle, has_ended) =
+            (work.state(), !work.session.has_work(), !work.session.outcomes.is_empty());
+        if has_written {
+            self.failures = 0;
+        }
+        self.enter(state);
+        self.load().await?.release(context.address());
+        if is_idle && has_ended && self.agent.kind.agent.is_single_turn {
+            [State::Running, State::Completed, State::Terminating]
+                .into_iter()
+                .for_each(|it| self.enter(it));
+            return self.terminate(context).await;
+        }
+        if is_idle && self.used.elapsed() >= REST_AFTER.min(idle_max) {
+            self.load().await?.rest().await?;
+            if self.used.elapsed() >= idle_max {
+                context.stop();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the work, and reads the session first if necessary.
+    async fn load(&mut self) -> Result<&mut Work, StoreError> {
+        let work = match self.work.take() {
+            Some(work) => work,
+            None => {
+                self.failure = None;
+                self.enter(State::Initializing);
+                Box::new(Work::load(self.agent.clone()).await?)
+            }
+        };
+        Ok(self.work.insert(work))
+    }
+
+    /// Drops all that is not durable. The next message or alarm reads the journal again.
+    fn fail(&mut self, why: &StoreError, context: &Context<Self>) {
+        tracing::warn!(target: "umbel::agent", kind = self.agent.kind.agent.name, %why, "an agent has failed");
+        if let Some(mut work) = self.work.take() {
+            work.interrupt(&why.to_string());
+        }
+        (self.failure, self.failures) = (Some(why.to_string()), self.failures.saturating_add(1));
+        match *why == StoreError::Fenced || self.state.go(State::Failed).is_err() {
+            true => context.stop(),
+            false => self.enter(State::Failed),
+        }
+    }
+
+    async fn forget(&mut self, context: &mut Context<Self>) -> Result<(), StoreError> {
+        // A session that cannot be read must be removable, too.
+        let mut entry = Entry::new("forget", "", "done");
+        if let Ok(work) = self.load().await {
+            work.interrupt("the agent was forgotten");
+            work.join().await;
+            entry = work.session.entry("forget", "", "done");
+        }
+        self.enter(State::Terminating);
+        let shared = self.agent.agents.0.clone();
+        if let Some(memory) = &shared.memory {
+            memory.forget(self.agent.name()).await?;
+        }
+        self.terminate(context).await?;
+        let recorded =
+            async { shared.gate.trail.append(entry).and(shared.gate.trail.sync().await) };
+        recorded.await.map_err(|why| StoreError::Failed(why.to_string()))
+    }
+
+    /// Removes the session last, so that a failed attempt can be repeated.
+    async fn terminate(&mut self, context: &mut Context<Self>) -> Result<(), StoreError> {
+        for delegate in self.agent.delegates() {
+            delegate.forget().await.map_err(|why| StoreError::Failed(why.to_string()))?;
+        }
+        if let Some(work) = self.work.take() {
+            for source in &self.agent.kind.shared {
+                source.forget(&work.session.id).await.map_err(StoreError::Failed)?;
+            }
+        }
+        self.agent.agents.0.store.remove(self.agent.name()).await?;
+        self.enter(State::Terminated);
+        context.stop();
+        Ok(())
+    }
+
+    /// Changes the state, and publishes the status.
+    fn enter(&mut self, state: State) {
+        if state != self.state {
+            self.state = self.state.go(state).expect("the shell follows the life cycle");
+        }
+        let status = self.work.as_ref().map(|it| it.status()).unwrap_or_default();
+        self.agent
+            .agents
+            .publish(self.agent.name(), Status { state, failure: self.failure.clone(), ..status });
+    }
+
+    fn set_alarm(&mut self, context: &Context<Self>) {
+        let idle_after = self.agent.agents.0.config.idle_after;
+        let after = match &self.work {
+            _ if self.agent.agents.is_closing() => None,
+            None => Some(Duration::from_millis(100) * (1 << self.failures.min(8))),
+            Some(work) if work.session.has_work() => work.next_expiry(),
+            Some(work) if work.is_resting => Some(idle_after.saturating_sub(self.used.elapsed())),
+            Some(_) => Some(REST_AFTER.min(idle_after).saturating_sub(self.used.elapsed())),
+        };
+        let alarm = after.map(|after| context.send_after(after, Mail::Alarm));
+        if let Some(former) = std::mem::replace(&mut self.alarm, alarm) {
+            former.cancel();
+        }
+    }
+}
+
+impl Drop for Shell {
+    fn drop(&mut self) {
+        // The journal must be closed before another actor can open it.
+        self.work = None;
+        self.agent.agents.deregister(self.agent.name());
+    }
+}

@@ -1,0 +1,257 @@
+//! The steps that call tools.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::Value;
+use umbel_trail::{Entry, digest};
+
+use super::work::{Done, Work, guarded, unknown};
+use crate::builtin::MORE;
+use crate::gate::{Caller, Case, Permit, Question, Ruling, redact};
+use crate::method::parse;
+use crate::policy::a_day;
+use crate::session::{Change, Started};
+use crate::tool::RESULT_BYTES_MAX;
+use crate::turn::Step;
+use crate::window::clip;
+use crate::{
+    Action, Approval, ApprovalRequest, Event, OnUnknown, PolicyRequest, ToolError, ToolOutput,
+    ToolResult, ToolSource,
+};
+
+pub(super) const ARGUMENTS_BYTES_MAX: usize = 64 << 10;
+
+impl Work {
+    /// Starts a call, holds it for an approval, or refuses it.
+    pub(super) fn call(&mut self, at: usize) {
+        if let Err(why) = self.try_call(at) {
+            self.refuse(at, why);
+        }
+    }
+
+    fn try_call(&mut self, at: usize) -> Result<(), String> {
+        let (call, tools) = (self.session.calls()[at].clone(), self.agent.kind.tools());
+        let (name, id) = (&call.request.name, self.session.request_id(&call));
+        if name == MORE {
+            // The gate has already allowed the result that this call reads.
+            let part = self
+                .window()
+                .more(parse(&read(&call.request.arguments)?)?)
+                .ok_or("no stored result has this id")?;
+            self.change(Change::ToolStarted(at, Started::default()));
+            self.finish(at, Ok(part));
+            return Ok(());
+        }
+        let missing = || format!("there is no tool {name:?}; the tools are {:?}", tools.keys());
+        let (tool, source) = tools.get(name).cloned().ok_or_else(missing)?;
+        if call.started.is_some_and(|it| !(it.idempotent && tool.is_idempotent)) {
+            let within = tool.deadline.min(self.remaining().time);
+            self.plan(Step::Call(at), self.span.clone(), async move {
+                let known =
+                    guarded(within, async { source.outcome_of(id).await }).await.ok().flatten();
+                Done::Call(at, known.unwrap_or_else(|| unknown("the agent was interrupted")))
+            });
+            return Ok(());
+        }
+        let arguments = source
+            .check(name, read(&call.request.arguments)?)
+            .map_err(|why| format!("invalid arguments: {why}"))?;
+        let request = PolicyRequest {
+            arguments: &arguments,
+            ..self.policy_request(tool.action, &tool.resource)
+        };
+        let case =
+            Case { request, session: &self.session, tool: Some(&tool), grant: call.grant.as_ref() };
+        match self.agent.agents.0.gate.rule(&case) {
+            Ruling::Denied(reason) => return Err(format!("denied: {reason}")),
+            Ruling::Held(question) => self.hold(at, self.question(at, question, arguments)),
+            Ruling::Allowed(terms) => {
+                self.change(Change::ToolStarted(
+                    at,
+                    Started { idempotent: tool.is_idempotent, redact: terms.redact.clone() },
+                ));
+                if !tool.labels.is_subset(&self.session.labels) {
+                    self.change(Change::Labelled(tool.labels.clone()));
+                }
+                let feed = self.feed();
+                self.events.push((feed.clone(), Event::ToolStarted(name.clone())));
+                let prompt = &self.session.turn.as_ref().expect("a turn is open").prompt;
+                let caller = Caller {
+                    id,
+                    feed,
+                    agent: self.agent.clone(),
+                    agent_id: self.session.id.clone(),
+                    by: prompt.by.clone(),
+                    labels: self.session.labels.clone(),
+                    remaining: self.remaining(),
+                    hops: prompt.hops,
+                };
+                self.execute(at, source, terms.permit(tool, arguments, caller));
+            }
+        }
+        Ok(())
+    }
+
+    fn execute(&mut self, at: usize, source: Arc<dyn ToolSource>, permit: Permit) {
+        let (tool, trail, time) =
+            (permit.tool(), self.agent.agents.trail().clone(), self.remaining().time);
+        let deadline = (tool.action != Action::Delegate).then_some(tool.deadline);
+        let span = tracing::debug_span!(target: "umbel::agent", parent: &self.span, "execute_tool", gen_ai.operation.name = "execute_tool", gen_ai.tool.name = tool.name);
+        let is_repeated = self.session.calls()[at].attempts > 1;
+        let call = async move {
+            // An idempotent tool may well be a payment, so it waits for its record like any other.
+            let recorded = async {
+                // An error would only make the model spend its budget on further attempts.
+                while trail.sync().await.is_err() {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+            };
+            let since = tokio::time::Instant::now();
+            guarded(time, recorded)
+                .await
+                .map_err(|_| ToolError::NotExecuted("the audit trail cannot be written".into()))?;
+            let within =
+                deadline.map_or(Duration::MAX, |it| it.min(time.saturating_sub(since.elapsed())));
+            guarded(within, async { source.call(permit).await }).await.unwrap_or_else(unknown)
+        };
+        self.plan(Step::Call(at), span, async move {
+            Done::Call(
+                at,
+                match call.await {
+                    Err(ToolError::NotExecuted(why)) if is_repeated => {
+                        unknown(format!("its repetition did not run: {why}"))
+                    }
+                    other => other,
+                },
+            )
+        });
+    }
+
+    pub(super) fn returned(&mut self, at: usize, result: ToolResult) {
+        let call = self.session.calls()[at].clone();
+        let fields = call.started.unwrap_or_default().redact;
+        let hide = |text: String| redact(clip(&text, RESULT_BYTES_MAX), &fields);
+        let (decision, result) = match result {
+            Ok(ToolOutput { text, labels, spent, warnings }) => {
+                if let Some(spent) = spent {
+                    self.change(Change::Labelled(labels));
+                    self.change(Change::Delegated(spent, warnings));
+                }
+                ("done", Ok(redact(text, &fields)))
+            }
+            Err(ToolError::NotExecuted(why)) => {
+                ("not-executed", Err(ToolError::NotExecuted(hide(why))))
+            }
+            Err(ToolError::Failed(why)) => ("failed", Err(ToolError::Failed(hide(why)))),
+            Err(ToolError::Unknown(why)) => ("unknown", Err(ToolError::Unknown(hide(why)))),
+        };
+        let (name, tools) = (&call.request.name, self.agent.kind.tools());
+        let labels = tools.get(name).into_iter().flat_map(|it| it.0.labels.clone()).collect();
+        let digest = result.as_ref().map(|it| self.session.digest(it)).unwrap_or_default();
+        self.audit(Entry { labels, digest, ..self.session.entry("result", name, decision) });
+        self.settle(at, result);
+    }
+
+    /// Passes a result to the model, or an unknown outcome to a person.
+    fn settle(&mut self, at: usize, result: Result<String, ToolError>) {
+        match result {
+            Err(ToolError::Unknown(why))
+                if self.agent.kind.agent.on_unknown == OnUnknown::AskPerson =>
+            {
+                let reason = format!(
+                    "the call may have taken effect ({}); grant if it did, refuse if not",
+                    clip(&why, 512)
+                );
+                let question = Question {
+                    reason,
+                    roles: BTreeSet::new(),
+                    within: a_day(),
+                    policy: String::new(),
+                };
+                let arguments =
+                    read(&self.session.calls()[at].request.arguments).unwrap_or_default();
+                self.hold(
+                    at,
+                    ApprovalRequest {
+                        is_about_outcome: true,
+                        ..self.question(at, question, arguments)
+                    },
+                );
+            }
+            other => self.finish(at, other),
+        }
+    }
+
+    /// Ends a call without running it now.
+    pub(super) fn refuse(&mut self, at: usize, why: String) {
+        match self.session.calls()[at].started {
+            Some(_) => {
+                self.returned(at, unknown(format!("the agent was interrupted, and then: {why}")))
+            }
+            None => self.finish(at, Err(ToolError::NotExecuted(why))),
+        }
+    }
+
+    pub(super) fn expire(&mut self, at: usize) {
+        let call = &self.session.calls()[at];
+        self.audit(self.session.entry("approval", &call.request.name, "expired"));
+        let error =
+            if call.started.is_some() { ToolError::Unknown } else { ToolError::NotExecuted };
+        self.finish(at, Err(error("no person has decided in time".into())));
+    }
+
+    pub(super) fn finish(&mut self, at: usize, result: Result<String, ToolError>) {
+        self.change(Change::ToolFinished(at, result.map_err(|why| why.to_string())));
+    }
+
+    fn question(&self, at: usize, question: Question, arguments: Value) -> ApprovalRequest {
+        let Question { reason, roles, within, policy } = question;
+        ApprovalRequest {
+            id: format!("{}/{}", self.agent.name(), digest::random::<8>()),
+            tool: self.session.calls()[at].request.name.clone(),
+            expires_ms: self
+                .now_ms()
+                .saturating_add(within.as_millis().try_into().unwrap_or(u64::MAX)),
+            is_about_outcome: false,
+            arguments,
+            reason,
+            roles,
+            policy,
+        }
+    }
+
+    fn hold(&mut self, at: usize, request: ApprovalRequest) {
+        self.change(Change::Held(at, Box::new(request.clone())));
+        self.announce(request);
+    }
+
+    pub(super) fn announce(&mut self, request: ApprovalRequest) {
+        let (feed, approval) =
+            (self.feed(), Approval { request: Box::new(request), agent: self.agent.clone() });
+        self.events.push((feed, Event::ApprovalRequested(approval)));
+    }
+}
+
+/// The stored form of arguments that are too long.
+pub(super) const TOO_LONG: &str = "the arguments are longer than 64 KiB";
+
+fn read(arguments: &str) -> Result<Value, String> {
+    /// Maximum depth. The journal nests arguments further, and must stay readable.
+    const DEPTH_MAX: usize = 64;
+    fn depth(value: &Value) -> usize {
+        let below = value
+            .as_array()
+            .into_iter()
+            .flatten()
+            .chain(value.as_object().into_iter().flat_map(|it| it.values()));
+        1 + below.map(depth).max().unwrap_or(0)
+    }
+    match serde_json::from_str(if arguments.trim().is_empty() { "{}" } else { arguments }) {
+        Ok(value) if depth(&value) <= DEPTH_MAX => Ok(value),
+        Ok(_) => Err(format!("the arguments are nested deeper than {DEPTH_MAX} levels")),
+        Err(_) if arguments == TOO_LONG => Err(TOO_LONG.into()),
+        Err(why) => Err(format!("the arguments are not JSON: {why}")),
+    }
+}

@@ -1,0 +1,202 @@
+//! The steps that search the memory and call the model.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tracing::Span;
+use tracing::field::Empty;
+use umbel_trail::Entry;
+
+use super::calls::{ARGUMENTS_BYTES_MAX, TOO_LONG};
+use super::work::{Done, Work, guarded};
+use crate::memory::space_of;
+use crate::session::Change;
+use crate::turn::{Step, afford};
+use crate::window::{Window, clip};
+use crate::{
+    Action, Answer, End, Event, Finish, Labels, Limit, ModelError, ModelRequest, Recalled, Usage,
+};
+
+const RETRIES_MAX: u8 = 3;
+const CALLS_PER_ANSWER_MAX: usize = 128;
+const RECALL_WITHIN: Duration = Duration::from_secs(30);
+
+/// The result of a model call.
+pub(crate) struct Thought {
+    pub(super) answer: Result<Answer, ModelError>,
+    usage: Usage,
+    /// Number of items, if the call was for a summary.
+    summarised: usize,
+}
+
+impl Work {
+    pub(super) fn window(&self) -> Window<'_> {
+        Window::new(&self.session, &self.agent.kind.agent, self.agent.kind.pool.about())
+    }
+
+    pub(super) fn recall(&mut self) {
+        let (mut spaces, mut warnings) = (Vec::new(), Vec::new());
+        for space in self.agent.kind.agent.reached(Action::Recall) {
+            match self.admit(Action::Recall, space) {
+                Ok(()) => spaces.push(space_of(self.agent.name(), space)),
+                Err(why) => warnings.push(format!("the space {space} was not searched: {why}")),
+            }
+        }
+        if spaces.is_empty() {
+            return self.change(Change::Recalled(Recalled { warnings, ..Recalled::default() }));
+        }
+        let memory =
+            self.agent.agents.0.memory.clone().expect("the builder has checked the memory");
+        let question = clip(&self.session.turn.as_ref().expect("a turn is open").prompt.text, 4096);
+        let within = RECALL_WITHIN.min(self.remaining().time);
+        self.plan(Step::Recall, self.span.clone(), async move {
+            let search =
+                async { memory.recall(&spaces, &question).await.map_err(|why| why.to_string()) };
+            let mut recalled = guarded(within, search).await.flatten().unwrap_or_else(|why| {
+                warnings.push(format!("the memory was not searched: {why}"));
+                Recalled::default()
+            });
+            recalled.warnings.extend(warnings);
+            Done::Recall(recalled)
+        });
+    }
+
+    pub(super) fn recalled(&mut self, mut recalled: Recalled) {
+        self.window().fit(&mut recalled.notes);
+        // The author of a shared note may be forgotten, so its name stays out of this session.
+        recalled.notes.iter_mut().for_each(|it| it.author.clear());
+        let labels: Labels = recalled.notes.iter().flat_map(|it| it.labels.clone()).collect();
+        self.audit(Entry {
+            labels: labels.into_iter().collect(),
+            ..self.session.entry("result", "memory", "done")
+        });
+        self.change(Change::Recalled(recalled));
+    }
+
+    /// Asks the model for a summary if the window is full, and otherwise for the next answer.
+    pub(super) fn think(&mut self) {
+        let tools: Vec<_> = self.agent.kind.tools().into_values().map(|it| it.0).collect();
+        let (window, mut remaining) = (self.window(), self.remaining());
+        let summarised = window.overflow(&tools);
+        let mut request = if summarised == 0 {
+            window.request(tools)
+        } else {
+            // A summary must leave enough for the answer.
+            (remaining.tokens, remaining.money_micros) =
+                (remaining.tokens / 2, remaining.money_micros / 2);
+            window.summary_request(summarised)
+        };
+        match afford(&mut request, &self.agent.kind.pool.about(), remaining) {
+            Err(_) if summarised > 0 => {
+                self.change(Change::Summarised(summarised, window.summary(summarised, None)))
+            }
+            Err(limit) => self.end(End::OutOfBudget(limit)),
+            Ok(estimate) => {
+                self.change(Change::Reserved(estimate));
+                self.ask_model(request, summarised);
+            }
+        }
+    }
+
+    fn ask_model(&mut self, request: ModelRequest, summarised: usize) {
+        let (kind, within, feed) = (self.agent.kind.clone(), self.remaining().time, self.feed());
+        let about = kind.pool.about();
+        let span = tracing::debug_span!(target: "umbel::agent", parent: &self.span, "chat", gen_ai.operation.name = "chat", gen_ai.request.model = about.name, gen_ai.usage.input_tokens = Empty, gen_ai.usage.output_tokens = Empty);
+        self.plan(Step::Model, span, async move {
+            let stream = |text: &str| {
+                if summarised == 0 {
+                    feed.push(Event::Text(text.into()));
+                }
+            };
+            let call = async {
+                let (model, _lease) = kind.pool.lease(kind.agent.priority).await;
+                let answer = model.call(&request, &stream).await;
+                *kind.pool.failure.lock() =
+                    answer.as_ref().err().and_then(symptom).map(|it| (Instant::now(), it));
+                answer
+            };
+            let answer = guarded(within, call).await.map_err(ModelError::Unreadable).flatten();
+            let estimate =
+                |bytes| Usage { input: about.tokens(request.bytes()), output: about.tokens(bytes) };
+            let usage = match &answer {
+                Ok(answer) => answer.usage.unwrap_or_else(|| estimate(answer.bytes())),
+                Err(ModelError::NotSent(_) | ModelError::Refused { .. }) => Usage::default(),
+                Err(ModelError::Cut { after_bytes }) => estimate(*after_bytes),
+                Err(ModelError::Unreadable(_)) => estimate(0),
+            };
+            Span::current()
+                .record("gen_ai.usage.input_tokens", usage.input)
+                .record("gen_ai.usage.output_tokens", usage.output);
+            Done::Model(Thought { answer, usage, summarised })
+        });
+    }
+
+    pub(super) fn thought(&mut self, Thought { answer, usage, summarised }: Thought) {
+        let (about, kind) = (self.agent.kind.pool.about(), &self.session.kind);
+        let cost = about.cost(usage);
+        metrics::counter!("umbel_agent_tokens_total", "kind" => kind.clone()).increment(cost.0);
+        metrics::counter!("umbel_agent_money_micros_total", "kind" => kind.clone())
+            .increment(cost.1);
+        let entry = self.session.entry(
+            "model",
+            &about.name,
+            if answer.is_ok() { "done" } else { "failed" },
+        );
+        self.audit(Entry {
+            tokens: cost.0,
+            labels: self.session.labels.iter().cloned().collect(),
+            ..entry
+        });
+        self.change(Change::Charged(cost));
+        let turn = self.session.turn.as_ref().expect("a turn is open");
+        match answer {
+            _ if summarised > 0 => {
+                let written =
+                    answer.ok().filter(|it| it.finish != Finish::Refused).map(|it| it.text);
+                self.change(Change::Summarised(
+                    summarised,
+                    self.window().summary(summarised, written),
+                ));
+            }
+            Ok(answer) => {
+                let end = match answer.finish {
+                    Finish::Length => Some(End::Truncated),
+                    Finish::Refused => Some(End::Refused),
+                    Finish::Complete => (answer.calls.is_empty() && turn.steering.is_empty())
+                        .then_some(End::Answered),
+                };
+                self.change(Change::Answered(bounded(answer)));
+                end.into_iter().for_each(|end| self.end(end));
+            }
+            Err(_) if self.remaining().time.is_zero() => self.end(End::OutOfBudget(Limit::Time)),
+            Err(ModelError::Cut { .. }) if turn.retries < RETRIES_MAX => {
+                self.change(Change::Retried);
+                self.feed().push(Event::Retry);
+            }
+            Err(why) => self.end(End::ModelFailed(why.to_string())),
+        }
+    }
+}
+
+/// Returns what operators see of an error. A server's text can quote a prompt, and one bad prompt is no outage.
+fn symptom(why: &ModelError) -> Option<String> {
+    match why {
+        ModelError::Refused { status: 400 | 413 | 422, .. } => None,
+        ModelError::Refused { status, .. } => {
+            Some(format!("the server answered with status {status}"))
+        }
+        ModelError::Unreadable(_) => Some("the last answer was unreadable".into()),
+        other => Some(other.to_string()),
+    }
+}
+
+fn bounded(mut answer: Answer) -> Answer {
+    answer.calls.truncate(CALLS_PER_ANSWER_MAX);
+    for call in &mut answer.calls {
+        call.name = clip(&call.name, 256);
+        if call.arguments.len() > ARGUMENTS_BYTES_MAX {
+            call.arguments = TOO_LONG.into();
+        }
+    }
+    answer
+}

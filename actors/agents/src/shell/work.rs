@@ -1,0 +1,335 @@
+//! A loaded session with its running steps.
+//!
+//! **Invariant:** no step starts, and no caller sees an outcome, before the changes that lead to it are durable.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::AssertUnwindSafe;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+use tracing::{Instrument, Span};
+use umbel_actors::Address;
+use umbel_trail::{Entry, digest};
+
+use super::thinking::Thought;
+use super::{Mail, Request};
+use crate::handle::Feed;
+use crate::session::{Change, Session};
+use crate::turn::{self, Next, Step};
+use crate::{
+    Action, AgentRef, BoxFuture, Budget, End, Event, PolicyRequest, Recalled, SessionLog, State,
+    Status, StoreError, ToolError, ToolResult,
+};
+
+/// The result of a step.
+pub(crate) enum Done {
+    Recall(Recalled),
+    Model(Thought),
+    Call(usize, ToolResult),
+}
+
+impl Done {
+    pub(super) fn is_success(&self) -> bool {
+        matches!(self, Self::Call(_, Ok(_)) | Self::Model(Thought { answer: Ok(_), .. }))
+    }
+}
+
+pub(super) struct Work {
+    pub(super) agent: AgentRef,
+    pub(super) session: Session,
+    /// The events of open turns, by the ids of their prompts.
+    pub(super) feeds: BTreeMap<String, Feed>,
+    /// The events that wait for the commit.
+    pub(super) events: Vec<(Feed, Event)>,
+    pub(super) is_resting: bool,
+    pub(super) span: Span,
+    log: Box<dyn SessionLog>,
+    changes: Vec<String>,
+    snapshot_bytes: usize,
+    appended_bytes: usize,
+    planned: Vec<BoxFuture<'static, Done>>,
+    /// The turns of delegates that must be cancelled.
+    orphans: Vec<(AgentRef, String)>,
+    running: BTreeSet<Step>,
+    tasks: JoinSet<()>,
+    epoch: u64,
+    /// The time up to which the budget is charged, while it runs.
+    counted: Option<Instant>,
+}
+
+impl Work {
+    pub(super) async fn load(agent: AgentRef) -> Result<Self, StoreError> {
+        let (log, records) = agent.agents.0.store.open(agent.name()).await?;
+        let session = match records.split_first() {
+            Some((first, others)) => Session::replay(first, others).map_err(StoreError::Failed)?,
+            None => Session {
+                kind: agent.kind.agent.name.clone(),
+                id: digest::random::<8>(),
+                secret: digest::random::<32>(),
+                ..Session::default()
+            },
+        };
+        let mut work = Self {
+            epoch: agent.agents.0.system.random(),
+            agent,
+            session,
+            log,
+            feeds: BTreeMap::new(),
+            events: Vec::new(),
+            is_resting: false,
+            span: Span::none(),
+            changes: Vec::new(),
+            snapshot_bytes: records.first().map_or(0, String::len),
+            appended_bytes: records.iter().skip(1).map(String::len).sum(),
+            planned: Vec::new(),
+            orphans: Vec::new(),
+            running: BTreeSet::new(),
+            tasks: JoinSet::new(),
+            counted: None,
+        };
+        work.status().approvals.into_iter().for_each(|it| work.announce(it));
+        Ok(work)
+    }
+
+    pub(super) fn change(&mut self, change: Change) {
+        self.changes.push(serde_json::to_string(&change).expect("a change is JSON"));
+        self.session.apply(change).expect("the change fits the session");
+    }
+
+    /// Plans all that can be done now.
+    pub(super) fn advance(&mut self) {
+        loop {
+            if self.session.turn.is_some() && self.span.is_none() {
+                let Session { kind, id, .. } = &self.session;
+                self.span = tracing::debug_span!(target: "umbel::agent", "invoke_agent", gen_ai.operation.name = "invoke_agent", gen_ai.agent.name = kind, gen_ai.conversation.id = id);
+            }
+            match turn::next((&self.session, &self.agent.kind.agent), &self.running, self.now_ms())
+            {
+                Next::Wait => break,
+                Next::Change(change) => self.change(change),
+                Next::Recall => self.recall(),
+                Next::Model => self.think(),
+                Next::Call(at) => self.call(at),
+                Next::Expire(at) => self.expire(at),
+                Next::End(end) => self.end(end),
+            }
+        }
+        // A delegate counts its own time, because it may wait for a person.
+        let counts = !self.running.is_empty()
+            && !turn::is_delegating(&self.session, &self.agent.kind.agent, &self.running);
+        self.counted = counts.then(|| self.counted.unwrap_or_else(Instant::now));
+    }
+
+    pub(super) fn plan(
+        &mut self,
+        step: Step,
+        span: Span,
+        work: impl Future<Output = Done> + Send + 'static,
+    ) {
+        self.running.insert(step);
+        self.planned.push(Box::pin(work.instrument(span)));
+    }
+
+    /// Makes the changes durable. Returns whether there were any.
+    pub(super) async fn commit(&mut self) -> Result<bool, StoreError> {
+        if self.changes.is_empty() {
+            return Ok(false);
+        }
+        let record = format!("[{}]", std::mem::take(&mut self.changes).join(","));
+        self.appended_bytes += record.len();
+        self.is_resting = false;
+        let is_new = self.snapshot_bytes == 0;
+        if !is_new
+            && self.appended_bytes < (64 << 10) + self.snapshot_bytes.max(2 * self.session.bytes())
+        {
+            return self.log.append(vec![record]).await.map(|()| true);
+        }
+        let snapshot = self.session.snapshot();
+        (self.snapshot_bytes, self.appended_bytes) = (snapshot.len(), 0);
+        if is_new { self.log.append(vec![snapshot]) } else { self.log.replace(snapshot) }
+            .await
+            .map(|()| true)
+    }
+
+    /// Starts the planned steps and publishes the events. Follows a commit.
+    pub(super) fn release(&mut self, myself: &Address<Mail>) {
+        std::mem::take(&mut self.events).into_iter().for_each(|(feed, event)| feed.push(event));
+        while self.tasks.try_join_next().is_some() {}
+        for step in self.planned.drain(..) {
+            let (myself, epoch) = (myself.clone(), self.epoch);
+            self.tasks.spawn(async move {
+                _ = myself.tell(Mail::Done(epoch, Box::new(step.await))).await
+            });
+        }
+        for (delegate, id) in self.orphans.drain(..) {
+            tokio::spawn(async move { _ = delegate.request(Request::Cancel(Some(id))).await });
+        }
+    }
+
+    pub(super) async fn rest(&mut self) -> Result<(), StoreError> {
+        if std::mem::replace(&mut self.is_resting, true) { Ok(()) } else { self.log.rest().await }
+    }
+
+    pub(super) fn done(&mut self, epoch: u64, done: Done) {
+        if epoch != self.epoch {
+            return;
+        }
+        self.count_time();
+        let (step, name) = match &done {
+            Done::Recall(_) => (Step::Recall, "recall"),
+            Done::Model(_) => (Step::Model, "model"),
+            Done::Call(at, _) => (Step::Call(*at), "tool"),
+        };
+        self.running.remove(&step);
+        metrics::counter!("umbel_agent_steps_total", "kind" => self.session.kind.clone(), "step" => name).increment(1);
+        match done {
+            Done::Recall(recalled) => self.recalled(recalled),
+            Done::Model(thought) => self.thought(thought),
+            Done::Call(at, result) => self.returned(at, result),
+        }
+    }
+
+    fn count_time(&mut self) {
+        let Some(since) = self.counted else { return };
+        let ms = since.elapsed().as_micros().div_ceil(1000) as u64;
+        if ms > 0 {
+            self.counted = Some(since + Duration::from_millis(ms));
+            self.change(Change::ElapsedMs(ms));
+        }
+    }
+
+    pub(super) fn end(&mut self, end: End) {
+        self.count_time();
+        for call in
+            self.session.calls().iter().filter(|it| it.started.is_some() && it.result.is_none())
+        {
+            self.audit(self.session.entry("result", &call.request.name, "unknown"));
+            if let Some(kind) = turn::delegate_of(&self.agent.kind.agent, &call.request.name) {
+                self.orphans
+                    .push((self.agent.delegate(kind), self.session.request_id(call).to_string()));
+            }
+        }
+        self.tasks.abort_all();
+        self.planned.clear();
+        self.running.clear();
+        (self.epoch, self.counted, self.span) = (self.epoch.wrapping_add(1), None, Span::none());
+        self.conclude(Change::Ended(end));
+    }
+
+    /// Applies a change that yields an outcome, and reports that outcome.
+    pub(super) fn conclude(&mut self, change: Change) {
+        self.change(change);
+        let (id, outcome) = self.session.outcomes.back().cloned().expect("a turn has just ended");
+        let end = outcome.end.name();
+        metrics::counter!("umbel_agent_turns_total", "kind" => self.session.kind.clone(), "end" => end).increment(1);
+        self.audit(Entry { tokens: outcome.spent.tokens, ..self.session.entry("turn", "", end) });
+        self.events.extend(self.feeds.remove(&id).map(|feed| (feed, Event::Ended(outcome))));
+    }
+
+    /// Ends the streams of all callers without an outcome.
+    pub(super) fn interrupt(&mut self, why: &str) {
+        let feeds = std::mem::take(&mut self.feeds).into_values();
+        feeds
+            .chain(self.events.drain(..).map(|it| it.0))
+            .for_each(|it| it.push(Event::Interrupted(why.into())));
+    }
+
+    /// Drops all steps, and waits until they have ended.
+    pub(super) async fn join(&mut self) {
+        self.tasks.shutdown().await;
+    }
+
+    /// Records something that has already happened. With a full trail, the gate stops all further actions.
+    pub(super) fn audit(&self, entry: Entry) {
+        if let Err(why) = self.agent.agents.trail().append(entry) {
+            tracing::error!(target: "umbel::agent", %why, "a record of the audit trail is lost");
+        }
+    }
+
+    pub(super) fn feed(&mut self) -> Feed {
+        let turn = self.session.turn.as_ref().expect("a turn is open");
+        self.feeds.entry(turn.prompt.id.clone()).or_default().clone()
+    }
+
+    pub(super) fn remaining(&self) -> Budget {
+        self.session.remaining(self.agent.kind.agent.budget)
+    }
+
+    pub(super) fn policy_request<'a>(
+        &'a self,
+        action: Action,
+        resource: &'a str,
+    ) -> PolicyRequest<'a> {
+        let Session { kind, labels, .. } = &self.session;
+        PolicyRequest {
+            kind,
+            key: self.agent.key(),
+            action,
+            resource,
+            arguments: &serde_json::Value::Null,
+            remaining: self.remaining(),
+            labels,
+        }
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.agent.agents.0.system.clock().now().as_millis() as u64
+    }
+
+    pub(super) fn next_expiry(&self) -> Option<Duration> {
+        let first = self.session.questions().map(|(_, it)| it.expires_ms).min()?;
+        // The wall clock can jump, so the agent looks at it once a minute.
+        Some(Duration::from_millis(first.saturating_sub(self.now_ms()).clamp(1, 60_000)))
+    }
+
+    pub(super) fn state(&self) -> State {
+        match self.running.is_empty() {
+            true if self.session.is_suspended || self.session.questions().next().is_some() => {
+                State::Suspended
+            }
+            true if !self.session.has_work() => State::Ready,
+            _ => State::Running,
+        }
+    }
+
+    pub(super) fn status(&self) -> Status {
+        let session = &self.session;
+        let step = |step: &Step| match step {
+            Step::Recall => "the memory".to_owned(),
+            Step::Model => "the model".to_owned(),
+            Step::Call(at) => session.calls()[*at].request.name.clone(),
+        };
+        Status {
+            state: self.state(),
+            id: session.id.clone(),
+            open_turns: session.inbox.len() + usize::from(session.turn.is_some()),
+            waits_for: self.running.iter().map(step).collect(),
+            approvals: session.questions().map(|(_, it)| it.clone()).collect(),
+            failure: None,
+        }
+    }
+}
+
+impl Drop for Work {
+    fn drop(&mut self) {
+        self.interrupt("its actor has stopped");
+    }
+}
+
+/// Runs foreign code within a deadline, and contains its panic.
+pub(super) async fn guarded<T>(
+    within: Duration,
+    work: impl Future<Output = T>,
+) -> Result<T, String> {
+    match timeout(within, AssertUnwindSafe(work).catch_unwind()).await {
+        Ok(ended) => ended.map_err(|_| "it has panicked".into()),
+        Err(_) => Err(format!("no answer within {within:?}")),
+    }
+}
+
+/// Returns the result of a call that may have run.
+pub(super) fn unknown(why: impl Into<String>) -> ToolResult {
+    Err(ToolError::Unknown(why.into()))
+}

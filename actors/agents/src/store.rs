@@ -1,0 +1,178 @@
+//! The storage of sessions.
+
+use std::sync::Arc;
+
+use thiserror::Error;
+use umbel_actors::storage::{
+    Journal, JournalError, JournalOptions, OpenMode, Storage, StorageError,
+};
+use umbel_derive::DebugAsDisplay;
+use umbel_trail::digest;
+use umbel_trail::files::{self, path};
+
+use crate::BoxFuture;
+
+/// The journals of agents, by `kind/key`.
+pub trait SessionStore: Send + Sync + 'static {
+    /// Reads a journal. Stores nothing for an unknown agent. A shared store fences all earlier logs of the agent.
+    fn open<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<OpenSession, StoreError>>;
+
+    /// Returns the agents that were written and have not [rested](SessionLog::rest) since.
+    fn busy(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>>;
+
+    /// Removes a journal, if it exists.
+    fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
+}
+
+/// A journal, and its records so far.
+pub type OpenSession = (Box<dyn SessionLog>, Vec<String>);
+
+/// The journal of one agent. It is not used again after an error.
+pub trait SessionLog: Send + Sync {
+    /// Appends records durably. A crash may keep only the first ones.
+    fn append(&mut self, records: Vec<String>) -> BoxFuture<'_, Result<(), StoreError>>;
+
+    /// Replaces all records by one, atomically and durably.
+    fn replace(&mut self, record: String) -> BoxFuture<'_, Result<(), StoreError>>;
+
+    /// Notes that the agent has no work, until the next write.
+    fn rest(&mut self) -> BoxFuture<'_, Result<(), StoreError>>;
+}
+
+/// A failure of a store of sessions or notes.
+#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum StoreError {
+    /// The log is no longer the latest. Nothing was written.
+    #[error("another node has opened the session")]
+    Fenced,
+    /// The input cannot be stored. Nothing was written.
+    #[error("{0}")]
+    Invalid(String),
+    /// The store has failed. A write may have taken effect.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<StorageError> for StoreError {
+    fn from(why: StorageError) -> Self {
+        Self::Failed(why.to_string())
+    }
+}
+
+impl From<JournalError> for StoreError {
+    fn from(why: JournalError) -> Self {
+        Self::Failed(why.to_string())
+    }
+}
+
+/// The default [`SessionStore`]: a file for each agent in the folder `sessions`.
+#[derive(Clone, Debug)]
+pub struct FileSessions(Arc<dyn Storage>);
+
+const FOLDER: &str = "sessions";
+const BUSY: &str = "sessions/busy";
+const OPTIONS: JournalOptions =
+    JournalOptions { record_bytes_max: 1 << 30, journal_bytes_max: 4 << 30 };
+
+struct FileLog {
+    storage: Arc<dyn Storage>,
+    agent: String,
+    file: String,
+    marker: String,
+    /// `None` at rest, so that an idle agent holds no file.
+    journal: Option<Journal>,
+}
+
+impl FileSessions {
+    /// Opens the folder, or creates it.
+    pub async fn new(storage: Arc<dyn Storage>) -> Result<Self, StoreError> {
+        files::directory(&*storage, FOLDER).await?;
+        files::directory(&*storage, BUSY).await?;
+        Ok(Self(storage))
+    }
+
+    fn log(&self, agent: &str) -> FileLog {
+        let name = digest::plain(agent);
+        let (file, marker) = (format!("{FOLDER}/{name}"), format!("{BUSY}/{name}"));
+        FileLog { storage: self.0.clone(), agent: agent.into(), file, marker, journal: None }
+    }
+}
+
+impl SessionStore for FileSessions {
+    fn open<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<OpenSession, StoreError>> {
+        Box::pin(async move {
+            let (log, mut records) = (self.log(agent), Vec::new());
+            if files::read(&*self.0, &log.file).await?.is_some() {
+                let keep =
+                    |record: &[u8]| records.push(String::from_utf8_lossy(record).into_owned());
+                Journal::open(&*self.0, &path(&log.file), OPTIONS, keep).await?;
+            }
+            Ok((Box::new(log) as _, records))
+        })
+    }
+
+    fn busy(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
+        Box::pin(async move {
+            let mut agents = Vec::new();
+            for entry in self.0.list(&path(BUSY)).await? {
+                let agent = files::read(&*self.0, &format!("{BUSY}/{}", entry.name)).await?;
+                // No record follows a torn marker.
+                agents.extend(agent.filter(|it| digest::plain(it) == entry.name));
+            }
+            Ok(agents)
+        })
+    }
+
+    fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let FileLog { file, marker, .. } = self.log(agent);
+            for name in [format!("{file}.new"), file, marker] {
+                files::remove(&*self.0, &name).await?;
+            }
+            self.0.sync_directory(&path(FOLDER)).await?;
+            Ok(self.0.sync_directory(&path(BUSY)).await?)
+        })
+    }
+}
+
+impl FileLog {
+    async fn wake(&mut self) -> Result<&mut Journal, StoreError> {
+        if let Some(journal) = self.journal.take() {
+            return Ok(self.journal.insert(journal));
+        }
+        let marker = self.storage.open(&path(&self.marker), OpenMode::Create).await?;
+        marker.write(0, self.agent.clone().into()).await?;
+        marker.sync().await?;
+        self.storage.sync_directory(&path(BUSY)).await?;
+        let journal = Journal::open(&*self.storage, &path(&self.file), OPTIONS, |_| {}).await?;
+        Ok(self.journal.insert(journal))
+    }
+}
+
+impl SessionLog for FileLog {
+    fn append(&mut self, records: Vec<String>) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            let journal = self.wake().await?;
+            journal.append_all(&records).await?;
+            Ok(journal.sync().await?)
+        })
+    }
+
+    fn replace(&mut self, record: String) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            self.wake().await?;
+            let new = path(&format!("{}.new", self.file));
+            files::remove(&*self.storage, new.as_str()).await?;
+            self.journal = Some(Journal::open(&*self.storage, &new, OPTIONS, |_| {}).await?);
+            self.append(vec![record]).await?;
+            self.storage.rename(&new, &path(&self.file)).await?;
+            Ok(self.storage.sync_directory(&path(FOLDER)).await?)
+        })
+    }
+
+    fn rest(&mut self) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.journal = None;
+        Box::pin(async move { Ok(files::remove(&*self.storage, &self.marker).await?) })
+    }
+}

@@ -1,0 +1,35 @@
+//! An audit trail: a hash chain of records, signed in batches and anchored elsewhere.
+//!
+//! | start here | for |
+//! |---|---|
+//! | [`Trail`], [`Entry`] | writing |
+//! | [`Reader`], [`Query`] | verifying and searching, with the public key alone |
+//! | [`Anchor`] | detecting that the end of a trail was cut off |
+//! | [`Report`] | figures for auditors |
+//!
+//! # Format
+//! A segment is a text file. Its first line is `umbel-trail 1`, and its second the [`Checkpoint`] at
+//! which it begins. Batches follow: a line for each [`Record`], then a checkpoint. Each record moves the
+//! chain to `SHA-256(chain, SHA-256(line))`; the line includes its line feed.
+
+mod anchor;
+mod checkpoint;
+#[doc(hidden)]
+pub mod digest;
+mod error;
+#[doc(hidden)]
+pub mod files;
+mod reader;
+mod record;
+mod report;
+mod segment;
+mod trail;
+mod writer;
+
+pub use anchor::{Anchor, FolderAnchor};
+pub use checkpoint::Checkpoint;
+pub use error::TrailError;
+pub use reader::{Reader, Verified};
+pub use record::{Entry, Query, Record};
+pub use report::{Finding, Findings, Report};
+pub use trail::{Trail, TrailOptions, TrailStatus};

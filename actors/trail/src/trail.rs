@@ -1,0 +1,258 @@
+//! The handle of a trail, and its tasks.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, broadcast, watch};
+use tokio::time::{sleep, timeout};
+use umbel_actors::System;
+use umbel_actors::storage::Storage;
+
+use crate::reader::PRUNE;
+use crate::writer::{Writer, last_time_ms};
+use crate::{Anchor, Checkpoint, Entry, Reader, Record, TrailError, Verified, files, segment};
+
+const BATCH_MAX: usize = 512;
+const QUEUE_BYTES_MAX: usize = 16 << 20;
+const LINGER: Duration = Duration::from_millis(10);
+const RETRY_AFTER: Duration = Duration::from_millis(250);
+const ANCHOR_EVERY: Duration = Duration::from_secs(1);
+const ANCHOR_WITHIN: Duration = Duration::from_secs(10);
+const PRUNE_EVERY: Duration = Duration::from_secs(3600);
+
+/// The one writer of the folder `trail` of a storage. It runs until its system has stopped.
+#[derive(Clone)]
+pub struct Trail(Arc<Shared>);
+
+/// The options of a [`Trail`].
+#[derive(Clone)]
+pub struct TrailOptions {
+    /// The anchors. A trail that is shorter than one of them does not open.
+    pub anchors: Vec<Arc<dyn Anchor>>,
+    /// Length after which a new segment begins. Default and maximum: 64 MiB.
+    pub segment_bytes: u64,
+    /// Age at which a full segment is removed. Default: never.
+    pub keep: Option<Duration>,
+}
+
+impl Default for TrailOptions {
+    fn default() -> Self {
+        Self { anchors: Vec::new(), segment_bytes: 64 << 20, keep: None }
+    }
+}
+
+/// The progress of a [`Trail`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct TrailStatus {
+    /// The state on disk.
+    pub durable: Checkpoint,
+    /// The last record that all anchors have confirmed since the trail was opened.
+    pub anchored: u64,
+    /// The error of the last write.
+    pub write_error: Option<TrailError>,
+    /// The error of the last attempt to anchor.
+    pub anchor_error: Option<TrailError>,
+}
+
+struct Shared {
+    system: System,
+    reader: Mutex<Reader>,
+    queue: Mutex<Queue>,
+    filled: Notify,
+    urgent: Notify,
+    status: watch::Sender<TrailStatus>,
+    followers: broadcast::Sender<Arc<Record>>,
+    anchoring: tokio::sync::Mutex<()>,
+}
+
+#[derive(Default)]
+struct Queue {
+    waiting: VecDeque<(String, Record)>,
+    bytes: usize,
+    last: u64,
+}
+
+impl Trail {
+    /// Opens a trail, or creates it with a new key.
+    ///
+    /// # Errors
+    /// Fails, and keeps the evidence, if the last segment has damage that no crash explains.
+    pub async fn open(
+        system: &System,
+        storage: Arc<dyn Storage>,
+        options: TrailOptions,
+    ) -> Result<Self, TrailError> {
+        let (writer, reader) = Writer::open(storage, &options).await?;
+        let durable = writer.checkpoint.clone();
+        let trail = Self(Arc::new(Shared {
+            system: system.clone(),
+            reader: Mutex::new(reader),
+            queue: Mutex::new(Queue { last: durable.count, ..Queue::default() }),
+            filled: Notify::new(),
+            urgent: Notify::new(),
+            status: watch::Sender::new(TrailStatus {
+                durable,
+                anchored: 0,
+                write_error: None,
+                anchor_error: None,
+            }),
+            followers: broadcast::Sender::new(2 * BATCH_MAX),
+            anchoring: tokio::sync::Mutex::default(),
+        }));
+        tokio::spawn(trail.clone().run(writer, options.keep));
+        Ok(trail)
+    }
+
+    /// Queues an entry, and returns its number. The writer begins to store it within 10 ms.
+    ///
+    /// # Errors
+    /// Returns [`TrailError::NotAppended`] if 16 MiB are waiting for the disk.
+    pub fn append(&self, entry: Entry) -> Result<u64, TrailError> {
+        let mut queue = self.0.queue.lock();
+        let record =
+            Record { number: queue.last + 1, time_ms: self.now().as_millis() as u64, entry };
+        let line = serde_json::to_string(&record).expect("a record is JSON") + "\n";
+        if queue.bytes + line.len() > QUEUE_BYTES_MAX {
+            return Err(TrailError::NotAppended("16 MiB are waiting for the disk"));
+        }
+        queue.bytes += line.len();
+        queue.last += 1;
+        queue.waiting.push_back((line, record));
+        self.0.filled.notify_one();
+        Ok(queue.last)
+    }
+
+    /// Waits until all entries so far are on disk, or a write has failed.
+    pub async fn sync(&self) -> Result<(), TrailError> {
+        let (last, mut status) = (self.0.queue.lock().last, self.0.status.subscribe());
+        self.0.urgent.notify_one();
+        let status =
+            status.wait_for(|it| it.durable.count >= last || it.write_error.is_some()).await;
+        let status = status.expect("the trail has the sender");
+        status.write_error.clone().filter(|_| status.durable.count < last).map_or(Ok(()), Err)
+    }
+
+    /// Syncs, and passes the checkpoint to all anchors. The writer does so once a second by itself.
+    pub async fn anchor(&self) -> Result<(), TrailError> {
+        self.sync().await?;
+        let _alone = self.0.anchoring.lock().await;
+        let (checkpoint, anchors) = (self.status().durable, self.reader().anchors);
+        let all = join_all(anchors.iter().map(|anchor| anchor.keep(checkpoint.clone())));
+        let kept = match timeout(ANCHOR_WITHIN, all).await {
+            Ok(all) => all.into_iter().collect(),
+            Err(_) => Err(TrailError::Unavailable("an anchor does not answer".into())),
+        };
+        self.0.status.send_modify(|status| {
+            status.anchor_error = kept.clone().err();
+            if kept.is_ok() {
+                status.anchored = checkpoint.count;
+            }
+        });
+        kept
+    }
+
+    /// Adds an anchor that need not be reachable when the trail opens.
+    pub fn add_anchor(&self, anchor: impl Anchor) {
+        self.0.reader.lock().anchors.push(Arc::new(anchor));
+    }
+
+    /// Returns the records that become durable from now on. A receiver can lag by 1,024 records.
+    pub fn follow(&self) -> broadcast::Receiver<Arc<Record>> {
+        self.0.followers.subscribe()
+    }
+
+    /// Returns a reader with this trail's key and anchors.
+    pub fn reader(&self) -> Reader {
+        self.0.reader.lock().clone()
+    }
+
+    /// Syncs, and verifies the whole trail.
+    pub async fn verify(&self) -> Result<Verified, TrailError> {
+        self.sync().await?;
+        self.reader().verify().await
+    }
+
+    /// Returns the progress of the writer.
+    pub fn status(&self) -> TrailStatus {
+        self.0.status.borrow().clone()
+    }
+
+    /// Removes the full segments that are older than `keep`, and records that.
+    pub async fn prune(&self, keep: Duration) -> Result<(), TrailError> {
+        let (storage, oldest) = (self.reader().storage, self.now().saturating_sub(keep));
+        for pair in segment::list(&*storage).await?.windows(2) {
+            if Duration::from_millis(last_time_ms(&*storage, pair[0]).await?) > oldest {
+                break;
+            }
+            self.append(Entry::new(PRUNE, &pair[1].to_string(), "done"))?;
+            self.sync().await?;
+            files::remove(&*storage, &segment::name(pair[0])).await?;
+            storage.sync_directory(&files::path("trail")).await?;
+        }
+        Ok(())
+    }
+
+    fn now(&self) -> Duration {
+        self.0.system.clock().now()
+    }
+
+    async fn run(self, writer: Writer, keep: Option<Duration>) {
+        let anchoring = async {
+            let mut status = self.0.status.subscribe();
+            while status.wait_for(|it| it.anchored < it.durable.count).await.is_ok() {
+                sleep(ANCHOR_EVERY).await;
+                // The status has the error.
+                let _ = self.anchor().await;
+            }
+        };
+        let pruning = async {
+            let Some(keep) = keep else { return std::future::pending().await };
+            loop {
+                if let Err(why) = self.prune(keep).await {
+                    tracing::warn!(target: "umbel::trail", %why, "old segments were not removed");
+                }
+                sleep(PRUNE_EVERY).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.0.system.stopped() => {}
+            () = self.write(writer) => {}
+            () = anchoring => {}
+            () = pruning => {}
+        }
+        let stopped = TrailError::NotAppended("the system has stopped");
+        self.0.status.send_modify(|status| status.write_error = Some(stopped));
+    }
+
+    async fn write(&self, mut writer: Writer) {
+        loop {
+            let waiting = self.0.queue.lock().waiting.len();
+            if waiting == 0 {
+                self.0.filled.notified().await;
+                continue;
+            } else if waiting < BATCH_MAX {
+                let _ = timeout(LINGER, self.0.urgent.notified()).await;
+            }
+            let (lines, records): (Vec<_>, Vec<_>) = {
+                let waiting = &mut self.0.queue.lock().waiting;
+                waiting.drain(..waiting.len().min(BATCH_MAX)).unzip()
+            };
+            while let Err(why) = writer.write(&lines).await {
+                self.0.status.send_modify(|status| status.write_error = Some(why));
+                sleep(RETRY_AFTER).await;
+            }
+            self.0.queue.lock().bytes -= lines.iter().map(String::len).sum::<usize>();
+            self.0
+                .status
+                .send_modify(|it| (it.durable, it.write_error) = (writer.checkpoint.clone(), None));
+            for record in records {
+                let _ = self.0.followers.send(Arc::new(record));
+            }
+        }
+    }
+}

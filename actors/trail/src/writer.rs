@@ -1,0 +1,126 @@
+//! The writer of segments.
+
+use std::sync::Arc;
+
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+use umbel_actors::storage::{OpenMode, Storage, StorageFile};
+
+use crate::checkpoint::Chain;
+use crate::segment::{self, Batches, HEADER};
+use crate::{Checkpoint, Reader, Record, TrailError, TrailOptions, digest, files};
+
+const KEY_PREFIX: &str = "umbel-trail-key 1 ";
+
+/// The end of a trail.
+pub(crate) struct Writer {
+    storage: Arc<dyn Storage>,
+    key: Ed25519KeyPair,
+    segment_bytes: u64,
+    segment: u64,
+    /// `None` after a failure, because a handle never syncs again then.
+    file: Option<Arc<dyn StorageFile>>,
+    end: u64,
+    chain: Chain,
+    pub(crate) checkpoint: Checkpoint,
+}
+
+impl Writer {
+    /// Finds the end of the trail, and removes a batch that a crash has torn.
+    pub(crate) async fn open(
+        storage: Arc<dyn Storage>,
+        options: &TrailOptions,
+    ) -> Result<(Self, Reader), TrailError> {
+        files::directory(&*storage, "trail").await?;
+        storage.sync_directory(&files::path("trail")).await?;
+        let last = segment::list(&*storage).await?.pop();
+        let key = load_key(&*storage, last).await?;
+        let origin = hex::encode(key.public_key());
+        if last.is_none() {
+            files::replace(&*storage, "trail/key.pub", &format!("{origin}\n")).await?;
+            begin_segment(&*storage, &Checkpoint::sign(&key, &Chain::default())).await?;
+        }
+        let segment = last.unwrap_or(0);
+        let bytes = segment::read(&*storage, segment).await?;
+        let mut batches = Batches::new(&bytes, segment)?;
+        let mut end = bytes.len() - batches.rest.len();
+        let mut last_batch = end;
+        while let Ok(Some(_)) = batches.advance() {
+            (last_batch, end) = (end, bytes.len() - batches.rest.len());
+        }
+        if !batches.is_torn() {
+            return Err(batches.damaged());
+        }
+        let Batches { checkpoint, chain, .. } = batches;
+        if checkpoint.origin != origin || !checkpoint.is_signed() {
+            return Err(TrailError::Forged { record: chain.count });
+        }
+        let reader = Reader { storage: storage.clone(), origin, anchors: options.anchors.clone() };
+        if let Some(ahead) = reader.anchored().await?.iter().find(|it| it.count > chain.count) {
+            return Err(TrailError::Missing { from: chain.count + 1, to: ahead.count });
+        }
+        let file = storage.open(&files::path(&segment::name(segment)), OpenMode::Existing).await?;
+        file.truncate(end as u64).await?;
+        // After a failed sync, the last batch may be only in the cache of the operating system.
+        file.write(last_batch as u64, bytes[last_batch..end].to_vec()).await?;
+        file.sync().await?;
+        let (file, end, segment_bytes) =
+            (Some(file), end as u64, options.segment_bytes.min(64 << 20));
+        Ok((Self { storage, key, segment_bytes, segment, file, end, chain, checkpoint }, reader))
+    }
+
+    /// Writes, signs and syncs a batch. After an error, the next call must have the same lines.
+    pub(crate) async fn write(&mut self, lines: &[String]) -> Result<(), TrailError> {
+        if self.end >= self.segment_bytes && self.chain.count > self.segment {
+            self.end = begin_segment(&*self.storage, &self.checkpoint).await?;
+            (self.segment, self.file) = (self.chain.count, None);
+        }
+        let file = match self.file.take() {
+            Some(file) => file,
+            None => {
+                self.storage
+                    .open(&files::path(&segment::name(self.segment)), OpenMode::Existing)
+                    .await?
+            }
+        };
+        let mut chain = self.chain;
+        lines.iter().for_each(|line| chain.add(line.as_bytes()));
+        let checkpoint = Checkpoint::sign(&self.key, &chain);
+        let text = lines.concat() + &checkpoint.line();
+        let end = self.end + text.len() as u64;
+        file.write(self.end, text.into()).await?;
+        file.sync().await?;
+        (self.file, self.end, self.chain, self.checkpoint) = (Some(file), end, chain, checkpoint);
+        Ok(())
+    }
+}
+
+async fn begin_segment(storage: &dyn Storage, at: &Checkpoint) -> Result<u64, TrailError> {
+    let text = HEADER.to_owned() + &at.line();
+    files::replace(storage, &segment::name(at.count), &text).await?;
+    Ok(text.len() as u64)
+}
+
+async fn load_key(
+    storage: &dyn Storage,
+    segment: Option<u64>,
+) -> Result<Ed25519KeyPair, TrailError> {
+    let mut text = files::read(storage, "trail/key").await?;
+    if text.is_none() && segment.is_none() {
+        let new = text.insert(format!("{KEY_PREFIX}{}\n", digest::random::<32>()));
+        files::replace(storage, "trail/key", new).await?;
+    }
+    text.and_then(|text| hex::decode(text.strip_prefix(KEY_PREFIX)?.trim()).ok())
+        .and_then(|seed| Ed25519KeyPair::from_seed_unchecked(&seed).ok())
+        .ok_or_else(|| {
+            TrailError::Unavailable("trail/key is missing or invalid; restore it".into())
+        })
+}
+
+/// Returns the time of the last record of a segment.
+pub(crate) async fn last_time_ms(storage: &dyn Storage, count: u64) -> Result<u64, TrailError> {
+    let bytes = segment::read(storage, count).await?;
+    let last = bytes
+        .rsplit(|byte| *byte == b'\n')
+        .find_map(|line| serde_json::from_slice::<Record>(line).ok());
+    last.map(|it| it.time_ms).ok_or(TrailError::Damaged { record: count + 1 })
+}

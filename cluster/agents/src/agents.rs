@@ -1,0 +1,201 @@
+//! The way to agents on any node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use thiserror::Error;
+use tokio::sync::SetOnce;
+use tokio::time::{Instant, sleep};
+use umbel_agents::trail::Trail;
+use umbel_agents::{
+    AgentError, Agents, AgentsBuilder, BoxFuture, Outcome, Prompt, Router, StartError, Status,
+    Verdict,
+};
+use umbel_cluster::Node;
+use umbel_derive::DebugAsDisplay;
+use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
+
+use crate::seat::{Mail, Order, POLL, Seat};
+
+/// Interval at which each node wakes the agents that have unfinished turns.
+const SWEEP_EVERY: Duration = Duration::from_secs(5);
+
+/// Time for which a repeatable request waits for an agent's next node.
+const RETRY_WITHIN: Duration = Duration::from_secs(60);
+
+/// The agents of a cluster. All nodes must define the same kinds, and share one store of sessions.
+#[derive(Clone)]
+pub struct ClusterAgents {
+    local: Agents,
+    seats: Arc<Seats>,
+}
+
+/// A reference to one agent, on whichever node it lives.
+#[derive(Clone)]
+pub struct ClusterAgent {
+    name: String,
+    seats: Arc<Seats>,
+}
+
+/// The reason why a node's agents or anchors were not started.
+#[derive(DebugAsDisplay, Error)]
+#[non_exhaustive]
+pub enum ClusterError {
+    /// The agents cannot start.
+    #[error(transparent)]
+    Agents(#[from] StartError),
+    /// The cluster has not accepted the agents' shards.
+    #[error(transparent)]
+    Ownership(#[from] OwnershipError),
+    /// The anchor cannot start.
+    #[error("cannot keep the checkpoints of other nodes: {0}")]
+    Anchor(String),
+}
+
+#[derive(Default)]
+struct Seats(SetOnce<Entities<Seat>>);
+
+impl ClusterAgents {
+    /// Starts this node's agents, in place of [`AgentsBuilder::start`].
+    pub async fn start(
+        node: &Node,
+        ownership: &Ownership,
+        builder: AgentsBuilder,
+    ) -> Result<Self, ClusterError> {
+        let seats = Arc::new(Seats::default());
+        let agents = Self { local: builder.router(seats.clone()).start().await?, seats };
+        let local = agents.local.clone();
+        let options =
+            EntityOptions::new().prepare(move |seat: &mut Seat| seat.agents = Some(local.clone()));
+        let _ = agents.seats.0.set(ownership.entities_with("umbel-agents", options).await?);
+        let (system, sweeper) = (node.system().clone(), agents.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = system.stopped() => {}
+                () = sweeper.sweep() => {}
+            }
+        });
+        Ok(agents)
+    }
+
+    /// Returns the agent of a kind for a key.
+    pub fn get(&self, kind: &str, key: &str) -> Result<ClusterAgent, AgentError> {
+        Ok(ClusterAgent {
+            name: self.local.get(kind, key)?.name().into(),
+            seats: self.seats.clone(),
+        })
+    }
+
+    /// Decides an approval of any node.
+    pub async fn decide(&self, id: &str, verdict: Verdict) -> Result<(), AgentError> {
+        // A delegate, `kind/key~first~second/token`, lives with the agent `first/key`.
+        let root = match Vec::from_iter(id.split(['/', '~']))[..] {
+            [kind, key, _] | [_, key, kind, _, ..] => self.get(kind, key)?,
+            _ => return Err(AgentError::NoSuchApproval),
+        };
+        self.seats.once(&root.name, &Order::Decide(id.into(), verdict)).await
+    }
+
+    /// Returns this node's audit trail.
+    pub fn trail(&self) -> &Trail {
+        self.local.trail()
+    }
+
+    /// Returns this node's runtime, for its health, approvals and policy.
+    ///
+    /// Do not talk to agents through it: that takes their sessions from their nodes, and interrupts their turns.
+    pub fn local(&self) -> &Agents {
+        &self.local
+    }
+
+    async fn sweep(&self) {
+        loop {
+            match self.local.unfinished().await {
+                Ok(agents) => {
+                    let woken = stream::iter(agents).for_each_concurrent(64, |it| async move {
+                        let _ = self.seats.once::<Status>(it.name(), &Order::Status).await;
+                    });
+                    woken.await;
+                }
+                Err(why) => {
+                    tracing::warn!(target: "umbel::agent", %why, "cannot list the unfinished turns")
+                }
+            }
+            sleep(SWEEP_EVERY).await;
+        }
+    }
+}
+
+impl ClusterAgent {
+    /// Sends a message, and waits for its outcome, also while the agent moves. A drop does not cancel the turn.
+    pub async fn ask(&self, prompt: impl Into<Prompt>) -> Result<Outcome, AgentError> {
+        let order = Order::Ask(prompt.into().identified());
+        loop {
+            if let Some(outcome) = self.seats.repeated(&self.name, &order).await? {
+                return Ok(outcome);
+            }
+        }
+    }
+
+    /// Sends a message, and returns when it is durable.
+    pub async fn send(&self, prompt: impl Into<Prompt>) -> Result<(), AgentError> {
+        self.seats.deliver(&self.name, prompt.into().identified()).await
+    }
+
+    /// Returns the state and the open approvals.
+    pub async fn status(&self) -> Result<Status, AgentError> {
+        self.seats.repeated(&self.name, &Order::Status).await
+    }
+
+    /// Ends the current turn.
+    pub async fn cancel(&self) -> Result<(), AgentError> {
+        self.seats.once(&self.name, &Order::Cancel).await
+    }
+
+    /// Removes the agent's data.
+    pub async fn forget(&self) -> Result<(), AgentError> {
+        self.seats.repeated(&self.name, &Order::Forget).await
+    }
+}
+
+impl Seats {
+    async fn once<T: DeserializeOwned>(&self, agent: &str, order: &Order) -> Result<T, AgentError> {
+        let asked = self
+            .0
+            .wait()
+            .await
+            .ask_within(2 * POLL, agent.into(), |reply| Mail(json!(order).to_string(), reply));
+        let answer = asked.await.map_err(|why| AgentError::Interrupted(why.to_string()))?;
+        serde_json::from_str(&answer).map_err(|why| AgentError::Interrupted(why.to_string()))?
+    }
+
+    async fn repeated<T: DeserializeOwned>(
+        &self,
+        agent: &str,
+        order: &Order,
+    ) -> Result<T, AgentError> {
+        let since = Instant::now();
+        loop {
+            match self.once(agent, order).await {
+                Err(AgentError::Interrupted(_) | AgentError::Stopped)
+                    if since.elapsed() < RETRY_WITHIN => {}
+                other => return other,
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+}
+
+impl Router for Seats {
+    fn deliver<'a>(
+        &'a self,
+        agent: &'a str,
+        prompt: Prompt,
+    ) -> BoxFuture<'a, Result<(), AgentError>> {
+        Box::pin(async move { self.repeated(agent, &Order::Send(prompt)).await })
+    }
+}

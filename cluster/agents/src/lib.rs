@@ -1,0 +1,11 @@
+//! Agents in a cluster.
+//!
+//! With [`ClusterAgents`], each agent lives on one node at a time, and another node continues its turn after a
+//! crash. With [`NodeAnchors`], nodes keep the checkpoints of each other's audit trails.
+
+mod agents;
+mod anchors;
+mod seat;
+
+pub use agents::{ClusterAgent, ClusterAgents, ClusterError};
+pub use anchors::NodeAnchors;

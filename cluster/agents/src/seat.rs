@@ -1,0 +1,77 @@
+//! The entity that ties an agent to the holder of its shard.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use umbel_actors::{Message, Reply};
+use umbel_agents::{AgentError, AgentRef, Agents, Prompt, Verdict};
+use umbel_ownership::{Entity, EntityContext};
+
+/// Maximum time for which one request waits for an outcome. The caller then asks again.
+pub(crate) const POLL: Duration = Duration::from_secs(5);
+
+/// An [`Order`] and its result in JSON, because the codec of links cannot carry a schema or arguments.
+#[derive(Message, Serialize, Deserialize)]
+#[message(remote, name = "umbel.AgentMail")]
+pub(crate) struct Mail(pub(crate) String, pub(crate) Reply<String>);
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Order {
+    Send(Prompt),
+    Ask(Prompt),
+    Decide(String, Verdict),
+    Status,
+    Cancel,
+    Forget,
+}
+
+#[derive(Default)]
+pub(crate) struct Seat {
+    pub(crate) agents: Option<Agents>,
+    agent: Option<AgentRef>,
+    orders: tokio::task::JoinSet<()>,
+}
+
+impl Entity for Seat {
+    type Key = String;
+    type Message = Mail;
+
+    fn handle(&mut self, Mail(order, reply): Mail, context: &mut EntityContext<'_, Self>) {
+        /// Maximum number of orders in progress for one agent.
+        const ORDERS_MAX: usize = 256;
+        let agents = self.agents.clone().expect("each seat is prepared");
+        let agent = agents.named(context.key());
+        self.agent = agent.clone().ok();
+        while self.orders.try_join_next().is_some() {}
+        if let waiting @ ORDERS_MAX.. = self.orders.len() {
+            return reply.send(json!(Err::<(), _>(AgentError::Busy { waiting })).to_string());
+        }
+        self.orders.spawn(async move {
+            let result = async { execute(&agents, &agent?, &order).await }.await;
+            reply.send(json!(result).to_string());
+        });
+    }
+}
+
+impl Drop for Seat {
+    fn drop(&mut self) {
+        self.orders.abort_all();
+        self.agent.iter().for_each(AgentRef::release);
+    }
+}
+
+async fn execute(agents: &Agents, agent: &AgentRef, order: &str) -> Result<Value, AgentError> {
+    match serde_json::from_str(order).map_err(|why| AgentError::Interrupted(why.to_string()))? {
+        Order::Ask(prompt) => {
+            let outcome = tokio::time::timeout(POLL, agent.ask(prompt)).await;
+            return Ok(json!(outcome.ok().transpose()?));
+        }
+        Order::Status => return Ok(json!(agent.status().await?)),
+        Order::Send(prompt) => agent.begin(prompt).await?.detach(),
+        Order::Decide(id, verdict) => agents.decide(&id, verdict).await?,
+        Order::Cancel => agent.cancel().await?,
+        Order::Forget => agent.forget().await?,
+    }
+    Ok(Value::Null)
+}

@@ -1,0 +1,220 @@
+//! Notes and sessions, on SQLite and on PostgreSQL.
+
+use std::time::Duration;
+
+use umbel_agents::*;
+use umbel_database::Database;
+use umbel_database::sqlx::{AssertSqlSafe, Executor};
+use umbel_memory::{DatabaseSessions, Memory};
+
+use crate::support::*;
+
+/// An embedder with this number of dimensions, which knows that a pot is a kettle.
+struct Kitchen(usize);
+
+impl Embedder for Kitchen {
+    fn name(&self) -> &str {
+        "kitchen"
+    }
+
+    fn embed<'a>(
+        &'a self,
+        texts: &'a [String],
+    ) -> BoxFuture<'a, Result<Vec<Vec<f32>>, ModelError>> {
+        let embed = |it: &String| {
+            vec![if it.contains("pot") || it.contains("kettle") { 1.0 } else { -1.0 }; self.0]
+        };
+        Box::pin(async move { Ok(texts.iter().map(embed).collect()) })
+    }
+}
+
+async fn sessions_conform(store: &impl SessionStore) {
+    let (mut log, records) = store.open("desk/é").await.unwrap();
+    assert!(records.is_empty() && store.busy().await.unwrap().is_empty());
+    log.append(vec!["a".into(), "b".into()]).await.unwrap();
+    log.rest().await.unwrap();
+    assert!(store.busy().await.unwrap().is_empty());
+    log.append(vec!["c".into()]).await.unwrap();
+    assert_eq!(store.busy().await.unwrap(), ["desk/é"]);
+    let (mut log, records) = store.open("desk/é").await.unwrap();
+    assert_eq!(records, ["a", "b", "c"]);
+    log.replace("d".into()).await.unwrap();
+    log.append(vec!["e".into()]).await.unwrap();
+    assert_eq!(store.open("desk/é").await.unwrap().1, ["d", "e"]);
+    for _ in 0..2 {
+        store.remove("desk/é").await.unwrap();
+        assert!(
+            store.open("desk/é").await.unwrap().1.is_empty()
+                && store.busy().await.unwrap().is_empty()
+        );
+    }
+}
+
+async fn database_conforms(database: &Database) {
+    let store = DatabaseSessions::open(database).await.unwrap();
+    sessions_conform(&store).await;
+    for _ in 0..2 {
+        let (mut former, mut latest) =
+            (store.open("a/b").await.unwrap().0, store.open("a/b").await.unwrap().0);
+        latest.append(vec!["new".into()]).await.unwrap();
+        assert_eq!(former.append(vec!["old".into()]).await, Err(StoreError::Fenced));
+    }
+
+    let words = Memory::open(database).await.unwrap().notes_max(6);
+    let (both, spaces) = (words.clone().embedder(Kitchen(70)), ["shop".to_owned()]);
+    let best = async |memory: &Memory, question| {
+        memory
+            .recall(&spaces, question)
+            .await
+            .unwrap()
+            .notes
+            .first()
+            .map(|it| it.id.clone())
+            .unwrap_or_default()
+    };
+    let notes = ["green\0 leaves", "a copper kettle", "cups", "spoons", "trays"]
+        .map(|it| Note::new("shop", &it[..4], it));
+    words.add(&notes).await.unwrap();
+    words.add(&[Note::new("other", "hidden", "a pot")]).await.unwrap();
+    assert_eq!(
+        [
+            best(&words, "Which \"cup\" OR (NOT*:'?").await,
+            best(&both, "pot").await,
+            best(&words, "?").await
+        ],
+        ["cups", "", ""]
+    );
+    assert_eq!([both.reembed().await, both.reembed().await], [Ok(6), Ok(0)]);
+    assert_eq!(best(&both, "pot").await, "a co");
+    // Another node replaces the kettle.
+    words
+        .clone()
+        .embedder(Kitchen(70))
+        .add(&[Note::new("shop", "a co", "sold"), Note::new("shop", "new", "a kettle")])
+        .await
+        .unwrap();
+    assert_eq!(best(&both, "pot").await, "new");
+    has(words.add(&[Note::new("shop", "seventh", "")]).await.unwrap_err(), "limited to 6");
+    has(words.clone().embedder(Kitchen(3)).add(&notes).await.unwrap_err(), "70 dimensions");
+    let degraded = words.clone().embedder(Kitchen(0)).recall(&spaces, "cups").await.unwrap();
+    assert_eq!((degraded.notes.len(), degraded.warnings.len()), (1, 1));
+    words.remove_older(Duration::ZERO).await.unwrap();
+    assert_eq!(best(&both, "kettle").await, "");
+}
+
+#[tokio::test]
+async fn files_and_sqlite_pass_the_suite() {
+    let place = Place::new().await;
+    sessions_conform(&FileSessions::new(place.storage.clone()).await.unwrap()).await;
+    database_conforms(&place.database().await).await;
+}
+
+#[tokio::test]
+async fn postgresql_passes_the_suite() {
+    let Some(url) = needed("TEST_POSTGRES_URL") else { return };
+    let (admin, name) =
+        (Database::open(&url).await.unwrap(), format!("umbel_agents_{}", std::process::id()));
+    admin.pool().execute(AssertSqlSafe(format!("CREATE DATABASE {name}"))).await.unwrap();
+    let mut url = reqwest::Url::parse(&url).unwrap();
+    url.set_path(&name);
+    database_conforms(&Database::open(url.as_str()).await.unwrap()).await;
+    admin
+        .pool()
+        .execute(AssertSqlSafe(format!("DROP DATABASE {name} WITH (FORCE)")))
+        .await
+        .unwrap();
+}
+
+#[tokio::test]
+async fn r13_after_forget_no_word_of_a_person_is_on_disk_and_the_trail_verifies() {
+    for in_database in [false, true] {
+        let place = Place::new().await;
+        let database = place.database().await;
+        let mut builder = place
+            .builder(obedient())
+            .memory(Memory::open(&database).await.unwrap())
+            .agent(Agent::new("clerk"));
+        if in_database {
+            builder = builder.sessions(DatabaseSessions::open(&database).await.unwrap());
+        }
+        let (agents, _) =
+            start(builder, desk().remembers(OWN_SPACE).recalls(OWN_SPACE).delegates_to("clerk"))
+                .await;
+        let person = agents.get("desk", "zqxkey").unwrap();
+        for prompt in [
+            r#"remember_own {"text": "zqxword"}"#,
+            r#"ask_clerk {"task": "zqxword"}"#,
+            "zqxword {}",
+        ] {
+            say(&person, Prompt::new(prompt).by("zqxname")).await;
+        }
+        let is_on_disk = || {
+            ["zqxword", "zqxkey", "zqxname"]
+                .map(|it| String::from_utf8_lossy(&contents(place.folder.path())).contains(it))
+        };
+        assert!(is_on_disk()[0]);
+        person.forget().await.unwrap();
+        assert_eq!(is_on_disk(), [false; 3]);
+        assert!(agents.trail().verify().await.unwrap().records > 10);
+        assert!(person.messages().await.unwrap().is_empty());
+    }
+}
+
+#[tokio::test]
+async fn an_agent_recalls_only_its_own_and_its_allowed_spaces_and_takes_on_their_labels() {
+    let place = Place::new().await;
+    let memory = Memory::open(&place.database().await).await.unwrap();
+    memory
+        .add(&[
+            Note { labels: [PRIVATE.into()].into(), ..Note::new("open", "list", "tea") },
+            Note::new("closed", "vault", "tea"),
+        ])
+        .await
+        .unwrap();
+    let builder = place
+        .builder(obedient())
+        .memory(memory)
+        .policy(lenient().deny_named(Action::Recall, "closed"));
+    let (agents, ada) = start(
+        builder,
+        desk().remembers(OWN_SPACE).recalls(OWN_SPACE).recalls("open").recalls("closed"),
+    )
+    .await;
+    say(&ada, r#"remember_own {"text": "likes tea"}"#).await;
+    assert_eq!(ada.ask("tea").await.unwrap().sources, ["list", "a note of desk"]);
+    let other = agents.get("desk", "bob").unwrap().ask("tea").await.unwrap();
+    assert!(other.sources == ["list"] && other.labels.contains(PRIVATE));
+    has(&other.warnings[0], "closed was not searched");
+}
+
+#[tokio::test]
+async fn a_long_conversation_is_summarised_by_the_model_or_else_by_excerpts() {
+    for (summariser, summary) in
+        [(Script::new().says("all about tea"), "all about tea"), (Script::new(), "user: tea")]
+    {
+        let (place, about) =
+            (Place::new().await, About { window_tokens: 1000, ..About::default() });
+        let model = Script::new()
+            .when("user:", summariser)
+            .then(|it| Ok(Answer::text(it.bytes().to_string())))
+            .limits(about);
+        let (_, ada) = start(place.builder(model), desk()).await;
+        for _ in 0..30 {
+            assert!(say(&ada, "tea ".repeat(100)).await.parse::<usize>().unwrap() < 4000);
+        }
+        has(ada.messages().await.unwrap()[0].text(), summary);
+    }
+}
+
+#[test]
+fn r18_the_vector_search_has_no_foreign_code_and_one_unsafe_block() {
+    let folder =
+        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../actors/agents/memory");
+    let [all, search] =
+        ["src", "src/vectors.rs"].map(|it| String::from_utf8(contents(&folder.join(it))).unwrap());
+    assert_eq!([&all, &search].map(|it| it.matches("unsafe ").count()), [1, 1]);
+    assert!(
+        search.lines().filter(|it| it.starts_with("use ")).all(|it| it.starts_with("use std::"))
+    );
+    assert!(!all.contains("extern ") && !folder.join("build.rs").exists());
+}

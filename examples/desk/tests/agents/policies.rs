@@ -1,0 +1,151 @@
+//! The gate, with rules and with Cedar.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use umbel_agents::*;
+use umbel_cedar::Cedar;
+
+use crate::support::*;
+
+const SMALL: &str = r#"pay {"cents": 1}"#;
+const LARGE: &str = r#"pay {"amount": 4000}"#;
+
+#[tokio::test]
+async fn r15_no_file_an_empty_or_broken_one_a_panic_and_an_unknown_agent_deny_with_five_reasons() {
+    let mut place = Place::new().await;
+    std::fs::write(place.path("empty"), "").unwrap();
+    std::fs::write(place.path("broken"), "[[rule]]\neffect = 'alow'").unwrap();
+    let cases = [
+        (Rules::from_file(place.path("missing")), "No such file"),
+        (Rules::from_file(place.path("empty")), "is empty"),
+        (Rules::from_file(place.path("broken")), "line 2"),
+        (Ok(lenient().deny_if(|_: &Pay| panic!("a test"))), "has panicked"),
+        (Ok(Rules::new().for_agent("other").allow::<Pay>()), "no rule for the agent kind `desk`"),
+    ];
+    for (policy, reason) in cases {
+        has(
+            say(&start(place.builder(obedient()).policy(policy), desk()).await.1, SMALL).await,
+            reason,
+        );
+        place.restart().await;
+    }
+    let without = Agents::builder(&place.system, &place.services)
+        .storage(place.storage.clone())
+        .model(obedient());
+    has(say(&start(without, desk()).await.1, SMALL).await, "no policy is set");
+    assert!(place.paid().is_empty());
+}
+
+#[tokio::test]
+async fn r19_policies_are_parsed_when_they_are_loaded_and_never_for_a_decision() {
+    let place = Place::new().await;
+    let write = |text| std::fs::write(place.path("shop.cedar"), text).unwrap();
+    write("permit (principal, action, resource);");
+    let (agents, ada) =
+        start(place.builder(obedient()).policy(Cedar::from_dir(place.path(""))), desk()).await;
+    write("broken");
+    assert_eq!(say(&ada, SMALL).await, "paid 1");
+    has(agents.reload_policy(Cedar::from_dir(place.path(""))).unwrap_err(), "shop.cedar");
+    has(&place.system.views()[0].1.troubles()[0].evidence, "shop.cedar");
+    assert_eq!(say(&ada, SMALL).await, "paid 1");
+    write(
+        "permit (principal, action, resource); forbid (principal, action, resource) when { context.arguments.cents > 9 };",
+    );
+    agents.reload_policy(Cedar::from_dir(place.path(""))).unwrap();
+    has(say(&ada, LARGE).await, "forbids it");
+    assert!(!agents.health().problems.contains_key("policy"));
+}
+
+#[tokio::test]
+async fn an_approval_is_for_one_call_one_policy_and_one_role() {
+    let place = Place::new().await;
+    let (agents, ada) = start(place.builder(obedient()), desk()).await;
+    let mut turn = ada.begin(LARGE).await.unwrap();
+    let first = approval(&mut turn).await;
+    assert_eq!(
+        (&first.arguments, ada.status().await.unwrap().state),
+        (&json!({ "cents": 4000 }), State::Suspended)
+    );
+    agents
+        .reload_policy(Ok(lenient().require(Action::Call, "p*", Condition::approval(Some("boss")))))
+        .unwrap();
+    first.grant("eve").await.unwrap();
+    let (second, boss) = (approval(&mut turn).await, Approver::from("eve").role("boss"));
+    assert_eq!(first.grant(boss.clone()).await, Err(AgentError::NoSuchApproval));
+    has(second.grant("eve").await.unwrap_err(), "needs the role");
+    assert!(place.paid().is_empty());
+    second.grant(boss.clone()).await.unwrap();
+    assert_eq!(turn.outcome().await.unwrap().text, "paid 4000");
+
+    let mut turn = ada.begin(LARGE).await.unwrap();
+    approval(&mut turn).await.refuse(boss).await.unwrap();
+    has(turn.outcome().await.unwrap().text, "has refused");
+    let brief = Condition::Approval { role: None, within: Duration::from_millis(20) };
+    agents.reload_policy(Ok(lenient().require(Action::Call, "pay", brief))).unwrap();
+    has(say(&ada, LARGE).await, "decided in time");
+    assert_eq!(place.paid(), [4000]);
+}
+
+#[tokio::test]
+async fn after_private_and_untrusted_data_a_sending_tool_needs_approval() {
+    let place = Place::new().await;
+    let (_, ada) =
+        start(place.builder(obedient()), desk().label("echo", UNTRUSTED).sending("pay")).await;
+    assert_eq!(say(&ada, Prompt::new(SMALL).label(PRIVATE)).await, "paid 1");
+    say(&ada, r#"echo {"text": "a web page", "times": 1}"#).await;
+    has(&approval(&mut ada.begin(SMALL).await.unwrap()).await.reason, "private and untrusted");
+}
+
+#[tokio::test]
+async fn conditions_from_toml_limit_redact_record_and_demand_a_sandbox() {
+    let rules = r#"rule = [
+        { effect = "allow", resource = "*" },
+        { effect = "require", resource = "pay", conditions = [{ sandboxed = 1 }] },
+        { effect = "require", resource = "echo", conditions = ["record_in_full", { redact = ["iban"] }] },
+        { effect = "require", resource = "e*h*", conditions = [{ at_most = { calls = 2, per = "1h" } }] },
+        { effect = "deny", resource = "*", label = "health" },
+    ]"#;
+    let place = Place::new().await;
+    let (_, ada) =
+        start(place.builder(obedient()).policy(Rules::from_toml(rules).unwrap()), desk()).await;
+    let read = async |text| say(&ada, format!("echo {}", json!(echo(text, 1)))).await;
+    assert_eq!(read(r#"[{"iban": 1, "town": 2}]"#).await, r#"[{"town":2}]"#);
+    has(read("plain words").await, "withheld");
+    has(String::from_utf8_lossy(&contents(&place.path("trail"))), "plain words");
+    has(read("1").await, "at most 2");
+    has(say(&ada, SMALL).await, "sandbox of tier 1");
+    has(say(&ada, Prompt::new(SMALL).label("health")).await, "rule 5 denies");
+}
+
+#[test]
+fn cedar_applies_the_conditions_of_all_permits_and_denies_on_an_error() {
+    let text = r#"permit (principal == Agent::"desk", action == Action::"call", resource);
+        @approval("boss") permit (principal, action, resource == Tool::"pay") when { context.arguments.cents > 9 };
+        forbid (principal, action, resource == Tool::"tip") when { context.arguments.rate.greaterThan(decimal("0.5")) };"#;
+    let (cedar, labels) = (Cedar::from_text(text).unwrap(), &Labels::new());
+    let decide = |resource, arguments: Value| {
+        cedar.decide(&PolicyRequest {
+            kind: "desk",
+            key: "ada",
+            action: Action::Call,
+            resource,
+            arguments: &arguments,
+            remaining: Budget::default(),
+            labels,
+        })
+    };
+    assert_eq!(decide("pay", json!({ "cents": 9, "note": null })), Ok(Decision::Allow));
+    assert_eq!(
+        decide("pay", json!({ "cents": 10 })),
+        Ok(Decision::AllowWith(vec![Condition::approval(Some("boss"))]))
+    );
+    has(decide("pay", json!({ "cents": "10" })).unwrap_err(), "cannot be evaluated");
+    assert_eq!(decide("tip", json!({ "rate": 0.25 })), Ok(Decision::Allow));
+    assert!(matches!(decide("tip", json!({ "rate": 0.75 })), Ok(Decision::Deny { .. })));
+    has(decide("tip", json!({ "rate": 0.50001 })).unwrap_err(), "`rate`");
+    for (right, wrong) in [("@approval", "@aproval"), ("\"call\"", "\"cal\""), ("Tool::", "Tol::")]
+    {
+        has(Cedar::from_text(&text.replace(right, wrong)).err().unwrap(), wrong);
+    }
+}

@@ -1,0 +1,135 @@
+//! The audit trail under tampering, and its reports.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use umbel_agents::Prompt;
+use umbel_trail::*;
+
+use crate::support::*;
+
+async fn open(place: &Place, segment_bytes: u64) -> Result<Trail, TrailError> {
+    let options = TrailOptions {
+        anchors: vec![Arc::new(FolderAnchor(place.storage.clone()))],
+        segment_bytes,
+        keep: None,
+    };
+    Trail::open(&place.system, place.storage.clone(), options).await
+}
+
+async fn write(trail: &Trail, records: usize) {
+    (0..records).for_each(|_| _ = trail.append(Entry::new("call", "pay", "allowed")).unwrap());
+    trail.sync().await.unwrap();
+}
+
+/// Returns a stopped and anchored trail of two batches, with its file and that file's text.
+async fn written(records: usize) -> (Place, Reader, PathBuf, String) {
+    let mut place = Place::new().await;
+    let (trail, file) =
+        (open(&place, u64::MAX).await.unwrap(), place.path(&format!("trail/{:020}.log", 0)));
+    write(&trail, records / 2).await;
+    write(&trail, records / 2).await;
+    trail.anchor().await.unwrap();
+    place.restart().await;
+    (place, trail.reader(), file.clone(), std::fs::read_to_string(file).unwrap())
+}
+
+#[tokio::test]
+async fn a_flipped_bit_in_any_byte_and_each_deleted_or_swapped_record_is_found() {
+    let (_place, reader, file, text) = written(size("TEST_RECORDS", 4)).await;
+    let is_found =
+        async |bytes: &[u8]| std::fs::write(&file, bytes).is_ok() && reader.verify().await.is_err();
+    assert!(!is_found(text.as_bytes()).await);
+    // A stride of 1 flips every bit.
+    for bit in (0..8 * text.len()).step_by(size("TEST_STRIDE", 7)) {
+        let mut bytes = text.clone().into_bytes();
+        bytes[bit / 8] ^= 1 << (bit % 8);
+        assert!(is_found(&bytes).await, "bit {bit}");
+    }
+    let lines: Vec<_> = text.split_inclusive('\n').collect();
+    for at in (0..lines.len())
+        .filter(|at| lines[*at].starts_with("{\"number"))
+        .step_by(1 + lines.len() / 50)
+    {
+        let mut changed = lines.clone();
+        changed.swap(at, at + 1);
+        assert!(is_found(changed.concat().as_bytes()).await, "swap {at}");
+        changed.remove(at + 1);
+        assert!(is_found(changed.concat().as_bytes()).await, "deletion {at}");
+    }
+}
+
+#[tokio::test]
+async fn r12_each_cut_of_an_anchored_record_is_found_and_the_others_are_named() {
+    let (mut place, reader, file, text) = written(20).await;
+    for (cut, _) in text.match_indices("{\"number") {
+        std::fs::write(&file, &text[..cut]).unwrap();
+        assert!(matches!(reader.verify().await, Err(TrailError::Missing { to: 20, .. })));
+        assert!(matches!(open(&place, u64::MAX).await, Err(TrailError::Missing { to: 20, .. })));
+    }
+    std::fs::write(&file, text + "{\"number\":21,\"ti").unwrap();
+    write(
+        &Trail::open(&place.system, place.storage.clone(), TrailOptions::default()).await.unwrap(),
+        3,
+    )
+    .await;
+    place.restart().await;
+    assert_eq!(
+        reader.verify().await.unwrap().to_string(),
+        "records 1 to 23 are whole; records from 21 on are not anchored"
+    );
+    assert_eq!(
+        Reader::new(place.storage.clone(), &"00".repeat(32)).verify().await,
+        Err(TrailError::Forged { record: 0 })
+    );
+}
+
+#[tokio::test]
+async fn a_segment_may_be_missing_only_if_the_writer_has_pruned_it() {
+    let place = Place::new().await;
+    let trail = open(&place, 1).await.unwrap();
+    let mut follower = trail.follow();
+    for _ in 0..3 {
+        write(&trail, 2).await;
+    }
+    assert_eq!(follower.recv().await.unwrap().number, 1);
+    for count in [0, 2] {
+        let file = place.path(&format!("trail/{count:020}.log"));
+        std::fs::rename(&file, place.path("aside")).unwrap();
+        assert_eq!(
+            trail.verify().await,
+            Err(TrailError::Missing { from: count + 1, to: count + 2 })
+        );
+        std::fs::rename(place.path("aside"), file).unwrap();
+    }
+    for (keep, pruned) in [(60 * MINUTE, 0), (Duration::ZERO, 4)] {
+        trail.prune(keep).await.unwrap();
+        assert_eq!(trail.verify().await.unwrap().pruned, pruned);
+    }
+}
+
+#[tokio::test]
+async fn reports_show_an_approval_by_the_requester_and_a_read_of_health_data() {
+    let place = Place::new().await;
+    let (agents, ada) = start(place.builder(obedient()), desk().label("pay", "health")).await;
+    for approver in ["eve", "bob"] {
+        let mut turn = ada.begin(Prompt::new(r#"pay {"cents": 4000}"#).by("eve")).await.unwrap();
+        approval(&mut turn).await.grant(approver).await.unwrap();
+        turn.outcome().await.unwrap();
+    }
+    ada.forget().await.unwrap();
+    let run = async |name| {
+        Report::named(name)
+            .unwrap()
+            .run(&agents.trail().reader(), &Query::default())
+            .await
+            .unwrap()
+            .to_string()
+    };
+    has(run("sox").await, "Approvals by the requester: 1\n\n* `desk pay eve`: 1");
+    has(run("hipaa").await, "Reads of health data: 2");
+    has(run("gdpr").await, "Forgotten agents: 1");
+    assert_eq!(run("sox").await, run("sox").await);
+    has(Report::from_toml("title = 'x'\nchecks.a.acton = 'call'").unwrap_err(), "acton");
+}
