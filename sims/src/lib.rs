@@ -52,6 +52,8 @@ mod chance;
 #[cfg(all(unix, feature = "command"))]
 pub mod chaos;
 pub mod decisions;
+#[cfg(feature = "command")]
+mod desks;
 mod disk;
 mod fault;
 mod host;

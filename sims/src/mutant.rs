@@ -95,6 +95,16 @@ pub enum Mutant {
     VoterForgets,
     /// A voter returns with its old id and an empty log.
     ReturningVoter,
+    /// An agent treats every tool as idempotent.
+    PaysAgain,
+    /// A tool runs without its approval.
+    OpenGate,
+    /// An agent is charged for half of its tokens.
+    Spendthrift,
+    /// The model gets no result for a call that a crash interrupted.
+    LostResult,
+    /// A restarted node does not find its unfinished turns.
+    Oversleeps,
 }
 
 impl Mutant {
@@ -170,6 +180,10 @@ impl Mutant {
     pub const OF_SHARDING: [Self; 4] =
         [Self::Reorders, Self::LosesStates, Self::NoMarkers, Self::PingPong];
 
+    /// The mutants of the application of agents.
+    pub const OF_AGENTS: [Self; 5] =
+        [Self::PaysAgain, Self::OpenGate, Self::Spendthrift, Self::LostResult, Self::Oversleeps];
+
     /// Returns the name of the invariant that must catch this mutant.
     #[must_use]
     pub fn caught_by(self) -> &'static str {
@@ -203,6 +217,11 @@ impl Mutant {
             Self::Tireless => "policy",
             Self::ShuffledVariants => "understood",
             Self::VoterForgets | Self::ReturningVoter => "raft",
+            Self::PaysAgain => "steps-once",
+            Self::OpenGate => "permits",
+            Self::Spendthrift => "budget-kept",
+            Self::LostResult => "calls-paired",
+            Self::Oversleeps => "turns-end",
         }
     }
 }

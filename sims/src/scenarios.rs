@@ -17,7 +17,7 @@ use crate::outcome::Outcome;
 use crate::twice;
 use crate::world::World;
 #[cfg(feature = "command")]
-use crate::{leases, owners};
+use crate::{desks, leases, owners};
 
 /// A scenario, which is run with many seeds.
 #[derive(Clone, Copy, Debug)]
@@ -103,6 +103,12 @@ pub fn scenarios() -> Vec<Scenario> {
             name: leases::NAME,
             about: "the state machines of ownership alone: pauses, drifting clocks, deposed leaders",
             kind: Kind::Leases(None),
+        },
+        #[cfg(feature = "command")]
+        Scenario {
+            name: desks::NAME,
+            about: "agents that pay, wait for approval, delegate and loop; four crashes or disk faults",
+            kind: Kind::of(desks::world, &Mutant::OF_AGENTS),
         },
     ]
 }

@@ -69,6 +69,12 @@ fn every_mutant_of_services_and_modules_is_caught_by_its_invariant() {
 
 #[cfg(feature = "command")]
 #[test]
+fn every_mutant_of_agents_is_caught_by_its_invariant() {
+    all_are_caught("agents", &umbel_sims::Mutant::OF_AGENTS);
+}
+
+#[cfg(feature = "command")]
+#[test]
 fn every_mutant_of_owned_actors_is_caught_by_its_invariant() {
     all_are_caught("ownership", &umbel_sims::Mutant::OF_OWNERSHIP);
     all_are_caught("sharding", &umbel_sims::Mutant::OF_SHARDING);

@@ -1,0 +1,152 @@
+//! The scenario `agents`: agents pay, wait for approvals, delegate and loop, while their process and disk fail.
+
+mod books;
+mod parts;
+
+use std::error::Error;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use umbel_agents::{
+    Action, Agent, Agents, Budget, Condition, FileSessions, Prompt, Rules, Verdict,
+};
+use umbel_cluster::{Node, StartError};
+use umbel_services::ServiceManager;
+
+use self::books::Books;
+use self::parts::{Brain, Store, Till};
+use crate::chance::Chance;
+use crate::fault::{Fault, Faults, Planned};
+use crate::host::Host;
+use crate::mutant::Mutant;
+use crate::world::World;
+
+pub(crate) const NAME: &str = "agents";
+
+/// The customers and their prompts. Each prompt is its own id.
+const PROMPTS: [(&str, &str); 5] =
+    [("ada", "pay-1"), ("bob", "delegate"), ("cy", "loop"), ("ada", "refund"), ("bob", "pay-2")];
+
+const TOKENS: u64 = 8 * parts::TOKENS_PER_CALL;
+const FAULTS_MS: usize = 1_000;
+const STEP_MS: u64 = 25;
+const PAUSE: Duration = Duration::from_millis(150);
+
+/// Time within which all turns must end.
+const LASTS: Duration = Duration::from_secs(5);
+
+pub(crate) fn world(seed: u64) -> World {
+    let mut chance = Chance::new(seed);
+    let mut fault = |round: usize| {
+        let (node, ms) = (0, 1 + chance.below(80) as u64);
+        let fault = match chance.below(8) {
+            // On a slow disk, crashes fall between a write and its sync.
+            _ if round == 0 => {
+                return Planned {
+                    at_ms: 0,
+                    fault: Fault::DiskSlow { node, extra_ms: 1, ms: FAULTS_MS as u64 },
+                };
+            }
+            0..2 => Fault::Kill { node, down_ms: ms },
+            2..5 => Fault::PowerLoss { node, down_ms: ms },
+            5 => Fault::Leave { node, down_ms: ms },
+            6 => Fault::DiskFull { node, ms },
+            _ => Fault::DiskFails {
+                node,
+                writes: chance.below(3) as u32,
+                syncs: chance.below(3) as u32,
+                ms,
+            },
+        };
+        Planned { at_ms: chance.below(FAULTS_MS) as u64, fault }
+    };
+    let faults = Faults::Planned((0..5).map(&mut fault).collect());
+    let mut world =
+        World::new(seed).named(NAME).nodes(1, start).faults(faults).lasts(LASTS).finally(
+            "turns-end",
+            |snapshot| {
+                let is_closed = snapshot.oracle::<Books>().lock().is_closed;
+                is_closed.then_some(()).ok_or("an accepted turn has not ended".into())
+            },
+        );
+    world.step = Duration::from_millis(STEP_MS);
+    books::INVARIANTS.into_iter().fold(world, |world, name| {
+        world.invariant(name, move |snapshot| snapshot.oracle::<Books>().lock().holds(name))
+    })
+}
+
+async fn start(host: Host) -> Result<Node, StartError> {
+    let node = host.node().start().await?;
+    let services = ServiceManager::new(node.system());
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = services.system().stopped() => {}
+            () = work(&host, &services) => {}
+        }
+    });
+    Ok(node)
+}
+
+async fn open(
+    host: &Host,
+    services: &ServiceManager,
+) -> Result<Agents, Box<dyn Error + Send + Sync>> {
+    let mut rules = Rules::new()
+        .allow_named(Action::Call, "*")
+        .allow_named(Action::Delegate, "clerk")
+        .deny_named(Action::Call, "steal");
+    if host.mutant() != Some(Mutant::OpenGate) {
+        rules = rules.require(Action::Call, "refund", Condition::approval(None));
+    }
+    let desk = Agent::new("desk")
+        .tools("*")
+        .delegates_to("clerk")
+        .budget(Budget { tokens: TOKENS, ..Budget::default() });
+    let store = Store(host.mutant(), FileSessions::new(host.storage()).await?);
+    let builder = Agents::builder(services.system(), services)
+        .storage(host.storage())
+        .sessions(store)
+        .policy(rules);
+    Ok(builder
+        .model(Brain(host.clone()))
+        .tools(Till::new(host))
+        .agent(desk)
+        .agent(Agent::new("clerk").tools("*"))
+        .start()
+        .await?)
+}
+
+/// Sends each prompt until it is accepted, and after that only grants approvals.
+async fn work(host: &Host, services: &ServiceManager) {
+    let books = host.oracle::<Books>();
+    // Faults come between the world's steps. This shifts the agents against them.
+    sleep(Duration::from_millis(host.seed() % STEP_MS)).await;
+    let agents = loop {
+        match open(host, services).await {
+            Ok(agents) => break agents,
+            Err(why) => host.note(why),
+        }
+        sleep(PAUSE).await;
+    };
+    loop {
+        for (key, text) in PROMPTS {
+            let agent = agents.get("desk", key).expect("the kind exists");
+            if !books.lock().accepted.contains(text)
+                && agent.begin(Prompt::new(text).id(text)).await.is_ok()
+            {
+                books.lock().accepted.insert(text);
+            }
+        }
+        for approval in agents.approvals() {
+            books.lock().is_approved = true;
+            let _ = agents.decide(&approval.id, Verdict::Grant("eve".into())).await;
+        }
+        if books.lock().accepted.len() == PROMPTS.len()
+            && books::close(host, &agents).await.is_some()
+        {
+            return;
+        }
+        sleep(PAUSE).await;
+    }
+}
