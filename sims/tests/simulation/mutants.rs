@@ -1,6 +1,7 @@
 //! Each planted bug must be caught by the invariant that exists for it.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use umbel_sims::decisions::{Decisions, Mutant};
 use umbel_sims::{Options, Scenario};
@@ -8,8 +9,12 @@ use umbel_sims::{Options, Scenario};
 /// Number of seeds within which each mutant of the decisions must be caught.
 const SEEDS: u64 = 100;
 
-/// Number of seeds within which each mutant of whole nodes must be caught.
-const WORLD_SEEDS: u64 = 30;
+/// The seeds within which each mutant of whole nodes must be caught.
+const WORLD_SEEDS: Range<u64> = 0..30;
+
+/// The same for the scenario `ownership`. Only one seed in 45 delays a message for long enough to catch
+/// `ForgetfulFence`. The search begins at such a seed, because each takes a second.
+const OWNERSHIP_SEEDS: Range<u64> = 30..500;
 
 /// Returns the first seed in which this invariant catches a mutant. Others may catch it earlier.
 fn found(mutant: Mutant, invariant: &str) -> Option<u64> {
@@ -39,9 +44,10 @@ fn every_mutant_is_caught_by_its_invariant() {
 
 /// Returns the first seed in which a mutant of whole nodes is caught by its invariant.
 fn caught(scenario: &str, mutant: umbel_sims::Mutant) -> Option<u64> {
+    let mut seeds = if scenario == "ownership" { OWNERSHIP_SEEDS } else { WORLD_SEEDS };
     let scenario = Scenario::named(scenario).expect("it is in the list");
     let scenario = scenario.mutant(&format!("{mutant:?}")).expect("it has it");
-    (0..WORLD_SEEDS).find(|seed| {
+    seeds.find(|seed| {
         let outcome = scenario.run_once(*seed, &Options::default());
         outcome.violations.iter().any(|one| one.invariant == mutant.caught_by())
     })
@@ -51,7 +57,7 @@ fn all_are_caught(scenario: &str, mutants: &[umbel_sims::Mutant]) {
     for mutant in mutants {
         let (name, seed) = (mutant.caught_by(), caught(scenario, *mutant));
         let seed = seed.unwrap_or_else(|| panic!("{mutant:?} is never caught by {name}"));
-        println!("{mutant:?}: {name}, after {} seeds of {scenario}", seed + 1);
+        println!("{mutant:?}: {name}, seed {seed} of {scenario}");
     }
 }
 
