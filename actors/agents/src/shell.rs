@@ -176,7 +176,7 @@ impl Shell {
         // A session that cannot be read must be removable, too.
         let mut entry = Entry::new("forget", "", "done");
         if let Ok(work) = self.load().await {
-            work.interrupt("the agent was forgotten");
+            work.cancel_all().await;
             work.join().await;
             entry = work.session.entry("forget", "", "done");
         }

@@ -228,6 +228,17 @@ impl Work {
         self.events.extend(self.feeds.remove(&id).map(|feed| (feed, Event::Ended(outcome))));
     }
 
+    /// Cancels the current turn and the waiting ones. A caller would repeat a turn that was only interrupted.
+    pub(super) async fn cancel_all(&mut self) {
+        self.cancel(None);
+        for id in Vec::from_iter(self.session.inbox.iter().map(|it| it.id.clone())) {
+            self.cancel(Some(id));
+        }
+        if self.commit().await.is_ok() {
+            self.events.drain(..).for_each(|(feed, event)| feed.push(event));
+        }
+    }
+
     /// Ends the streams of all callers without an outcome.
     pub(super) fn interrupt(&mut self, why: &str) {
         let feeds = std::mem::take(&mut self.feeds).into_values();

@@ -149,3 +149,16 @@ fn cedar_applies_the_conditions_of_all_permits_and_denies_on_an_error() {
         has(Cedar::from_text(&text.replace(right, wrong)).err().unwrap(), wrong);
     }
 }
+
+#[tokio::test]
+async fn forgetting_an_agent_cancels_its_turns_and_closes_its_approval() {
+    let place = Place::new().await;
+    let (_agents, ada) = start(place.builder(obedient()), desk()).await;
+    let mut open = ada.begin(LARGE).await.unwrap();
+    let (question, waiting) = (approval(&mut open).await, ada.begin(SMALL).await.unwrap());
+    ada.forget().await.unwrap();
+    for turn in [open, waiting] {
+        assert_eq!(turn.outcome().await.unwrap().end, End::Cancelled);
+    }
+    assert!(question.grant("eve").await.is_err() && place.paid().is_empty());
+}
