@@ -107,7 +107,13 @@ impl Shell {
                 if matches!(*request, Request::Forget) {
                     return self.forget(context).await;
                 }
+                let is_decision = matches!(*request, Request::Decide(..));
                 *response = self.load().await?.serve(*request);
+                if is_decision && response.is_ok() {
+                    // A decision must not survive a crash without the name of its approver.
+                    let synced = self.agent.agents.trail().sync().await;
+                    synced.map_err(|why| StoreError::Failed(why.to_string()))?;
+                }
             }
             // During a shutdown, services refuse calls and callers vanish. Neither may decide a turn.
             _ if context.system().is_stopping()

@@ -109,6 +109,9 @@ impl Work {
         let (at, question) = open.ok_or(AgentError::NoSuchApproval)?;
         let is_granted = matches!(verdict, Verdict::Grant(_));
         let (Verdict::Grant(by) | Verdict::Refuse(by)) = verdict;
+        if by.name.trim().is_empty() {
+            return Err(AgentError::Denied("the approver needs a name".into()));
+        }
         if let Some(role) = question.roles.difference(&by.roles).next() {
             return Err(AgentError::Denied(format!("the approver needs the role {role:?}")));
         }

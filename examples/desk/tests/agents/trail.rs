@@ -133,3 +133,14 @@ async fn reports_show_an_approval_by_the_requester_and_a_read_of_health_data() {
     assert_eq!(run("sox").await, run("sox").await);
     has(Report::from_toml("title = 'x'\nchecks.a.acton = 'call'").unwrap_err(), "acton");
 }
+
+#[tokio::test]
+async fn a_decision_needs_a_name_and_is_on_disk_when_it_returns() {
+    let place = Place::new().await;
+    let (_agents, ada) = start(place.builder(obedient()), desk()).await;
+    let mut turn = ada.begin(r#"pay {"cents": 4000}"#).await.unwrap();
+    let question = approval(&mut turn).await;
+    has(question.grant(" ").await.unwrap_err(), "needs a name");
+    question.grant("manager").await.unwrap();
+    has(std::fs::read_to_string(place.path(&format!("trail/{:020}.log", 0))).unwrap(), "manager");
+}
