@@ -115,6 +115,8 @@ async fn delegate(permit: Permit) -> ToolResult {
                 waited += Duration::from_secs(1);
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
+            // An earlier attempt may have run.
+            Err(why) if !waited.is_zero() => return Err(ToolError::Unknown(why.to_string())),
             other => break other?,
         }
     };
