@@ -42,7 +42,7 @@ impl<'a> Batches<'a> {
     pub(crate) fn new(bytes: &'a [u8], count: u64) -> Result<Self, TrailError> {
         let start = || {
             let mut rest = bytes.strip_prefix(HEADER.as_bytes())?;
-            let checkpoint: Checkpoint = serde_json::from_slice(take_line(&mut rest)?).ok()?;
+            let checkpoint = exact(take_line(&mut rest)?)?;
             let chain = checkpoint.position().filter(|it| it.count == count)?;
             Some(Self { rest, checkpoint, chain })
         };
@@ -54,8 +54,7 @@ impl<'a> Batches<'a> {
         let (mut rest, mut chain, mut lines) = (self.rest, self.chain, Vec::new());
         while let Some(line) = take_line(&mut rest) {
             if line.starts_with(CHECKPOINT) {
-                let checkpoint = serde_json::from_slice::<Checkpoint>(line).ok();
-                let checkpoint = checkpoint.filter(|it| it.position() == Some(chain));
+                let checkpoint = exact(line).filter(|it| it.position() == Some(chain));
                 *self = Self { rest, chain, checkpoint: checkpoint.ok_or(self.damaged())? };
                 return Ok(Some(lines));
             }
@@ -79,6 +78,11 @@ impl<'a> Batches<'a> {
     pub(crate) fn damaged(&self) -> TrailError {
         TrailError::Damaged { record: self.chain.count.saturating_add(1) }
     }
+}
+
+/// Reads a checkpoint. Its signature covers only the known fields, so the line may have no other bytes.
+fn exact(line: &[u8]) -> Option<Checkpoint> {
+    serde_json::from_slice::<Checkpoint>(line).ok().filter(|it| it.line().as_bytes() == line)
 }
 
 fn take_line<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {

@@ -41,6 +41,7 @@ async fn a_flipped_bit_in_any_byte_and_each_deleted_or_swapped_record_is_found()
     let is_found =
         async |bytes: &[u8]| std::fs::write(&file, bytes).is_ok() && reader.verify().await.is_err();
     assert!(!is_found(text.as_bytes()).await);
+    assert!(is_found(format!("{},\"note\":1}}\n", &text[..text.len() - 2]).as_bytes()).await);
     // A stride of 1 flips every bit.
     for bit in (0..8 * text.len()).step_by(size("TEST_STRIDE", 7)) {
         let mut bytes = text.clone().into_bytes();
