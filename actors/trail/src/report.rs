@@ -18,7 +18,7 @@ pub struct Report {
     checks: BTreeMap<String, Query>,
 }
 
-/// The result of a [`Report`]. It prints as Markdown. Equal records give equal bytes.
+/// The result of a [`Report`]. It prints as Markdown. Equal records and anchors give equal bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Findings {
@@ -26,6 +26,8 @@ pub struct Findings {
     pub title: String,
     /// Number of records that were examined.
     pub records: u64,
+    /// The extent of the trail, and how much of it is anchored.
+    pub verified: crate::Verified,
     /// The findings, by the names of the checks.
     pub checks: BTreeMap<String, Finding>,
 }
@@ -62,7 +64,12 @@ impl Report {
     /// Runs the checks over the records that `range` selects. Fails if the trail does not verify.
     pub async fn run(&self, reader: &Reader, range: &Query) -> Result<Findings, TrailError> {
         let checks = self.checks.keys().map(|name| (name.clone(), Finding::default())).collect();
-        let mut found = Findings { title: self.title.clone(), records: 0, checks };
+        let mut found = Findings {
+            title: self.title.clone(),
+            records: 0,
+            verified: Default::default(),
+            checks,
+        };
         let mut examine = |record| {
             if range.matches(&record) {
                 found.records += 1;
@@ -72,7 +79,7 @@ impl Report {
                     .for_each(|(_, it)| it.add(&record));
             }
         };
-        reader.scan(&mut examine).await?;
+        found.verified = reader.scan(&mut examine).await?;
         Ok(found)
     }
 }
@@ -92,7 +99,11 @@ impl Finding {
 
 impl fmt::Display for Findings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "# {}\n\n{} verified records, without gaps.", self.title, self.records)?;
+        writeln!(
+            f,
+            "# {}\n\n{} records were examined. In the trail, {}.",
+            self.title, self.records, self.verified
+        )?;
         writeln!(f, "This report is evidence, not a statement of compliance.")?;
         for (name, finding) in &self.checks {
             writeln!(f, "\n## {name}: {}\n", finding.count)?;

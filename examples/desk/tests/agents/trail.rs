@@ -120,6 +120,7 @@ async fn reports_show_an_approval_by_the_requester_and_a_read_of_health_data() {
         turn.outcome().await.unwrap();
     }
     ada.forget().await.unwrap();
+    agents.trail().anchor().await.unwrap();
     let run = async |name| {
         Report::named(name)
             .unwrap()
@@ -144,4 +145,14 @@ async fn a_decision_needs_a_name_and_is_on_disk_when_it_returns() {
     has(question.grant(" ").await.unwrap_err(), "needs a name");
     question.grant("manager").await.unwrap();
     has(std::fs::read_to_string(place.path(&format!("trail/{:020}.log", 0))).unwrap(), "manager");
+}
+
+#[tokio::test]
+async fn a_report_says_that_its_records_have_no_anchor() {
+    let (place, reader, ..) = written(4).await;
+    std::fs::remove_dir_all(place.path("anchors")).unwrap();
+    has(
+        Report::named("sox").unwrap().run(&reader, &Query::default()).await.unwrap(),
+        "not anchored",
+    );
 }
