@@ -62,10 +62,10 @@ impl Keeper {
         let serve = async move {
             sleep(backoff).await;
             let since = Instant::now();
-            let why = link
-                .serve()
-                .await
-                .map_or_else(|why| why.to_string(), |()| "the connection was closed".into());
+            let why = link.serve().await.map_or_else(
+                |why| without_urls(&why.to_string()),
+                |()| "the connection was closed".into(),
+            );
             tracing::warn!(target: "umbel::mcp", server = link.server.name, why, "an MCP server is unavailable");
             link.view.send_modify(|view| {
                 (view.peer, view.failure) = (None, Some(why.chars().take(500).collect()))
@@ -248,4 +248,9 @@ impl Link {
         }
         result
     }
+}
+
+/// Removes the URLs from an error, because they may have a key.
+fn without_urls(text: &str) -> String {
+    Vec::from_iter(text.split(' ').filter(|word| !word.contains("://"))).join(" ")
 }

@@ -21,7 +21,7 @@ pub struct McpServer {
     pub(crate) sends: bool,
 }
 
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Endpoint {
     pub(crate) command: String,
@@ -30,6 +30,13 @@ pub(crate) struct Endpoint {
     pub(crate) url: String,
     pub(crate) headers: BTreeMap<String, Secret>,
     disabled: bool,
+}
+
+/// Omits the URL and the arguments, which may have a key.
+impl std::fmt::Debug for Endpoint {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Endpoint").field("command", &self.command).finish_non_exhaustive()
+    }
 }
 
 impl McpServer {

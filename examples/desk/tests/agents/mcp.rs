@@ -194,3 +194,16 @@ async fn the_reference_server_from_npm_offers_its_tools_and_resources() {
         ["all.@resources", "all.echo"]
     );
 }
+
+#[tokio::test]
+async fn a_key_in_the_url_of_a_server_that_hangs_up_is_not_shown() {
+    let (place, listener) =
+        (Place::new().await, tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let server =
+        McpServer::url("web", &format!("http://{}/?key=zqx", listener.local_addr().unwrap()));
+    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    assert!(!format!("{server:?}").contains("zqx"));
+    let (mcp, _) = connect(&place, [server]).await;
+    until(async || !mcp.problems().is_empty()).await;
+    assert!(!mcp.problems().concat().contains("zqx"));
+}
