@@ -1,5 +1,5 @@
 use std::{error::Error, path::Path, sync::Arc};
-use umbel::agents::{Agent, Agents, Event, Model, Outcome, Rules};
+use umbel::agents::{Agent, Agents, Event, Model, Outcome, Prompt, Rules};
 use umbel::services::{Context, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager};
 use umbel::{System, actors::storage::DirStorage, models::OpenAi, tokio};
 
@@ -27,7 +27,9 @@ async fn complain(model: impl Model, folder: &Path) -> Result<Outcome, Box<dyn E
         .agent(Agent::new("desk").instructions("You help our customers.").tool::<Refund>("shop"))
         .start().await?;
 
-    let mut turn = agents.get("desk", "ada")?.begin("My order 7 for 40 € never came.").await?;
+    // After a crash, the same id joins the open turn.
+    let prompt = Prompt::new("My order 7 for 40 € never came.").id("complaint-7");
+    let mut turn = agents.get("desk", "ada")?.begin(prompt).await?;
     while let Some(event) = turn.next().await {
         if let Event::ApprovalRequested(approval) = event {
             approval.grant("manager").await?; // ask a person here
