@@ -4,10 +4,9 @@ use std::collections::VecDeque;
 use std::mem;
 use std::num::NonZeroUsize;
 
-use parking_lot::{Mutex, MutexGuard};
-
-use crate::apart::Apart;
+use crate::brief_lock::{BriefGuard, BriefLock};
 use crate::envelope::Envelope;
+use crate::gap::Gap;
 
 /// Maximum size of each of the two buffers that an idle actor keeps. Without them, the senders of
 /// each batch would grow a new buffer several times while they hold the lock.
@@ -19,10 +18,12 @@ const IDLE_BUFFER_BYTES_MAX: usize = 8 * 1024;
 /// handling a small message. So only the first unread message, the *head*, is in ractor's mailbox.
 /// The others wait here. The actor handles the head and the messages behind it as one batch, up to
 /// a limit. Then the next message becomes the head. All messages keep their order.
+#[repr(C)]
 pub(crate) struct Backlog<M> {
-    /// Senders write it for each message, and the actor reads its neighbours for each message.
-    state: Apart<Mutex<State<M>>>,
-    batch_max: usize,
+    /// Senders write it for each message.
+    state: BriefLock<State<M>>,
+    gap: Gap,
+    batch_max: NonZeroUsize,
 }
 
 /// The fields that senders use come first, so that they are next to the lock.
@@ -40,19 +41,19 @@ struct State<M> {
 impl<M> Backlog<M> {
     /// Creates a backlog for batches of at most `batch_max` messages, or `None` if that is one.
     pub(crate) fn new(batch_max: NonZeroUsize) -> Option<Self> {
-        let batch_max = batch_max.get();
         let state = State {
             waiting: VecDeque::new(),
             left: VecDeque::new(),
             has_head: false,
             closed: false,
         };
-        (batch_max > 1).then(|| Self { state: Apart::new(Mutex::new(state)), batch_max })
+        let state = BriefLock::new(state);
+        (batch_max.get() > 1).then_some(Self { state, gap: Gap::uninit(), batch_max })
     }
 
     /// Returns the maximum number of messages in a batch.
     pub(crate) fn batch_max(&self) -> usize {
-        self.batch_max
+        self.batch_max.get()
     }
 
     /// Adds a message. If there is no head, passes it to `send_head`, which puts it into ractor's
@@ -174,7 +175,7 @@ impl<'a, M> Batch<'a, M> {
 
     /// Locks the backlog, and gives it the buffer with the unhandled messages, if this batch has it.
     #[inline]
-    fn give_back(&mut self) -> MutexGuard<'a, State<M>> {
+    fn give_back(&mut self) -> BriefGuard<'a, State<M>> {
         let mut state = self.backlog.state.lock();
         if self.taken.capacity() > 0 {
             mem::swap(&mut state.left, &mut self.taken);

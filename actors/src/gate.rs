@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
-use crate::apart::Apart;
 use tokio::sync::Notify;
 
 use crate::envelope::Admission;
+use crate::gap::Gap;
 
 const CLOSED: u64 = 1 << 63;
 
@@ -23,13 +23,16 @@ const CLOSED: u64 = 1 << 63;
 /// The methods that run for each message are `#[inline]`, because the generic code that calls them
 /// is compiled in the user's crate.
 #[derive(Debug)]
+#[repr(C)]
 pub(crate) struct Gate {
-    entries: Apart<Entries>,
-    exits: Apart<Exits>,
+    exits: Exits,
+    after_exits: Gap,
     /// The number of waiting senders.
     waiting: AtomicUsize,
     capacity: u64,
     room: Notify,
+    before_entries: Gap,
+    entries: Entries,
 }
 
 /// The counters that senders write. They are on another cache line than those of the actor: sharing
@@ -67,12 +70,14 @@ pub(crate) enum EnterError {
 impl Gate {
     pub(crate) fn new(capacity: usize) -> Self {
         Self {
-            entries: Apart::new(Entries {
+            entries: Entries {
                 taken: AtomicU64::new(0),
                 released_seen: AtomicU64::new(0),
                 from_links: AtomicU64::new(0),
-            }),
-            exits: Apart::new(Exits { released: AtomicU64::new(0), from_links: AtomicU64::new(0) }),
+            },
+            exits: Exits { released: AtomicU64::new(0), from_links: AtomicU64::new(0) },
+            after_exits: Gap::uninit(),
+            before_entries: Gap::uninit(),
             waiting: AtomicUsize::new(0),
             capacity: capacity.max(1) as u64,
             room: Notify::new(),

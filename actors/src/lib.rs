@@ -52,8 +52,8 @@
 extern crate self as umbel_actors;
 
 mod address;
-mod apart;
 mod backlog;
+mod brief_lock;
 mod buggify;
 mod clock;
 pub mod codec;
@@ -61,6 +61,7 @@ mod coop_budget;
 mod dead_letter;
 mod envelope;
 mod error;
+mod gap;
 mod gate;
 mod hooks;
 #[doc(hidden)]

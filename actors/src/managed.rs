@@ -128,7 +128,7 @@ impl<A: Actor<Msg: Message>> Managed<A> {
         let ReceivedMeta { admission, mut is_abandoned, .. } = meta;
         let trace = meta.trace();
         if admission == Admission::Ask {
-            is_abandoned = !incarnation.pending_asks.take();
+            is_abandoned = !incarnation.pending_asks().is_some_and(|asks| asks.take());
         }
         incarnation.gate.leave_as(admission);
         incarnation.progress.begin();

@@ -67,12 +67,11 @@ impl<A: PendingAsk + 'static> Sender for Arc<A> {
         to: &Incarnation<M>,
         message: &mut Outgoing<M>,
     ) -> Result<(), Refused> {
+        let (asks, meta) = (to.pending_asks().ok_or(Refused)?, to.meta(Admission::Ask));
         if let Some(backlog) = &to.backlog {
-            let meta = to.meta(Admission::Ask);
-            to.pending_asks.add(self, || to.send_behind(backlog, meta, message))
+            asks.add(self, || to.send_behind(backlog, meta, message))
         } else {
-            let meta = to.meta(Admission::Ask);
-            to.pending_asks.add(self, || to.send(meta, Some(self.clone()), message))
+            asks.add(self, || to.send(meta, Some(self.clone()), message))
         }
     }
 }

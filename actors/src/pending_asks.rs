@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::apart::Apart;
-use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use self::list::AskList;
+use crate::brief_lock::BriefLock;
 use crate::envelope::PendingAsk;
+use crate::gap::Gap;
 
 /// The delay after which the expiry task of a closed actor checks whether the remaining asks are
 /// answered. It doubles each time. Most asks are answered when the actor's state is dropped.
@@ -27,9 +27,11 @@ const CHECK_AFTER_CLOSE: Duration = Duration::from_millis(10);
 /// and the list of waiters twice. Here, an ask is added to a list, and a later one replaces it
 /// after it was answered. One task with one timer, the *expiry task*, serves all of them.
 #[derive(Debug)]
+#[repr(C)]
 pub(crate) struct PendingAsks {
-    state: Mutex<State>,
-    reader: Apart<Reader>,
+    state: BriefLock<State>,
+    gap: Gap,
+    reader: Reader,
     /// Wakes the expiry task when it has to run earlier than planned.
     rescheduled: Notify,
     /// The actor's runtime, which runs the expiry task. A caller's runtime might end earlier.
@@ -65,19 +67,15 @@ impl std::fmt::Debug for State {
 }
 
 impl PendingAsks {
-    /// Creates the list for an actor that runs on the current runtime.
-    pub(crate) fn new() -> Arc<Self> {
+    /// Creates the list for an actor that runs on `runtime`.
+    pub(crate) fn new(runtime: Handle) -> Arc<Self> {
         Arc::new(Self {
-            state: Mutex::default(),
-            reader: Apart::default(),
+            state: BriefLock::default(),
+            gap: Gap::uninit(),
+            reader: Reader::default(),
             rescheduled: Notify::new(),
-            runtime: Handle::current(),
+            runtime,
         })
-    }
-
-    /// Returns the runtime that the actor runs on.
-    pub(crate) fn runtime(&self) -> &Handle {
-        &self.runtime
     }
 
     /// Puts a request into the mailbox by calling `send`, and adds its ask to the list if that

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::apart::Apart;
 use tokio::time::sleep;
 
 /// The first interval between two checks, and the maximum to which it grows.
@@ -15,7 +14,7 @@ const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(1), Duration:
 /// ready for the next message, so a health check does not need to send it one. An actor that stays
 /// in the same hook makes no progress.
 #[derive(Debug, Default)]
-pub(crate) struct Progress(Apart<AtomicU64>);
+pub(crate) struct Progress(AtomicU64);
 
 impl Progress {
     /// Records that a hook starts.

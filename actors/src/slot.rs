@@ -147,8 +147,8 @@ impl<M: Message> Slot<M> {
     /// Records that a caller stopped waiting before it got its answer.
     #[cold]
     pub(crate) fn mark_abandoned(&self) {
-        if let Some(incarnation) = self.current.load().get() {
-            incarnation.pending_asks.mark_abandoned();
+        if let Some(asks) = self.current.load().get().and_then(|current| current.pending_asks()) {
+            asks.mark_abandoned();
         }
     }
 
@@ -183,7 +183,7 @@ impl<M: Message> Slot<M> {
 
     /// Returns the runtime on which the actor runs, or `None` if it was never started.
     pub(crate) fn runtime(&self) -> Option<&Handle> {
-        self.current.first().map(|first| first.pending_asks.runtime())
+        self.current.first().map(|first| &first.runtime)
     }
 
     /// Returns the number of messages in the mailbox. While the actor restarts, returns the

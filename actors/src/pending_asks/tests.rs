@@ -68,7 +68,7 @@ async fn run_expiry_task() {
 
 #[tokio::test(start_paused = true)]
 async fn each_ask_expires_at_its_own_deadline_in_any_order() {
-    let pending = PendingAsks::new();
+    let pending = PendingAsks::new(Handle::current());
     let asks = [500, 100, 300].map(TestAsk::within);
     for ask in &asks {
         add(&pending, ask);
@@ -89,7 +89,7 @@ async fn each_ask_expires_at_its_own_deadline_in_any_order() {
 
 #[tokio::test(start_paused = true)]
 async fn closing_fails_only_the_asks_whose_request_was_not_taken() {
-    let pending = PendingAsks::new();
+    let pending = PendingAsks::new(Handle::current());
     let asks = [100, 100, 100].map(TestAsk::within);
     for ask in &asks {
         add(&pending, ask);
@@ -105,7 +105,7 @@ async fn closing_fails_only_the_asks_whose_request_was_not_taken() {
 
 #[tokio::test]
 async fn an_ask_that_is_added_after_the_close_fails_at_once() {
-    let pending = PendingAsks::new();
+    let pending = PendingAsks::new(Handle::current());
     pending.close();
     let ask = TestAsk::within(100);
     add(&pending, &ask);
@@ -114,7 +114,7 @@ async fn an_ask_that_is_added_after_the_close_fails_at_once() {
 
 #[tokio::test]
 async fn an_ask_whose_request_was_refused_is_not_counted() {
-    let pending = PendingAsks::new();
+    let pending = PendingAsks::new(Handle::current());
     let (refused, accepted) = (TestAsk::within(100), TestAsk::within(100));
     assert_eq!(pending.add(&refused, || Err("the actor stops")), Err("the actor stops"));
     add(&pending, &accepted);
@@ -125,7 +125,7 @@ async fn an_ask_whose_request_was_refused_is_not_counted() {
 
 #[tokio::test]
 async fn the_expiry_task_ends_when_the_actor_has_ended_and_no_caller_waits() {
-    let pending = PendingAsks::new();
+    let pending = PendingAsks::new(Handle::current());
     let ask = TestAsk::within(60_000);
     add(&pending, &ask);
     pending.take();
@@ -138,7 +138,7 @@ async fn the_expiry_task_ends_when_the_actor_has_ended_and_no_caller_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn the_expiry_task_ends_soon_after_the_taken_requests_are_answered() {
-    let (pending, begun) = (PendingAsks::new(), Instant::now());
+    let (pending, begun) = (PendingAsks::new(Handle::current()), Instant::now());
     let ask = TestAsk::within(3_600_000);
     add(&pending, &ask);
     pending.take();
@@ -154,7 +154,7 @@ async fn the_expiry_task_ends_soon_after_the_taken_requests_are_answered() {
 
 #[tokio::test]
 async fn answered_asks_do_not_accumulate() {
-    let pending = PendingAsks::new();
+    let pending = PendingAsks::new(Handle::current());
     for _ in 0..10_000 {
         let ask = TestAsk::within(60_000);
         add(&pending, &ask);
@@ -167,7 +167,7 @@ async fn answered_asks_do_not_accumulate() {
 #[tokio::test]
 async fn answered_asks_do_not_accumulate_behind_a_few_long_ones() {
     const LONG: usize = 10;
-    let pending = PendingAsks::new();
+    let pending = PendingAsks::new(Handle::current());
     let long = [(); LONG].map(|()| TestAsk::within(60_000));
     for ask in &long {
         add(&pending, ask);

@@ -3,10 +3,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
+use crate::brief_lock::BriefLock;
 use crate::codec::{self, Limits};
 use crate::envelope::PendingAsk;
 use crate::error::AskError;
@@ -26,7 +26,7 @@ pub(crate) struct ReplyCell<T> {
     abandoned: AtomicBool,
     /// Set when the reply was sent over a link.
     spent: AtomicBool,
-    state: Mutex<State<T>>,
+    state: BriefLock<State<T>>,
     until: Instant,
     within: Duration,
 }
@@ -50,7 +50,7 @@ impl<T> ReplyCell<T> {
             settled: AtomicBool::new(false),
             abandoned: AtomicBool::new(false),
             spent: AtomicBool::new(false),
-            state: Mutex::new(State { outcome: None, waker, cancel: None }),
+            state: BriefLock::new(State { outcome: None, waker, cancel: None }),
         })
     }
 

@@ -1,11 +1,12 @@
 //! One incarnation of an actor.
 
 use std::collections::VecDeque;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use ractor::{ActorRef, MessagingErr};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use umbel_supervision::contained;
 
@@ -29,21 +30,28 @@ use crate::watch::{Exit, Watch};
 /// An incarnation of an actor, from its start to its end.
 ///
 /// Its size matters: in fresh memory, more than half of a start is spent in the kernel. ractor
-/// allocates 11 KB for an actor, and this crate 2 KB more.
+/// allocates 11 KB for an actor, and this crate 1 KB more.
+///
+/// The order of the fields matters, too. For each message, the actor writes `progress` and the start of `gate`, and a
+/// sender writes the end of `gate` and the start of `backlog`. Both only read the fields after that.
+#[repr(C)]
 pub(crate) struct Incarnation<M: Message> {
-    pub(crate) actor: ActorRef<M>,
-    pub(crate) gate: Gate,
-    pub(crate) pending_asks: Arc<PendingAsks>,
+    ending: Mutex<Ending>,
     pub(crate) progress: Progress,
+    pub(crate) gate: Gate,
+    /// The messages behind the head, if the actor handles messages in batches.
+    pub(crate) backlog: Option<Backlog<M>>,
+    pub(crate) actor: ActorRef<M>,
+    /// The runtime that the actor runs on.
+    pub(super) runtime: Handle,
+    /// Created for the first ask. `None` if the mailbox was closed before that.
+    pending_asks: OnceLock<Option<Arc<PendingAsks>>>,
     pub(crate) traces: Option<Arc<dyn Traces>>,
     /// The retained mailbox, and the number of this incarnation in it.
     retained: Option<(Arc<RetainedMailbox<M>>, u64)>,
-    /// The messages behind the head, if the actor handles messages in batches.
-    pub(crate) backlog: Option<Backlog<M>>,
     /// Set when the actor was stopped through its address. ractor does not reveal a stop of its
     /// own.
     stop_requested: AtomicBool,
-    ending: Mutex<Ending>,
     /// The functions of the slot to call when this incarnation closes.
     listeners: Listeners,
 }
@@ -80,7 +88,8 @@ impl<M: Message> Incarnation<M> {
             actor,
             gate,
             backlog,
-            pending_asks: PendingAsks::new(),
+            runtime: Handle::current(),
+            pending_asks: OnceLock::new(),
             progress: Progress::default(),
             traces,
             retained,
@@ -88,6 +97,12 @@ impl<M: Message> Incarnation<M> {
             ending: Mutex::default(),
             listeners: slot.listeners.clone(),
         })
+    }
+
+    /// Returns the pending asks, or `None` if the mailbox was closed before the first ask.
+    #[inline]
+    pub(crate) fn pending_asks(&self) -> Option<&Arc<PendingAsks>> {
+        self.pending_asks.get_or_init(|| Some(PendingAsks::new(self.runtime.clone()))).as_ref()
     }
 
     /// Stops this incarnation after the current message.
@@ -202,8 +217,10 @@ impl<M: Message> Incarnation<M> {
     /// next incarnation, and their callers get an error.
     pub(crate) fn close(&self) {
         let was_open = self.gate.close();
-        if self.retained.is_none() {
-            self.pending_asks.close();
+        if self.retained.is_none()
+            && let Some(asks) = self.pending_asks.get_or_init(|| None)
+        {
+            asks.close();
         }
         if was_open {
             self.listeners.call();
