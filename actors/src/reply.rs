@@ -116,8 +116,8 @@ impl<T> Reply<T> {
     #[inline]
     pub fn send(self, answer: T) {
         match &self.right {
-            _ if self.is_spent() => {}
-            Right::Local(cell) => cell.resolve(|| Ok(answer)),
+            Right::Local(cell) => cell.send(answer),
+            Right::Remote(_) if self.is_spent() => {}
             Right::Remote(right) => {
                 right.spent.store(true, Ordering::Release);
                 let mut encode: Encode<'_> =

@@ -1,7 +1,7 @@
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -94,27 +94,22 @@ where
     }
 
     /// Checks whether the answer has arrived.
-    #[inline]
+    #[inline(always)]
     fn look(&mut self, cx: &mut Context<'_>) -> Poll<Result<T, AskError>> {
         let cell = self.cell.as_ref().expect("an ask is not polled after it has completed");
-        let mut outcome = cell.poll(cx);
-        if outcome.is_ready() {
-            self.cell = None;
-        }
-        // Change it in place, because the outcome may be large.
-        if let Poll::Ready(Err(why)) = &mut outcome {
-            self.name_cause(why);
-        }
-        outcome
+        let outcome = ready!(cell.poll(cx));
+        self.cell = None;
+        Poll::Ready(outcome.map_err(|why| self.name_cause(*why)))
     }
 
     /// Replaces a timeout by a more precise error if the actor asked itself.
     #[cold]
-    fn name_cause(&self, why: &mut AskError) {
-        if let (AskError::TimedOut(_), Target::Local(slot)) = (&*why, &self.address.target)
-            && slot.is_in_own_hook()
-        {
-            *why = AskError::AskedItself;
+    fn name_cause(&self, why: AskError) -> AskError {
+        match (why, &self.address.target) {
+            (AskError::TimedOut(_), Target::Local(slot)) if slot.is_in_own_hook() => {
+                AskError::AskedItself
+            }
+            (why, _) => why,
         }
     }
 }
@@ -183,7 +178,7 @@ async fn push<M: Message, T: Send + 'static>(
         },
         () = time_out => return Err(AskError::NoRoom(cell.within())),
     }
-    poll_fn(|cx| cell.poll(cx)).await
+    outcome_of(&cell).await
 }
 
 /// Sends a request over a link and waits for the answer. The timer here is the only one that ends
@@ -202,7 +197,7 @@ async fn tell<M: Message, T: Send + 'static>(
     }
     tokio::select! {
         biased;
-        outcome = poll_fn(|cx| cell.poll(cx)) => outcome,
+        outcome = outcome_of(&cell) => outcome,
         () = time_out => Err(AskError::TimedOut(within)),
     }
 }
@@ -226,7 +221,11 @@ async fn follow<M: Message, T: Send + 'static>(
     }
     tokio::select! {
         biased;
-        outcome = poll_fn(|cx| cell.poll(cx)) => outcome,
+        outcome = outcome_of(&cell) => outcome,
         () = time_out => Err(AskError::TimedOut(within)),
     }
+}
+
+fn outcome_of<T>(cell: &ReplyCell<T>) -> impl Future<Output = Result<T, AskError>> {
+    poll_fn(|cx| cell.poll(cx).map_err(|why| *why))
 }

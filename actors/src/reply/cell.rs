@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::brief_lock::BriefLock;
+use crate::brief_lock::{BriefGuard, BriefLock};
 use crate::codec::{self, Limits};
 use crate::envelope::PendingAsk;
 use crate::error::AskError;
@@ -79,11 +79,13 @@ impl<T> ReplyCell<T> {
         self.settled.load(Ordering::Acquire)
     }
 
+    /// Takes the outcome, or registers the task of `cx`. The error stays boxed, so that a small
+    /// answer is returned in registers.
     #[inline]
-    pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Result<T, AskError>> {
+    pub(crate) fn poll(&self, cx: &Context<'_>) -> Poll<Result<T, Box<AskError>>> {
         let mut state = self.state.lock();
         if let Some(outcome) = state.outcome.take() {
-            return Poll::Ready(outcome.map_err(|why| *why));
+            return Poll::Ready(outcome);
         }
         match &mut state.waker {
             Some(waker) => waker.clone_from(cx.waker()),
@@ -110,10 +112,22 @@ impl<T> ReplyCell<T> {
         was_open
     }
 
+    /// Sets the answer, unless there is an outcome or the reply was sent over a link.
+    ///
+    /// The lock is taken before any flag is read. Otherwise the caller's core would first share the
+    /// cache line, and then have to give it up.
+    #[inline]
+    pub(super) fn send(&self, answer: T) {
+        let state = self.state.lock();
+        if !self.spent.load(Ordering::Acquire) {
+            self.settle(state, || Ok(answer), false);
+        }
+    }
+
     /// Sets the outcome, unless there is one.
     #[inline]
     pub(super) fn resolve(&self, outcome: impl FnOnce() -> Result<T, AskError>) {
-        self.settle(outcome, false);
+        self.settle(self.state.lock(), outcome, false);
     }
 
     /// Sets the outcome, unless there is one. Returns the function that cancels the request, which
@@ -124,10 +138,10 @@ impl<T> ReplyCell<T> {
     #[inline]
     fn settle(
         &self,
+        mut state: BriefGuard<'_, State<T>>,
         outcome: impl FnOnce() -> Result<T, AskError>,
         gives_up: bool,
     ) -> Option<Box<dyn FnOnce() + Send>> {
-        let mut state = self.state.lock();
         if self.is_settled() {
             // The closure may hold a value of the user: drop it without holding the lock.
             drop(state);
@@ -154,7 +168,7 @@ impl<T> ReplyCell<T> {
         if self.is_settled() {
             return;
         }
-        if let Some(cancel) = self.settle(|| Err(why), true) {
+        if let Some(cancel) = self.settle(self.state.lock(), || Err(why), true) {
             cancel();
         }
     }
