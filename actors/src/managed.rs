@@ -1,7 +1,8 @@
 //! The wrapper around the user's actor.
 
+use std::future::poll_fn;
 use std::num::NonZeroUsize;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
@@ -9,6 +10,7 @@ use std::task::{Context, Poll};
 use metrics::Counter;
 use pin_project_lite::pin_project;
 use ractor::{Actor, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent};
+use tracing::Span;
 use umbel_supervision::contained::{self, Contained};
 
 use crate::backlog::{Backlog, Batch};
@@ -24,6 +26,8 @@ use crate::system::System;
 use crate::trace::TraceContext;
 use crate::watch::Exit;
 use crate::wire::Unanswered;
+
+type HookResult<T> = Result<T, ActorProcessingErr>;
 
 /// The options of an actor's mailbox.
 #[derive(Clone, Debug)]
@@ -112,6 +116,17 @@ impl<A: Actor<Msg: Message>> Managed<A> {
         }
     }
 
+    /// Records the result of polling a hook.
+    #[inline(always)]
+    fn record<T>(&self, mut polled: Poll<HookResult<T>>) -> Poll<HookResult<T>> {
+        match &mut polled {
+            Poll::Pending => self.incarnation().gate.wake_sender(),
+            Poll::Ready(Err(why)) => self.fail(why),
+            Poll::Ready(Ok(_)) => self.incarnation().progress.end(),
+        }
+        polled
+    }
+
     /// Starts a hook other than `handle`.
     fn begin<F>(&self, make: impl FnOnce() -> F) -> Hook<'_, A, F> {
         self.incarnation().progress.begin();
@@ -120,10 +135,10 @@ impl<A: Actor<Msg: Message>> Managed<A> {
         hook
     }
 
-    /// Records that the actor took a message out of its mailbox, and gives `hook` its span. Returns
+    /// Records that the actor took a message out of its mailbox, and sets its `span`. Returns
     /// `false` if the message is an ask and its caller no longer waits.
     #[inline]
-    fn take<F>(&self, hook: &mut Hook<'_, A, F>, meta: ReceivedMeta) -> bool {
+    fn take(&self, span: &mut Option<Box<Span>>, meta: ReceivedMeta) -> bool {
         let incarnation = self.incarnation();
         let ReceivedMeta { admission, mut is_abandoned, .. } = meta;
         let trace = meta.trace();
@@ -137,7 +152,7 @@ impl<A: Actor<Msg: Message>> Managed<A> {
         }
         self.handled.increment(1);
         if trace.is_some() || tracing::enabled!(target: "umbel::message", tracing::Level::DEBUG) {
-            hook.span = self.span(trace);
+            *span = self.span(trace);
         }
         true
     }
@@ -157,7 +172,7 @@ impl<A: Actor<Msg: Message>> Managed<A> {
     ///
     /// A recorded span costs 1 to 2 µs. Without a subscriber, only the check before this call remains.
     #[cold]
-    fn span(&self, trace: Option<TraceContext>) -> Option<Box<tracing::Span>> {
+    fn span(&self, trace: Option<TraceContext>) -> Option<Box<Span>> {
         let (actor, message) = (&self.slot.label, A::Msg::NAME);
         let span = match &trace {
             None => {
@@ -182,11 +197,13 @@ impl<A: Actor<Msg: Message>> Managed<A> {
     fn is_stop_requested(&self) -> bool {
         let incarnation = self.incarnation();
         incarnation.is_stop_requested()
+            || self.context.is_fenced()
             || self.mailbox.parent_is_stopping.load(Ordering::Acquire)
             || (self.is_simple && incarnation.actor.get_status() == ActorStatus::Draining)
     }
 
-    /// Handles a message and those behind it in the backlog.
+    /// Handles a message and those behind it in the backlog. It is polled in the context of hooks:
+    /// entering that for each message took a tenth of a tell.
     async fn handle_batch(
         &self,
         backlog: &Backlog<A::Msg>,
@@ -200,15 +217,16 @@ impl<A: Actor<Msg: Message>> Managed<A> {
         let mut myself = Some(myself);
         let mut callers = WokenCallers::default();
         for left in (0..backlog.batch_max()).rev() {
-            let mut hook = Hook::new(self);
-            if self.take(&mut hook, meta) {
+            let mut span = None;
+            if self.take(&mut span, meta) {
                 let myself = myself.take().unwrap_or_else(|| self.incarnation().actor.clone());
-                // The first poll calls the handler, so that the context is entered only once.
-                hook.future = Some(async { self.actor.handle(myself, message, state).await });
-                hook.await?;
+                let span = span.as_deref();
+                let mut hook = pin!(in_span(span, || self.actor.handle(myself, message, state)));
+                poll_fn(|cx| self.record(in_span(span, || hook.as_mut().poll(cx)))).await?;
             } else {
                 self.skip(message);
             }
+            drop(span);
             callers.record(meta.admission);
             if batch.is_used_up() {
                 callers.let_run().await;
@@ -307,7 +325,7 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
                 work.batch =
                     Some(Box::pin(self.handle_batch(backlog, myself, message, meta, state)));
             }
-            _ if self.take(&mut work.hook, meta) => {
+            _ if self.take(&mut work.hook.span, meta) => {
                 work.hook.begin(|| self.actor.handle(myself, message, state));
             }
             _ => self.skip(message),
@@ -364,7 +382,7 @@ where
             return this.hook.poll(cx);
         }
         match this.batch {
-            Some(batch) => batch.as_mut().poll(cx),
+            Some(batch) => this.hook.managed.within(|| batch.as_mut().poll(cx)),
             None => Poll::Ready(Ok(())),
         }
     }
@@ -384,7 +402,7 @@ pin_project! {
         managed: &'a Managed<A>,
         #[pin]
         future: Option<F>,
-        span: Option<Box<tracing::Span>>,
+        span: Option<Box<Span>>,
     }
 }
 
@@ -397,11 +415,7 @@ impl<'a, A: Actor<Msg: Message>, F> Hook<'a, A, F> {
     #[inline]
     fn begin(&mut self, make: impl FnOnce() -> F) {
         let Self { managed, future, span } = self;
-        let begin = || managed.within(|| *future = Some(make()));
-        match span {
-            None => begin(),
-            Some(span) => span.in_scope(begin),
-        }
+        in_span(span.as_deref(), || managed.within(|| *future = Some(make())));
     }
 
     fn has_begun(&self) -> bool {
@@ -422,18 +436,14 @@ where
         let this = self.project();
         let future = this.future.as_pin_mut().expect("a hook is started before it is polled");
         let poll = || this.managed.within(|| future.poll(cx));
-        let mut polled = match this.span {
-            None => poll(),
-            Some(span) => span.in_scope(poll),
-        };
-        let incarnation = this.managed.incarnation();
-        match &mut polled {
-            Poll::Pending => incarnation.gate.wake_sender(),
-            Poll::Ready(Err(why)) => this.managed.fail(why),
-            Poll::Ready(Ok(_)) => incarnation.progress.end(),
-        }
-        polled
+        this.managed.record(in_span(this.span.as_deref(), poll))
     }
+}
+
+#[inline(always)]
+fn in_span<R>(span: Option<&Span>, work: impl FnOnce() -> R) -> R {
+    let _entered = span.map(Span::enter);
+    work()
 }
 
 impl<A: Actor<Msg: Message>> Drop for Managed<A> {

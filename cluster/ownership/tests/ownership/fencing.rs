@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use umbel_actors::owned::{Grant, Lease, Stamp};
@@ -76,5 +77,14 @@ async fn an_actor_that_loses_its_grant_in_a_handler_sends_nothing_and_handles_no
     let end = holder.watch();
     assert_eq!(is_fenced(&holder, true).await, Ok(true));
     is_fenced(&holder, false).await.unwrap_err();
+    assert_eq!(end.await, Exit::Failed("lease lost".into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_grant_ends_a_batch_before_its_next_message() {
+    let holder = holder(&target(&Cluster::new()).await, 1).await;
+    let end = holder.watch();
+    let answers = join(is_fenced(&holder, true), is_fenced(&holder, false)).await;
+    assert_eq!(answers, (Ok(true), Err(AskError::Closed)));
     assert_eq!(end.await, Exit::Failed("lease lost".into()));
 }
