@@ -117,7 +117,7 @@ impl System {
     /// # Errors
     /// [`SpawnError`]: the actor was not started, and nothing of it remains.
     pub async fn start<A: Actor>(&self, actor: A) -> Result<Address<A::Message>, SpawnError> {
-        self.start_with(SpawnOptions::default(), actor).await
+        self.start_under(&self.root(), SpawnOptions::default(), actor).await
     }
 
     /// Starts an actor as [`System::start`] does, with options.
@@ -132,15 +132,15 @@ impl System {
         self.start_under(&self.root(), options, actor).await
     }
 
-    /// Starts an actor as a child of `parent`.
-    async fn start_under<A: Actor>(
+    /// Starts an actor as a child of `parent`. Not an `async fn`, which would copy a large future once more.
+    fn start_under<A: Actor>(
         &self,
         parent: &Parent,
         mut options: SpawnOptions,
         actor: A,
-    ) -> Result<Address<A::Message>, SpawnError> {
+    ) -> impl Future<Output = Result<Address<A::Message>, SpawnError>> {
         options.throughput = self.throughput_or(options.throughput, BATCH_MAX);
-        self.spawn_under(parent, options, Adapter::new(), Box::new(actor)).await
+        self.spawn_under(parent, options, Adapter::new(), Box::new(actor))
     }
 
     /// Declares an actor for a [`Supervisor`](crate::Supervisor), under a name that is unique in the system.
