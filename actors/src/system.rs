@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 
 use futures_util::FutureExt;
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use ractor::{Actor, ActorCell, ActorRuntime, ActorStatus, SpawnErr};
+use ractor::{Actor, ActorCell, ActorRuntime, SpawnErr};
 use rand::RngCore;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
@@ -38,6 +38,7 @@ mod options;
 mod readings;
 mod root;
 mod shutdown;
+mod trees;
 
 pub use self::builder::SystemBuilder;
 pub(crate) use self::children::Children;
@@ -45,6 +46,7 @@ pub use self::options::{ChildOptions, SpawnError, SpawnOptions};
 use self::root::EndEvents;
 pub(crate) use self::root::discard_event;
 pub use self::shutdown::{SHUTDOWN_PER_ACTOR, ShutdownReport};
+use self::trees::Trees;
 
 /// The default capacity of a mailbox, in messages.
 pub const MAILBOX_CAPACITY: usize = 1024;
@@ -84,7 +86,7 @@ struct Inner {
     next_id: AtomicU64,
     root: ActorCell,
     /// Supervisors directly under the root. They may take longer to stop than an actor.
-    supervisors: Mutex<Vec<SupervisorRef>>,
+    supervisors: Mutex<Trees>,
     running: Mutex<Running>,
     views: Mutex<Vec<(&'static str, Weak<dyn View>)>>,
     names: Mutex<BTreeMap<Arc<str>, Named>>,
@@ -216,14 +218,13 @@ impl System {
         mailbox.parent_is_stopping = parent.is_stopping.clone();
         let mut managed = Managed::new(actor, mailbox, owner, self.clone());
         managed.is_unlinked = is_top_level && is_adapter::<A>();
-        let started = async {
+        let started = pin!(async {
             if managed.is_unlinked {
                 ActorRuntime::spawn(None, managed, arguments).await
             } else {
                 ActorRuntime::spawn_linked(None, managed, arguments, parent.cell.clone()).await
             }
-        };
-        let started = pin!(started);
+        });
         // A failed start drops values of the user, whose `Drop` may panic.
         let started = AssertUnwindSafe(started).catch_unwind().await.unwrap_or_else(|panic| {
             Err(SpawnErr::StartupFailed(contained::panic_text(panic).into()))
@@ -315,16 +316,7 @@ impl System {
     pub async fn supervise(&self, supervisor: Supervisor) -> Result<SupervisorRef, StartError> {
         let started =
             supervisor.seed_unless_set(self.random()).start_linked(self.inner.root.clone()).await?;
-        let mut supervisors = self.inner.supervisors.lock();
-        // Each owned actor has a tree. Checking thousands of them at each start took a third of a claim.
-        if supervisors.len() < 64 || supervisors.len() == supervisors.capacity() {
-            supervisors.retain(|one| one.cell().get_status() < ActorStatus::Stopped);
-            let room = 2 * supervisors.len();
-            supervisors.shrink_to(room);
-            supervisors.reserve_exact(room / 2);
-        }
-        supervisors.push(started.clone());
-        drop(supervisors);
+        self.inner.supervisors.lock().insert(started.clone());
         Ok(started)
     }
 

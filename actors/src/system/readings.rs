@@ -18,7 +18,7 @@ impl System {
     #[must_use]
     pub fn trees(&self, max: usize) -> (Vec<SupervisorRef>, usize) {
         let trees = self.inner.supervisors.lock();
-        (trees.iter().take(max).cloned().collect(), trees.len())
+        (trees.iter().take(max).cloned().collect(), trees.iter().len())
     }
 
     /// Returns the counters of the first `max` topics.

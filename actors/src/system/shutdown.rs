@@ -170,10 +170,7 @@ impl System {
 
     async fn stop_child(&self, child: ActorCell, end: Instant, report: &mut ShutdownReport) {
         let id = child.get_id();
-        let tree = {
-            let trees = self.inner.supervisors.lock();
-            trees.iter().find(|tree| tree.cell().get_id() == id).cloned()
-        };
+        let tree = self.inner.supervisors.lock().get(id).cloned();
         if let Some(tree) = tree {
             let stopped = tree.stop_within(end.saturating_duration_since(Instant::now())).await;
             report.stopped += usize::from(stopped.is_clean());
