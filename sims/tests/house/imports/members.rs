@@ -232,7 +232,7 @@ pub(super) const TABLE: &[Member] = &[
     Member {
         name: "umbel-trail",
         folder: "actors/trail",
-        ours: &["umbel-actors", "umbel-derive"],
+        ours: &["umbel-actors", "umbel-derive", "umbel-http", "umbel-secret"],
         ours_in_tests: &[],
         others: None,
     },
