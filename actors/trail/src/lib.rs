@@ -19,6 +19,8 @@ pub mod digest;
 mod error;
 #[doc(hidden)]
 pub mod files;
+#[cfg(feature = "http")]
+mod http;
 mod reader;
 mod record;
 mod report;
@@ -26,9 +28,11 @@ mod segment;
 mod trail;
 mod writer;
 
-pub use anchor::{Anchor, FolderAnchor};
+pub use anchor::{Anchor, FolderAnchor, Witness};
 pub use checkpoint::Checkpoint;
 pub use error::TrailError;
+#[cfg(feature = "http")]
+pub use http::UrlAnchor;
 pub use reader::{Reader, Verified};
 pub use record::{Entry, Query, Record};
 pub use report::{Finding, Findings, Report};

@@ -8,7 +8,7 @@ use umbel_actors::storage::Storage;
 
 use crate::checkpoint::Chain;
 use crate::segment::{self, Batches};
-use crate::{Anchor, Query, Record, TrailError};
+use crate::{Anchor, Checkpoint, Query, Record, TrailError};
 
 /// Maximum number of records that a search returns.
 const FOUND_MAX: usize = 10_000;
@@ -73,13 +73,27 @@ impl Reader {
     pub(crate) async fn anchored(&self) -> Result<Vec<Chain>, TrailError> {
         let mut known = Vec::new();
         for anchor in &self.anchors {
-            if let Some(last) = anchor.last(self.origin.clone()).await? {
+            for last in anchor.last(self.origin.clone()).await? {
                 let position =
                     last.position().filter(|_| last.origin == self.origin && last.is_signed());
                 known.push(position.ok_or(TrailError::Forged { record: last.count })?);
             }
         }
         Ok(known)
+    }
+
+    /// Returns whether the chain passes through a checkpoint. One from a pruned segment cannot contradict it.
+    pub(crate) async fn contains(&self, checkpoint: &Checkpoint) -> Result<bool, TrailError> {
+        let segments = segment::list(&*self.storage).await?;
+        let Some(count) = segments.into_iter().rfind(|it| *it <= checkpoint.count) else {
+            return Ok(true);
+        };
+        let bytes = segment::read(&*self.storage, count).await?;
+        let mut batches = Batches::new(&bytes, count)?;
+        while batches.chain.count < checkpoint.count && matches!(batches.advance(), Ok(Some(_))) {
+            tokio::task::coop::consume_budget().await;
+        }
+        Ok(batches.checkpoint == *checkpoint)
     }
 
     pub(crate) async fn scan(

@@ -17,6 +17,7 @@ use crate::{Anchor, Checkpoint, Entry, Reader, Record, TrailError, Verified, fil
 
 const BATCH_MAX: usize = 512;
 const QUEUE_BYTES_MAX: usize = 16 << 20;
+const COMPARED_MAX: usize = 256;
 const LINGER: Duration = Duration::from_millis(10);
 const RETRY_AFTER: Duration = Duration::from_millis(250);
 const ANCHOR_EVERY: Duration = Duration::from_secs(1);
@@ -67,6 +68,8 @@ struct Shared {
     status: watch::Sender<TrailStatus>,
     followers: broadcast::Sender<Arc<Record>>,
     anchoring: tokio::sync::Mutex<()>,
+    /// Recent checkpoints, and whether the chain contains each. They save reading a segment every second.
+    compared: Mutex<VecDeque<(Checkpoint, bool)>>,
 }
 
 #[derive(Default)]
@@ -92,6 +95,7 @@ impl Trail {
             system: system.clone(),
             reader: Mutex::new(reader),
             queue: Mutex::new(Queue { last: durable.count, ..Queue::default() }),
+            compared: Mutex::new([(durable.clone(), true)].into()),
             filled: Notify::new(),
             urgent: Notify::new(),
             status: watch::Sender::new(TrailStatus {
@@ -141,7 +145,8 @@ impl Trail {
         self.sync().await?;
         let _alone = self.0.anchoring.lock().await;
         let (checkpoint, anchors) = (self.status().durable, self.reader().anchors);
-        let all = join_all(anchors.iter().map(|anchor| anchor.keep(checkpoint.clone())));
+        self.remember(&checkpoint, true);
+        let all = join_all(anchors.iter().map(|anchor| self.advance(&**anchor, &checkpoint)));
         let kept = match timeout(ANCHOR_WITHIN, all).await {
             Ok(all) => all.into_iter().collect(),
             Err(_) => Err(TrailError::Unavailable("an anchor does not answer".into())),
@@ -155,9 +160,40 @@ impl Trail {
         kept
     }
 
+    /// Moves an anchor on, but leaves it each checkpoint that contradicts the trail.
+    async fn advance(&self, anchor: &dyn Anchor, to: &Checkpoint) -> Result<(), TrailError> {
+        let (mut earlier, mut agreement) = (Vec::new(), Ok(()));
+        for last in anchor.last(to.origin.clone()).await? {
+            if last.count > to.count {
+                agreement = Err(TrailError::Missing { from: to.count + 1, to: last.count });
+            } else if self.contains(&last).await? {
+                earlier.push(last);
+            } else {
+                agreement = Err(TrailError::Forged { record: last.count });
+            }
+        }
+        agreement.and(anchor.keep(to.clone(), earlier).await)
+    }
+
+    async fn contains(&self, checkpoint: &Checkpoint) -> Result<bool, TrailError> {
+        if let Some(known) = self.0.compared.lock().iter().find(|it| it.0 == *checkpoint) {
+            return Ok(known.1);
+        }
+        self.reader().contains(checkpoint).await.inspect(|it| self.remember(checkpoint, *it))
+    }
+
+    fn remember(&self, checkpoint: &Checkpoint, is_contained: bool) {
+        let mut compared = self.0.compared.lock();
+        compared.truncate(COMPARED_MAX - 1);
+        compared.push_front((checkpoint.clone(), is_contained));
+    }
+
     /// Adds an anchor that need not be reachable when the trail opens.
+    ///
+    /// If it contradicts the trail, it keeps its checkpoint, and [`TrailStatus::anchor_error`] reports that.
     pub fn add_anchor(&self, anchor: impl Anchor) {
         self.0.reader.lock().anchors.push(Arc::new(anchor));
+        self.0.status.send_modify(|status| status.anchored = 0);
     }
 
     /// Returns the records that become durable from now on. A receiver can lag by 1,024 records.

@@ -156,3 +156,63 @@ async fn a_report_says_that_its_records_have_no_anchor() {
         "not anchored",
     );
 }
+
+/// Anchors four records, cuts off two, and lets the trail grow past them before the anchor returns.
+async fn cut_and_regrow(anchor: impl Anchor + Clone) {
+    let (mut place, _, file, text) = written(2).await;
+    let trail = open(&place, u64::MAX).await.unwrap();
+    trail.add_anchor(anchor.clone());
+    trail.anchor().await.unwrap();
+    write(&trail, 2).await;
+    trail.anchor().await.unwrap();
+    place.restart().await;
+    until(async || trail.status().write_error.is_some()).await;
+    std::fs::write(file, text).unwrap();
+    std::fs::remove_dir_all(place.path("anchors")).unwrap();
+
+    let trail = open(&place, u64::MAX).await.unwrap();
+    write(&trail, 5).await;
+    trail.add_anchor(anchor);
+    for _ in 0..2 {
+        assert_eq!(trail.anchor().await, Err(TrailError::Forged { record: 4 }));
+        assert_eq!(trail.verify().await, Err(TrailError::Forged { record: 4 }));
+    }
+}
+
+#[tokio::test]
+async fn an_added_anchor_shows_a_cut_although_the_trail_has_grown_past_it() {
+    let other = Place::new().await;
+    cut_and_regrow(FolderAnchor(other.storage.clone())).await;
+}
+
+#[tokio::test]
+async fn an_anchor_that_has_missed_several_segments_catches_up() {
+    let (mut place, other) = (Place::new().await, Place::new().await);
+    for round in 1..=5 {
+        let trail = open(&place, 1).await.unwrap();
+        write(&trail, 2).await;
+        if round == 5 {
+            trail.prune(Duration::ZERO).await.unwrap();
+        }
+        if round % 2 == 1 {
+            trail.add_anchor(FolderAnchor(other.storage.clone()));
+        }
+        trail.anchor().await.unwrap();
+        place.restart().await;
+    }
+}
+
+#[tokio::test]
+async fn an_anchor_by_url_shows_a_cut_and_reports_a_wrong_token_or_server() {
+    let (other, bearer) = (Place::new().await, umbel_http::Bearer::new("sesame".into()).unwrap());
+    let routes = axum::Router::new()
+        .nest("/audit", Witness::new(other.storage.clone()).routes(bearer))
+        .route("/large/{*any}", axum::routing::get(async || "x".repeat(4097)));
+    let url = crate::operation::serve(routes).await;
+    let anchor = |path, token: &str| UrlAnchor::new(&format!("{url}{path}"), token);
+    cut_and_regrow(anchor("/audit/", "sesame\n").unwrap()).await;
+    for (path, reason) in [("/audit", "401"), ("", "404"), ("/large", "more than 4 KiB")] {
+        has(anchor(path, "wrong").unwrap().last("00".into()).await.unwrap_err(), reason);
+    }
+    has(anchor("?key=1", "").unwrap_err(), "without a user or query");
+}
