@@ -4,11 +4,14 @@ use std::error::Error;
 use std::process::Stdio;
 use std::sync::Arc;
 
-use rmcp::model::{CallToolRequestParams, ReadResourceRequestParams};
+use rmcp::model::{CallToolRequestParams, ProtocolVersion, ReadResourceRequestParams};
 use rmcp::service::{NotificationContext, RunningService};
 use rmcp::transport::StreamableHttpClientTransport;
 use rmcp::transport::streamable_http_client::StreamableHttpClientTransportConfig;
-use rmcp::{ClientHandler, RoleClient, ServiceError, ServiceExt};
+use rmcp::{
+    ClientCacheConfig, ClientHandler, ClientLifecycleMode, ClientServiceExt, RoleClient,
+    ServiceError,
+};
 use serde_json::{Value, json};
 use tokio::process::{Child, Command};
 use tokio::sync::Notify;
@@ -51,6 +54,25 @@ impl Drop for Process {
 impl Connection {
     /// Connects. `changed` is notified when the server announces other tools.
     pub(crate) async fn open(endpoint: &Endpoint, changed: Arc<Notify>) -> Result<Self, Failure> {
+        let attempt = |mode| Self::attempt(endpoint, Listener(changed.clone()), mode);
+        // The handshake comes first, because an older server may ignore any other request, or exit.
+        let connection = match attempt(ClientLifecycleMode::Initialize).await {
+            Ok(connection) => connection,
+            Err(why) => {
+                let preferred_versions = vec![ProtocolVersion::LATEST];
+                attempt(ClientLifecycleMode::Discover { preferred_versions }).await.or(Err(why))?
+            }
+        };
+        // A cached list would hide a changed tool, and a server that is down.
+        connection.service.set_response_cache_config(ClientCacheConfig::disabled()).await;
+        Ok(connection)
+    }
+
+    async fn attempt(
+        endpoint: &Endpoint,
+        listener: Listener,
+        mode: ClientLifecycleMode,
+    ) -> Result<Self, Failure> {
         if endpoint.command.is_empty() {
             let mut config = StreamableHttpClientTransportConfig::with_uri(&*endpoint.url)
                 .reinit_on_expired_session(true);
@@ -62,7 +84,8 @@ impl Connection {
                 client = client.no_proxy().tls_certs_only([]);
             }
             let transport = StreamableHttpClientTransport::with_client(client.build()?, config);
-            return Ok(Self { service: Listener(changed).serve(transport).await?, process: None });
+            let service = listener.serve_with_lifecycle(transport, mode).await?;
+            return Ok(Self { service, process: None });
         }
         let mut command = Command::new(&endpoint.command);
         command
@@ -76,7 +99,8 @@ impl Connection {
         let mut process =
             Process(child.map_err(|why| format!("cannot run {}: {why}", endpoint.command))?);
         let pipes = process.0.stdout.take().zip(process.0.stdin.take()).expect("both are pipes");
-        Ok(Self { service: Listener(changed).serve(pipes).await?, process: Some(process) })
+        let service = listener.serve_with_lifecycle(pipes, mode).await?;
+        Ok(Self { service, process: Some(process) })
     }
 
     pub(crate) fn peer(&self) -> Peer {

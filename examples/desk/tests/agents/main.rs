@@ -8,6 +8,7 @@ mod memory;
 mod models;
 mod operation;
 mod policies;
+mod sdk;
 mod support;
 mod teams;
 mod trail;

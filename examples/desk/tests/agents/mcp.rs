@@ -13,7 +13,7 @@ use umbel_mcp::{Mcp, McpServer, Pins, Signatures};
 
 use crate::support::*;
 
-fn tool(description: &str) -> Value {
+pub(crate) fn tool(description: &str) -> Value {
     json!({ "name": "read", "description": description, "inputSchema": { "type": "object" } })
 }
 
@@ -26,7 +26,10 @@ fn server(place: &Place, name: &str, tool: &Value) -> McpServer {
     )
 }
 
-async fn connect(place: &Place, servers: impl IntoIterator<Item = McpServer>) -> (Mcp, AgentRef) {
+pub(crate) async fn connect(
+    place: &Place,
+    servers: impl IntoIterator<Item = McpServer>,
+) -> (Mcp, AgentRef) {
     let mcp = Mcp::start(&place.system, Pins::open(place.path("pins.toml")).unwrap(), servers)
         .await
         .unwrap();
