@@ -12,6 +12,7 @@ use umbel_agents::trail::digest;
 use umbel_agents::{Action, Condition, Decision, Policy, PolicyError, PolicyRequest, read_text};
 
 use crate::request::Types;
+use crate::schema;
 
 /// A parsed set of Cedar policies.
 pub struct Cedar {
@@ -22,28 +23,37 @@ pub struct Cedar {
     version: String,
 }
 
+/// Texts by the names of their files.
+type Files = BTreeMap<String, String>;
+
 impl Cedar {
     /// Reads all files `*.cedar` of a folder, each of at most 1 MiB.
+    ///
+    /// Validates `NAME.cedar` against `NAME.cedarschema`, if that exists.
     pub fn from_dir(folder: impl AsRef<Path>) -> Result<Self, PolicyError> {
         let at =
             |path: &Path, why: std::io::Error| PolicyError(format!("{}: {why}", path.display()));
-        let (folder, mut files) = (folder.as_ref(), BTreeMap::new());
+        let (folder, mut files, mut schemas) = (folder.as_ref(), Files::new(), Files::new());
         for entry in folder.read_dir().map_err(|why| at(folder, why))? {
             let entry = entry.map_err(|why| at(folder, why))?;
             let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
-            if name.to_lowercase().ends_with(".cedar") && !name.starts_with('.') {
-                files.insert(name, read_text(&path).map_err(|why| at(&path, why))?);
-            }
+            let texts = match name.to_lowercase().rsplit_once('.') {
+                _ if name.starts_with('.') => continue,
+                Some((_, "cedar")) => &mut files,
+                Some((_, "cedarschema")) => &mut schemas,
+                _ => continue,
+            };
+            texts.insert(name, read_text(&path).map_err(|why| at(&path, why))?);
         }
-        Self::from_files(&files)
+        Self::from_files(&files, &schemas)
     }
 
     /// Parses policies.
     pub fn from_text(text: &str) -> Result<Self, PolicyError> {
-        Self::from_files(&[("text".into(), text.into())].into())
+        Self::from_files(&[("text".into(), text.into())].into(), &Files::new())
     }
 
-    fn from_files(files: &BTreeMap<String, String>) -> Result<Self, PolicyError> {
+    fn from_files(files: &Files, schemas: &Files) -> Result<Self, PolicyError> {
         let version = digest::plain(Vec::from_iter(files.values().map(String::as_str)).join("\n"))
             [..12]
             .into();
@@ -53,8 +63,22 @@ impl Cedar {
             types: Types::new(),
             version,
         };
+        let (at, mut validators) =
+            (|file, why| PolicyError(format!("{file}: {why}")), BTreeMap::new());
+        for (file, text) in schemas {
+            let policies = &file[..file.len() - "schema".len()];
+            if !files.contains_key(policies) {
+                return Err(at(file, format!("there is no {policies} to validate")));
+            }
+            validators.insert(
+                policies,
+                schema::validator(text, &cedar.types).map_err(|why| at(file, why))?,
+            );
+        }
         for (file, text) in files {
-            cedar.add(file, text).map_err(|why| PolicyError(format!("{file}: {why}")))?;
+            let set =
+                schema::policies(text, validators.get(&**file)).map_err(|why| at(file, why))?;
+            cedar.add(file, &set).map_err(|why| at(file, why.to_string()))?;
         }
         if cedar.sets.is_empty() {
             Err(PolicyError("there is no policy; add a file *.cedar".into()))
@@ -63,8 +87,7 @@ impl Cedar {
         }
     }
 
-    fn add(&mut self, file: &str, text: &str) -> Result<(), Box<dyn std::error::Error>> {
-        let set: PolicySet = text.parse()?;
+    fn add(&mut self, file: &str, set: &PolicySet) -> Result<(), Box<dyn std::error::Error>> {
         if set.templates().next().is_some() {
             return Err("templates are not supported".into());
         }

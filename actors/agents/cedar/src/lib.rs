@@ -14,12 +14,20 @@
 //! The conditions of all matching permits apply: `@approval`, `@approval("role")`, `@sandboxed("2")`,
 //! `@at_most("10/60s")`, `@redact("iban, phone")` and `@record_in_full`. `@id` and `@doc` are free text.
 //!
-//! Unlike in plain Cedar, a policy that cannot be evaluated denies the action. Policies are not validated against
-//! a schema, so a mistyped attribute shows as such a denial.
+//! Unlike in plain Cedar, a policy that cannot be evaluated denies the action. A schema finds such mistakes
+//! when the policies are loaded. `shop.cedarschema` declares the arguments that `shop.cedar` reads, and Umbel adds
+//! the entities, the actions and the rest of the context:
+//!
+//! ```text
+//! type Arguments = { cents: Long, note?: String };
+//! ```
+//!
+//! A schema is not compared with the tools. It has at most 32 records and sets, and an expression at most 32 levels.
 //!
 //! This crate switches on serde_json's feature `preserve_order` for the whole program.
 
 mod cedar;
 mod request;
+mod schema;
 
 pub use cedar::Cedar;

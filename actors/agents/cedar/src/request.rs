@@ -25,12 +25,15 @@ impl Types {
         entity(&self.action, action.name())
     }
 
-    pub(crate) fn request(&self, asked: &PolicyRequest<'_>) -> Result<Request, String> {
-        let resource = match asked.action {
+    pub(crate) fn resource(&self, action: Action) -> &EntityTypeName {
+        match action {
             Action::Delegate | Action::Send | Action::Receive => &self.agent,
             Action::Remember | Action::Recall => &self.space,
             _ => &self.tool,
-        };
+        }
+    }
+
+    pub(crate) fn request(&self, asked: &PolicyRequest<'_>) -> Result<Request, String> {
         let [tokens, calls] =
             [asked.remaining.tokens, asked.remaining.calls].map(|it| it.min(i64::MAX as u64));
         let context = [
@@ -48,7 +51,7 @@ impl Types {
         Request::new(
             entity(&self.agent, asked.kind),
             self.action(asked.action),
-            entity(resource, asked.resource),
+            entity(self.resource(asked.action), asked.resource),
             context,
             None,
         )
