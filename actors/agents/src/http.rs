@@ -1,5 +1,7 @@
 //! The HTTP routes of agents.
 
+mod chat;
+
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response, Sse, sse};
@@ -16,9 +18,13 @@ type Name = Path<(String, String)>;
 
 impl Agents {
     /// Returns the routes for conversations: `POST`, `GET` and `DELETE` on `/agents/{kind}/{key}`.
+    ///
+    /// `POST /v1/chat/completions` and `GET /v1/models` offer each kind as a model to chat programs.
     pub fn routes(&self, bearer: Bearer) -> Router {
         Router::new()
             .route("/agents/{kind}/{key}", post(talk).get(read).delete(forget))
+            .route("/v1/chat/completions", post(chat::complete))
+            .route("/v1/models", get(chat::models))
             .route_layer(bearer)
             .with_state(self.clone())
     }

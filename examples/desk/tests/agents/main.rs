@@ -2,6 +2,7 @@
 #![cfg(target_os = "linux")]
 
 mod cedar;
+mod chat;
 mod cluster;
 mod crashes;
 mod mcp;

@@ -1,0 +1,209 @@
+//! Agents as models, in the chat protocol of OpenAI.
+
+use axum::Json;
+use axum::extract::State;
+use axum::extract::rejection::JsonRejection;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response, Sse, sse};
+use futures_util::{StreamExt, stream};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use umbel_trail::digest;
+
+use crate::{AgentError, AgentRef, Agents, End, Event, Outcome, PRIVATE, Prompt, Turn, UNTRUSTED};
+
+/// A request. Its instructions, tools and parameters are ignored, because the kind has its own.
+#[derive(Deserialize)]
+pub(super) struct Chat {
+    model: String,
+    messages: Vec<Value>,
+    user: Option<String>,
+    stream: Option<bool>,
+}
+
+pub(super) async fn models(State(agents): State<Agents>) -> Json<Value> {
+    let model = |kind| json!({ "id": kind, "object": "model", "created": 0, "owned_by": "umbel" });
+    Json(json!({ "object": "list", "data": Vec::from_iter(agents.0.kinds.keys().map(model)) }))
+}
+
+pub(super) async fn complete(
+    State(agents): State<Agents>,
+    headers: HeaderMap,
+    chat: Result<Json<Chat>, JsonRejection>,
+) -> Result<Response, Failure> {
+    let Json(chat) = chat.map_err(|why| Failure(why.status(), why.body_text()))?;
+    let ((kind, key), random) = (chat.agent(), format!("chatcmpl-{}", digest::random::<12>()));
+    let id = headers.get("idempotency-key").map(|it| it.as_bytes().escape_ascii().to_string());
+    if id.is_some() && key.is_none() {
+        return Err(Failure::invalid("an Idempotency-Key needs a session; set `user`"));
+    }
+    let (agent, prompt) = (agents.get(kind, key.unwrap_or(&random))?, chat.prompt()?);
+    let guest = key.is_none().then(|| Guest(agent.clone()));
+    let turn = agent.begin(prompt.id(id.unwrap_or_default())).await?;
+    let created = agents.0.system.clock().now().as_secs();
+    let mut body = json!({ "id": random, "created": created, "model": chat.model });
+    if chat.stream == Some(true) {
+        body["object"] = "chat.completion.chunk".into();
+        return Ok(Chunks { turn, body, step: String::new(), _guest: guest }.into_response());
+    }
+    let outcome = turn.outcome().await?;
+    let message = json!({ "role": "assistant", "content": outcome.text });
+    body["choices"] =
+        json!([{ "index": 0, "message": message, "finish_reason": finish(&outcome)? }]);
+    (body["object"], body["outcome"]) = ("chat.completion".into(), json!(outcome));
+    Ok(Json(body).into_response())
+}
+
+impl Chat {
+    /// Returns the kind, and the key if the caller has named one.
+    fn agent(&self) -> (&str, Option<&str>) {
+        match self.model.split_once('/') {
+            Some((kind, key)) => (kind, Some(key)),
+            None => (&self.model, self.user.as_deref().filter(|it| !it.is_empty())),
+        }
+    }
+
+    /// Returns the user's messages since the last answer. An agent without a session also gets the earlier ones.
+    fn prompt(&self) -> Result<Prompt, Failure> {
+        let answered = self.messages.iter().rposition(|it| it["role"] == "assistant");
+        let (earlier, new) = self.messages.split_at(answered.map_or(0, |at| at + 1));
+        let new = new.iter().filter(|it| it["role"] == "user").map(text);
+        let new = new.collect::<Result<Vec<_>, _>>()?.join("\n\n");
+        if new.is_empty() {
+            return Err(Failure::invalid("`messages` must end with a text of the user"));
+        } else if earlier.is_empty() || self.agent().1.is_some() {
+            return Ok(new.into());
+        }
+        let mut all = String::from("The conversation so far:\n");
+        for message in earlier {
+            if let Some(role @ ("user" | "assistant")) = message["role"].as_str() {
+                all += &format!("{role}: {}\n", json!(text(message)?));
+            }
+        }
+        // The labels of earlier answers are unknown.
+        Ok(Prompt::new(format!("{all}\n{new}")).label(PRIVATE).label(UNTRUSTED))
+    }
+}
+
+fn text(message: &Value) -> Result<String, Failure> {
+    let texts: Option<Vec<_>> = match &message["content"] {
+        Value::Null => Some(Vec::new()),
+        Value::Array(parts) => parts.iter().map(|it| it["text"].as_str()).collect(),
+        other => other.as_str().map(|it| vec![it]),
+    };
+    Ok(texts.ok_or_else(|| Failure::invalid("an agent reads only text"))?.join("\n"))
+}
+
+fn finish(outcome: &Outcome) -> Result<&'static str, Failure> {
+    match &outcome.end {
+        End::Answered => Ok("stop"),
+        End::Truncated => Ok("length"),
+        End::Refused => Ok("content_filter"),
+        end => Err(Failure::unanswered(format!("the turn ended without an answer: {end:?}"))),
+    }
+}
+
+/// An agent that is forgotten after its one request.
+struct Guest(AgentRef);
+
+impl Drop for Guest {
+    fn drop(&mut self) {
+        let (agent, Ok(runtime)) = (self.0.clone(), tokio::runtime::Handle::try_current()) else {
+            return;
+        };
+        runtime.spawn(async move {
+            if let Err(why) = agent.forget().await {
+                tracing::warn!(target: "umbel::agent", agent = agent.name(), %why, "a chat was not forgotten");
+            }
+        });
+    }
+}
+
+/// A streamed answer. The protocol cannot take text back, so each step and each retry begins a paragraph.
+struct Chunks {
+    turn: Turn,
+    body: Value,
+    /// The text of the current step that was sent.
+    step: String,
+    _guest: Option<Guest>,
+}
+
+impl Chunks {
+    fn chunk(&self, delta: Value, finish: Option<&str>) -> Value {
+        let mut chunk = self.body.clone();
+        chunk["choices"] = json!([{ "index": 0, "delta": delta, "finish_reason": finish }]);
+        chunk
+    }
+
+    async fn next(&mut self) -> Option<Value> {
+        let text = loop {
+            match self.turn.next().await? {
+                Event::Text(text) => {
+                    self.step += &text;
+                    break text;
+                }
+                Event::Ended(outcome) => {
+                    return Some(self.last(&outcome).unwrap_or_else(Failure::body));
+                }
+                Event::Interrupted(why) => {
+                    return Some(Failure::from(AgentError::Interrupted(why)).body());
+                }
+                _ if std::mem::take(&mut self.step).is_empty() => {}
+                _ => break "\n\n".into(),
+            }
+        };
+        Some(self.chunk(json!({ "content": text }), None))
+    }
+
+    /// Returns the last chunk, with the part of the answer that was not streamed.
+    fn last(&self, outcome: &Outcome) -> Result<Value, Failure> {
+        let rest = outcome.text.strip_prefix(&self.step).unwrap_or("");
+        let mut chunk = self.chunk(json!({ "content": rest }), Some(finish(outcome)?));
+        chunk["outcome"] = json!(outcome);
+        Ok(chunk)
+    }
+}
+
+impl IntoResponse for Chunks {
+    fn into_response(self) -> Response {
+        let first = self.chunk(json!({ "role": "assistant" }), None);
+        let others = stream::unfold(self, |mut it| async { Some((it.next().await?, it)) });
+        let events =
+            stream::iter([first]).chain(others).map(|it| sse::Event::default().json_data(it));
+        let done = stream::iter([Ok(sse::Event::default().data("[DONE]"))]);
+        Sse::new(events.chain(done)).keep_alive(sse::KeepAlive::new()).into_response()
+    }
+}
+
+/// An error in the form that chat programs show.
+pub(super) struct Failure(StatusCode, String);
+
+impl Failure {
+    fn invalid(why: &str) -> Self {
+        Self(StatusCode::BAD_REQUEST, why.into())
+    }
+
+    /// Reports a turn whose tools may have run. After a status of 500 or more, clients would repeat it.
+    fn unanswered(why: String) -> Self {
+        Self(StatusCode::FAILED_DEPENDENCY, why)
+    }
+
+    fn body(self) -> Value {
+        json!({ "error": { "message": self.1, "type": "agent_error", "code": self.0.as_str() } })
+    }
+}
+
+impl From<AgentError> for Failure {
+    fn from(why: AgentError) -> Self {
+        match (why.to_string(), why) {
+            (text, AgentError::Interrupted(_)) => Self::unanswered(text),
+            (text, other) => Self(other.into_response().status(), text),
+        }
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        (self.0, Json(self.body())).into_response()
+    }
+}
