@@ -87,7 +87,7 @@ impl TelemetryBuilder {
     }
 
     /// Returns the default filter for spans. It records spans of level info and above, and those of
-    /// service calls, which have level debug.
+    /// service calls and agents, which have level debug.
     ///
     /// Spans of the exporter itself are excluded, and so are those of `ractor`, which last as long
     /// as their actors.
@@ -96,6 +96,7 @@ impl TelemetryBuilder {
         Targets::new()
             .with_default(LevelFilter::INFO)
             .with_target("umbel::service", LevelFilter::DEBUG)
+            .with_target("umbel::agent", LevelFilter::DEBUG)
             .with_targets(EXCLUDED_TARGETS.map(|target| (target, LevelFilter::OFF)))
     }
 
