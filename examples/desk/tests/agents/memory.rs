@@ -1,5 +1,7 @@
 //! Notes and sessions, on SQLite and on PostgreSQL.
 
+use std::fs::File;
+use std::path::Path;
 use std::time::Duration;
 
 use umbel_agents::*;
@@ -206,10 +208,46 @@ async fn a_long_conversation_is_summarised_by_the_model_or_else_by_excerpts() {
     }
 }
 
+#[tokio::test]
+async fn after_any_sigkill_each_stored_note_is_found_and_has_its_vector() {
+    let open = async |folder: &Path| {
+        let database =
+            Database::open(&format!("sqlite:{}/notes.db", folder.display())).await.unwrap();
+        (Memory::open(&database).await.unwrap().embedder(Kitchen(8)), database)
+    };
+    // The length of this file is the number of confirmed notes.
+    let confirmed = |folder: &Path| contents(&folder.join("confirmed")).len();
+    let note = |at: usize| Note::new("s", &at.to_string(), format!("word{at}"));
+    if let Some(folder) = std::env::var_os("TEST_CHILD").as_deref().map(Path::new) {
+        let (memory, _) = open(folder).await;
+        let file =
+            File::options().create(true).append(true).open(folder.join("confirmed")).unwrap();
+        for at in (confirmed(folder)..).take(10_000) {
+            memory.remember(note(at)).await.unwrap();
+            file.set_len(at as u64 + 1).unwrap();
+        }
+        return;
+    }
+    let (folder, kills) = (tempfile::tempdir().unwrap(), size("TEST_KILLS", 5));
+    let folder = folder.path();
+    for kill in 0..kills {
+        let (before, mut victim) = (confirmed(folder), child(folder).spawn().unwrap());
+        until(async || confirmed(folder) > before + kill % 4).await;
+        victim.kill().await.unwrap();
+    }
+    let (memory, database) = open(folder).await;
+    assert_eq!(memory.reembed().await, Ok(0));
+    let words = Memory::open(&database).await.unwrap();
+    for note in (0..confirmed(folder)).map(note) {
+        assert_eq!(words.recall(&["s".into()], &note.text).await.unwrap().notes, [note]);
+    }
+    assert!(!memory.recall(&["s".into()], "other").await.unwrap().notes.is_empty());
+    println!("{kills} kills, {} notes", confirmed(folder));
+}
+
 #[test]
 fn r18_the_vector_search_has_no_foreign_code_and_one_unsafe_block() {
-    let folder =
-        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../actors/agents/memory");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../actors/agents/memory");
     let [all, search] =
         ["src", "src/vectors.rs"].map(|it| String::from_utf8(contents(&folder.join(it))).unwrap());
     assert_eq!([&all, &search].map(|it| it.matches("unsafe ").count()), [1, 1]);
