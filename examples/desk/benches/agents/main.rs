@@ -2,10 +2,13 @@
 //!
 //! ```sh
 //! cargo bench -p desk                # all parts
-//! cargo bench -p desk -- trail idle  # some of: calls idle leases policies trail stream notes scan recall
+//! cargo bench -p desk -- trail idle  # the named parts
 //! ```
 //!
 //! `TEST_DIVISOR=10` divides the sizes. `recall` needs `TEST_VECTORS`, a file that `embed.py` writes.
+
+mod overhead;
+mod tampering;
 
 use std::error::Error;
 use std::hint::black_box;
@@ -53,6 +56,10 @@ impl Handle<Count> for Counter {
     }
 }
 
+fn ten_calls() -> Script {
+    (0..10).fold(Script::new(), |it, n| it.calls(Count { n })).says("done")
+}
+
 struct Stage {
     services: ServiceManager,
     storage: Arc<DirStorage>,
@@ -61,7 +68,11 @@ struct Stage {
 #[tokio::main]
 async fn main() -> Done {
     let wanted: Vec<_> = std::env::args().skip(1).filter(|it| !it.starts_with('-')).collect();
-    let parts = "calls idle leases policies trail stream notes scan recall".split(' ');
+    if let Ok(order) = std::env::var("TEST_CHILD") {
+        return overhead::work(&order).await;
+    }
+    let parts =
+        "calls overhead idle leases policies trail tampering stream notes scan recall".split(' ');
     for part in parts.filter(|part| wanted.is_empty() || wanted.iter().any(|it| it == part)) {
         let (system, folder) = (System::new("bench"), tempfile::tempdir()?);
         let stage = Stage {
@@ -70,6 +81,8 @@ async fn main() -> Done {
         };
         match part {
             "calls" => stage.calls().await?,
+            "overhead" => overhead::compare().await?,
+            "tampering" => tampering::run(&system).await?,
             "idle" => stage.idle().await?,
             "leases" => leases(),
             "policies" => policies()?,
@@ -144,14 +157,13 @@ impl Stage {
             .agent(agent)
     }
 
-    async fn calls(&self) -> Done {
+    async fn counting(&self, model: impl Model) -> Done<Agents> {
         self.services.start(ServiceHost::new("counter", || Counter)).await?;
-        let model = (0..10).fold(Script::new(), |it, n| it.calls(Count { n })).says("done");
-        let agent = self
-            .builder(model, Agent::new("a").tool::<Count>("counter").keep(0))
-            .start()
-            .await?
-            .get("a", "k")?;
+        Ok(self.builder(model, Agent::new("a").tool::<Count>("counter").keep(0)).start().await?)
+    }
+
+    async fn calls(&self) -> Done {
+        let agent = self.counting(ten_calls()).await?.get("a", "k")?;
         let before = cpu();
         for n in 0..500 {
             self.services.call("counter", Count { n }).await?;
@@ -294,8 +306,8 @@ fn policies() -> Done {
     let rule = |at| format!("[[rule]]\neffect = 'allow'\nresource = 't{at}'\n");
     let (cedar, rules) =
         (String::from_iter((0..100).map(permit)), String::from_iter((0..100).map(rule)));
-    measure("100 policies are parsed by Cedar", 5, |_| Cedar::from_text(&cedar));
-    measure("100 rules are parsed", 5, |_| Rules::from_toml(&rules));
+    measure("100 policies are parsed by Cedar", 21, |_| Cedar::from_text(&cedar));
+    measure("100 rules are parsed", 21, |_| Rules::from_toml(&rules));
     let (arguments, labels) = (&json!({ "n": 1 }), &Labels::new());
     let request = PolicyRequest {
         kind: "a",
