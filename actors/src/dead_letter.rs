@@ -34,6 +34,12 @@ pub enum DeadLetterReason {
     /// The message came from another node and could not be delivered here. The sender was notified,
     /// too.
     Undeliverable(crate::wire::Unanswered),
+    /// A policy does not allow the message.
+    Denied,
+    /// The sender has exceeded its rate of messages.
+    RateLimited,
+    /// The receiver had no room for the message, or could not store it.
+    NotStored,
 }
 
 /// The messages that an actor left in its mailbox when it ended.
@@ -69,6 +75,9 @@ impl fmt::Display for DeadLetterReason {
             Self::Timer(why) => write!(f, "sent by a timer, but {why}"),
             Self::Refused(why) => write!(f, "refused by the other node: {why}"),
             Self::Undeliverable(why) => write!(f, "came from another node, but {why}"),
+            Self::Denied => f.write_str("denied by a policy"),
+            Self::RateLimited => f.write_str("the sender has exceeded its rate"),
+            Self::NotStored => f.write_str("the receiver could not store it"),
         }
     }
 }
