@@ -26,6 +26,7 @@ pub struct Agent {
     pub(crate) priority: u8,
     pub(crate) keep: Option<usize>,
     pub(crate) on_unknown: OnUnknown,
+    pub(crate) confirmers: BTreeSet<String>,
     pub(crate) is_single_turn: bool,
     pub(crate) methods: Vec<(String, Bind)>,
     pub(crate) patterns: Vec<String>,
@@ -41,6 +42,7 @@ pub enum OnUnknown {
     #[default]
     TellModel,
     /// The turn waits for up to a day, until a person states whether the call took effect.
+    /// It does so even if it is cancelled or out of time.
     AskPerson,
 }
 
@@ -78,6 +80,14 @@ impl Agent {
     /// Sets the treatment of unknown outcomes.
     pub fn on_unknown(self, on_unknown: OnUnknown) -> Self {
         Self { on_unknown, ..self }
+    }
+
+    /// Lets only a person with this role state an unknown outcome. Implies [`OnUnknown::AskPerson`].
+    ///
+    /// The person always needs the roles that the approval of the call has needed, too.
+    pub fn confirmed_by(mut self, role: &str) -> Self {
+        self.confirmers.insert(role.into());
+        self.on_unknown(OnUnknown::AskPerson)
     }
 
     /// Removes an agent's session when its work is done. The ids of its prompts are forgotten with it.
@@ -136,6 +146,10 @@ impl Agent {
         self
     }
 
+    pub(crate) fn services(&self) -> impl Iterator<Item = &str> {
+        self.methods.iter().map(|it| &*it.0)
+    }
+
     pub(crate) fn reached(&self, action: Action) -> impl Iterator<Item = &str> {
         self.reaches.iter().filter(move |it| it.0 == action).map(|it| &*it.1)
     }
@@ -152,6 +166,14 @@ pub(crate) struct Kind {
 pub(crate) type Tools = BTreeMap<String, (Arc<Tool>, Arc<dyn ToolSource>)>;
 
 impl Kind {
+    /// Checks that each label applies to a tool. A mistyped name would switch off the protection of private data.
+    pub(crate) fn check_marks(&self) -> Result<(), String> {
+        let mut marks = self.agent.labels.iter().map(|it| &it.0).chain(&self.agent.sending);
+        let tools = self.tools();
+        let unused = marks.find(|mark| !tools.keys().any(|it| matches(mark, it)));
+        unused.map_or(Ok(()), |mark| Err(format!("marks {mark:?}, but has no such tool")))
+    }
+
     /// Returns the current tools. A shared source cannot replace one of the kind's own.
     pub(crate) fn tools(&self) -> Tools {
         let mut tools = Tools::new();

@@ -6,22 +6,26 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::storage::Storage;
 use umbel_actors::{Message, System};
-use umbel_services::ServiceManager;
+use umbel_services::{Placement, ServiceManager};
 use umbel_trail::{Anchor, Entry, FolderAnchor, Trail, TrailOptions};
 
 use crate::agent::Kind;
 use crate::agents::Shared;
 use crate::builtin::{Builtin, MORE};
 use crate::gate::Gate;
-use crate::rules::matches;
 use crate::schedule::Pool;
+use crate::tally::Tally;
 use crate::{
     Action, Agent, AgentError, AgentRef, Agents, AgentsConfig, FileSessions, Model, Policy,
     PolicyError, Recall, Router, Rules, SessionStore, StartError, ToolSource,
 };
+
+/// Time for which a start waits for the services of its tools.
+const SERVICES_WITHIN: Duration = Duration::from_secs(5);
 
 /// The parts of [`Agents`].
 #[must_use]
@@ -138,6 +142,7 @@ impl AgentsBuilder {
                 return Err(invalid("is defined twice".into()));
             }
         }
+        self.find_services().await.map_err(StartError::Invalid)?;
         let store = match self.store {
             Some(store) => store,
             None => Arc::new(FileSessions::new(storage.clone()).await?),
@@ -153,8 +158,12 @@ impl AgentsBuilder {
         let trail = Trail::open(&self.system, storage, options).await?;
         trail.append(Entry::new("start", self.system.name(), "done"))?;
         let Self { system, config, sources, memory, router, policy, .. } = self;
-        let (gate, policy_error, active) =
-            (Gate::new(policy, trail)?, Mutex::default(), Mutex::default());
+        let tally = |kind: &String| (kind.clone(), Tally::new(&system, store.clone(), kind));
+        let (gate, policy_error, active) = (
+            Gate::new(policy, trail, kinds.keys().map(tally).collect())?,
+            Mutex::default(),
+            Mutex::default(),
+        );
         let agents = Agents(Arc::new(Shared {
             system: system.clone(),
             config,
@@ -273,20 +282,35 @@ impl AgentsBuilder {
                 ));
             }
         }
-        // A mistyped name would silently switch off the protection of private data.
-        let mut marked = agent.labels.iter().map(|it| &it.0).chain(&agent.sending);
-        let is_known = |mark: &str| {
-            names.iter().any(|it| matches(mark, it))
-                || agent.patterns.iter().any(|it| matches(it, mark) || matches(mark, it))
-        };
-        if let Some(mark) = marked.find(|it| !is_known(it)) {
-            return Err(format!("marks {mark:?}, but has no such tool"));
-        }
         let shared = if agent.patterns.is_empty() { Vec::new() } else { self.sources.clone() };
         if shared.is_empty() && !agent.patterns.is_empty() {
             return Err("selects tools by name, but there is no source; add one by `tools`".into());
         }
-        Ok(Kind { agent, pool, own, shared })
+        let kind = Kind { agent, pool, own, shared };
+        // A source with a problem may lack tools for now. The health then reports the mark.
+        if kind.shared.iter().all(|it| it.problems().is_empty()) {
+            kind.check_marks()?;
+        }
+        Ok(kind)
+    }
+
+    /// Waits for an instance of each service, unless the configuration places it on other nodes.
+    async fn find_services(&self) -> Result<(), String> {
+        let since = Instant::now();
+        for name in BTreeSet::from_iter(self.agents.iter().flat_map(Agent::services)) {
+            let service = self.services.service(name);
+            while service.options().placement != Placement::Remote
+                && service.figures().await.is_empty()
+            {
+                if since.elapsed() > SERVICES_WITHIN {
+                    return Err(format!(
+                        "there is no service {name:?}; start it first, or set its placement to `remote`"
+                    ));
+                }
+                sleep(SERVICES_WITHIN / 100).await;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -314,7 +338,7 @@ impl Actor for Keeper {
     ) -> ActorResult {
         if !agents.is_empty() {
             let later = async {
-                tokio::time::sleep(Duration::from_secs(1)).await;
+                sleep(Duration::from_secs(1)).await;
                 resume(agents).await
             };
             context.pipe_to_self(later, Postponed);

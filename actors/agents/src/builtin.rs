@@ -1,16 +1,16 @@
 //! The tools by which an agent delegates, sends messages and writes notes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::memory::space_of;
 use crate::method::describe;
+use crate::shell::Request;
 use crate::{
-    Action, AgentError, BoxFuture, End, Event, Note, OWN_SPACE, Permit, Prompt, Tool, ToolError,
-    ToolOutput, ToolResult, ToolSource, UNTRUSTED,
+    Action, AgentError, BoxFuture, Note, OWN_SPACE, Permit, Prompt, Tool, ToolError, ToolResult,
+    ToolSource, UNTRUSTED,
 };
 
 /// Maximum number of agents through which a request passes, by delegation or by messages.
@@ -92,41 +92,12 @@ fn passed_on(permit: &Permit, text: String) -> Result<Prompt, ToolError> {
     })
 }
 
-async fn delegate(permit: Permit) -> ToolResult {
-    let prompt =
+async fn delegate(mut permit: Permit) -> ToolResult {
+    let mut prompt =
         passed_on(&permit, permit.parse::<Delegate>()?.task)?.budget(permit.caller.remaining);
-    let delegate = permit.caller.agent.delegate(&permit.tool().resource);
-    let attempt = async || {
-        let mut turn = delegate.begin(prompt.clone()).await?;
-        while let Some(event) = turn.next().await {
-            if matches!(event, Event::ApprovalRequested(_)) {
-                permit.caller.feed.push(event);
-            }
-        }
-        turn.outcome().await
-    };
-    let mut waited = Duration::ZERO;
-    let outcome = loop {
-        match attempt().await {
-            // The delegate recovers by itself. To go on without it would lose what it has spent.
-            Err(AgentError::Interrupted(_) | AgentError::Stopped)
-                if waited < permit.caller.remaining.time =>
-            {
-                waited += Duration::from_secs(1);
-                tokio::time::sleep(Duration::from_secs(1)).await;
-            }
-            // An earlier attempt may have run.
-            Err(why) if !waited.is_zero() => return Err(ToolError::Unknown(why.to_string())),
-            other => break other?,
-        }
-    };
-    let (mut text, mut warnings) = (outcome.text, outcome.warnings);
-    if outcome.end != End::Answered {
-        let warning = format!("{} ended as {:?}", permit.tool().resource, outcome.end);
-        text = format!("{warning}. {text}");
-        warnings.push(warning);
-    }
-    Ok(ToolOutput { labels: outcome.labels, spent: Some(outcome.spent), warnings, ..text.into() })
+    let errand = permit.caller.errand.take().expect("an agent within the hops has delegates");
+    prompt.tether = Some(errand.tether.clone());
+    errand.follow(Request::Begin(prompt)).await
 }
 
 async fn send(permit: Permit) -> ToolResult {

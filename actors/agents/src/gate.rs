@@ -1,6 +1,6 @@
 //! The gate: it asks the policy, records the decision, and issues permits.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,17 +8,17 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::Instant;
 use umbel_services::RequestId;
 use umbel_trail::{Entry, Trail, TrailError};
 
-use crate::handle::Feed;
+use crate::delegate::Errand;
 use crate::policy::a_day;
 use crate::session::{Grant, Session};
+use crate::tally::{Limits, Tally};
 use crate::window::clip;
 use crate::{
-    Action, AgentRef, Budget, Condition, Decision, Labels, PRIVATE, Policy, PolicyRequest, Tool,
-    ToolError, UNTRUSTED,
+    AgentRef, Budget, Condition, Decision, Labels, PRIVATE, Policy, PolicyRequest, Tool, ToolError,
+    UNTRUSTED,
 };
 
 /// The right to make one tool call. Only the gate creates permits.
@@ -38,7 +38,7 @@ pub(crate) struct Caller {
     pub(crate) labels: Labels,
     pub(crate) remaining: Budget,
     pub(crate) hops: u8,
-    pub(crate) feed: Feed,
+    pub(crate) errand: Option<Errand>,
 }
 
 impl Permit {
@@ -96,6 +96,16 @@ pub(crate) enum Ruling {
     Denied(String),
 }
 
+impl Ruling {
+    /// Returns the reason against an action that cannot wait for a person.
+    pub(crate) fn consent(self) -> Result<(), String> {
+        match self {
+            Self::Allowed(_) => Ok(()),
+            Self::Held(Question { reason, .. }) | Self::Denied(reason) => Err(reason),
+        }
+    }
+}
+
 pub(crate) struct Question {
     pub(crate) reason: String,
     pub(crate) roles: BTreeSet<String>,
@@ -109,24 +119,23 @@ pub(crate) struct Case<'a> {
     pub(crate) session: &'a Session,
     pub(crate) tool: Option<&'a Tool>,
     pub(crate) grant: Option<&'a Grant>,
+    /// The id by which rate limits count the action once. `None` if they have counted it.
+    pub(crate) id: Option<String>,
 }
-
-/// An agent kind, its action and resource, and the window of a rate limit.
-type Rate = (String, Action, String, Duration);
 
 pub(crate) struct Gate {
     policy: Mutex<(Arc<dyn Policy>, String)>,
-    rates: Mutex<BTreeMap<Rate, VecDeque<Instant>>>,
+    tallies: BTreeMap<String, Tally>,
     pub(crate) trail: Trail,
 }
 
 impl Gate {
-    pub(crate) fn new(policy: Arc<dyn Policy>, trail: Trail) -> Result<Self, TrailError> {
-        let gate = Self {
-            policy: Mutex::new((policy.clone(), String::new())),
-            rates: Mutex::default(),
-            trail,
-        };
+    pub(crate) fn new(
+        policy: Arc<dyn Policy>,
+        trail: Trail,
+        tallies: BTreeMap<String, Tally>,
+    ) -> Result<Self, TrailError> {
+        let gate = Self { policy: Mutex::new((policy.clone(), String::new())), tallies, trail };
         gate.replace(policy).map(|()| gate)
     }
 
@@ -141,9 +150,9 @@ impl Gate {
         self.policy.lock().1.clone()
     }
 
-    pub(crate) fn rule(&self, case: &Case<'_>) -> Ruling {
-        let (Case { request, session, tool, .. }, (policy, version)) =
-            (case, self.policy.lock().clone());
+    pub(crate) async fn rule(&self, case: &Case<'_>) -> Ruling {
+        let Case { request, session, tool, .. } = case;
+        let (policy, version) = self.policy.lock().clone();
         let conditions = match catch_unwind(AssertUnwindSafe(|| policy.decide(request))) {
             Ok(Ok(Decision::Allow)) => Ok(Vec::new()),
             Ok(Ok(Decision::AllowWith(conditions))) => Ok(conditions),
@@ -152,8 +161,9 @@ impl Gate {
             Err(_) => Err("the policy has panicked".into()),
         };
         let is_in_full = conditions.as_ref().is_ok_and(|it| it.contains(&Condition::RecordInFull));
-        let ruling =
-            conditions.and_then(|it| self.meet(case, it, &version)).unwrap_or_else(Ruling::Denied);
+        let ruling = async { self.meet(case, conditions?, &version).await }
+            .await
+            .unwrap_or_else(Ruling::Denied);
         let (decision, reason) = match &ruling {
             Ruling::Allowed(_) if case.grant.is_some() => ("approved", ""),
             Ruling::Allowed(_) => ("allowed", ""),
@@ -178,14 +188,18 @@ impl Gate {
     }
 
     /// Applies the conditions. An error is the reason why one cannot be met.
-    fn meet(
+    async fn meet(
         &self,
         case: &Case<'_>,
         conditions: Vec<Condition>,
         version: &str,
     ) -> Result<Ruling, String> {
         let mut terms = Terms { tier: 0, redact: Vec::new() };
-        let (mut roles, mut waits, mut rates) = (BTreeSet::new(), Vec::new(), BTreeMap::new());
+        let (mut roles, mut waits, mut rates) = (BTreeSet::new(), Vec::new(), Limits::new());
+        let mut limit = |group: &str, calls: u16, per| {
+            let counter = (format!("{} {group}", case.request.action.name()), per);
+            rates.entry(counter).and_modify(|it| *it = calls.min(*it)).or_insert(calls);
+        };
         for condition in conditions {
             match condition {
                 Condition::Approval { role, within } => {
@@ -193,10 +207,8 @@ impl Gate {
                     waits.push(within);
                 }
                 Condition::Sandboxed(tier) => terms.tier = terms.tier.max(tier),
-                Condition::AtMost { calls, per } => {
-                    let least = rates.entry(per).or_insert(calls);
-                    *least = calls.min(*least);
-                }
+                Condition::AtMost { calls, per } => limit(case.request.resource, calls, per),
+                Condition::AtMostTogether { group, calls, per } => limit(&group, calls, per),
                 Condition::Redact(fields) => terms.redact.extend(fields),
                 Condition::RecordInFull => {}
             }
@@ -230,26 +242,10 @@ impl Gate {
                 policy: version.into(),
             }));
         }
-        self.count(&case.request, &rates).map(|()| Ruling::Allowed(terms))
-    }
-
-    fn count(
-        &self,
-        request: &PolicyRequest<'_>,
-        limits: &BTreeMap<Duration, u16>,
-    ) -> Result<(), String> {
-        let key = |per| (request.kind.to_owned(), request.action, request.resource.to_owned(), per);
-        let (mut rates, now) = (self.rates.lock(), Instant::now());
-        for (per, calls) in limits {
-            let times = rates.entry(key(*per)).or_default();
-            times.drain(..times.partition_point(|at| now - *at >= *per));
-            if times.len() >= usize::from(*calls) {
-                let wait = times.front().map_or(*per, |at| *per - (now - *at));
-                return Err(format!("at most {calls} in {per:?} are allowed; wait for {wait:.0?}"));
-            }
+        if let Some(id) = case.id.as_ref().filter(|_| !rates.is_empty()) {
+            self.tallies[case.request.kind].count(id, &rates).await?;
         }
-        limits.keys().for_each(|per| rates.entry(key(*per)).or_default().push_back(now));
-        Ok(())
+        Ok(Ruling::Allowed(terms))
     }
 }
 

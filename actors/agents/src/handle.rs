@@ -163,8 +163,23 @@ impl AgentRef {
             return Err(AgentError::TooLarge);
         }
         let (is_attached, prompt) = (prompt.id.is_empty(), prompt.identified());
-        let guard = Guard(self.clone(), is_attached.then(|| prompt.id.clone()));
-        let Response::Feed(feed) = self.request(Request::Begin(prompt)).await? else {
+        let attached = is_attached.then(|| prompt.id.clone());
+        self.turn(Request::Begin(prompt), attached).await
+    }
+
+    /// Returns the turn of a prompt with this [id](Prompt::id), and never begins one.
+    pub async fn join(&self, id: &str) -> Result<Turn, AgentError> {
+        self.turn(Request::Join(id.into()), None).await
+    }
+
+    /// Makes a request for a turn. A drop cancels the turn with the id `attached`.
+    pub(crate) async fn turn(
+        &self,
+        request: Request,
+        attached: Option<String>,
+    ) -> Result<Turn, AgentError> {
+        let guard = Guard(self.clone(), attached);
+        let Response::Feed(feed) = self.request(request).await? else {
             unreachable!("a response fits its request")
         };
         Ok(Turn { events: feed.0.subscribe(), read: 0, guard })
@@ -179,8 +194,11 @@ impl AgentRef {
     }
 
     /// Ends the current turn, if there is one. Running tools may still take effect.
+    ///
+    /// The outcome follows when a delegate has stopped. With [`OnUnknown::AskPerson`](crate::OnUnknown::AskPerson),
+    /// it also waits until the outcome of each running tool is known.
     pub async fn cancel(&self) -> Result<(), AgentError> {
-        self.request(Request::Cancel(None)).await.map(drop)
+        self.request(Request::Cancel).await.map(drop)
     }
 
     /// Starts no further step until [`resume`](Self::resume), also after a restart.
@@ -195,12 +213,18 @@ impl AgentRef {
 
     /// Returns the state, and the open approvals of the agent and its delegates.
     pub async fn status(&self) -> Result<Status, AgentError> {
-        let Response::Status(mut status) = self.request(Request::Status).await? else {
+        let Response::Status(mut status, delegate) = self.request(Request::Status).await? else {
             unreachable!("a response fits its request")
         };
-        status
-            .approvals
-            .extend(self.descendants().iter().flat_map(|it| self.agents.approvals_of(it.name())));
+        if let Some(delegate) = delegate {
+            match Box::pin(delegate.status()).await {
+                Ok(below) => {
+                    status.approvals.extend(below.approvals);
+                    status.failure = below.failure;
+                }
+                Err(why) => status.failure = Some(format!("its delegate: {why}")),
+            }
+        }
         Ok(status)
     }
 
@@ -227,6 +251,10 @@ impl AgentRef {
 
     pub(crate) fn key(&self) -> &str {
         &self.name[self.kind.agent.name.len() + 1..]
+    }
+
+    pub(crate) fn is_delegate(&self) -> bool {
+        self.name.contains('~')
     }
 
     /// Returns this agent's own delegate of a kind. Its key is this key, `~` and this kind.

@@ -29,7 +29,7 @@ pub struct Status {
     pub waits_for: Vec<String>,
     /// The open approvals.
     pub approvals: Vec<ApprovalRequest>,
-    /// The reason for [`State::Failed`].
+    /// The reason for [`State::Failed`], or the failure of a delegate.
     pub failure: Option<String>,
 }
 
@@ -68,7 +68,11 @@ impl Shared {
             .pools
             .values()
             .find_map(|it| it.failure.lock().clone().filter(|it| it.0.elapsed() < FAILURE_SHOWN));
-        let tools: Vec<_> = self.sources.iter().flat_map(|it| it.problems()).take(8).collect();
+        let marks = self.kinds.iter().filter_map(|(name, it)| {
+            Some(format!("the kind {name:?} {}", it.check_marks().err()?))
+        });
+        let tools: Vec<_> =
+            self.sources.iter().flat_map(|it| it.problems()).chain(marks).take(8).collect();
         let sessions = self.active.lock().values().find_map(|it| it.status.failure.clone());
         let parts = [
             ("model", model.map(|it| it.1)),

@@ -110,6 +110,7 @@ impl IntoResponse for AgentError {
         let status = match self {
             Self::NoSuchKind { .. } | Self::NoSuchApproval => StatusCode::NOT_FOUND,
             Self::BadKey | Self::NoTurn => StatusCode::BAD_REQUEST,
+            Self::Forgotten => StatusCode::GONE,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Busy { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::Denied(_) => StatusCode::FORBIDDEN,

@@ -25,6 +25,7 @@ mod builtin;
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 mod commands;
 mod config;
+mod delegate;
 mod error;
 mod gate;
 mod handle;
@@ -43,6 +44,7 @@ mod script;
 mod session;
 mod shell;
 mod store;
+mod tally;
 mod tool;
 mod turn;
 mod window;

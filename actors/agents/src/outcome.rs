@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::delegate::Tether;
 use crate::{Budget, Labels, Limit, Spent};
 
 /// A message to an agent. Every text converts into one.
@@ -18,6 +19,8 @@ pub struct Prompt {
     pub(crate) sender: Option<String>,
     /// Number of agents between a caller and this message.
     pub(crate) hops: u8,
+    #[serde(skip)]
+    pub(crate) tether: Option<Tether>,
 }
 
 impl Prompt {
@@ -52,6 +55,12 @@ impl Prompt {
     #[must_use]
     pub fn budget(self, budget: Budget) -> Self {
         Self { budget: Some(budget), ..self }
+    }
+
+    /// Returns the id.
+    #[doc(hidden)]
+    pub fn identity(&self) -> &str {
+        &self.id
     }
 
     /// Sets a random id, unless the prompt has one.

@@ -135,12 +135,23 @@ pub enum Condition {
     },
     /// The tool must run in a sandbox of at least this tier: 1 process, 2 container, 3 virtual machine.
     Sandboxed(u8),
-    /// A rate limit for all agents of the kind on this node. A restart resets it.
+    /// A rate limit for all agents of the kind, on all nodes. [`Rules`](crate::Rules) count all resources of a
+    /// rule together. Other policies count each resource, unless they call [`Condition::grouped`].
     AtMost {
         /// Number of actions.
         calls: u16,
         /// Length of the sliding window.
         #[serde(deserialize_with = "umbel_config::duration")]
+        per: Duration,
+    },
+    /// A rate limit that all resources of a group share.
+    #[serde(skip)]
+    AtMostTogether {
+        /// The name of the group.
+        group: String,
+        /// Number of actions.
+        calls: u16,
+        /// Length of the sliding window.
         per: Duration,
     },
     /// These fields are removed from the result, at any depth. A result that is not JSON is withheld.
@@ -150,6 +161,15 @@ pub enum Condition {
 }
 
 impl Condition {
+    /// Returns this condition for a rule that covers a group of resources.
+    #[must_use]
+    pub fn grouped(&self, group: &str) -> Self {
+        match *self {
+            Self::AtMost { calls, per } => Self::AtMostTogether { group: group.into(), calls, per },
+            _ => self.clone(),
+        }
+    }
+
     /// Returns an approval that is open for a day.
     pub fn approval(role: Option<&str>) -> Self {
         Self::Approval { role: role.map(Into::into), within: a_day() }

@@ -186,7 +186,7 @@ impl Policy for Rules {
                     return Ok(Decision::Deny { reason: format!("rule {number} denies it") });
                 }
                 is_allowed |= rule.effect == Effect::Allow;
-                conditions.extend_from_slice(&rule.conditions);
+                conditions.extend(rule.conditions.iter().map(|it| it.grouped(&rule.resource)));
             }
         }
         let PolicyRequest { kind, action, resource, .. } = request;

@@ -89,6 +89,8 @@ pub(crate) struct OpenTurn {
     pub(crate) retries: u8,
     /// The session's serial number at the warning.
     pub(crate) warned_at: Option<u64>,
+    /// The end that waits until the open calls are settled.
+    pub(crate) ending: Option<End>,
     spent: Spent,
     warnings: Vec<String>,
     mistakes: u32,
@@ -114,11 +116,14 @@ pub(crate) enum Change {
     Answered(Answer),
     Held(usize, Box<ApprovalRequest>),
     Granted(usize),
+    /// A call that has started must not be repeated.
+    Refused(usize),
     ToolStarted(usize, Started),
     ToolFinished(usize, Result<String, String>),
     Labelled(Labels),
     Delegated(Spent, Vec<String>),
     Warned,
+    Ending(End),
     Ended(End),
 }
 
@@ -193,6 +198,10 @@ impl Session {
                 call.grant =
                     call.question.take().map(|it| Grant { policy: it.policy, roles: it.roles });
             }
+            Change::Refused(at) => {
+                let call = self.calls_mut().get_mut(at)?;
+                (call.question, call.started.as_mut()?.idempotent) = (None, false);
+            }
             Change::ToolStarted(at, started) => {
                 let call = self.calls_mut().get_mut(at)?;
                 call.attempts += 1;
@@ -211,6 +220,7 @@ impl Session {
                 let last = self.calls_mut().last_mut()?.result.as_mut()?;
                 last.push_str("\n[Your last calls failed or repeated each other. Change course, or the turn ends.]");
             }
+            Change::Ending(end) => self.ending(end)?,
             Change::Ended(end) => self.ended(end)?,
         }
         Some(())
@@ -254,6 +264,14 @@ impl Session {
         turn.last_call = print;
         turn.warned_at = turn.warned_at.filter(|_| turn.is_stuck());
         Some(())
+    }
+
+    fn ending(&mut self, end: End) -> Option<()> {
+        // No call starts any more, so no person needs to approve one.
+        for call in self.calls_mut() {
+            call.question.take_if(|it| !it.is_about_outcome);
+        }
+        self.turn.as_mut().map(|it| it.ending = Some(end))
     }
 
     fn ended(&mut self, end: End) -> Option<()> {
@@ -313,6 +331,19 @@ impl Session {
             .filter_map(|(at, call)| Some((at, call.question.as_deref()?)))
     }
 
+    /// Returns the prompts of the current turn and of the waiting ones.
+    pub(crate) fn prompts(&mut self) -> impl Iterator<Item = &mut Prompt> {
+        self.turn.iter_mut().map(|it| &mut it.prompt).chain(&mut self.inbox)
+    }
+
+    /// Returns the calls that have started, and have no result.
+    pub(crate) fn open_calls(&self) -> impl Iterator<Item = (usize, &Call)> {
+        self.calls()
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.started.is_some() && it.result.is_none())
+    }
+
     pub(crate) fn has_work(&self) -> bool {
         self.turn.is_some() || !self.inbox.is_empty()
     }
@@ -347,7 +378,7 @@ impl Session {
 }
 
 impl OpenTurn {
-    fn spent(&self) -> Spent {
+    pub(crate) fn spent(&self) -> Spent {
         let mut spent = self.spent;
         spent += self.reserved.into();
         spent

@@ -1,6 +1,8 @@
 //! The actor of an agent. It waits for its storage, but never for a model or a tool.
 
 mod calls;
+mod ending;
+mod removal;
 mod requests;
 mod thinking;
 mod work;
@@ -12,7 +14,6 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Message, Reply, Timer};
-use umbel_trail::Entry;
 
 pub(crate) use self::requests::{Request, Response};
 use self::work::{Done, Work};
@@ -108,7 +109,7 @@ impl Shell {
                     return self.forget(context).await;
                 }
                 let is_decision = matches!(*request, Request::Decide(..));
-                *response = self.load().await?.serve(*request);
+                *response = self.load().await?.serve(*request).await;
                 if is_decision && response.is_ok() {
                     // A decision must not survive a crash without the name of its approver.
                     let synced = self.agent.agents.trail().sync().await;
@@ -127,11 +128,11 @@ impl Shell {
         }
         let work = self.load().await?;
         if !work.agent.agents.is_closing() {
-            work.advance();
+            work.advance().await;
         }
         let has_written = work.commit().await?;
         let (state, is_idle, has_ended) =
-            (work.state(), !work.session.has_work(), !work.session.outcomes.is_empty());
+            (work.state(), work.is_idle(), !work.session.outcomes.is_empty());
         if has_written {
             self.failures = 0;
         }
@@ -178,41 +179,6 @@ impl Shell {
         }
     }
 
-    async fn forget(&mut self, context: &mut Context<Self>) -> Result<(), StoreError> {
-        // A session that cannot be read must be removable, too.
-        let mut entry = Entry::new("forget", "", "done");
-        if let Ok(work) = self.load().await {
-            work.cancel_all().await;
-            work.join().await;
-            entry = work.session.entry("forget", "", "done");
-        }
-        self.enter(State::Terminating);
-        let shared = self.agent.agents.0.clone();
-        if let Some(memory) = &shared.memory {
-            memory.forget(self.agent.name()).await?;
-        }
-        self.terminate(context).await?;
-        let recorded =
-            async { shared.gate.trail.append(entry).and(shared.gate.trail.sync().await) };
-        recorded.await.map_err(|why| StoreError::Failed(why.to_string()))
-    }
-
-    /// Removes the session last, so that a failed attempt can be repeated.
-    async fn terminate(&mut self, context: &mut Context<Self>) -> Result<(), StoreError> {
-        for delegate in self.agent.delegates() {
-            delegate.forget().await.map_err(|why| StoreError::Failed(why.to_string()))?;
-        }
-        if let Some(work) = self.work.take() {
-            for source in &self.agent.kind.shared {
-                source.forget(&work.session.id).await.map_err(StoreError::Failed)?;
-            }
-        }
-        self.agent.agents.0.store.remove(self.agent.name()).await?;
-        self.enter(State::Terminated);
-        context.stop();
-        Ok(())
-    }
-
     /// Changes the state, and publishes the status.
     fn enter(&mut self, state: State) {
         if state != self.state {
@@ -229,7 +195,7 @@ impl Shell {
         let after = match &self.work {
             _ if self.agent.agents.is_closing() => None,
             None => Some(Duration::from_millis(100) * (1 << self.failures.min(8))),
-            Some(work) if work.session.has_work() => work.next_expiry(),
+            Some(work) if !work.is_idle() => work.next_expiry(),
             Some(work) if work.is_resting => Some(idle_after.saturating_sub(self.used.elapsed())),
             Some(_) => Some(REST_AFTER.min(idle_after).saturating_sub(self.used.elapsed())),
         };

@@ -12,7 +12,7 @@ use umbel_trail::files::{self, path};
 
 use crate::BoxFuture;
 
-/// The journals of agents, by `kind/key`.
+/// The journals of agents, by `kind/key`. Names that begin with `~` are journals of the runtime.
 pub trait SessionStore: Send + Sync + 'static {
     /// Reads a journal. Stores nothing for an unknown agent. A shared store fences all earlier logs of the agent.
     fn open<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<OpenSession, StoreError>>;

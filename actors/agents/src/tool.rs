@@ -8,7 +8,7 @@ use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 use umbel_services::RequestId;
 
-use crate::{Action, BoxFuture, Labels, Permit, Spent};
+use crate::{Action, BoxFuture, Labels, Permit};
 
 /// Maximum length of a stored result.
 pub(crate) const RESULT_BYTES_MAX: usize = 1 << 20;
@@ -100,7 +100,6 @@ pub type ToolResult = Result<ToolOutput, ToolError>;
 pub struct ToolOutput {
     pub(crate) text: String,
     pub(crate) labels: Labels,
-    pub(crate) spent: Option<Spent>,
     pub(crate) warnings: Vec<String>,
 }
 

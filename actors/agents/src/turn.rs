@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use crate::budget::Cost;
-use crate::session::{Change, Item, Session};
-use crate::{About, Action, Agent, Budget, End, Limit, ModelRequest, Usage};
+use crate::session::{Call, Change, Item, Session};
+use crate::{About, Action, Agent, Budget, End, Limit, ModelRequest, OnUnknown, Usage};
 
 const PARALLEL_MAX: usize = 16;
 
@@ -26,6 +26,8 @@ pub(crate) enum Next {
     Model,
     Call(usize),
     Expire(usize),
+    /// A search for the outcome of a call that is not repeated.
+    Recover(usize),
     End(End),
 }
 
@@ -45,6 +47,14 @@ pub(crate) fn next(
             _ => Next::Change(Change::Began),
         };
     };
+    if let Some(end) = &turn.ending {
+        return match unsettled(session, agent).min_by_key(|(_, it)| it.question.is_some()) {
+            // One at a time, because an agent has one tether.
+            Some((at, call)) if call.question.is_none() && running.is_empty() => Next::Recover(at),
+            Some(_) => Next::Wait,
+            None => Next::End(end.clone()),
+        };
+    }
     if session.is_suspended {
         return Next::Wait;
     }
@@ -80,6 +90,16 @@ pub(crate) fn next(
             Next::Recall
         }
         _ => Next::Model,
+    })
+}
+
+/// Returns the calls whose outcomes must be known before the turn ends.
+pub(crate) fn unsettled<'a>(
+    session: &'a Session,
+    agent: &'a Agent,
+) -> impl Iterator<Item = (usize, &'a Call)> {
+    session.open_calls().filter(|(_, it)| {
+        agent.on_unknown == OnUnknown::AskPerson || delegate_of(agent, &it.request.name).is_some()
     })
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 use thiserror::Error;
@@ -11,8 +11,8 @@ use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep};
 use umbel_agents::trail::Trail;
 use umbel_agents::{
-    AgentError, Agents, AgentsBuilder, BoxFuture, Outcome, Prompt, Router, StartError, Status,
-    Verdict,
+    AgentError, Agents, AgentsBuilder, ApprovalRequest, BoxFuture, Outcome, Prompt, Router,
+    StartError, Status, Verdict,
 };
 use umbel_cluster::Node;
 use umbel_derive::DebugAsDisplay;
@@ -90,6 +90,16 @@ impl ClusterAgents {
         })
     }
 
+    /// Returns the open approvals of all nodes. Waits for agents that are moving.
+    pub async fn approvals(&self) -> Result<Vec<ApprovalRequest>, AgentError> {
+        let agents = self.local.unfinished().await;
+        let agents = agents.map_err(|why| AgentError::Interrupted(why.to_string()))?;
+        let open = stream::iter(agents).map(|it| async move {
+            Ok(self.seats.repeated::<Status>(it.name(), &Order::Status).await?.approvals)
+        });
+        open.buffered(64).try_concat().await
+    }
+
     /// Decides an approval of any node.
     pub async fn decide(&self, id: &str, verdict: Verdict) -> Result<(), AgentError> {
         // A delegate, `kind/key~first~second/token`, lives with the agent `first/key`.
@@ -133,7 +143,10 @@ impl ClusterAgents {
 impl ClusterAgent {
     /// Sends a message, and waits for its outcome, also while the agent moves. A drop does not cancel the turn.
     pub async fn ask(&self, prompt: impl Into<Prompt>) -> Result<Outcome, AgentError> {
-        let order = Order::Ask(prompt.into().identified());
+        let prompt = prompt.into().identified();
+        // Only the id is repeated, so that a poll can never begin a turn.
+        let order = Order::Join(prompt.identity().into());
+        self.send(prompt).await?;
         loop {
             if let Some(outcome) = self.seats.repeated(&self.name, &order).await? {
                 return Ok(outcome);

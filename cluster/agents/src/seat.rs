@@ -19,7 +19,7 @@ pub(crate) struct Mail(pub(crate) String, pub(crate) Reply<String>);
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Order {
     Send(Prompt),
-    Ask(Prompt),
+    Join(String),
     Decide(String, Verdict),
     Status,
     Cancel,
@@ -63,8 +63,9 @@ impl Drop for Seat {
 
 async fn execute(agents: &Agents, agent: &AgentRef, order: &str) -> Result<Value, AgentError> {
     match serde_json::from_str(order).map_err(|why| AgentError::Interrupted(why.to_string()))? {
-        Order::Ask(prompt) => {
-            let outcome = tokio::time::timeout(POLL, agent.ask(prompt)).await;
+        Order::Join(id) => {
+            let outcome =
+                tokio::time::timeout(POLL, async { agent.join(&id).await?.outcome().await }).await;
             return Ok(json!(outcome.ok().transpose()?));
         }
         Order::Status => return Ok(json!(agent.status().await?)),

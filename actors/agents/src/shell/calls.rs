@@ -1,14 +1,16 @@
 //! The steps that call tools.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use serde_json::Value;
 use umbel_trail::{Entry, digest};
 
-use super::work::{Done, Work, guarded, unknown};
+use super::removal::keep_id;
+use super::work::{Done, INTERRUPTED, Work, guarded, unknown};
 use crate::builtin::MORE;
+use crate::delegate::Tether;
 use crate::gate::{Caller, Case, Permit, Question, Ruling, redact};
 use crate::method::parse;
 use crate::policy::a_day;
@@ -25,13 +27,17 @@ pub(super) const ARGUMENTS_BYTES_MAX: usize = 64 << 10;
 
 impl Work {
     /// Starts a call, holds it for an approval, or refuses it.
-    pub(super) fn call(&mut self, at: usize) {
-        if let Err(why) = self.try_call(at) {
-            self.refuse(at, why);
+    pub(super) async fn call(&mut self, at: usize) {
+        match self.try_call(at).await {
+            Err(why) if self.session.calls()[at].started.is_some() => {
+                self.recover(at, format!("{INTERRUPTED}, and then: {why}"))
+            }
+            Err(why) => self.refuse(at, why),
+            Ok(()) => {}
         }
     }
 
-    fn try_call(&mut self, at: usize) -> Result<(), String> {
+    async fn try_call(&mut self, at: usize) -> Result<(), String> {
         let (call, tools) = (self.session.calls()[at].clone(), self.agent.kind.tools());
         let (name, id) = (&call.request.name, self.session.request_id(&call));
         if name == MORE {
@@ -46,25 +52,28 @@ impl Work {
         }
         let missing = || format!("there is no tool {name:?}; the tools are {:?}", tools.keys());
         let (tool, source) = tools.get(name).cloned().ok_or_else(missing)?;
-        if call.started.is_some_and(|it| !(it.idempotent && tool.is_idempotent)) {
-            let within = tool.deadline.min(self.remaining().time);
-            self.plan(Step::Call(at), self.span.clone(), async move {
-                let known =
-                    guarded(within, async { source.outcome_of(id).await }).await.ok().flatten();
-                Done::Call(at, known.unwrap_or_else(|| unknown("the agent was interrupted")))
-            });
+        if call.started.as_ref().is_some_and(|it| !(it.idempotent && tool.is_idempotent)) {
+            self.recover(at, INTERRUPTED.into());
             return Ok(());
         }
         let arguments = source
             .check(name, read(&call.request.arguments)?)
             .map_err(|why| format!("invalid arguments: {why}"))?;
+        if tool.action == Action::Run {
+            keep_id(&self.agent, &self.session.id).await.map_err(|why| why.to_string())?;
+        }
         let request = PolicyRequest {
             arguments: &arguments,
             ..self.policy_request(tool.action, &tool.resource)
         };
-        let case =
-            Case { request, session: &self.session, tool: Some(&tool), grant: call.grant.as_ref() };
-        match self.agent.agents.0.gate.rule(&case) {
+        let case = Case {
+            request,
+            session: &self.session,
+            tool: Some(&tool),
+            grant: call.grant.as_ref(),
+            id: call.started.is_none().then(|| id.to_string()),
+        };
+        match self.agent.agents.0.gate.rule(&case).await {
             Ruling::Denied(reason) => return Err(format!("denied: {reason}")),
             Ruling::Held(question) => self.hold(at, self.question(at, question, arguments)),
             Ruling::Allowed(terms) => {
@@ -75,12 +84,12 @@ impl Work {
                 if !tool.labels.is_subset(&self.session.labels) {
                     self.change(Change::Labelled(tool.labels.clone()));
                 }
-                let feed = self.feed();
-                self.events.push((feed.clone(), Event::ToolStarted(name.clone())));
+                let (feed, errand) = (self.feed(), self.errand(at));
+                self.events.push((feed, Event::ToolStarted(name.clone())));
                 let prompt = &self.session.turn.as_ref().expect("a turn is open").prompt;
                 let caller = Caller {
                     id,
-                    feed,
+                    errand,
                     agent: self.agent.clone(),
                     agent_id: self.session.id.clone(),
                     by: prompt.by.clone(),
@@ -116,16 +125,19 @@ impl Work {
                 deadline.map_or(Duration::MAX, |it| it.min(time.saturating_sub(since.elapsed())));
             guarded(within, async { source.call(permit).await }).await.unwrap_or_else(unknown)
         };
+        let parent = self.tether().filter(|_| deadline.is_none()).cloned();
         self.plan(Step::Call(at), span, async move {
-            Done::Call(
-                at,
-                match call.await {
-                    Err(ToolError::NotExecuted(why)) if is_repeated => {
-                        unknown(format!("its repetition did not run: {why}"))
-                    }
-                    other => other,
-                },
-            )
+            let result = tokio::select! {
+                biased;
+                Some(()) = OptionFuture::from(parent.as_ref().map(Tether::closed)) => return Done::Orphaned(at),
+                result = call => result,
+            };
+            match result {
+                Err(ToolError::NotExecuted(why)) if is_repeated => {
+                    Done::Call(at, unknown(format!("its repetition did not run: {why}")))
+                }
+                other => Done::Call(at, other),
+            }
         });
     }
 
@@ -133,11 +145,13 @@ impl Work {
         let call = self.session.calls()[at].clone();
         let fields = call.started.unwrap_or_default().redact;
         let hide = |text: String| redact(clip(&text, RESULT_BYTES_MAX), &fields);
+        if self.delegate(at).is_some() {
+            self.charge_delegate(result.as_ref().map(|it| it.warnings.clone()).unwrap_or_default());
+        }
         let (decision, result) = match result {
-            Ok(ToolOutput { text, labels, spent, warnings }) => {
-                if let Some(spent) = spent {
+            Ok(ToolOutput { text, labels, .. }) => {
+                if !labels.is_subset(&self.session.labels) {
                     self.change(Change::Labelled(labels));
-                    self.change(Change::Delegated(spent, warnings));
                 }
                 ("done", Ok(redact(text, &fields)))
             }
@@ -164,9 +178,10 @@ impl Work {
                     "the call may have taken effect ({}); grant if it did, refuse if not",
                     clip(&why, 512)
                 );
+                let approvers = self.session.calls()[at].grant.iter().flat_map(|it| &it.roles);
                 let question = Question {
                     reason,
-                    roles: BTreeSet::new(),
+                    roles: approvers.chain(&self.agent.kind.agent.confirmers).cloned().collect(),
                     within: a_day(),
                     policy: String::new(),
                 };
@@ -184,12 +199,10 @@ impl Work {
         }
     }
 
-    /// Ends a call without running it now.
+    /// Ends a call without running it. One that has started before is recovered instead.
     pub(super) fn refuse(&mut self, at: usize, why: String) {
         match self.session.calls()[at].started {
-            Some(_) => {
-                self.returned(at, unknown(format!("the agent was interrupted, and then: {why}")))
-            }
+            Some(_) => self.change(Change::Refused(at)),
             None => self.finish(at, Err(ToolError::NotExecuted(why))),
         }
     }
@@ -197,9 +210,11 @@ impl Work {
     pub(super) fn expire(&mut self, at: usize) {
         let call = &self.session.calls()[at];
         self.audit(self.session.entry("approval", &call.request.name, "expired"));
-        let error =
-            if call.started.is_some() { ToolError::Unknown } else { ToolError::NotExecuted };
-        self.finish(at, Err(error("no person has decided in time".into())));
+        let why = "no person has decided in time".into();
+        match call.question.as_ref().filter(|it| it.is_about_outcome) {
+            Some(_) => self.finish(at, Err(ToolError::Unknown(why))),
+            None => self.refuse(at, why),
+        }
     }
 
     pub(super) fn finish(&mut self, at: usize, result: Result<String, ToolError>) {

@@ -3,11 +3,14 @@
 use umbel_trail::Entry;
 
 use super::work::Work;
-use crate::gate::{Case, Ruling, canonical};
+use crate::gate::{Case, canonical};
 use crate::handle::Feed;
 use crate::session::Change;
 use crate::window::clip;
-use crate::{Action, AgentError, End, Event, Message, Prompt, Status, ToolError, Verdict};
+use crate::{
+    Action, AgentError, AgentRef, BoxFuture, Event, Message, PolicyRequest, Prompt, Status,
+    ToolError, Verdict,
+};
 
 /// Maximum number of prompts that wait for a turn, and of texts that wait to steer one.
 const WAITING_MAX: usize = 16;
@@ -16,7 +19,10 @@ const WAITING_MAX: usize = 16;
 pub(crate) enum Request {
     Begin(Prompt),
     Steer(String),
-    Cancel(Option<String>),
+    Join(String),
+    /// Cancels the turn with this id, and joins it.
+    Revoke(String),
+    Cancel,
     Suspend(bool),
     Decide(String, Verdict),
     Status,
@@ -27,15 +33,24 @@ pub(crate) enum Request {
 pub(crate) enum Response {
     Done,
     Feed(Feed),
-    Status(Status),
+    /// The status, and the delegate that has an open task.
+    Status(Status, Option<AgentRef>),
     Messages(Vec<Message>),
 }
 
 impl Work {
-    pub(super) fn serve(&mut self, request: Request) -> Result<Response, AgentError> {
+    pub(super) async fn serve(&mut self, request: Request) -> Result<Response, AgentError> {
         match request {
-            Request::Begin(prompt) => return self.begin(prompt).map(Response::Feed),
-            Request::Status => return Ok(Response::Status(self.status())),
+            Request::Begin(prompt) => return self.begin(prompt).await.map(Response::Feed),
+            Request::Join(id) => return self.feed_of(&id).map(Response::Feed),
+            Request::Revoke(id) => {
+                self.cancel(Some(id.clone()));
+                return self.feed_of(&id).map(Response::Feed);
+            }
+            Request::Status => {
+                let delegate = self.session.open_calls().find_map(|(at, _)| self.delegate(at));
+                return Ok(Response::Status(self.status(), delegate));
+            }
             Request::Messages => return Ok(Response::Messages(self.window().messages())),
             Request::Steer(text) => {
                 match self.session.turn.as_ref().ok_or(AgentError::NoTurn)?.steering.len() {
@@ -43,7 +58,7 @@ impl Work {
                     _ => self.change(Change::Steered(text)),
                 }
             }
-            Request::Cancel(id) => self.cancel(id),
+            Request::Cancel => self.cancel(None),
             Request::Suspend(is) => self.change(Change::Suspended(is)),
             Request::Decide(id, verdict) => self.decide(&id, verdict)?,
             Request::Forget => unreachable!("the shell removes sessions itself"),
@@ -51,56 +66,47 @@ impl Work {
         Ok(Response::Done)
     }
 
-    fn begin(&mut self, prompt: Prompt) -> Result<Feed, AgentError> {
-        let (session, id) = (&self.session, prompt.id.clone());
-        if let Some((_, outcome)) = session.outcomes.iter().find(|it| it.0 == id) {
-            let feed = Feed::default();
-            feed.push(Event::Ended(outcome.clone()));
+    async fn begin(&mut self, prompt: Prompt) -> Result<Feed, AgentError> {
+        let id = prompt.id.clone();
+        if let Some(known) = self.session.prompts().find(|it| it.id == id) {
+            known.tether = prompt.tether.clone();
+        }
+        if let Ok(feed) = self.feed_of(&id) {
             return Ok(feed);
+        } else if let waiting @ WAITING_MAX.. = self.session.inbox.len() {
+            return Err(AgentError::Busy { waiting });
         }
-        if !session.turn.iter().map(|it| &it.prompt).chain(&session.inbox).any(|it| it.id == id) {
-            if let waiting @ WAITING_MAX.. = session.inbox.len() {
-                return Err(AgentError::Busy { waiting });
-            }
-            if let Some(sender) = &prompt.sender {
-                self.admit(Action::Receive, sender).map_err(AgentError::Denied)?;
-            }
-            if self.agent.key().contains('~') {
-                // A delegate has one task at a time. An earlier one was given up before a crash.
-                self.cancel(None);
-            }
-            self.change(Change::Received(Box::new(prompt)));
+        if let Some(sender) = &prompt.sender {
+            let request = self.policy_request(Action::Receive, sender);
+            self.admit(request, &id).await.map_err(AgentError::Denied)?;
         }
-        Ok(self.feeds.entry(id).or_default().clone())
+        if self.agent.is_delegate() {
+            // A delegate has one task at a time, so its parent has given up all earlier ones.
+            self.cancel_all();
+        }
+        self.change(Change::Received(Box::new(prompt)));
+        self.feed_of(&id)
+    }
+
+    fn feed_of(&mut self, id: &str) -> Result<Feed, AgentError> {
+        if self.session.prompts().any(|it| it.id == id) {
+            return Ok(self.feeds.entry(id.into()).or_default().clone());
+        }
+        let (ended, feed) = (self.session.outcomes.iter().find(|it| it.0 == id), Feed::default());
+        feed.push(Event::Ended(ended.ok_or(AgentError::Forgotten)?.1.clone()));
+        Ok(feed)
     }
 
     /// Passes an action that is no tool call through the gate.
-    pub(super) fn admit(&self, action: Action, resource: &str) -> Result<(), String> {
-        let case = Case {
-            request: self.policy_request(action, resource),
-            session: &self.session,
-            tool: None,
-            grant: None,
-        };
-        match self.agent.agents.0.gate.rule(&case) {
-            Ruling::Allowed(_) => Ok(()),
-            Ruling::Held(question) => Err(question.reason),
-            Ruling::Denied(reason) => Err(reason),
-        }
-    }
-
-    /// Cancels the turn with an id, or else the current one.
-    pub(super) fn cancel(&mut self, id: Option<String>) {
-        if self
-            .session
-            .turn
-            .as_ref()
-            .is_some_and(|it| id.as_ref().is_none_or(|id| *id == it.prompt.id))
-        {
-            self.end(End::Cancelled);
-        } else if let Some(id) = id.filter(|id| self.session.inbox.iter().any(|it| it.id == *id)) {
-            self.conclude(Change::Withdrawn(id));
-        }
+    pub(super) fn admit<'a>(
+        &'a self,
+        request: PolicyRequest<'a>,
+        id: &str,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        let id = Some(self.session.digest(&format!("{} {id}", request.action.name())));
+        let case = Case { request, session: &self.session, tool: None, grant: None, id };
+        let gate = &self.agent.agents.0.gate;
+        Box::pin(async move { gate.rule(&case).await.consent() })
     }
 
     fn decide(&mut self, id: &str, verdict: Verdict) -> Result<(), AgentError> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Span;
 use tracing::field::Empty;
-use umbel_trail::Entry;
+use umbel_trail::{Entry, digest};
 
 use super::calls::{ARGUMENTS_BYTES_MAX, TOO_LONG};
 use super::work::{Done, Work, guarded};
@@ -34,10 +34,14 @@ impl Work {
         Window::new(&self.session, &self.agent.kind.agent, self.agent.kind.pool.about())
     }
 
-    pub(super) fn recall(&mut self) {
+    pub(super) async fn recall(&mut self) {
         let (mut spaces, mut warnings) = (Vec::new(), Vec::new());
-        for space in self.agent.kind.agent.reached(Action::Recall) {
-            match self.admit(Action::Recall, space) {
+        let kind = self.agent.kind.clone();
+        for space in kind.agent.reached(Action::Recall) {
+            match self
+                .admit(self.policy_request(Action::Recall, space), &digest::random::<8>())
+                .await
+            {
                 Ok(()) => spaces.push(space_of(self.agent.name(), space)),
                 Err(why) => warnings.push(format!("the space {space} was not searched: {why}")),
             }

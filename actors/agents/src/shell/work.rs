@@ -7,27 +7,32 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tracing::{Instrument, Span};
 use umbel_actors::Address;
 use umbel_trail::{Entry, digest};
 
+use super::Mail;
 use super::thinking::Thought;
-use super::{Mail, Request};
 use crate::handle::Feed;
 use crate::session::{Change, Session};
 use crate::turn::{self, Next, Step};
 use crate::{
-    Action, AgentRef, BoxFuture, Budget, End, Event, PolicyRequest, Recalled, SessionLog, State,
+    Action, AgentRef, BoxFuture, Budget, Event, PolicyRequest, Recalled, SessionLog, Spent, State,
     Status, StoreError, ToolError, ToolResult,
 };
+
+pub(super) const INTERRUPTED: &str = "the agent was interrupted";
 
 /// The result of a step.
 pub(crate) enum Done {
     Recall(Recalled),
     Model(Thought),
     Call(usize, ToolResult),
+    /// A delegation was dropped, because the parent of this agent no longer waits.
+    Orphaned(usize),
 }
 
 impl Done {
@@ -50,8 +55,8 @@ pub(super) struct Work {
     snapshot_bytes: usize,
     appended_bytes: usize,
     planned: Vec<BoxFuture<'static, Done>>,
-    /// The turns of delegates that must be cancelled.
-    orphans: Vec<(AgentRef, String)>,
+    /// The reports of the delegate. It works only while this exists.
+    pub(super) lent: Option<watch::Receiver<Spent>>,
     running: BTreeSet<Step>,
     tasks: JoinSet<()>,
     epoch: u64,
@@ -84,7 +89,7 @@ impl Work {
             snapshot_bytes: records.first().map_or(0, String::len),
             appended_bytes: records.iter().skip(1).map(String::len).sum(),
             planned: Vec::new(),
-            orphans: Vec::new(),
+            lent: None,
             running: BTreeSet::new(),
             tasks: JoinSet::new(),
             counted: None,
@@ -99,8 +104,8 @@ impl Work {
     }
 
     /// Plans all that can be done now.
-    pub(super) fn advance(&mut self) {
-        loop {
+    pub(super) async fn advance(&mut self) {
+        while !self.is_orphan() {
             if self.session.turn.is_some() && self.span.is_none() {
                 let Session { kind, id, .. } = &self.session;
                 self.span = tracing::debug_span!(target: "umbel::agent", "invoke_agent", gen_ai.operation.name = "invoke_agent", gen_ai.agent.name = kind, gen_ai.conversation.id = id);
@@ -109,17 +114,26 @@ impl Work {
             {
                 Next::Wait => break,
                 Next::Change(change) => self.change(change),
-                Next::Recall => self.recall(),
+                Next::Recall => self.recall().await,
                 Next::Model => self.think(),
-                Next::Call(at) => self.call(at),
+                Next::Call(at) => self.call(at).await,
+                Next::Recover(at) => self.recover(at, INTERRUPTED.into()),
                 Next::Expire(at) => self.expire(at),
                 Next::End(end) => self.end(end),
             }
         }
         // A delegate counts its own time, because it may wait for a person.
-        let counts = !self.running.is_empty()
-            && !turn::is_delegating(&self.session, &self.agent.kind.agent, &self.running);
+        let counts = !self.running.is_empty() && !self.is_delegating();
         self.counted = counts.then(|| self.counted.unwrap_or_else(Instant::now));
+    }
+
+    pub(super) fn is_delegating(&self) -> bool {
+        turn::is_delegating(&self.session, &self.agent.kind.agent, &self.running)
+    }
+
+    /// Returns whether the actor may stop.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.session.has_work() || (self.is_orphan() && self.running.is_empty())
     }
 
     pub(super) fn plan(
@@ -134,6 +148,7 @@ impl Work {
 
     /// Makes the changes durable. Returns whether there were any.
     pub(super) async fn commit(&mut self) -> Result<bool, StoreError> {
+        self.report();
         if self.changes.is_empty() {
             return Ok(false);
         }
@@ -163,9 +178,6 @@ impl Work {
                 _ = myself.tell(Mail::Done(epoch, Box::new(step.await))).await
             });
         }
-        for (delegate, id) in self.orphans.drain(..) {
-            tokio::spawn(async move { _ = delegate.request(Request::Cancel(Some(id))).await });
-        }
     }
 
     pub(super) async fn rest(&mut self) -> Result<(), StoreError> {
@@ -180,7 +192,7 @@ impl Work {
         let (step, name) = match &done {
             Done::Recall(_) => (Step::Recall, "recall"),
             Done::Model(_) => (Step::Model, "model"),
-            Done::Call(at, _) => (Step::Call(*at), "tool"),
+            Done::Call(at, _) | Done::Orphaned(at) => (Step::Call(*at), "tool"),
         };
         self.running.remove(&step);
         metrics::counter!("umbel_agent_steps_total", "kind" => self.session.kind.clone(), "step" => name).increment(1);
@@ -188,6 +200,7 @@ impl Work {
             Done::Recall(recalled) => self.recalled(recalled),
             Done::Model(thought) => self.thought(thought),
             Done::Call(at, result) => self.returned(at, result),
+            Done::Orphaned(_) => drop(self.retie()),
         }
     }
 
@@ -200,43 +213,16 @@ impl Work {
         }
     }
 
-    pub(super) fn end(&mut self, end: End) {
+    /// Drops all steps, and stops the delegate.
+    pub(super) fn abort(&mut self) {
         self.count_time();
-        for call in
-            self.session.calls().iter().filter(|it| it.started.is_some() && it.result.is_none())
-        {
-            self.audit(self.session.entry("result", &call.request.name, "unknown"));
-            if let Some(kind) = turn::delegate_of(&self.agent.kind.agent, &call.request.name) {
-                self.orphans
-                    .push((self.agent.delegate(kind), self.session.request_id(call).to_string()));
-            }
+        if self.lent.is_some() {
+            self.retie();
         }
         self.tasks.abort_all();
         self.planned.clear();
         self.running.clear();
-        (self.epoch, self.counted, self.span) = (self.epoch.wrapping_add(1), None, Span::none());
-        self.conclude(Change::Ended(end));
-    }
-
-    /// Applies a change that yields an outcome, and reports that outcome.
-    pub(super) fn conclude(&mut self, change: Change) {
-        self.change(change);
-        let (id, outcome) = self.session.outcomes.back().cloned().expect("a turn has just ended");
-        let end = outcome.end.name();
-        metrics::counter!("umbel_agent_turns_total", "kind" => self.session.kind.clone(), "end" => end).increment(1);
-        self.audit(Entry { tokens: outcome.spent.tokens, ..self.session.entry("turn", "", end) });
-        self.events.extend(self.feeds.remove(&id).map(|feed| (feed, Event::Ended(outcome))));
-    }
-
-    /// Cancels the current turn and the waiting ones. A caller would repeat a turn that was only interrupted.
-    pub(super) async fn cancel_all(&mut self) {
-        self.cancel(None);
-        for id in Vec::from_iter(self.session.inbox.iter().map(|it| it.id.clone())) {
-            self.cancel(Some(id));
-        }
-        if self.commit().await.is_ok() {
-            self.events.drain(..).for_each(|(feed, event)| feed.push(event));
-        }
+        (self.epoch, self.counted) = (self.epoch.wrapping_add(1), None);
     }
 
     /// Ends the streams of all callers without an outcome.
@@ -300,6 +286,7 @@ impl Work {
             true if self.session.is_suspended || self.session.questions().next().is_some() => {
                 State::Suspended
             }
+            true if self.is_orphan() => State::Suspended,
             true if !self.session.has_work() => State::Ready,
             _ => State::Running,
         }

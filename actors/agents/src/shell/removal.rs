@@ -1,0 +1,76 @@
+//! The removal of an agent's data.
+
+use std::collections::BTreeSet;
+
+use umbel_actors::simple::Context;
+use umbel_trail::Entry;
+
+use super::Shell;
+use crate::{AgentRef, State, StoreError};
+
+/// The beginning of the record that is a copy of an agent's random id.
+const ID_FORMAT: &str = "umbel-agent-id 1\n";
+
+impl Shell {
+    pub(super) async fn forget(&mut self, context: &mut Context<Self>) -> Result<(), StoreError> {
+        // A session that cannot be read must be removable, too.
+        let mut entry = Entry::new("forget", "", "done");
+        if let Ok(work) = self.load().await {
+            work.abandon().await;
+            work.join().await;
+            entry = work.session.entry("forget", "", "done");
+        }
+        self.enter(State::Terminating);
+        let shared = self.agent.agents.0.clone();
+        if let Some(memory) = &shared.memory {
+            memory.forget(self.agent.name()).await?;
+        }
+        self.terminate(context).await?;
+        let recorded =
+            async { shared.gate.trail.append(entry).and(shared.gate.trail.sync().await) };
+        recorded.await.map_err(|why| StoreError::Failed(why.to_string()))
+    }
+
+    /// Removes the session last, so that a failed attempt can be repeated.
+    pub(super) async fn terminate(
+        &mut self,
+        context: &mut Context<Self>,
+    ) -> Result<(), StoreError> {
+        for delegate in self.agent.delegates() {
+            delegate.forget().await.map_err(|why| StoreError::Failed(why.to_string()))?;
+        }
+        let (shared, copy) = (self.agent.agents.0.clone(), copy_of(&self.agent));
+        let mut ids = BTreeSet::from_iter(self.work.take().map(|it| it.session.id.clone()));
+        let copies = shared.store.open(&copy).await.map(|it| it.1);
+        for record in copies.iter().flatten() {
+            ids.extend(record.strip_prefix(ID_FORMAT).map(String::from));
+        }
+        for id in &ids {
+            for source in &self.agent.kind.shared {
+                source.forget(id).await.map_err(StoreError::Failed)?;
+            }
+        }
+        if copies != Ok(Vec::new()) {
+            shared.store.remove(&copy).await?;
+        }
+        shared.store.remove(self.agent.name()).await?;
+        self.enter(State::Terminated);
+        context.stop();
+        Ok(())
+    }
+}
+
+/// Stores the id that names an agent's sandboxes in a journal of its own, so that it outlives damage to the session.
+pub(super) async fn keep_id(agent: &AgentRef, id: &str) -> Result<(), StoreError> {
+    let (mut log, records) = agent.agents.0.store.open(&copy_of(agent)).await?;
+    let record = format!("{ID_FORMAT}{id}");
+    if !records.contains(&record) {
+        log.append(vec![record]).await?;
+        log.rest().await?;
+    }
+    Ok(())
+}
+
+fn copy_of(agent: &AgentRef) -> String {
+    format!("~id/{}", agent.name())
+}

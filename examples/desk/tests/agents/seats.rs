@@ -1,0 +1,41 @@
+//! Requests that pass through the cluster.
+
+use tokio::time::sleep;
+use umbel_agents::*;
+use umbel_cluster::{MemoryNetwork, Node};
+use umbel_cluster_agents::ClusterAgents;
+use umbel_ownership::Ownership;
+use umbel_protocol::Identity;
+
+use crate::support::*;
+
+async fn alone(kind: Agent) -> (ClusterAgents, Place) {
+    let identity = Identity::new("dev".parse().unwrap(), "a".parse().unwrap());
+    let node = Node::builder().transport(MemoryNetwork::new().transport(identity)).listen("a");
+    let node = node.start().await.unwrap();
+    let place = Place { system: node.system().clone(), ..Place::new().await };
+    let ownership = Ownership::builder(&node).voters(["a"]).storage(place.storage.clone());
+    let ownership = ownership.start().await.unwrap();
+    let sessions = FileSessions::new(place.storage.clone()).await.unwrap();
+    let builder = place.builder(obedient()).sessions(sessions).agent(kind);
+    (ClusterAgents::start(&node, &ownership, builder).await.unwrap(), place)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_prompt_does_not_run_again_when_its_agent_is_forgotten_between_two_polls() {
+    let (agents, _place) = alone(desk()).await;
+    let ada = agents.get("desk", "ada").unwrap();
+    let mut ask = Box::pin(ada.ask(r#"pay {"cents": 4000}"#));
+    let is_held = || until(async || !agents.local().approvals().is_empty());
+    tokio::select! {
+        ended = &mut ask => panic!("{ended:?}"),
+        () = is_held() => {}
+    }
+    sleep(MINUTE / 10).await;
+    assert_eq!(agents.approvals().await.unwrap()[0].tool, "pay");
+    ada.forget().await.unwrap();
+    tokio::select! {
+        ended = ask => has(ended.unwrap_err(), "forgotten"),
+        () = is_held() => panic!("the prompt runs again"),
+    }
+}
