@@ -23,6 +23,7 @@ pub struct Agent {
     pub(crate) instructions: String,
     pub(crate) model: String,
     pub(crate) budget: Budget,
+    pub(crate) daily: Option<Budget>,
     pub(crate) priority: u8,
     pub(crate) keep: Option<usize>,
     pub(crate) on_unknown: OnUnknown,
@@ -65,6 +66,13 @@ impl Agent {
     /// Sets the limits of each turn.
     pub fn budget(self, budget: Budget) -> Self {
         Self { budget, ..self }
+    }
+
+    /// Sets the limits of each agent for a day. When one is reached, the agent is suspended until midnight UTC.
+    ///
+    /// The step that reaches a limit can exceed it.
+    pub fn daily(self, budget: Budget) -> Self {
+        Self { daily: Some(budget), ..self }
     }
 
     /// Sets the priority for model calls. Higher ones go first, and 10 s of waiting add one. Default: 0.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The limits of one turn, including the agents that it delegates to.
+/// The limits of one turn or one day, including the agents that it delegates to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Budget {
     /// Input and output tokens of all model calls. Default: 50,000.
@@ -52,6 +52,15 @@ impl Default for Budget {
 }
 
 impl Budget {
+    /// The budget without limits: `Budget { tokens: 1_000_000, ..Budget::UNLIMITED }`.
+    pub const UNLIMITED: Self =
+        Self { tokens: u64::MAX, money_micros: u64::MAX, calls: u64::MAX, time: Duration::MAX };
+
+    /// Returns whether no step can begin. The model can still answer when only the calls are used up.
+    pub(crate) fn is_empty(self) -> bool {
+        self.tokens == 0 || self.money_micros == 0 || self.time.is_zero()
+    }
+
     pub(crate) fn less(self, spent: Spent) -> Self {
         Self {
             tokens: self.tokens.saturating_sub(spent.tokens),

@@ -20,7 +20,7 @@ use crate::gate::Gate;
 use crate::schedule::Pool;
 use crate::tally::Tally;
 use crate::{
-    Action, Agent, AgentError, AgentRef, Agents, AgentsConfig, FileSessions, Model, Policy,
+    Action, Agent, AgentError, AgentRef, Agents, AgentsConfig, Budget, FileSessions, Model, Policy,
     PolicyError, Recall, Router, Rules, SessionStore, StartError, ToolSource,
 };
 
@@ -242,7 +242,15 @@ impl AgentsBuilder {
             .get(&agent.model)
             .ok_or("has no model; add it by `model` or `named_model`")?
             .clone();
-        if agent.budget.money_micros < u64::MAX
+        let daily = agent.daily.unwrap_or(Budget::UNLIMITED);
+        if daily.is_empty() || daily.calls == 0 {
+            return Err("has a daily limit of zero, so it would wait for ever".into());
+        } else if agent.daily.is_some() && agent.is_single_turn {
+            return Err(
+                "has a daily budget, which needs a session; replace `single_turn` by `keep(0)`"
+                    .into(),
+            );
+        } else if agent.budget.within(daily).money_micros < u64::MAX
             && pool.about().input_price + pool.about().output_price == 0.0
         {
             return Err("limits money, but its model has no prices".into());

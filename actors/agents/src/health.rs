@@ -27,6 +27,8 @@ pub struct Status {
     pub open_turns: usize,
     /// The steps in progress.
     pub waits_for: Vec<String>,
+    /// True if the agent waits for the next day's budget.
+    pub is_day_spent: bool,
     /// The open approvals.
     pub approvals: Vec<ApprovalRequest>,
     /// The reason for [`State::Failed`], or the failure of a delegate.
@@ -110,6 +112,7 @@ impl View for Shared {
                 .iter()
                 .cloned()
                 .chain(approvals)
+                .chain(active.status.is_day_spent.then(|| "the next day's budget".into()))
                 .map(|it| format!("waits for {it}"))
                 .collect();
             let (state, reason) =

@@ -17,7 +17,7 @@ pub enum State {
     Ready,
     /// It works on a turn.
     Running,
-    /// It waits for a person.
+    /// It waits for a person, for the next day's budget, or as a delegate for its parent.
     Suspended,
     /// It has finished the only turn that its kind allows.
     Completed,

@@ -39,6 +39,11 @@ pub(crate) struct Session {
     pub(crate) is_suspended: bool,
     /// Number of tool calls that the model has ever requested.
     pub(crate) serial: u64,
+    /// The day that `spent_today` is for, since 1970.
+    #[serde(default)]
+    pub(crate) day: u64,
+    #[serde(default)]
+    spent_today: Spent,
 }
 
 /// A unit of the conversation. Calls and their results are one unit, so nothing can separate them.
@@ -104,6 +109,7 @@ pub(crate) enum Change {
     Withdrawn(String),
     Suspended(bool),
     Trimmed(usize),
+    DayBegan(u64),
     Began,
     Recalled(Recalled),
     Steered(String),
@@ -162,6 +168,7 @@ impl Session {
                 self.items = self.items.split_off(count.min(self.items.len()));
                 self.summary.clear();
             }
+            Change::DayBegan(day) => (self.day, self.spent_today) = (day, Spent::default()),
             Change::Began => {
                 let (prompt, position) = (self.inbox.pop_front()?, Some(self.items.len()));
                 self.labels.extend(prompt.labels.iter().cloned());
@@ -175,15 +182,12 @@ impl Session {
             Change::Steered(text) => turn?.steering.push(text),
             Change::SteeringRead => self.items.extend(turn?.steering.drain(..).map(Item::User)),
             Change::ElapsedMs(ms) => {
-                turn?.spent += Spent { time: Duration::from_millis(ms), ..Spent::default() }
+                self.spend(Spent { time: Duration::from_millis(ms), ..Spent::default() })?
             }
-            Change::Reserved(cost) => {
-                turn.map(|it| (it.spent, it.reserved) = (it.spent(), cost))?
-            }
+            Change::Reserved(cost) => self.reserve(cost)?,
             Change::Charged(cost) => {
-                let turn = turn?;
-                turn.reserved = Cost::default();
-                turn.spent += cost.into();
+                turn?.reserved = Cost::default();
+                self.spend(cost.into())?;
             }
             Change::Retried => turn?.retries += 1,
             Change::Summarised(count, summary) => {
@@ -206,14 +210,14 @@ impl Session {
                 let call = self.calls_mut().get_mut(at)?;
                 call.attempts += 1;
                 let is_first = call.started.replace(started).is_none();
-                self.turn.as_mut()?.spent.calls += u64::from(is_first);
+                self.spend(Spent { calls: is_first.into(), ..Spent::default() })?;
             }
             Change::ToolFinished(at, result) => self.finished(at, result)?,
             Change::Labelled(labels) => self.labels.extend(labels),
             Change::Delegated(spent, warnings) => {
                 let turn = turn?;
-                turn.spent += spent;
                 warnings.iter().for_each(|it| turn.warn(it));
+                self.spend(spent)?;
             }
             Change::Warned => {
                 turn?.warned_at = Some(self.serial);
@@ -224,6 +228,17 @@ impl Session {
             Change::Ended(end) => self.ended(end)?,
         }
         Some(())
+    }
+
+    fn spend(&mut self, spent: Spent) -> Option<()> {
+        self.spent_today += spent;
+        self.turn.as_mut().map(|it| it.spent += spent)
+    }
+
+    /// Replaces the reservation. A former one belongs to a lost call, and counts as spent.
+    fn reserve(&mut self, cost: Cost) -> Option<()> {
+        let lost = std::mem::replace(&mut self.turn.as_mut()?.reserved, cost);
+        self.spend(lost.into())
     }
 
     fn answered(&mut self, Answer { text, calls: requests, reasoning, .. }: Answer) {
@@ -288,6 +303,7 @@ impl Session {
                 *reasoning = String::new();
             }
         }
+        self.reserve(Cost::default())?;
         self.turn.take().map(|turn| self.conclude(turn, end))
     }
 
@@ -352,6 +368,10 @@ impl Session {
         self.turn
             .as_ref()
             .map_or(budget, |it| budget.within(it.prompt.budget.unwrap_or(budget)).less(it.spent()))
+    }
+
+    pub(crate) fn remaining_today(&self, daily: Option<Budget>) -> Budget {
+        daily.map_or(Budget::UNLIMITED, |it| it.less(self.spent_today))
     }
 
     /// Returns the approximate size of the conversation.

@@ -7,6 +7,7 @@ use crate::session::{Call, Change, Item, Session};
 use crate::{About, Action, Agent, Budget, End, Limit, ModelRequest, OnUnknown, Usage};
 
 const PARALLEL_MAX: usize = 16;
+pub(crate) const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// The output that is assumed for a call whose answer never arrives.
 const OUTPUT_ESTIMATE: u64 = 256;
@@ -21,6 +22,8 @@ pub(crate) enum Step {
 
 pub(crate) enum Next {
     Wait,
+    /// A wait for the next day's budget.
+    Tomorrow,
     Change(Change),
     Recall,
     Model,
@@ -58,6 +61,10 @@ pub(crate) fn next(
     if session.is_suspended {
         return Next::Wait;
     }
+    if agent.daily.is_some() && now_ms / DAY_MS > session.day {
+        return Next::Change(Change::DayBegan(now_ms / DAY_MS));
+    }
+    let today = session.remaining_today(agent.daily);
     let (remaining, calls) = (session.remaining(agent.budget), session.calls());
     let when_quiet = |next| if running.is_empty() { next } else { Next::Wait };
     if remaining.time.is_zero() {
@@ -70,6 +77,8 @@ pub(crate) fn next(
     if let Some((at, call)) = due.min_by_key(|(_, it)| it.started.is_none()) {
         return if call.started.is_none() && remaining.calls == 0 {
             when_quiet(Next::End(End::OutOfBudget(Limit::Calls)))
+        } else if call.started.is_none() && (today.is_empty() || today.calls == 0) {
+            Next::Tomorrow
         } else if delegate_of(agent, &call.request.name).is_some()
             || is_delegating(session, agent, running)
         {
@@ -85,6 +94,7 @@ pub(crate) fn next(
         _ if calls.iter().any(|it| it.result.is_none()) => Next::Wait,
         Some(serial) if serial < session.serial => Next::End(End::Looping),
         None if turn.is_stuck() => Next::Change(Change::Warned),
+        _ if today.is_empty() => Next::Tomorrow,
         _ if !turn.steering.is_empty() => Next::Change(Change::SteeringRead),
         _ if turn.recalled.is_none() && agent.reached(Action::Recall).next().is_some() => {
             Next::Recall

@@ -94,7 +94,9 @@ impl Work {
                     agent_id: self.session.id.clone(),
                     by: prompt.by.clone(),
                     labels: self.session.labels.clone(),
-                    remaining: self.remaining(),
+                    remaining: self
+                        .remaining()
+                        .within(self.session.remaining_today(self.agent.kind.agent.daily)),
                     hops: prompt.hops,
                 };
                 self.execute(at, source, terms.permit(tool, arguments, caller));

@@ -59,6 +59,7 @@ pub(super) struct Work {
     pub(super) lent: Option<watch::Receiver<Spent>>,
     running: BTreeSet<Step>,
     tasks: JoinSet<()>,
+    is_day_spent: bool,
     epoch: u64,
     /// The time up to which the budget is charged, while it runs.
     counted: Option<Instant>,
@@ -92,6 +93,7 @@ impl Work {
             lent: None,
             running: BTreeSet::new(),
             tasks: JoinSet::new(),
+            is_day_spent: false,
             counted: None,
         };
         work.status().approvals.into_iter().for_each(|it| work.announce(it));
@@ -105,6 +107,7 @@ impl Work {
 
     /// Plans all that can be done now.
     pub(super) async fn advance(&mut self) {
+        self.is_day_spent = false;
         while !self.is_orphan() {
             if self.session.turn.is_some() && self.span.is_none() {
                 let Session { kind, id, .. } = &self.session;
@@ -113,6 +116,10 @@ impl Work {
             match turn::next((&self.session, &self.agent.kind.agent), &self.running, self.now_ms())
             {
                 Next::Wait => break,
+                Next::Tomorrow => {
+                    self.is_day_spent = true;
+                    break;
+                }
                 Next::Change(change) => self.change(change),
                 Next::Recall => self.recall().await,
                 Next::Model => self.think(),
@@ -276,7 +283,8 @@ impl Work {
     }
 
     pub(super) fn next_expiry(&self) -> Option<Duration> {
-        let first = self.session.questions().map(|(_, it)| it.expires_ms).min()?;
+        let midnight = self.is_day_spent.then(|| (self.session.day + 1) * turn::DAY_MS);
+        let first = self.session.questions().map(|(_, it)| it.expires_ms).chain(midnight).min()?;
         // The wall clock can jump, so the agent looks at it once a minute.
         Some(Duration::from_millis(first.saturating_sub(self.now_ms()).clamp(1, 60_000)))
     }
@@ -286,7 +294,7 @@ impl Work {
             true if self.session.is_suspended || self.session.questions().next().is_some() => {
                 State::Suspended
             }
-            true if self.is_orphan() => State::Suspended,
+            true if self.is_day_spent || self.is_orphan() => State::Suspended,
             true if !self.session.has_work() => State::Ready,
             _ => State::Running,
         }
@@ -305,6 +313,7 @@ impl Work {
             open_turns: session.inbox.len() + usize::from(session.turn.is_some()),
             waits_for: self.running.iter().map(step).collect(),
             approvals: session.questions().map(|(_, it)| it.clone()).collect(),
+            is_day_spent: self.is_day_spent,
             failure: None,
         }
     }

@@ -1,10 +1,12 @@
 //! Limits that outlast a turn: rates, days, places, and the age of sessions.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::sleep;
+use umbel_actors::{Clock, System};
 use umbel_agents::*;
 use umbel_memory::DatabaseSessions;
 
@@ -108,4 +110,62 @@ async fn a_misspelt_tool_under_a_wildcard_is_refused_at_the_start() {
     let (place, kind) = (Place::new().await, desk().tools("box.*").label("box.rnu", PRIVATE));
     let builder = place.builder(obedient()).tools(Boxes::default());
     has(builder.agent(kind).start().await.unwrap_err(), "box.rnu");
+}
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Clone, Debug, Default)]
+struct Calendar(Arc<Mutex<Duration>>);
+
+impl Clock for Calendar {
+    fn now(&self) -> Duration {
+        DAY + *self.0.lock()
+    }
+}
+
+impl Calendar {
+    async fn restart(&self, place: &mut Place) {
+        place.restart().await;
+        place.system = System::builder("agents").clock(self.clone()).start();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn at_most_allows_more_in_each_window_and_its_journal_stays_small() {
+    let (mut place, calendar) = (Place::new().await, Calendar::default());
+    calendar.restart(&mut place).await;
+    let store = FileSessions::new(place.storage.clone()).await.unwrap();
+    let format_1 = r#"umbel-tally 1
+        [{"counter":["call *",{"secs":3600,"nanos":0}],"id":"7","until":{"secs":86409,"nanos":0}}]"#;
+    store.open("~tally/desk").await.unwrap().0.append(vec![format_1.into()]).await.unwrap();
+    let (_, ada) =
+        start(place.builder(obedient()).policy(at_most(Action::Call, 1)), desk().keep(0)).await;
+    has(say(&ada, PAY).await, "wait for 9s");
+    for _ in 0..70 {
+        *calendar.0.lock() += 60 * MINUTE;
+        assert_eq!(say(&ada, PAY).await, "paid 1");
+    }
+    assert!(store.open("~tally/desk").await.unwrap().1.len() < 10);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_that_has_spent_its_day_is_suspended_until_the_next_one_despite_a_restart() {
+    let all = Budget::UNLIMITED;
+    for daily in [Budget { calls: 1, ..all }, Budget { tokens: 1500, ..all }] {
+        let (mut place, calendar) = (Place::new().await, Calendar::default());
+        let usage = Some(Usage { input: 1000, output: 0 });
+        let model =
+            Script::new().answers(Answer { usage, ..Answer::call("pay", &PAY[4..]) }).echoes();
+        calendar.restart(&mut place).await;
+        let (_, ada) = start(place.builder(model.clone()), desk().daily(daily)).await;
+        say(&ada, "first").await;
+        ada.begin(Prompt::new("second").id("2")).await.unwrap().detach();
+        until(async || ada.status().await.unwrap().is_day_spent).await;
+        calendar.restart(&mut place).await;
+        let (_, ada) = start(place.builder(model), desk().daily(daily)).await;
+        let turn = ada.join("2").await.unwrap();
+        assert_eq!((ada.status().await.unwrap().state, place.paid()), (State::Suspended, vec![1]));
+        *calendar.0.lock() += DAY;
+        assert_eq!(turn.outcome().await.unwrap().text, "paid 1");
+    }
 }
