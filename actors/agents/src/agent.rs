@@ -7,9 +7,9 @@ use schemars::JsonSchema;
 use umbel_services::{Method, ServiceHandle};
 
 use crate::method::MethodTool;
+use crate::pool::Pool;
 use crate::rules::matches;
-use crate::schedule::Pool;
-use crate::{Action, Budget, Tool, ToolSource};
+use crate::{Action, Budget, Resources, Tool, ToolSource};
 
 type Bind = fn(ServiceHandle) -> Arc<dyn ToolSource>;
 
@@ -34,6 +34,7 @@ pub struct Agent {
     pub(crate) reaches: BTreeSet<(Action, String)>,
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) sending: Vec<String>,
+    pub(crate) needs: Vec<(String, Resources)>,
 }
 
 /// The treatment of a call that may have run, and that the agent does not repeat.
@@ -75,7 +76,7 @@ impl Agent {
         Self { daily: Some(budget), ..self }
     }
 
-    /// Sets the priority for model calls. Higher ones go first, and 10 s of waiting add one. Default: 0.
+    /// Sets the priority for models and places. Higher ones go first, and 10 s of waiting add one. Default: 0.
     pub fn priority(self, priority: u8) -> Self {
         Self { priority, ..self }
     }
@@ -129,6 +130,14 @@ impl Agent {
         self
     }
 
+    /// Makes each call of the matching tools wait until a [place](crate::AgentsBuilder::place) has these resources.
+    ///
+    /// The first matching pattern applies. A service finds the name of the place in the header `place`.
+    pub fn needs(mut self, tools: &str, resources: Resources) -> Self {
+        self.needs.push((tools.into(), resources));
+        self
+    }
+
     /// Offers the tool `ask_KIND`. The delegate works within the rest of this agent's budget.
     pub fn delegates_to(self, kind: &str) -> Self {
         self.reach(Action::Delegate, kind)
@@ -154,6 +163,12 @@ impl Agent {
         self
     }
 
+    pub(crate) fn needs_of(&self, tool: &Tool) -> Option<Resources> {
+        let needs = self.needs.iter().find(|it| matches(&it.0, &tool.name));
+        // A delegation would hold what its delegate waits for.
+        needs.map(|it| it.1).filter(|_| tool.action != Action::Delegate)
+    }
+
     pub(crate) fn services(&self) -> impl Iterator<Item = &str> {
         self.methods.iter().map(|it| &*it.0)
     }
@@ -176,7 +191,13 @@ pub(crate) type Tools = BTreeMap<String, (Arc<Tool>, Arc<dyn ToolSource>)>;
 impl Kind {
     /// Checks that each label applies to a tool. A mistyped name would switch off the protection of private data.
     pub(crate) fn check_marks(&self) -> Result<(), String> {
-        let mut marks = self.agent.labels.iter().map(|it| &it.0).chain(&self.agent.sending);
+        let mut marks = self
+            .agent
+            .labels
+            .iter()
+            .map(|it| &it.0)
+            .chain(&self.agent.sending)
+            .chain(self.agent.needs.iter().map(|it| &it.0));
         let tools = self.tools();
         let unused = marks.find(|mark| !tools.keys().any(|it| matches(mark, it)));
         unused.map_or(Ok(()), |mark| Err(format!("marks {mark:?}, but has no such tool")))

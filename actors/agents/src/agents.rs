@@ -14,7 +14,8 @@ use umbel_trail::{Entry, Trail};
 
 use crate::agent::Kind;
 use crate::gate::Gate;
-use crate::schedule::Pool;
+use crate::places::Places;
+use crate::pool::Pool;
 use crate::shell::{Mail, Request, Shell};
 use crate::turn::delegate_of;
 use crate::{
@@ -42,6 +43,8 @@ pub(crate) struct Shared {
     pub(crate) config: AgentsConfig,
     pub(crate) kinds: BTreeMap<String, Arc<Kind>>,
     pub(crate) pools: BTreeMap<String, Arc<Pool>>,
+    pub(crate) places: Arc<Places>,
+    pub(crate) place_names: Vec<String>,
     pub(crate) sources: Vec<Arc<dyn ToolSource>>,
     pub(crate) store: Arc<dyn SessionStore>,
     pub(crate) memory: Option<Arc<dyn Recall>>,

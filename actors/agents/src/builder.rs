@@ -17,11 +17,12 @@ use crate::agent::Kind;
 use crate::agents::Shared;
 use crate::builtin::{Builtin, MORE};
 use crate::gate::Gate;
-use crate::schedule::Pool;
+use crate::places::Places;
+use crate::pool::Pool;
 use crate::tally::Tally;
 use crate::{
     Action, Agent, AgentError, AgentRef, Agents, AgentsConfig, Budget, FileSessions, Model, Policy,
-    PolicyError, Recall, Router, Rules, SessionStore, StartError, ToolSource,
+    PolicyError, Recall, Resources, Router, Rules, SessionStore, StartError, ToolSource,
 };
 
 /// Time for which a start waits for the services of its tools.
@@ -40,6 +41,7 @@ pub struct AgentsBuilder {
     policy: Arc<dyn Policy>,
     models: BTreeMap<String, Vec<Arc<dyn Model>>>,
     sources: Vec<Arc<dyn ToolSource>>,
+    places: Vec<(String, Resources)>,
     anchors: Vec<Arc<dyn Anchor>>,
     agents: Vec<Agent>,
 }
@@ -60,6 +62,7 @@ impl AgentsBuilder {
             policy,
             models: BTreeMap::new(),
             sources: Vec::new(),
+            places: Vec::new(),
             anchors: Vec::new(),
             agents: Vec::new(),
         }
@@ -107,6 +110,15 @@ impl AgentsBuilder {
         self
     }
 
+    /// Adds a place for the tools that have [needs](Agent::needs), such as this machine or a host of sandboxes.
+    ///
+    /// Each node schedules by itself, so give it only its own share.
+    pub fn place(mut self, name: &str, capacity: Resources) -> Self {
+        self.places.retain(|it| it.0 != name);
+        self.places.push((name.into(), capacity));
+        self
+    }
+
     /// Adds an anchor for the trail. The one that always exists is in the same storage, so it is weak.
     pub fn anchor(mut self, anchor: impl Anchor) -> Self {
         self.anchors.push(Arc::new(anchor));
@@ -134,9 +146,18 @@ impl AgentsBuilder {
             .ok_or_else(|| StartError::Invalid("no storage is set; call `storage`".into()))?;
         let pool = |models: &Vec<_>| Arc::new(Pool::new(models.clone(), self.config.allocation));
         let pools = self.models.iter().map(|(name, models)| (name.clone(), pool(models))).collect();
+        let (place_names, capacities) =
+            self.places.drain(..).map(|it| (it.0, it.1.amounts())).unzip();
+        let places = Places::new(capacities, self.config.allocation);
         let mut kinds = BTreeMap::new();
         for agent in &self.agents {
             let invalid = |why| StartError::Invalid(format!("the kind {:?} {why}", agent.name));
+            if let Some((tools, _)) = agent.needs.iter().find(|it| !places.can_hold(it.1.amounts()))
+            {
+                return Err(invalid(format!(
+                    "has no place that is large enough for {tools:?}; add one by `place`"
+                )));
+            }
             let kind = self.kind(agent.clone(), &pools).map_err(invalid)?;
             if kinds.insert(agent.name.clone(), Arc::new(kind)).is_some() {
                 return Err(invalid("is defined twice".into()));
@@ -169,6 +190,8 @@ impl AgentsBuilder {
             config,
             kinds,
             pools,
+            places,
+            place_names,
             sources,
             store,
             memory,
@@ -207,6 +230,7 @@ impl AgentsBuilder {
         let mut abouts = self.models.values().flatten().map(|it| it.about());
         match abouts.find(|it| {
             !(it.calls_max > 0
+                && ![it.calls_per_minute, it.tokens_per_minute].contains(&Some(0))
                 && it.output_tokens_max > 0
                 && it.bytes_per_token > 0.0
                 && it.input_price >= 0.0

@@ -38,6 +38,7 @@ pub(crate) struct Caller {
     pub(crate) labels: Labels,
     pub(crate) remaining: Budget,
     pub(crate) hops: u8,
+    pub(crate) place: Option<usize>,
     pub(crate) errand: Option<Errand>,
 }
 
@@ -70,6 +71,11 @@ impl Permit {
     /// Returns the random id that the calling agent has in the trail.
     pub fn agent_id(&self) -> &str {
         &self.caller.agent_id
+    }
+
+    /// Returns the place whose resources are reserved for the call, if the tool has [needs](crate::Agent::needs).
+    pub fn place(&self) -> Option<&str> {
+        Some(&self.caller.agent.agents.0.place_names[self.caller.place?])
     }
 
     /// Returns the least sandbox tier that the policy demands, or 0.

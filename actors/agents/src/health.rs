@@ -45,6 +45,8 @@ pub struct Health {
     pub active: usize,
     /// Number of turns that wait for a free model.
     pub waiting_for_model: usize,
+    /// Number of tool calls that wait for a place.
+    pub waiting_for_place: usize,
     /// The version of the policy.
     pub policy: String,
 }
@@ -53,10 +55,11 @@ impl Agents {
     /// Returns the health of this node's agents.
     pub fn health(&self) -> Health {
         let (problems, waiting_for_model) =
-            (self.0.problems(), self.0.pools.values().map(|it| it.waiting()).sum());
+            (self.0.problems(), self.0.pools.values().map(|it| it.places.waiting()).sum());
         Health {
             problems,
             waiting_for_model,
+            waiting_for_place: self.0.places.waiting(),
             policy: self.0.gate.version(),
             active: self.0.active.lock().len(),
         }

@@ -37,7 +37,9 @@ mod memory;
 mod method;
 mod model;
 mod outcome;
+mod places;
 mod policy;
+mod pool;
 mod rules;
 mod schedule;
 mod script;
@@ -70,6 +72,7 @@ pub use model::{
     About, Answer, Finish, Message, Model, ModelError, ModelRequest, TextSink, ToolCall, Usage,
 };
 pub use outcome::{End, Outcome, Prompt};
+pub use places::Resources;
 pub use policy::{
     Action, Condition, Decision, Labels, PRIVATE, Policy, PolicyError, PolicyRequest, UNTRUSTED,
 };

@@ -41,6 +41,8 @@ impl<M: Method> ToolSource for MethodTool<M> {
     fn call(&self, permit: Permit) -> BoxFuture<'_, ToolResult> {
         Box::pin(async move {
             let options = CallOptions::new().id(permit.id()).header("agent", permit.agent());
+            let options =
+                permit.place().into_iter().fold(options, |it, place| it.header("place", place));
             let answer = self.service.call_with(options, permit.parse::<M>()?).await?;
             match (&answer as &dyn Any).downcast_ref::<String>() {
                 Some(text) => Ok(text.into()),

@@ -38,6 +38,10 @@ pub struct About {
     pub output_tokens_max: u64,
     /// Maximum number of concurrent calls. Default: 64.
     pub calls_max: usize,
+    /// Maximum number of calls that this node begins in a minute. Default: no limit.
+    pub calls_per_minute: Option<u32>,
+    /// Maximum tokens of the calls that this node begins in a minute. Default: no limit.
+    pub tokens_per_minute: Option<u32>,
     /// Price of a million input tokens. Default: 0.
     pub input_price: f64,
     /// Price of a million output tokens. Default: 0.
@@ -53,6 +57,8 @@ impl Default for About {
             window_tokens: 32_768,
             output_tokens_max: 4096,
             calls_max: 64,
+            calls_per_minute: None,
+            tokens_per_minute: None,
             input_price: 0.0,
             output_price: 0.0,
             bytes_per_token: 4.0,

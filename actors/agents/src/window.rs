@@ -22,6 +22,7 @@ impl<'a> Window<'a> {
     pub(crate) fn new(session: &'a Session, agent: &'a Agent, about: About) -> Self {
         // A history that filled the budget would end every later turn at its first call.
         let tokens = about.window_tokens.min(agent.budget.tokens / 3);
+        let tokens = about.tokens_per_minute.map_or(tokens, |it| tokens.min(u64::from(it) / 2));
         let bytes = ((tokens as f64 * about.bytes_per_token) as usize).max(512);
         Self { session, agent, about, bytes }
     }

@@ -59,6 +59,18 @@ impl Work {
         let arguments = source
             .check(name, read(&call.request.arguments)?)
             .map_err(|why| format!("invalid arguments: {why}"))?;
+        // The wait precedes the gate and the journal, so a crash during it leaves no doubt.
+        if let Some(needs) = self.agent.kind.agent.needs_of(&tool)
+            && self.lease.as_ref().is_none_or(|it| it.0 != at)
+        {
+            let (places, time) = (self.agent.agents.0.places.clone(), self.remaining().time);
+            let lease =
+                guarded(time, places.lease(self.agent.kind.agent.priority, needs.amounts()));
+            self.plan(Step::Call(at), self.span.clone(), async move {
+                Done::Placed(at, lease.await.ok().flatten())
+            });
+            return Ok(());
+        }
         if tool.action == Action::Run {
             keep_id(&self.agent, &self.session.id).await.map_err(|why| why.to_string())?;
         }
@@ -98,6 +110,7 @@ impl Work {
                         .remaining()
                         .within(self.session.remaining_today(self.agent.kind.agent.daily)),
                     hops: prompt.hops,
+                    place: None,
                 };
                 self.execute(at, source, terms.permit(tool, arguments, caller));
             }
@@ -105,7 +118,9 @@ impl Work {
         Ok(())
     }
 
-    fn execute(&mut self, at: usize, source: Arc<dyn ToolSource>, permit: Permit) {
+    fn execute(&mut self, at: usize, source: Arc<dyn ToolSource>, mut permit: Permit) {
+        let lease = self.lease.take_if(|it| it.0 == at).map(|it| it.1);
+        permit.caller.place = lease.as_ref().map(|it| it.place);
         let (tool, trail, time) =
             (permit.tool(), self.agent.agents.trail().clone(), self.remaining().time);
         let deadline = (tool.action != Action::Delegate).then_some(tool.deadline);
@@ -134,6 +149,7 @@ impl Work {
                 Some(()) = OptionFuture::from(parent.as_ref().map(Tether::closed)) => return Done::Orphaned(at),
                 result = call => result,
             };
+drop(lease);
             match result {
                 Err(ToolError::NotExecuted(why)) if is_repeated => {
                     Done::Call(at, unknown(format!("its repetition did not run: {why}")))

@@ -97,12 +97,12 @@ impl Work {
             Err(limit) => self.end(End::OutOfBudget(limit)),
             Ok(estimate) => {
                 self.change(Change::Reserved(estimate));
-                self.ask_model(request, summarised);
+                self.ask_model(request, estimate.0, summarised);
             }
         }
     }
 
-    fn ask_model(&mut self, request: ModelRequest, summarised: usize) {
+    fn ask_model(&mut self, request: ModelRequest, tokens: u64, summarised: usize) {
         let (kind, within, feed) = (self.agent.kind.clone(), self.remaining().time, self.feed());
         let about = kind.pool.about();
         let span = tracing::debug_span!(target: "umbel::agent", parent: &self.span, "chat", gen_ai.operation.name = "chat", gen_ai.request.model = about.name, gen_ai.usage.input_tokens = Empty, gen_ai.usage.output_tokens = Empty);
@@ -113,8 +113,8 @@ impl Work {
                 }
             };
             let call = async {
-                let (model, _lease) = kind.pool.lease(kind.agent.priority).await;
-                let answer = model.call(&request, &stream).await;
+                let slot = kind.pool.slot(kind.agent.priority, tokens).await?;
+                let answer = slot.call(&request, &stream).await;
                 *kind.pool.failure.lock() =
                     answer.as_ref().err().and_then(symptom).map(|it| (Instant::now(), it));
                 answer

@@ -17,6 +17,7 @@ use umbel_trail::{Entry, digest};
 use super::Mail;
 use super::thinking::Thought;
 use crate::handle::Feed;
+use crate::places::Lease;
 use crate::session::{Change, Session};
 use crate::turn::{self, Next, Step};
 use crate::{
@@ -31,6 +32,8 @@ pub(crate) enum Done {
     Recall(Recalled),
     Model(Thought),
     Call(usize, ToolResult),
+    /// A call has got its place, or the time of the turn is used up.
+    Placed(usize, Option<Lease>),
     /// A delegation was dropped, because the parent of this agent no longer waits.
     Orphaned(usize),
 }
@@ -57,6 +60,8 @@ pub(super) struct Work {
     planned: Vec<BoxFuture<'static, Done>>,
     /// The reports of the delegate. It works only while this exists.
     pub(super) lent: Option<watch::Receiver<Spent>>,
+    /// The place that a call has just got. A call that does not start at once loses it.
+    pub(super) lease: Option<(usize, Lease)>,
     running: BTreeSet<Step>,
     tasks: JoinSet<()>,
     is_day_spent: bool,
@@ -91,6 +96,7 @@ impl Work {
             appended_bytes: records.iter().skip(1).map(String::len).sum(),
             planned: Vec::new(),
             lent: None,
+            lease: None,
             running: BTreeSet::new(),
             tasks: JoinSet::new(),
             is_day_spent: false,
@@ -178,6 +184,7 @@ impl Work {
     /// Starts the planned steps and publishes the events. Follows a commit.
     pub(super) fn release(&mut self, myself: &Address<Mail>) {
         std::mem::take(&mut self.events).into_iter().for_each(|(feed, event)| feed.push(event));
+        self.lease = None;
         while self.tasks.try_join_next().is_some() {}
         for step in self.planned.drain(..) {
             let (myself, epoch) = (myself.clone(), self.epoch);
@@ -200,6 +207,7 @@ impl Work {
             Done::Recall(_) => (Step::Recall, "recall"),
             Done::Model(_) => (Step::Model, "model"),
             Done::Call(at, _) | Done::Orphaned(at) => (Step::Call(*at), "tool"),
+            Done::Placed(at, _) => (Step::Call(*at), "place"),
         };
         self.running.remove(&step);
         metrics::counter!("umbel_agent_steps_total", "kind" => self.session.kind.clone(), "step" => name).increment(1);
@@ -207,6 +215,7 @@ impl Work {
             Done::Recall(recalled) => self.recalled(recalled),
             Done::Model(thought) => self.thought(thought),
             Done::Call(at, result) => self.returned(at, result),
+            Done::Placed(at, lease) => self.lease = lease.map(|it| (at, it)),
             Done::Orphaned(_) => drop(self.retie()),
         }
     }

@@ -289,10 +289,10 @@ impl Embedder for Noise {
 }
 
 fn leases() {
-    let mut schedule = Schedule::new(vec![1], Allocation::FirstFit);
-    (0..10_000).for_each(|at| _ = schedule.request(Duration::ZERO, at as u8, ()));
+    let mut schedule = Schedule::new(&[[1; 4]], Allocation::FirstFit);
+    (0..10_000).for_each(|at| _ = schedule.request(Duration::ZERO, at as u8, ([1; 4], ())));
     measure("a lease with 10,000 waiting", 20_000, |at| {
-        schedule.request(Duration::from_secs(at as u64), at as u8, ());
+        schedule.request(Duration::from_secs(at as u64), at as u8, ([1; 4], ()));
         schedule.grant().map(|it| schedule.release(it.0))
     });
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use umbel_actors::{Clock, System};
 use umbel_agents::*;
 use umbel_memory::DatabaseSessions;
@@ -29,7 +29,7 @@ impl ToolSource for Boxes {
         self.0.lock().push(permit.agent_id().into());
         Box::pin(async move {
             sleep(MINUTE / 60).await;
-            Ok("ran".into())
+            Ok(permit.place().unwrap_or("ran").into())
         })
     }
 
@@ -168,4 +168,44 @@ async fn an_agent_that_has_spent_its_day_is_suspended_until_the_next_one_despite
         *calendar.0.lock() += DAY;
         assert_eq!(turn.outcome().await.unwrap().text, "paid 1");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn calls_beyond_the_calls_or_tokens_of_a_minute_wait_for_the_next() {
+    for (calls_per_minute, tokens_per_minute) in [(Some(2), None), (None, Some(2100))] {
+        let about = About { calls_per_minute, tokens_per_minute, ..About::default() };
+        let answer = Answer { usage: Some(Usage { input: 1000, output: 0 }), ..Answer::text("so") };
+        let (place, model) = (Place::new().await, Script::new().answers(answer).limits(about));
+        let ((_, ada), since) = (start(place.builder(model), desk()).await, Instant::now());
+        for minute in [0, 0, 1, 1, 2] {
+            say(&ada, "go").await;
+            assert_eq!(since.elapsed().as_secs(), 60 * minute);
+        }
+        if tokens_per_minute.is_some() {
+            has(format!("{:?}", ada.ask("x".repeat(9000)).await), "exceed `tokens_per_minute`");
+            say(&ada, "go").await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tool_call_waits_for_a_place_that_has_all_its_resources() {
+    let size = |memory_mb, cpu_millis| Resources { memory_mb, cpu_millis, ..Resources::default() };
+    let (place, kind) = (Place::new().await, |needs| desk().tools("*").needs("box.*", needs));
+    let builder = || {
+        let builder = place.builder(obedient()).tools(Boxes::default());
+        builder
+            .place("slow", size(9000, 100))
+            .place("a", size(700, 9000))
+            .place("b", size(9000, 500))
+    };
+    has(builder().agent(kind(size(800, 800))).start().await.unwrap_err(), "no place");
+    let ((agents, _), since) = (start(builder(), kind(size(500, 500))).await, Instant::now());
+    let run = async |key| {
+        let place = say(&agents.get("desk", key).unwrap(), "box.run {}").await;
+        format!("{place}{}", since.elapsed().as_secs())
+    };
+    let mut ended = futures_util::future::join_all(["1", "2", "3", "4"].map(run)).await;
+    ended.sort();
+    assert_eq!(ended, ["a1", "a2", "b1", "b2"]);
 }

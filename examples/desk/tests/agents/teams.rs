@@ -123,10 +123,10 @@ fn each_allocation_chooses_its_places() {
         (Allocation::BestFit, [1, 0, 0]),
         (Allocation::Spread, [2, 2, 0]),
     ] {
-        let mut schedule = Schedule::new(vec![2, 1, 3], allocation);
+        let mut schedule = Schedule::new(&[[2, 9, 0, 0], [9, 3, 0, 0], [3, 9, 0, 0]], allocation);
         assert_eq!(
             places
-                .map(|_| schedule.request(Duration::ZERO, 0, ()))
+                .map(|_| schedule.request(Duration::ZERO, 0, ([1, 3, 0, 0], ())))
                 .map(|_| schedule.grant().unwrap().2),
             places
         );
@@ -138,9 +138,9 @@ proptest! {
     fn leases_keep_the_capacity_and_follow_priority_and_age(
         requests in prop::collection::vec((0..60_u64, 0..6_u8), 1..20),
     ) {
-        let (mut schedule, mut levels) = (Schedule::new(vec![1], Allocation::FirstFit), Vec::new());
+        let (mut schedule, mut levels) = (Schedule::new(&[[1; 4]], Allocation::FirstFit), Vec::new());
         for (at, priority) in &requests {
-            schedule.request(Duration::from_secs(*at), *priority, 10 * u64::from(*priority) + 60 - at);
+            schedule.request(Duration::from_secs(*at), *priority, ([1; 4], 10 * u64::from(*priority) + 60 - at));
         }
         while let Some((ticket, level, _)) = schedule.grant() {
             prop_assert!(schedule.grant().is_none());
