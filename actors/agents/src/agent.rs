@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use umbel_services::{Method, ServiceHandle};
@@ -26,6 +27,7 @@ pub struct Agent {
     pub(crate) daily: Option<Budget>,
     pub(crate) priority: u8,
     pub(crate) keep: Option<usize>,
+    pub(crate) expire_after: Option<Duration>,
     pub(crate) on_unknown: OnUnknown,
     pub(crate) confirmers: BTreeSet<String>,
     pub(crate) is_single_turn: bool,
@@ -84,6 +86,13 @@ impl Agent {
     /// Keeps only the last user messages of a session, with their answers. By default, old ones are summarised.
     pub fn keep(self, turns: usize) -> Self {
         Self { keep: Some(turns), ..self }
+    }
+
+    /// Removes a session with its delegates and sandboxes when it has not changed for this long. Its notes stay.
+    ///
+    /// A session with an open turn or a suspension never expires. One from before this setting ages from its next use.
+    pub fn expire_after(self, age: Duration) -> Self {
+        Self { expire_after: Some(age), ..self }
     }
 
     /// Sets the treatment of unknown outcomes.
@@ -167,6 +176,11 @@ impl Agent {
         let needs = self.needs.iter().find(|it| matches(&it.0, &tool.name));
         // A delegation would hold what its delegate waits for.
         needs.map(|it| it.1).filter(|_| tool.action != Action::Delegate)
+    }
+
+    pub(crate) fn is_too_old(&self, dated_ms: u64, now_ms: u64) -> bool {
+        self.expire_after
+            .is_some_and(|it| Duration::from_millis(now_ms.saturating_sub(dated_ms)) >= it)
     }
 
     pub(crate) fn services(&self) -> impl Iterator<Item = &str> {

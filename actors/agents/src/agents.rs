@@ -36,6 +36,9 @@ pub trait Router: Send + Sync + 'static {
         agent: &'a str,
         prompt: Prompt,
     ) -> BoxFuture<'a, Result<(), AgentError>>;
+
+    /// Calls [`AgentRef::expire`] on the agent's node.
+    fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>>;
 }
 
 pub(crate) struct Shared {

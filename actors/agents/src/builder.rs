@@ -4,12 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
-use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::System;
 use umbel_actors::storage::Storage;
-use umbel_actors::{Message, System};
 use umbel_services::{Placement, ServiceManager};
 use umbel_trail::{Anchor, Entry, FolderAnchor, Trail, TrailOptions};
 
@@ -17,12 +15,13 @@ use crate::agent::Kind;
 use crate::agents::Shared;
 use crate::builtin::{Builtin, MORE};
 use crate::gate::Gate;
+use crate::keeper::Keeper;
 use crate::places::Places;
 use crate::pool::Pool;
 use crate::tally::Tally;
 use crate::{
-    Action, Agent, AgentError, AgentRef, Agents, AgentsConfig, Budget, FileSessions, Model, Policy,
-    PolicyError, Recall, Resources, Router, Rules, SessionStore, StartError, ToolSource,
+    Action, Agent, Agents, AgentsConfig, Budget, FileSessions, Model, Policy, PolicyError, Recall,
+    Resources, Router, Rules, SessionStore, StartError, ToolSource,
 };
 
 /// Time for which a start waits for the services of its tools.
@@ -202,11 +201,7 @@ impl AgentsBuilder {
             active,
         }));
         system.publish_view("agents", Arc::downgrade(&agents.0) as _);
-        let keeper = system
-            .start(Keeper(agents.clone()))
-            .await
-            .map_err(|why| StartError::Invalid(why.to_string()))?;
-        let _ = keeper.tell(Postponed(resume(agents.roots(&busy)).await)).await;
+        Keeper::start(&agents, &busy).await?;
         Ok(agents)
     }
 
@@ -341,46 +336,6 @@ impl AgentsBuilder {
                 }
                 sleep(SERVICES_WITHIN / 100).await;
             }
-        }
-        Ok(())
-    }
-}
-
-/// Wakes agents, and returns those for which there is no room yet. One that fails retries by itself.
-async fn resume(agents: Vec<AgentRef>) -> Vec<AgentRef> {
-    let wake = |agent: AgentRef| async move {
-        matches!(agent.status().await, Err(AgentError::Busy { .. })).then_some(agent)
-    };
-    stream::iter(agents).map(wake).buffered(16).filter_map(std::future::ready).collect().await
-}
-
-/// The actor that wakes postponed agents, and flushes the trail at a shutdown.
-struct Keeper(Agents);
-
-#[derive(Message)]
-struct Postponed(Vec<AgentRef>);
-
-impl Actor for Keeper {
-    type Message = Postponed;
-
-    async fn handle(
-        &mut self,
-        Postponed(agents): Postponed,
-        context: &mut Context<Self>,
-    ) -> ActorResult {
-        if !agents.is_empty() {
-            let later = async {
-                sleep(Duration::from_secs(1)).await;
-                resume(agents).await
-            };
-            context.pipe_to_self(later, Postponed);
-        }
-        Ok(())
-    }
-
-    async fn stopped(&mut self, _: &mut Context<Self>) -> ActorResult {
-        if let Err(why) = self.0.trail().anchor().await {
-            tracing::warn!(target: "umbel::agent", %why, "the end of the trail is not anchored");
         }
         Ok(())
     }

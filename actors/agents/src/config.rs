@@ -22,7 +22,10 @@ pub struct AgentsConfig {
     /// Age at which segments of the trail are removed. Default: never.
     #[serde(deserialize_with = "umbel_config::optional_duration")]
     pub trail_keep: Option<Duration>,
-    /// The choice among the servers of a model.
+    /// Age at which all notes of the memory are removed. Default: never.
+    #[serde(deserialize_with = "umbel_config::optional_duration")]
+    pub memory_keep: Option<Duration>,
+    /// The choice among the servers of a model, and among places.
     pub allocation: Allocation,
     pub(crate) kinds: BTreeMap<String, KindConfig>,
 }
@@ -46,6 +49,7 @@ impl Default for AgentsConfig {
             active_max: 10_000,
             idle_after: Duration::from_secs(600),
             trail_keep: None,
+            memory_keep: None,
             allocation: Allocation::default(),
             kinds: BTreeMap::new(),
         }

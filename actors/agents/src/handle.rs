@@ -241,6 +241,12 @@ impl AgentRef {
         self.request(Request::Forget).await.map(drop)
     }
 
+    /// Removes the session if it is too old.
+    #[doc(hidden)]
+    pub async fn expire(&self) -> Result<(), AgentError> {
+        self.request(Request::Expire).await.map(drop)
+    }
+
     /// Stops the actors of the agent and its delegates, so that another node can continue.
     #[doc(hidden)]
     pub fn release(&self) {

@@ -32,6 +32,7 @@ mod handle;
 mod health;
 #[cfg(feature = "http")]
 mod http;
+mod keeper;
 mod life;
 mod memory;
 mod method;

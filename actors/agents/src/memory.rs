@@ -1,5 +1,7 @@
 //! The interface of long-term memory.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{BoxFuture, Labels, ModelError, StoreError};
@@ -18,6 +20,9 @@ pub trait Recall: Send + Sync + 'static {
         spaces: &'a [String],
         question: &'a str,
     ) -> BoxFuture<'a, Result<Recalled, StoreError>>;
+
+    /// Removes the notes that are older than `age`.
+    fn expire(&self, age: Duration) -> BoxFuture<'_, Result<(), StoreError>>;
 
     /// Removes all notes of an author.
     fn forget<'a>(&'a self, author: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;

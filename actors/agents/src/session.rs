@@ -44,6 +44,8 @@ pub(crate) struct Session {
     pub(crate) day: u64,
     #[serde(default)]
     spent_today: Spent,
+    /// The time since 1970 at which the last work ended, if the kind expires. Each other change clears it.
+    pub(crate) dated_ms: Option<u64>,
 }
 
 /// A unit of the conversation. Calls and their results are one unit, so nothing can separate them.
@@ -109,6 +111,7 @@ pub(crate) enum Change {
     Withdrawn(String),
     Suspended(bool),
     Trimmed(usize),
+    Dated(u64),
     DayBegan(u64),
     Began,
     Recalled(Recalled),
@@ -156,6 +159,7 @@ impl Session {
 
     /// Applies a change. Returns `None` if it does not fit the state.
     pub(crate) fn apply(&mut self, change: Change) -> Option<()> {
+        self.dated_ms = None;
         let turn = self.turn.as_mut();
         match change {
             Change::Received(prompt) => self.inbox.push_back(*prompt),
@@ -168,6 +172,7 @@ impl Session {
                 self.items = self.items.split_off(count.min(self.items.len()));
                 self.summary.clear();
             }
+            Change::Dated(ms) => self.dated_ms = Some(ms),
             Change::DayBegan(day) => (self.day, self.spent_today) = (day, Spent::default()),
             Change::Began => {
                 let (prompt, position) = (self.inbox.pop_front()?, Some(self.items.len()));

@@ -98,15 +98,18 @@ impl Shell {
             self.agent.agents.0.config.idle_after
         };
         // Every node of a cluster asks each busy agent for its status. This must not keep the agent busy.
-        let is_probe = matches!(&mail, Mail::Request(it, _) if matches!(**it, Request::Status));
+        let is_probe = matches!(&mail, Mail::Request(it, _) if matches!(**it, Request::Status | Request::Expire));
         if !is_probe && !matches!(mail, Mail::Alarm | Mail::Evict) {
             self.used = Instant::now();
         }
         match mail {
             Mail::Request(request, reply) => {
                 let (_, response) = answering.insert((reply, Ok(Response::Done)));
-                if matches!(*request, Request::Forget) {
-                    return self.forget(context).await;
+                match *request {
+                    Request::Forget => return self.forget(context).await,
+                    Request::Expire if !self.load().await?.has_expired() => {}
+                    Request::Expire | Request::Discard => return self.expire(context).await,
+                    _ => {}
                 }
                 let is_decision = matches!(*request, Request::Decide(..));
                 *response = self.load().await?.serve(*request).await;
@@ -142,7 +145,7 @@ impl Shell {
             [State::Running, State::Completed, State::Terminating]
                 .into_iter()
                 .for_each(|it| self.enter(it));
-            return self.terminate(context).await;
+            return self.terminate(Request::Forget, context).await;
         }
         if is_idle && self.used.elapsed() >= REST_AFTER.min(idle_max) {
             self.load().await?.rest().await?;

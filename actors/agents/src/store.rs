@@ -20,6 +20,9 @@ pub trait SessionStore: Send + Sync + 'static {
     /// Returns the agents that were written and have not [rested](SessionLog::rest) since.
     fn busy(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>>;
 
+    /// Returns each agent that has [rested](SessionLog::rest) with a date up to `until_ms`, and that date.
+    fn dated(&self, until_ms: u64) -> BoxFuture<'_, Result<Vec<(String, u64)>, StoreError>>;
+
     /// Removes a journal, if it exists.
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
 }
@@ -35,8 +38,8 @@ pub trait SessionLog: Send + Sync {
     /// Replaces all records by one, atomically and durably.
     fn replace(&mut self, record: String) -> BoxFuture<'_, Result<(), StoreError>>;
 
-    /// Notes that the agent has no work, until the next write.
-    fn rest(&mut self) -> BoxFuture<'_, Result<(), StoreError>>;
+    /// Notes that the agent has no work, until the next write. A session that can expire has a date, since 1970.
+    fn rest(&mut self, dated_ms: Option<u64>) -> BoxFuture<'_, Result<(), StoreError>>;
 }
 
 /// A failure of a store of sessions or notes.
@@ -72,6 +75,8 @@ pub struct FileSessions(Arc<dyn Storage>);
 
 const FOLDER: &str = "sessions";
 const BUSY: &str = "sessions/busy";
+const DATED: &str = "sessions/dated";
+const DATE_FORMAT: &str = "umbel-date 1\n";
 const OPTIONS: JournalOptions =
     JournalOptions { record_bytes_max: 1 << 30, journal_bytes_max: 4 << 30 };
 
@@ -80,6 +85,7 @@ struct FileLog {
     agent: String,
     file: String,
     marker: String,
+    date: String,
     /// `None` at rest, so that an idle agent holds no file.
     journal: Option<Journal>,
 }
@@ -89,13 +95,21 @@ impl FileSessions {
     pub async fn new(storage: Arc<dyn Storage>) -> Result<Self, StoreError> {
         files::directory(&*storage, FOLDER).await?;
         files::directory(&*storage, BUSY).await?;
+        files::directory(&*storage, DATED).await?;
         Ok(Self(storage))
     }
 
     fn log(&self, agent: &str) -> FileLog {
         let name = digest::plain(agent);
         let (file, marker) = (format!("{FOLDER}/{name}"), format!("{BUSY}/{name}"));
-        FileLog { storage: self.0.clone(), agent: agent.into(), file, marker, journal: None }
+        FileLog {
+            storage: self.0.clone(),
+            agent: agent.into(),
+            file,
+            marker,
+            date: format!("{DATED}/{name}"),
+            journal: None,
+        }
     }
 }
 
@@ -124,13 +138,30 @@ impl SessionStore for FileSessions {
         })
     }
 
+    fn dated(&self, until_ms: u64) -> BoxFuture<'_, Result<Vec<(String, u64)>, StoreError>> {
+        let parse = |text: String| {
+            let (ms, agent) = text.strip_prefix(DATE_FORMAT)?.split_once(' ')?;
+            Some((agent.to_owned(), ms.parse().ok()?))
+        };
+        Box::pin(async move {
+            let mut agents = Vec::new();
+            for entry in self.0.list(&path(DATED)).await? {
+                let date = files::read(&*self.0, &format!("{DATED}/{}", entry.name)).await?;
+                let date = date.and_then(parse).filter(|it| digest::plain(&it.0) == entry.name);
+                agents.extend(date.filter(|it| it.1 <= until_ms));
+            }
+            Ok(agents)
+        })
+    }
+
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
-            let FileLog { file, marker, .. } = self.log(agent);
-            for name in [format!("{file}.new"), file, marker] {
+            let FileLog { file, marker, date, .. } = self.log(agent);
+            for name in [format!("{file}.new"), file, marker, format!("{date}.new"), date] {
                 files::remove(&*self.0, &name).await?;
             }
             self.0.sync_directory(&path(FOLDER)).await?;
+            self.0.sync_directory(&path(DATED)).await?;
             Ok(self.0.sync_directory(&path(BUSY)).await?)
         })
     }
@@ -171,8 +202,14 @@ impl SessionLog for FileLog {
         })
     }
 
-    fn rest(&mut self) -> BoxFuture<'_, Result<(), StoreError>> {
+    fn rest(&mut self, dated_ms: Option<u64>) -> BoxFuture<'_, Result<(), StoreError>> {
         self.journal = None;
-        Box::pin(async move { Ok(files::remove(&*self.storage, &self.marker).await?) })
+        Box::pin(async move {
+            if let Some(ms) = dated_ms {
+                let text = format!("{DATE_FORMAT}{ms} {}", self.agent);
+                files::replace(&*self.storage, &self.date, &text).await?;
+            }
+            Ok(files::remove(&*self.storage, &self.marker).await?)
+        })
     }
 }

@@ -211,4 +211,8 @@ impl Router for Seats {
     ) -> BoxFuture<'a, Result<(), AgentError>> {
         Box::pin(async move { self.repeated(agent, &Order::Send(prompt)).await })
     }
+
+    fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>> {
+        Box::pin(self.repeated(agent, &Order::Expire))
+    }
 }

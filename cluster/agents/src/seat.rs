@@ -24,6 +24,7 @@ pub(crate) enum Order {
     Status,
     Cancel,
     Forget,
+    Expire,
 }
 
 #[derive(Default)]
@@ -71,6 +72,7 @@ async fn execute(agents: &Agents, agent: &AgentRef, order: &str) -> Result<Value
         Order::Status => return Ok(json!(agent.status().await?)),
         Order::Send(prompt) => agent.begin(prompt).await?.detach(),
         Order::Decide(id, verdict) => agents.decide(&id, verdict).await?,
+        Order::Expire => agent.expire().await?,
         Order::Cancel => agent.cancel().await?,
         Order::Forget => agent.forget().await?,
     }

@@ -158,6 +158,10 @@ impl SessionStore for Store {
         }
     }
 
+    fn dated(&self, until_ms: u64) -> BoxFuture<'_, Result<Vec<(String, u64)>, StoreError>> {
+        self.1.dated(until_ms)
+    }
+
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
         self.1.remove(agent)
     }

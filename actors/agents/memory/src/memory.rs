@@ -253,6 +253,10 @@ impl Recall for Memory {
         stored(self.search(spaces, question))
     }
 
+    fn expire(&self, age: Duration) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(self.remove_older(age))
+    }
+
     fn forget<'a>(&'a self, author: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
         stored(async move {
             let mut transaction = begin(&self.database).await?;

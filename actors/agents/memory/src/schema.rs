@@ -13,6 +13,9 @@ pub(crate) const SESSIONS: &[Migration] = &[Migration::new(1, "sessions",
      CREATE TABLE agent_record (
          agent TEXT NOT NULL REFERENCES agent_session ON DELETE CASCADE, n BIGINT NOT NULL,
          record TEXT NOT NULL, PRIMARY KEY (agent, n))",
+), Migration::new(2, "dates",
+    "ALTER TABLE agent_session ADD COLUMN dated_ms BIGINT NOT NULL DEFAULT 0;
+     CREATE INDEX agent_session_dated ON agent_session (dated_ms)",
 )];
 
 pub(crate) const NOTES: &[Migration] = &[

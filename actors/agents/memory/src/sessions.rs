@@ -2,7 +2,7 @@
 
 use umbel_agents::trail::digest;
 use umbel_agents::{BoxFuture, OpenSession, SessionLog, SessionStore, StoreError};
-use umbel_database::sqlx::{query, query_scalar};
+use umbel_database::sqlx::{query, query_as, query_scalar};
 use umbel_database::{Database, Transaction};
 
 use crate::schema::{Fallible, SESSIONS, begin, erase, stored};
@@ -53,6 +53,17 @@ impl SessionStore for DatabaseSessions {
         stored(async { Ok(busy.fetch_all(self.0.pool()).await?) })
     }
 
+    fn dated(&self, until_ms: u64) -> BoxFuture<'_, Result<Vec<(String, u64)>, StoreError>> {
+        stored(async move {
+            let old = query_as(
+                "SELECT agent, dated_ms FROM agent_session WHERE dated_ms BETWEEN 1 AND $1",
+            );
+            let old: Vec<(String, i64)> =
+                old.bind(until_ms as i64).fetch_all(self.0.pool()).await?;
+            Ok(old.into_iter().map(|(agent, ms)| (agent, ms as u64)).collect())
+        })
+    }
+
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
         stored(async move {
             let mut transaction = begin(&self.0).await?;
@@ -69,7 +80,7 @@ impl Log {
     /// Begins a transaction that holds the session's row, if this log still owns it.
     async fn claim(&self) -> Fallible<Transaction> {
         let claim = query(match self.records {
-            0 => "INSERT INTO agent_session VALUES ($1, $2, 1) ON CONFLICT DO NOTHING",
+            0 => "INSERT INTO agent_session VALUES ($1, $2, 1, 0) ON CONFLICT DO NOTHING",
             _ => "UPDATE agent_session SET busy = 1 WHERE agent = $1 AND holder = $2",
         });
         let mut transaction = begin(&self.database).await?;
@@ -111,11 +122,17 @@ impl SessionLog for Log {
         })
     }
 
-    fn rest(&mut self) -> BoxFuture<'_, Result<(), StoreError>> {
+    fn rest(&mut self, dated_ms: Option<u64>) -> BoxFuture<'_, Result<(), StoreError>> {
         stored(async move {
             let mut transaction = begin(&self.database).await?;
-            let rest = query("UPDATE agent_session SET busy = 0 WHERE agent = $1 AND holder = $2");
-            rest.bind(&self.agent).bind(&self.holder).execute(&mut *transaction).await?;
+            let rest = query(
+                "UPDATE agent_session SET busy = 0, dated_ms = $3 WHERE agent = $1 AND holder = $2",
+            );
+            rest.bind(&self.agent)
+                .bind(&self.holder)
+                .bind(dated_ms.unwrap_or(0) as i64)
+                .execute(&mut *transaction)
+                .await?;
             Ok(transaction.commit().await?)
         })
     }

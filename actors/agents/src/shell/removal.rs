@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use umbel_actors::simple::Context;
 use umbel_trail::Entry;
 
-use super::Shell;
+use super::{Request, Shell};
 use crate::{AgentRef, State, StoreError};
 
 /// The beginning of the record that is a copy of an agent's random id.
@@ -25,19 +25,32 @@ impl Shell {
         if let Some(memory) = &shared.memory {
             memory.forget(self.agent.name()).await?;
         }
-        self.terminate(context).await?;
+        self.terminate(Request::Forget, context).await?;
         let recorded =
             async { shared.gate.trail.append(entry).and(shared.gate.trail.sync().await) };
         recorded.await.map_err(|why| StoreError::Failed(why.to_string()))
     }
 
+    pub(super) async fn expire(&mut self, context: &mut Context<Self>) -> Result<(), StoreError> {
+        let session = &self.load().await?.session;
+        let entry = session.dated_ms.map(|_| session.entry("expire", "", "done"));
+        self.enter(State::Terminating);
+        self.terminate(Request::Discard, context).await?;
+        let recorded = entry.map(|it| self.agent.agents.trail().append(it)).transpose();
+        recorded.map(drop).map_err(|why| StoreError::Failed(why.to_string()))
+    }
+
     /// Removes the session last, so that a failed attempt can be repeated.
     pub(super) async fn terminate(
         &mut self,
+        for_delegates: Request,
         context: &mut Context<Self>,
     ) -> Result<(), StoreError> {
         for delegate in self.agent.delegates() {
-            delegate.forget().await.map_err(|why| StoreError::Failed(why.to_string()))?;
+            delegate
+                .request(for_delegates.clone())
+                .await
+                .map_err(|why| StoreError::Failed(why.to_string()))?;
         }
         let (shared, copy) = (self.agent.agents.0.clone(), copy_of(&self.agent));
         let mut ids = BTreeSet::from_iter(self.work.take().map(|it| it.session.id.clone()));
@@ -66,7 +79,7 @@ pub(super) async fn keep_id(agent: &AgentRef, id: &str) -> Result<(), StoreError
     let record = format!("{ID_FORMAT}{id}");
     if !records.contains(&record) {
         log.append(vec![record]).await?;
-        log.rest().await?;
+        log.rest(None).await?;
     }
     Ok(())
 }

@@ -28,6 +28,10 @@ pub(crate) enum Request {
     Status,
     Messages,
     Forget,
+    /// Removes the session if it is too old.
+    Expire,
+    /// Removes the session of a delegate whose parent has expired.
+    Discard,
 }
 
 pub(crate) enum Response {
@@ -61,7 +65,8 @@ impl Work {
             Request::Cancel => self.cancel(None),
             Request::Suspend(is) => self.change(Change::Suspended(is)),
             Request::Decide(id, verdict) => self.decide(&id, verdict)?,
-            Request::Forget => unreachable!("the shell removes sessions itself"),
+            Request::Expire => {}
+            Request::Forget | Request::Discard => unreachable!("the shell removes sessions itself"),
         }
         Ok(Response::Done)
     }

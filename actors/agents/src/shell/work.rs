@@ -195,7 +195,23 @@ impl Work {
     }
 
     pub(super) async fn rest(&mut self) -> Result<(), StoreError> {
-        if std::mem::replace(&mut self.is_resting, true) { Ok(()) } else { self.log.rest().await }
+        if self.is_resting {
+            return Ok(());
+        }
+        let can_expire = self.agent.kind.agent.expire_after.is_some() && !self.agent.is_delegate();
+        if can_expire && self.snapshot_bytes > 0 && self.session.dated_ms.is_none() {
+            self.change(Change::Dated(self.now_ms()));
+            self.commit().await?;
+        }
+        self.is_resting = true;
+        self.log.rest(self.session.dated_ms).await
+    }
+
+    /// Returns whether the session is too old. So is an empty one, whose removal may have been interrupted.
+    pub(super) fn has_expired(&self) -> bool {
+        let is_old = |ms| self.agent.kind.agent.is_too_old(ms, self.now_ms());
+        self.snapshot_bytes == 0
+            || (!self.session.is_suspended && self.session.dated_ms.is_some_and(is_old))
     }
 
     pub(super) fn done(&mut self, epoch: u64, done: Done) {

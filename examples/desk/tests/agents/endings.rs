@@ -28,6 +28,10 @@ impl SessionStore for Faulty<FileSessions> {
         self.0.busy()
     }
 
+    fn dated(&self, until_ms: u64) -> BoxFuture<'_, Result<Vec<(String, u64)>, StoreError>> {
+        self.0.dated(until_ms)
+    }
+
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
         self.0.remove(agent)
     }
@@ -45,8 +49,8 @@ impl SessionLog for Faulty<Box<dyn SessionLog>> {
         self.0.replace(record)
     }
 
-    fn rest(&mut self) -> BoxFuture<'_, Result<(), StoreError>> {
-        self.0.rest()
+    fn rest(&mut self, dated_ms: Option<u64>) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.0.rest(dated_ms)
     }
 }
 

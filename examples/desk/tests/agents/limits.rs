@@ -93,6 +93,10 @@ async fn forget_removes_the_sandbox_of_a_damaged_session() {
     };
     assert_eq!(say(&open(&place).await, "box.run {}").await, "ran");
     place.restart().await;
+    has(
+        String::from_utf8_lossy(&contents(&place.path("sessions"))),
+        &format!("umbel-agent-id 1\n{}", boxes.0.lock()[0]),
+    );
     let file = place.path("sessions").join(trail::digest::plain("desk/ada"));
     std::fs::write(file, [7; 9000]).unwrap();
     open(&place).await.forget().await.unwrap();
@@ -208,4 +212,33 @@ async fn a_tool_call_waits_for_a_place_that_has_all_its_resources() {
     let mut ended = futures_util::future::join_all(["1", "2", "3", "4"].map(run)).await;
     ended.sort();
     assert_eq!(ended, ["a1", "a2", "b1", "b2"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_session_is_removed_after_a_restart_unless_it_has_work_or_was_used_since() {
+    let (mut place, calendar) = (Place::new().await, Calendar::default());
+    let kind = desk().expire_after(10 * MINUTE).delegates_to("desk");
+    calendar.restart(&mut place).await;
+    let (agents, _) = start(place.builder(obedient()), kind.clone()).await;
+    let [_, used, busy] = &["old", "used", "busy"].map(|key| agents.get("desk", key).unwrap());
+    for key in ["old", "used", "busy"] {
+        say(&agents.get("desk", key).unwrap(), format!(r#"ask_desk {{"task": "{key}word"}}"#))
+            .await;
+    }
+    sleep(MINUTE / 10).await;
+    let stored =
+        |place: &Place| String::from_utf8_lossy(&contents(&place.path("sessions"))).into_owned();
+    has(stored(&place), "umbel-date 1\n86400000 desk/old");
+    busy.begin(r#"pay {"cents": 4000}"#).await.unwrap().detach();
+    *calendar.0.lock() += 9 * MINUTE;
+    say(used, "again").await;
+    calendar.restart(&mut place).await;
+    start(place.builder(obedient()), kind).await;
+    sleep(MINUTE / 10).await;
+    has(stored(&place), "oldword");
+    *calendar.0.lock() += MINUTE;
+    sleep(MINUTE).await;
+    let kept =
+        ["oldword", "desk/old", "usedword", "busyword"].map(|it| stored(&place).contains(it));
+    assert_eq!(kept, [false, false, true, true]);
 }

@@ -34,7 +34,11 @@ async fn sessions_conform(store: &impl SessionStore) {
     let (mut log, records) = store.open("desk/é").await.unwrap();
     assert!(records.is_empty() && store.busy().await.unwrap().is_empty());
     log.append(vec!["a".into(), "b".into()]).await.unwrap();
-    log.rest().await.unwrap();
+    log.rest(Some(7)).await.unwrap();
+    assert_eq!(
+        [store.dated(6).await, store.dated(7).await],
+        [Ok(vec![]), Ok(vec![("desk/é".into(), 7)])]
+    );
     assert!(store.busy().await.unwrap().is_empty());
     log.append(vec!["c".into()]).await.unwrap();
     assert_eq!(store.busy().await.unwrap(), ["desk/é"]);
@@ -45,6 +49,7 @@ async fn sessions_conform(store: &impl SessionStore) {
     assert_eq!(store.open("desk/é").await.unwrap().1, ["d", "e"]);
     for _ in 0..2 {
         store.remove("desk/é").await.unwrap();
+        assert_eq!(store.dated(7).await, Ok(vec![]));
         assert!(
             store.open("desk/é").await.unwrap().1.is_empty()
                 && store.busy().await.unwrap().is_empty()

@@ -39,3 +39,10 @@ async fn a_prompt_does_not_run_again_when_its_agent_is_forgotten_between_two_pol
         () = is_held() => panic!("the prompt runs again"),
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_session_expires_in_a_cluster() {
+    let (agents, place) = alone(desk().expire_after(std::time::Duration::ZERO)).await;
+    assert_eq!(agents.get("desk", "ada").unwrap().ask("tea").await.unwrap().text, "tea");
+    until(async || contents(&place.path("sessions")).is_empty()).await;
+}
