@@ -5,9 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::Deserialize;
-use umbel_config::{ConfigError, ConfigReader, Source};
+use umbel_config::{ConfigError, ConfigReader, Source, Tree, environment};
 
-use crate::{Agent, Allocation};
+use crate::{Agent, Allocation, Budget};
+
+const PREFIX: &str = "UMBEL_AGENTS_";
+const FILE_VARIABLE: &str = "UMBEL_AGENTS_CONFIG";
 
 /// The settings of [`Agents`](crate::Agents). None of them switches off the policy or the trail.
 #[derive(Clone, Debug, Deserialize)]
@@ -41,6 +44,19 @@ pub(crate) struct KindConfig {
     time: Option<Duration>,
     priority: Option<u8>,
     keep: Option<usize>,
+    daily: Option<BudgetConfig>,
+    #[serde(deserialize_with = "umbel_config::optional_duration")]
+    expire_after: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct BudgetConfig {
+    tokens: Option<u64>,
+    money_micros: Option<u64>,
+    calls: Option<u64>,
+    #[serde(deserialize_with = "umbel_config::optional_duration")]
+    time: Option<Duration>,
 }
 
 impl Default for AgentsConfig {
@@ -57,23 +73,57 @@ impl Default for AgentsConfig {
 }
 
 impl AgentsConfig {
-    /// Reads the section `agents` of a TOML or YAML file. Reads no environment variables.
+    /// Reads the section `agents` of a TOML or YAML file. Variables such as `UMBEL_AGENTS_ACTIVE_MAX` override it.
     pub fn read(file: impl AsRef<Path>) -> Result<Self, ConfigError> {
-        #[derive(Deserialize)]
-        struct File {
-            agents: AgentsConfig,
-        }
-        Ok(ConfigReader::new("").load::<File>(Source::File(file.as_ref()), [])?.0.agents)
+        Self::load(Source::File(file.as_ref()), environment().collect())
+    }
+
+    /// Reads the file that `UMBEL_AGENTS_CONFIG` names, if any, and the other variables with that prefix.
+    pub fn from_env() -> Result<Self, ConfigError> {
+        Self::from_variables(environment())
+    }
+
+    /// Does the same as [`from_env`](Self::from_env) with these variables.
+    pub fn from_variables(
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, ConfigError> {
+        let variables = BTreeMap::from_iter(variables);
+        let file = variables.get(FILE_VARIABLE).filter(|it| !it.is_empty()).cloned();
+        Self::load(
+            file.as_ref().map_or(Source::Environment, |it| Source::File(it.as_ref())),
+            variables,
+        )
+    }
+
+    fn load(
+        source: Source<'_>,
+        mut variables: BTreeMap<String, String>,
+    ) -> Result<Self, ConfigError> {
+        let section = |tree: &mut Tree| {
+            *tree = tree.get("agents").unwrap_or(tree).clone();
+            Vec::new()
+        };
+        variables.remove(FILE_VARIABLE);
+        Ok(ConfigReader::new(PREFIX).adapt(section).load(source, variables)?.0)
     }
 }
 
 impl KindConfig {
-    pub(crate) fn apply(&self, Agent { budget, priority, keep, .. }: &mut Agent) {
+    pub(crate) fn apply(&self, agent: &mut Agent) {
+        let Self { tokens, money_micros, calls, time, .. } = *self;
+        BudgetConfig { tokens, money_micros, calls, time }.apply(&mut agent.budget);
+        self.daily.inspect(|it| it.apply(agent.daily.get_or_insert(Budget::UNLIMITED)));
+        agent.priority = self.priority.unwrap_or(agent.priority);
+        agent.keep = self.keep.or(agent.keep);
+        agent.expire_after = self.expire_after.or(agent.expire_after);
+    }
+}
+
+impl BudgetConfig {
+    fn apply(self, budget: &mut Budget) {
         budget.tokens = self.tokens.unwrap_or(budget.tokens);
         budget.money_micros = self.money_micros.unwrap_or(budget.money_micros);
         budget.calls = self.calls.unwrap_or(budget.calls);
         budget.time = self.time.unwrap_or(budget.time);
-        *priority = self.priority.unwrap_or(*priority);
-        *keep = self.keep.or(*keep);
     }
 }

@@ -31,8 +31,8 @@ const OTHER_VARIABLES: &[&str] = &[
     "UMBEL_VM_FILES",
 ];
 
-/// Prefixes of the variables for the configurations of services and of module runtimes.
-const OTHER_PREFIXES: [&str; 2] = ["UMBEL_SERVICES_", "UMBEL_RUNTIME_"];
+/// Prefixes of the variables for the configurations of agents, services and module runtimes.
+const OTHER_PREFIXES: [&str; 3] = ["UMBEL_AGENTS_", "UMBEL_SERVICES_", "UMBEL_RUNTIME_"];
 
 /// Default interval for checking the certificate files for changes.
 const REREAD: Duration = Duration::from_secs(60);

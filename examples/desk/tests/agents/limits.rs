@@ -242,3 +242,31 @@ async fn an_old_session_is_removed_after_a_restart_unless_it_has_work_or_was_use
         ["oldword", "desk/old", "usedword", "busyword"].map(|it| stored(&place).contains(it));
     assert_eq!(kept, [false, false, true, true]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn variables_override_the_file_and_those_of_kubernetes_are_ignored() {
+    let (mut place, calendar) = (Place::new().await, Calendar::default());
+    calendar.restart(&mut place).await;
+    let file = place.path("agents.toml").display().to_string();
+    std::fs::write(&file, "other = 1\n[agents]\nactive_max = 5\nidle_after = '1m'").unwrap();
+    let read = |all: &[(&str, &str)]| {
+        AgentsConfig::from_variables(
+            all.iter().map(|it| (format!("UMBEL_AGENTS_{}", it.0), it.1.into())),
+        )
+    };
+    assert_eq!(read(&[]).unwrap().active_max, 10_000);
+    has(read(&[("ACTIVE_MAKS", "1")]).unwrap_err(), "UMBEL_AGENTS_ACTIVE_MAKS");
+    let config = read(&[
+        ("CONFIG", &file),
+        ("ACTIVE_MAX", "7"),
+        ("PORT", "tcp://10.0.0.1:80"),
+        ("KINDS__DESK__DAILY__CALLS", "2"),
+    ])
+    .unwrap();
+    assert_eq!((config.active_max, config.idle_after), (7, MINUTE));
+    let (_, ada) = start(place.builder(endless()).config(config), desk()).await;
+    let turn = ada.begin("go").await.unwrap();
+    until(async || ada.status().await.unwrap().is_day_spent).await;
+    ada.cancel().await.unwrap();
+    assert_eq!(turn.outcome().await.unwrap().spent.calls, 2);
+}
