@@ -31,6 +31,8 @@ pub struct Agent {
     pub(crate) on_unknown: OnUnknown,
     pub(crate) confirmers: BTreeSet<String>,
     pub(crate) is_single_turn: bool,
+    pub(crate) takes_notes: bool,
+    pub(crate) rewrites_queries: bool,
     pub(crate) methods: Vec<(String, Bind)>,
     pub(crate) patterns: Vec<String>,
     pub(crate) reaches: BTreeSet<(Action, String)>,
@@ -160,6 +162,16 @@ impl Agent {
     /// Searches a space of the memory at the beginning of each turn.
     pub fn recalls(self, space: &str) -> Self {
         self.reach(Action::Recall, space)
+    }
+
+    /// Lets the model write the query for [`recalls`](Self::recalls) from the conversation. This costs one call.
+    pub fn rewrites_queries(self) -> Self {
+        Self { rewrites_queries: true, ..self }
+    }
+
+    /// Offers the tool `note`. Its working notes outlast summaries, and end with the turn.
+    pub fn takes_notes(self) -> Self {
+        Self { takes_notes: true, ..self }
     }
 
     /// Offers the tool `remember_SPACE`.

@@ -13,7 +13,7 @@ use umbel_trail::{Anchor, Entry, FolderAnchor, Trail, TrailOptions};
 
 use crate::agent::Kind;
 use crate::agents::Shared;
-use crate::builtin::{Builtin, MORE};
+use crate::builtin::{Builtin, MORE, NOTE};
 use crate::gate::Gate;
 use crate::keeper::Keeper;
 use crate::places::Places;
@@ -299,6 +299,7 @@ impl AgentsBuilder {
             }
         }
         let mut names = BTreeSet::from([MORE.to_owned()]);
+        names.extend(agent.takes_notes.then(|| NOTE.into()));
         for tool in own.iter().flat_map(|it| it.tools()) {
             if !names.insert(tool.name.clone()) {
                 return Err(format!("has two tools named {:?}", tool.name));

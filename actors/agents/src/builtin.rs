@@ -42,6 +42,14 @@ pub(crate) struct More {
     pub(crate) from: usize,
 }
 
+/// Keeps a working note in view until this task ends. The same name replaces it, and an empty text removes it.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct WorkingNote {
+    pub(crate) name: String,
+    pub(crate) text: String,
+}
+
+pub(crate) const NOTE: &str = "note";
 pub(crate) const MORE: &str = "more";
 
 /// One built-in tool. Each is idempotent by the id of its call.

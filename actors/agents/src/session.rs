@@ -3,7 +3,7 @@
 //! These types are a stored format. The first record is [`FORMAT`] and a whole [`Session`]. Each later
 //! one is a list of [`Change`]s, which a crash keeps or loses together.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -89,6 +89,10 @@ pub(crate) struct OpenTurn {
     pub(crate) prompt: Prompt,
     /// The index of the prompt's item, until it is summarised.
     pub(crate) position: Option<usize>,
+    /// The query that the model has written. Empty if it has failed to.
+    pub(crate) query: Option<String>,
+    #[serde(default)]
+    pub(crate) notes: BTreeMap<String, String>,
     pub(crate) recalled: Option<Recalled>,
     pub(crate) steering: Vec<String>,
     /// The estimate for the model call that has not returned.
@@ -114,6 +118,8 @@ pub(crate) enum Change {
     Dated(u64),
     DayBegan(u64),
     Began,
+    Noted(String, String),
+    Rewritten(String),
     Recalled(Recalled),
     Steered(String),
     SteeringRead,
@@ -184,6 +190,9 @@ impl Session {
                 self.labels.extend(recalled.notes.iter().flat_map(|it| it.labels.clone()));
                 turn?.recalled = Some(recalled);
             }
+            Change::Noted(name, text) if text.is_empty() => _ = turn?.notes.remove(&name),
+            Change::Noted(name, text) => _ = turn?.notes.insert(name, text),
+            Change::Rewritten(query) => turn?.query = Some(query),
             Change::Steered(text) => turn?.steering.push(text),
             Change::SteeringRead => self.items.extend(turn?.steering.drain(..).map(Item::User)),
             Change::ElapsedMs(ms) => {

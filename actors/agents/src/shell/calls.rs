@@ -9,7 +9,7 @@ use umbel_trail::{Entry, digest};
 
 use super::removal::keep_id;
 use super::work::{Done, INTERRUPTED, Work, guarded, unknown};
-use crate::builtin::MORE;
+use crate::builtin::{MORE, NOTE};
 use crate::delegate::Tether;
 use crate::gate::{Caller, Case, Permit, Question, Ruling, redact};
 use crate::method::parse;
@@ -19,8 +19,8 @@ use crate::tool::RESULT_BYTES_MAX;
 use crate::turn::Step;
 use crate::window::clip;
 use crate::{
-    Action, Approval, ApprovalRequest, Event, OnUnknown, PolicyRequest, ToolError, ToolOutput,
-    ToolResult, ToolSource,
+    Action, Approval, ApprovalRequest, Event, OnUnknown, PolicyRequest, ToolCall, ToolError,
+    ToolOutput, ToolResult, ToolSource,
 };
 
 pub(super) const ARGUMENTS_BYTES_MAX: usize = 64 << 10;
@@ -40,14 +40,9 @@ impl Work {
     async fn try_call(&mut self, at: usize) -> Result<(), String> {
         let (call, tools) = (self.session.calls()[at].clone(), self.agent.kind.tools());
         let (name, id) = (&call.request.name, self.session.request_id(&call));
-        if name == MORE {
-            // The gate has already allowed the result that this call reads.
-            let part = self
-                .window()
-                .more(parse(&read(&call.request.arguments)?)?)
-                .ok_or("no stored result has this id")?;
+        if let Some(text) = self.call_within(&call.request)? {
             self.change(Change::ToolStarted(at, Started::default()));
-            self.finish(at, Ok(part));
+            self.finish(at, Ok(text));
             return Ok(());
         }
         let missing = || format!("there is no tool {name:?}; the tools are {:?}", tools.keys());
@@ -116,6 +111,26 @@ impl Work {
             }
         }
         Ok(())
+    }
+
+    /// Runs the tool if it touches only the session. The gate has already allowed all that is there.
+    fn call_within(
+        &mut self,
+        ToolCall { name, arguments, .. }: &ToolCall,
+    ) -> Result<Option<String>, String> {
+        Ok(Some(match &**name {
+            MORE => self
+                .window()
+                .more(parse(&read(arguments)?)?)
+                .ok_or("no stored result has this id")?,
+            NOTE if self.agent.kind.agent.takes_notes => {
+                let note = parse(&read(arguments)?)?;
+                self.window().admit(&note)?;
+                self.change(Change::Noted(note.name, note.text));
+                "noted".into()
+            }
+            _ => return Ok(None),
+        }))
     }
 
     fn execute(&mut self, at: usize, source: Arc<dyn ToolSource>, mut permit: Permit) {

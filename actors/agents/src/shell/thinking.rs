@@ -25,8 +25,15 @@ const RECALL_WITHIN: Duration = Duration::from_secs(30);
 pub(crate) struct Thought {
     pub(super) answer: Result<Answer, ModelError>,
     usage: Usage,
-    /// Number of items, if the call was for a summary.
-    summarised: usize,
+    purpose: Purpose,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    Answer,
+    /// A summary of this number of items.
+    Summary(usize),
+    Query,
 }
 
 impl Work {
@@ -35,6 +42,14 @@ impl Work {
     }
 
     pub(super) async fn recall(&mut self) {
+        let turn = self.session.turn.as_ref().expect("a turn is open");
+        if self.agent.kind.agent.rewrites_queries && turn.query.is_none() {
+            return self.prepare(self.window().query_request(), Purpose::Query);
+        }
+        let question = clip(
+            turn.query.as_ref().filter(|it| !it.is_empty()).unwrap_or(&turn.prompt.text),
+            4096,
+        );
         let (mut spaces, mut warnings) = (Vec::new(), Vec::new());
         let kind = self.agent.kind.clone();
         for space in kind.agent.reached(Action::Recall) {
@@ -51,7 +66,6 @@ impl Work {
         }
         let memory =
             self.agent.agents.0.memory.clone().expect("the builder has checked the memory");
-        let question = clip(&self.session.turn.as_ref().expect("a turn is open").prompt.text, 4096);
         let within = RECALL_WITHIN.min(self.remaining().time);
         self.plan(Step::Recall, self.span.clone(), async move {
             let search =
@@ -80,35 +94,47 @@ impl Work {
     /// Asks the model for a summary if the window is full, and otherwise for the next answer.
     pub(super) fn think(&mut self) {
         let tools: Vec<_> = self.agent.kind.tools().into_values().map(|it| it.0).collect();
-        let (window, mut remaining) = (self.window(), self.remaining());
-        let summarised = window.overflow(&tools);
-        let mut request = if summarised == 0 {
-            window.request(tools)
-        } else {
-            // A summary must leave enough for the answer.
-            (remaining.tokens, remaining.money_micros) =
-                (remaining.tokens / 2, remaining.money_micros / 2);
-            window.summary_request(summarised)
-        };
+        let window = self.window();
+        match window.overflow(&tools) {
+            0 => self.prepare(window.request(tools), Purpose::Answer),
+            count => self.prepare(window.summary_request(count), Purpose::Summary(count)),
+        }
+    }
+
+    fn prepare(&mut self, mut request: ModelRequest, purpose: Purpose) {
+        let mut remaining = self.remaining();
+        if purpose != Purpose::Answer {
+            // The call must leave enough for the answer.
+            remaining.tokens /= 2;
+            remaining.money_micros /= 2;
+        }
         match afford(&mut request, &self.agent.kind.pool.about(), remaining) {
-            Err(_) if summarised > 0 => {
-                self.change(Change::Summarised(summarised, window.summary(summarised, None)))
-            }
-            Err(limit) => self.end(End::OutOfBudget(limit)),
+            Err(limit) if purpose == Purpose::Answer => self.end(End::OutOfBudget(limit)),
+            Err(_) => self.written(purpose, None),
             Ok(estimate) => {
                 self.change(Change::Reserved(estimate));
-                self.ask_model(request, estimate.0, summarised);
+                self.ask_model(request, estimate.0, purpose);
             }
         }
     }
 
-    fn ask_model(&mut self, request: ModelRequest, tokens: u64, summarised: usize) {
+    /// Stores a summary or a query. The turn continues without the model's text, too.
+    fn written(&mut self, purpose: Purpose, text: Option<String>) {
+        self.change(match purpose {
+            Purpose::Summary(count) => {
+                Change::Summarised(count, self.window().summary(count, text))
+            }
+            _ => Change::Rewritten(clip(text.unwrap_or_default().trim(), 4096)),
+        });
+    }
+
+    fn ask_model(&mut self, request: ModelRequest, tokens: u64, purpose: Purpose) {
         let (kind, within, feed) = (self.agent.kind.clone(), self.remaining().time, self.feed());
         let about = kind.pool.about();
         let span = tracing::debug_span!(target: "umbel::agent", parent: &self.span, "chat", gen_ai.operation.name = "chat", gen_ai.request.model = about.name, gen_ai.usage.input_tokens = Empty, gen_ai.usage.output_tokens = Empty);
         self.plan(Step::Model, span, async move {
             let stream = |text: &str| {
-                if summarised == 0 {
+                if purpose == Purpose::Answer {
                     feed.push(Event::Text(text.into()));
                 }
             };
@@ -131,11 +157,11 @@ impl Work {
             Span::current()
                 .record("gen_ai.usage.input_tokens", usage.input)
                 .record("gen_ai.usage.output_tokens", usage.output);
-            Done::Model(Thought { answer, usage, summarised })
+            Done::Model(Thought { answer, usage, purpose })
         });
     }
 
-    pub(super) fn thought(&mut self, Thought { answer, usage, summarised }: Thought) {
+    pub(super) fn thought(&mut self, Thought { answer, usage, purpose }: Thought) {
         let (about, kind) = (self.agent.kind.pool.about(), &self.session.kind);
         let cost = about.cost(usage);
         metrics::counter!("umbel_agent_tokens_total", "kind" => kind.clone()).increment(cost.0);
@@ -154,13 +180,10 @@ impl Work {
         self.change(Change::Charged(cost));
         let turn = self.session.turn.as_ref().expect("a turn is open");
         match answer {
-            _ if summarised > 0 => {
+            _ if purpose != Purpose::Answer => {
                 let written =
                     answer.ok().filter(|it| it.finish != Finish::Refused).map(|it| it.text);
-                self.change(Change::Summarised(
-                    summarised,
-                    self.window().summary(summarised, written),
-                ));
+                self.written(purpose, written);
             }
             Ok(answer) => {
                 let end = match answer.finish {

@@ -10,6 +10,7 @@ mod limits;
 mod mcp;
 mod memory;
 mod models;
+mod notes;
 mod operation;
 mod policies;
 mod sdk;
