@@ -36,6 +36,8 @@ pub struct Agent {
     pub(crate) methods: Vec<(String, Bind)>,
     pub(crate) patterns: Vec<String>,
     pub(crate) reaches: BTreeSet<(Action, String)>,
+    /// The topics, each with the key of a subscriber.
+    pub(crate) subscriptions: BTreeSet<(String, String)>,
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) sending: Vec<String>,
     pub(crate) needs: Vec<(String, Resources)>,
@@ -157,6 +159,17 @@ impl Agent {
     /// Offers the tool `send_to_KIND`. The receiver works on the message with its own budget.
     pub fn sends_to(self, kind: &str) -> Self {
         self.reach(Action::Send, kind)
+    }
+
+    /// Declares a topic, and offers the tool `publish_TOPIC`.
+    pub fn publishes(self, topic: &str) -> Self {
+        self.reach(Action::Publish, topic)
+    }
+
+    /// Gives the agent with this key a turn for each message that another agent publishes to the topic.
+    pub fn subscribes(mut self, topic: &str, key: &str) -> Self {
+        self.subscriptions.insert((topic.into(), key.into()));
+        self
     }
 
     /// Searches a space of the memory at the beginning of each turn.

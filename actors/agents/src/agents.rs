@@ -8,11 +8,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-use umbel_actors::{Address, System};
+use umbel_actors::{Address, Overflow, System};
 use umbel_services::ServiceManager;
 use umbel_trail::{Entry, Trail};
 
 use crate::agent::Kind;
+use crate::bus::Bus;
 use crate::gate::Gate;
 use crate::places::Places;
 use crate::pool::Pool;
@@ -20,8 +21,8 @@ use crate::shell::{Mail, Request, Shell};
 use crate::turn::delegate_of;
 use crate::{
     AgentError, AgentRef, AgentsBuilder, AgentsConfig, Approval, ApprovalRequest, BoxFuture,
-    Policy, PolicyError, Prompt, Recall, SessionStore, State, Status, StoreError, ToolSource,
-    Verdict,
+    Policy, PolicyError, Prompt, Publication, Publications, Recall, SessionStore, State, Status,
+    StoreError, ToolSource, Verdict,
 };
 
 /// The agents of a node. They run until the system shuts down.
@@ -36,6 +37,20 @@ pub trait Router: Send + Sync + 'static {
         agent: &'a str,
         prompt: Prompt,
     ) -> BoxFuture<'a, Result<(), AgentError>>;
+
+    /// Passes a message to the listeners on all nodes.
+    fn publish<'a>(
+        &'a self,
+        topic: &'a str,
+        publication: Publication,
+    ) -> BoxFuture<'a, Result<(), AgentError>>;
+
+    /// Listens to the publishers on all nodes.
+    fn listen<'a>(
+        &'a self,
+        topic: &'a str,
+        overflow: Overflow,
+    ) -> BoxFuture<'a, Result<Publications, AgentError>>;
 
     /// Calls [`AgentRef::expire`] on the agent's node.
     fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>>;
@@ -53,6 +68,7 @@ pub(crate) struct Shared {
     pub(crate) memory: Option<Arc<dyn Recall>>,
     pub(crate) router: Option<Arc<dyn Router>>,
     pub(crate) gate: Gate,
+    pub(crate) bus: Bus,
     pub(crate) is_draining: AtomicBool,
     pub(crate) policy_error: Mutex<Option<PolicyError>>,
     pub(crate) active: Mutex<BTreeMap<Arc<str>, Active>>,
@@ -73,12 +89,7 @@ impl Agents {
 
     /// Returns the agent of a kind for a key, such as a customer or a conversation.
     pub fn get(&self, kind: &str, key: &str) -> Result<AgentRef, AgentError> {
-        if key.is_empty()
-            || key.len() > 128
-            || key.contains(|it: char| it.is_control() || "/~".contains(it))
-        {
-            return Err(AgentError::BadKey);
-        }
+        check_key(key)?;
         self.named(&format!("{kind}/{key}"))
     }
 
@@ -240,6 +251,12 @@ impl Agents {
         let removed = self.0.active.lock().remove(name);
         drop(removed);
     }
+}
+
+pub(crate) fn check_key(key: &str) -> Result<(), AgentError> {
+    let is_reserved = |it: char| it.is_control() || "/~".contains(it);
+    let is_valid = (1..=128).contains(&key.len()) && !key.contains(is_reserved);
+    is_valid.then_some(()).ok_or(AgentError::BadKey)
 }
 
 impl std::fmt::Debug for Agents {

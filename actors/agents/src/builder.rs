@@ -14,6 +14,7 @@ use umbel_trail::{Anchor, Entry, FolderAnchor, Trail, TrailOptions};
 use crate::agent::Kind;
 use crate::agents::Shared;
 use crate::builtin::{Builtin, MORE, NOTE};
+use crate::bus::Bus;
 use crate::gate::Gate;
 use crate::keeper::Keeper;
 use crate::places::Places;
@@ -162,6 +163,8 @@ impl AgentsBuilder {
                 return Err(invalid("is defined twice".into()));
             }
         }
+        let bus =
+            Bus::new(&self.agents, self.config.messages_per_second).map_err(StartError::Invalid)?;
         self.find_services().await.map_err(StartError::Invalid)?;
         let store = match self.store {
             Some(store) => store,
@@ -196,6 +199,7 @@ impl AgentsBuilder {
             memory,
             router,
             gate,
+            bus,
             is_draining: false.into(),
             policy_error,
             active,

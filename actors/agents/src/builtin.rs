@@ -5,12 +5,13 @@ use std::sync::Arc;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::bus::FROM;
 use crate::memory::space_of;
 use crate::method::describe;
 use crate::shell::Request;
 use crate::{
     Action, AgentError, BoxFuture, Note, OWN_SPACE, Permit, Prompt, Tool, ToolError, ToolResult,
-    ToolSource, UNTRUSTED,
+    ToolSource,
 };
 
 /// Maximum number of agents through which a request passes, by delegation or by messages.
@@ -26,6 +27,12 @@ struct Delegate {
 #[derive(Deserialize, JsonSchema)]
 struct SendTo {
     key: String,
+    text: String,
+}
+
+/// Publishes a message to all subscribers of the topic. Returns no answer.
+#[derive(Deserialize, JsonSchema)]
+struct Publish {
     text: String,
 }
 
@@ -60,12 +67,13 @@ impl Builtin {
         let mut tool = match action {
             Action::Delegate => describe::<Delegate>(&format!("ask_{resource}")),
             Action::Send => describe::<SendTo>(&format!("send_to_{resource}")),
+            Action::Publish => describe::<Publish>(&format!("publish_{resource}")),
             _ => describe::<Remember>(&format!("remember_{resource}")),
         };
         (tool.action, tool.resource, tool.is_idempotent) = (action, resource.into(), true);
         // Other conversations can read messages and shared notes.
-        tool.sends =
-            action == Action::Send || (action == Action::Remember && resource != OWN_SPACE);
+        tool.sends = matches!(action, Action::Send | Action::Publish)
+            || (action == Action::Remember && resource != OWN_SPACE);
         Self(Arc::new(tool))
     }
 }
@@ -79,6 +87,7 @@ impl ToolSource for Builtin {
         match self.0.action {
             Action::Delegate => Box::pin(delegate(permit)),
             Action::Send => Box::pin(send(permit)),
+            Action::Publish => Box::pin(publish(permit)),
             _ => Box::pin(remember(permit)),
         }
     }
@@ -101,8 +110,12 @@ fn passed_on(permit: &Permit, text: String) -> Result<Prompt, ToolError> {
 }
 
 async fn delegate(mut permit: Permit) -> ToolResult {
-    let mut prompt =
-        passed_on(&permit, permit.parse::<Delegate>()?.task)?.budget(permit.caller.remaining);
+    let mut task = permit.parse::<Delegate>()?.task;
+    if task.contains(FROM) {
+        // A task must not pose as the message of another agent.
+        task = serde_json::Value::from(task).to_string();
+    }
+    let mut prompt = passed_on(&permit, task)?.budget(permit.caller.remaining);
     let errand = permit.caller.errand.take().expect("an agent within the hops has delegates");
     prompt.tether = Some(errand.tether.clone());
     errand.follow(Request::Begin(prompt)).await
@@ -110,15 +123,24 @@ async fn delegate(mut permit: Permit) -> ToolResult {
 
 async fn send(permit: Permit) -> ToolResult {
     let (SendTo { key, text }, sender) = (permit.parse()?, &permit.caller.agent);
-    let mut prompt =
-        passed_on(&permit, format!("[from the agent {}] {text}", sender.name()))?.label(UNTRUSTED);
-    prompt.sender = Some(sender.kind.agent.name.clone());
-    let receiver = sender.agents.get(&permit.tool().resource, &key)?;
-    match &sender.agents.0.router {
-        Some(router) => router.deliver(receiver.name(), prompt).await?,
-        None => receiver.begin(prompt).await?.detach(),
-    }
+    let kind = &permit.tool().resource;
+    let (prompt, receiver) = (passed_on(&permit, text)?, sender.agents.get(kind, &key)?);
+    sender.pace(kind)?;
+    sender.deliver(&receiver, prompt).await?;
     Ok("delivered".into())
+}
+
+async fn publish(permit: Permit) -> ToolResult {
+    let (sender, topic) = (&permit.caller.agent, &permit.tool().resource);
+    let prompt = passed_on(&permit, permit.parse::<Publish>()?.text)?;
+    sender.pace(topic)?;
+    match &sender.broadcast(topic, prompt).await?[..] {
+        [] => Ok("published".into()),
+        all @ [why, ..] => Err(ToolError::Failed(format!(
+            "published, but {} of the subscribers did not take it: {why}",
+            all.len()
+        ))),
+    }
 }
 
 async fn remember(permit: Permit) -> ToolResult {

@@ -28,6 +28,8 @@ pub struct AgentsConfig {
     /// Age at which all notes of the memory are removed. Default: never.
     #[serde(deserialize_with = "umbel_config::optional_duration")]
     pub memory_keep: Option<Duration>,
+    /// The rate at which one agent may send and publish. A burst may be twice as large. Default: 100.
+    pub messages_per_second: u32,
     /// The choice among the servers of a model, and among places.
     pub allocation: Allocation,
     pub(crate) kinds: BTreeMap<String, KindConfig>,
@@ -66,6 +68,7 @@ impl Default for AgentsConfig {
             idle_after: Duration::from_secs(600),
             trail_keep: None,
             memory_keep: None,
+            messages_per_second: 100,
             allocation: Allocation::default(),
             kinds: BTreeMap::new(),
         }

@@ -1,5 +1,7 @@
 //! Errors of agents. A failure of a tool or a model is none: it is part of a turn.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
@@ -22,7 +24,9 @@ pub enum AgentError {
     #[error("invalid key: use 1 to 128 bytes without `/`, `~` and control characters")]
     BadKey,
     /// The message was not accepted.
-    #[error("the message is too large: its text may have 1 MiB, and its id 128 bytes")]
+    #[error(
+        "the message is too large: its text may have 1 MiB (64 KiB on a topic), and its id 128 bytes"
+    )]
     TooLarge,
     /// Too many messages wait for the agent, or too many agents work. The message was not accepted.
     #[error("the message was not accepted, because {waiting} others are waiting; try again later")]
@@ -33,6 +37,15 @@ pub enum AgentError {
     /// The policy does not allow the message or the approver. Nothing was changed.
     #[error("denied: {0}")]
     Denied(String),
+    /// The agent has sent too many messages. This one was not sent.
+    #[error("the agent sends too many messages; wait for {wait:.0?}")]
+    RateLimited {
+        /// Time after which one more is accepted.
+        wait: Duration,
+    },
+    /// No kind publishes to the topic. Nothing was changed.
+    #[error("there is no topic {0:?}; declare it by `Agent::publishes`")]
+    NoSuchTopic(String),
     /// The approval is not open. Nothing was changed.
     #[error("the approval is not open: it was decided, has expired, or never existed")]
     NoSuchApproval,

@@ -96,6 +96,13 @@ impl Terms {
     }
 }
 
+/// The answer of one version of the policy.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Judgement {
+    pub(crate) conditions: Result<Vec<Condition>, String>,
+    version: Arc<str>,
+}
+
 pub(crate) enum Ruling {
     Allowed(Terms),
     Held(Question),
@@ -130,7 +137,7 @@ pub(crate) struct Case<'a> {
 }
 
 pub(crate) struct Gate {
-    policy: Mutex<(Arc<dyn Policy>, String)>,
+    policy: Mutex<(Arc<dyn Policy>, Arc<str>)>,
     tallies: BTreeMap<String, Tally>,
     pub(crate) trail: Trail,
 }
@@ -141,23 +148,27 @@ impl Gate {
         trail: Trail,
         tallies: BTreeMap<String, Tally>,
     ) -> Result<Self, TrailError> {
-        let gate = Self { policy: Mutex::new((policy.clone(), String::new())), tallies, trail };
+        let gate = Self { policy: Mutex::new((policy.clone(), Arc::default())), tallies, trail };
         gate.replace(policy).map(|()| gate)
     }
 
     pub(crate) fn replace(&self, policy: Arc<dyn Policy>) -> Result<(), TrailError> {
         let (version, mut current) = (policy.version(), self.policy.lock());
         self.trail.append(Entry::new("policy", &version, "loaded"))?;
-        *current = (policy, version);
+        *current = (policy, version.into());
         Ok(())
     }
 
     pub(crate) fn version(&self) -> String {
-        self.policy.lock().1.clone()
+        self.policy.lock().1.to_string()
     }
 
     pub(crate) async fn rule(&self, case: &Case<'_>) -> Ruling {
-        let Case { request, session, tool, .. } = case;
+        self.enforce(case, self.judge(&case.request)).await
+    }
+
+    /// Asks the policy, and records nothing.
+    pub(crate) fn judge(&self, request: &PolicyRequest<'_>) -> Judgement {
         let (policy, version) = self.policy.lock().clone();
         let conditions = match catch_unwind(AssertUnwindSafe(|| policy.decide(request))) {
             Ok(Ok(Decision::Allow)) => Ok(Vec::new()),
@@ -166,6 +177,13 @@ impl Gate {
             Ok(Err(why)) => Err(format!("the policy cannot decide: {why}")),
             Err(_) => Err("the policy has panicked".into()),
         };
+        Judgement { conditions, version }
+    }
+
+    /// Applies a judgement, and records the result.
+    pub(crate) async fn enforce(&self, case: &Case<'_>, judgement: Judgement) -> Ruling {
+        let (Case { request, session, tool, .. }, Judgement { conditions, version }) =
+            (case, judgement);
         let is_in_full = conditions.as_ref().is_ok_and(|it| it.contains(&Condition::RecordInFull));
         let ruling = async { self.meet(case, conditions?, &version).await }
             .await
@@ -184,7 +202,7 @@ impl Gate {
         }
         let entry = Entry {
             reason: clip(reason, 1024),
-            policy: version,
+            policy: version.to_string(),
             labels: labels.into_iter().collect(),
             digest: session.digest(&arguments),
             content: if is_in_full { arguments } else { String::new() },

@@ -108,11 +108,13 @@ async fn decide(
 impl IntoResponse for AgentError {
     fn into_response(self) -> Response {
         let status = match self {
-            Self::NoSuchKind { .. } | Self::NoSuchApproval => StatusCode::NOT_FOUND,
+            Self::NoSuchKind { .. } | Self::NoSuchTopic(_) | Self::NoSuchApproval => {
+                StatusCode::NOT_FOUND
+            }
             Self::BadKey | Self::NoTurn => StatusCode::BAD_REQUEST,
             Self::Forgotten => StatusCode::GONE,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::Busy { .. } => StatusCode::TOO_MANY_REQUESTS,
+            Self::Busy { .. } | Self::RateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Unfit { .. } => StatusCode::BAD_GATEWAY,
             Self::Stopped | Self::Interrupted(_) => StatusCode::SERVICE_UNAVAILABLE,

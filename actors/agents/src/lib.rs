@@ -8,6 +8,7 @@
 //! | [`Agents`], [`Agent`], [`Budget`] | defining and starting agents |
 //! | [`AgentRef`], [`Prompt`], [`Turn`], [`Outcome`] | talking to one |
 //! | [`Rules`], [`Policy`], [`Approval`] | deciding what it may do |
+//! | [`Publisher`], [`Listener`] | fast messages without turns |
 //! | [`Script`] | tests without a model |
 //! | [`Model`], [`ToolSource`], [`Recall`], [`SessionStore`] | other models, tools, memories and stores |
 //!
@@ -22,6 +23,7 @@ mod approval;
 mod budget;
 mod builder;
 mod builtin;
+mod bus;
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 mod commands;
 mod config;
@@ -49,6 +51,7 @@ mod shell;
 mod store;
 mod tally;
 mod tool;
+mod topic;
 mod turn;
 mod window;
 
@@ -84,6 +87,9 @@ pub use schedule::Schedule;
 pub use script::Script;
 pub use store::{FileSessions, OpenSession, SessionLog, SessionStore, StoreError};
 pub use tool::{Tool, ToolError, ToolOutput, ToolResult, ToolSource};
+#[doc(hidden)]
+pub use topic::Publications;
+pub use topic::{Listener, Publication, Publisher};
 #[doc(hidden)]
 pub use umbel_config::read_text;
 pub use umbel_trail as trail;

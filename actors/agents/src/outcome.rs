@@ -15,8 +15,9 @@ pub struct Prompt {
     pub(crate) labels: Labels,
     pub(crate) budget: Option<Budget>,
     pub(crate) schema: Option<Value>,
-    /// The kind of the agent that has sent this message.
+    /// The agent that has sent this message, as `kind/key`. Only the runtime sets it.
     pub(crate) sender: Option<String>,
+    pub(crate) topic: Option<String>,
     /// Number of agents between a caller and this message.
     pub(crate) hops: u8,
     #[serde(skip)]

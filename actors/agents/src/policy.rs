@@ -74,6 +74,10 @@ pub enum Action {
     Send,
     /// A message from an agent kind.
     Receive,
+    /// A message to a topic.
+    Publish,
+    /// A message from a topic. It needs [`Action::Receive`] for its sender, too.
+    Subscribe,
     /// A write to a space of the memory.
     Remember,
     /// A search in a space of the memory.
@@ -88,6 +92,8 @@ impl Action {
         Self::Delegate,
         Self::Send,
         Self::Receive,
+        Self::Publish,
+        Self::Subscribe,
         Self::Remember,
         Self::Recall,
     ];
@@ -100,6 +106,8 @@ impl Action {
             Self::Delegate => "delegate",
             Self::Send => "send",
             Self::Receive => "receive",
+            Self::Publish => "publish",
+            Self::Subscribe => "subscribe",
             Self::Remember => "remember",
             Self::Recall => "recall",
         }

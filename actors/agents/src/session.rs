@@ -143,6 +143,11 @@ pub(crate) enum Change {
 }
 
 impl Session {
+    pub(crate) fn new(kind: &str) -> Self {
+        let (id, secret) = (digest::random::<8>(), digest::random::<32>());
+        Self { kind: kind.into(), id, secret, ..Self::default() }
+    }
+
     /// Reads a journal that is not empty.
     pub(crate) fn replay(first: &str, others: &[String]) -> Result<Self, String> {
         let first =

@@ -1,20 +1,23 @@
 //! The way to agents on any node.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use thiserror::Error;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep};
+use umbel_actors::{Message, Overflow, SUBSCRIPTION_CAPACITY};
 use umbel_agents::trail::Trail;
 use umbel_agents::{
-    AgentError, Agents, AgentsBuilder, ApprovalRequest, BoxFuture, Outcome, Prompt, Router,
-    StartError, Status, Verdict,
+    AgentError, AgentRef, Agents, AgentsBuilder, ApprovalRequest, BoxFuture, Listener, Outcome,
+    Prompt, Publication, Publications, Publisher, Router, StartError, Status, Verdict,
 };
-use umbel_cluster::Node;
+use umbel_cluster::{ClusterTopic, Node, TopicError};
 use umbel_derive::DebugAsDisplay;
 use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
@@ -37,6 +40,8 @@ pub struct ClusterAgents {
 #[derive(Clone)]
 pub struct ClusterAgent {
     name: String,
+    /// The reference for all that needs no session.
+    local: AgentRef,
     seats: Arc<Seats>,
 }
 
@@ -50,13 +55,20 @@ pub enum ClusterError {
     /// The cluster has not accepted the agents' shards.
     #[error(transparent)]
     Ownership(#[from] OwnershipError),
+    /// A topic cannot be opened.
+    #[error(transparent)]
+    Topic(#[from] TopicError),
     /// The anchor cannot start.
     #[error("cannot keep the checkpoints of other nodes: {0}")]
     Anchor(String),
 }
 
 #[derive(Default)]
-struct Seats(SetOnce<Entities<Seat>>);
+struct Seats(SetOnce<Entities<Seat>>, SetOnce<BTreeMap<String, ClusterTopic<Posted>>>);
+
+#[derive(Clone, Message, Serialize, Deserialize)]
+#[message(remote, name = "umbel.AgentPublication")]
+struct Posted(Publication);
 
 impl ClusterAgents {
     /// Starts this node's agents, in place of [`AgentsBuilder::start`].
@@ -68,6 +80,8 @@ impl ClusterAgents {
         let seats = Arc::new(Seats::default());
         let agents = Self { local: builder.router(seats.clone()).start().await?, seats };
         let local = agents.local.clone();
+        let open = |name: &str| Ok((name.into(), node.topic(&format!("umbel-agents.{name}"))?));
+        let _ = agents.seats.1.set(local.topics().map(open).collect::<Result<_, TopicError>>()?);
         let options =
             EntityOptions::new().prepare(move |seat: &mut Seat| seat.agents = Some(local.clone()));
         let _ = agents.seats.0.set(ownership.entities_with("umbel-agents", options).await?);
@@ -84,10 +98,8 @@ impl ClusterAgents {
 
     /// Returns the agent of a kind for a key.
     pub fn get(&self, kind: &str, key: &str) -> Result<ClusterAgent, AgentError> {
-        Ok(ClusterAgent {
-            name: self.local.get(kind, key)?.name().into(),
-            seats: self.seats.clone(),
-        })
+        let local = self.local.get(kind, key)?;
+        Ok(ClusterAgent { name: local.name().into(), local, seats: self.seats.clone() })
     }
 
     /// Returns the open approvals of all nodes. Waits for agents that are moving.
@@ -159,6 +171,16 @@ impl ClusterAgent {
         self.seats.deliver(&self.name, prompt.into().identified()).await
     }
 
+    /// Returns the means to publish from this node: see [`AgentRef::publisher`].
+    pub fn publisher(&self, topic: &str) -> Result<Publisher, AgentError> {
+        self.local.publisher(topic)
+    }
+
+    /// Listens on this node: see [`AgentRef::listen`]. Waits for up to 5 s until the linked nodes know of it.
+    pub async fn listen(&self, topic: &str, overflow: Overflow) -> Result<Listener, AgentError> {
+        self.local.listen(topic, overflow).await
+    }
+
     /// Returns the state and the open approvals.
     pub async fn status(&self) -> Result<Status, AgentError> {
         self.seats.repeated(&self.name, &Order::Status).await
@@ -210,6 +232,33 @@ impl Router for Seats {
         prompt: Prompt,
     ) -> BoxFuture<'a, Result<(), AgentError>> {
         Box::pin(async move { self.repeated(agent, &Order::Send(prompt)).await })
+    }
+
+    fn publish<'a>(
+        &'a self,
+        topic: &'a str,
+        publication: Publication,
+    ) -> BoxFuture<'a, Result<(), AgentError>> {
+        Box::pin(async move {
+            let published = self.1.wait().await[topic].publish(Posted(publication)).await;
+            published.map(drop).map_err(|why| AgentError::Interrupted(why.to_string()))
+        })
+    }
+
+    fn listen<'a>(
+        &'a self,
+        topic: &'a str,
+        overflow: Overflow,
+    ) -> BoxFuture<'a, Result<Publications, AgentError>> {
+        Box::pin(async move {
+            let queue = self.1.wait().await[topic].subscribe_with(SUBSCRIPTION_CAPACITY, overflow);
+            let queue = queue.map_err(|why| AgentError::Denied(why.to_string()))?;
+            queue.wait_until_known(POLL).await;
+            let all = stream::unfold(queue, |mut it| async {
+                Some(((it.recv().await?.0, it.lost() + it.missed()), it))
+            });
+            Ok(all.boxed())
+        })
     }
 
     fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>> {

@@ -19,8 +19,8 @@ use crate::tool::RESULT_BYTES_MAX;
 use crate::turn::Step;
 use crate::window::clip;
 use crate::{
-    Action, Approval, ApprovalRequest, Event, OnUnknown, PolicyRequest, ToolCall, ToolError,
-    ToolOutput, ToolResult, ToolSource,
+    Action, AgentError, Approval, ApprovalRequest, Event, OnUnknown, PolicyRequest, ToolCall,
+    ToolError, ToolOutput, ToolResult, ToolSource,
 };
 
 pub(super) const ARGUMENTS_BYTES_MAX: usize = 64 << 10;
@@ -81,6 +81,13 @@ impl Work {
             id: call.started.is_none().then(|| id.to_string()),
         };
         match self.agent.agents.0.gate.rule(&case).await {
+            Ruling::Denied(reason) if matches!(tool.action, Action::Send | Action::Publish) => {
+                return Err(self
+                    .agent
+                    .agents
+                    .refused(&tool.resource, AgentError::Denied(reason))
+                    .to_string());
+            }
             Ruling::Denied(reason) => return Err(format!("denied: {reason}")),
             Ruling::Held(question) => self.hold(at, self.question(at, question, arguments)),
             Ruling::Allowed(terms) => {

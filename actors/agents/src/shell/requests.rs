@@ -1,15 +1,17 @@
 //! The requests of callers.
 
+use serde_json::json;
 use umbel_trail::Entry;
 
 use super::work::Work;
+use crate::bus::receipt;
 use crate::gate::{Case, canonical};
 use crate::handle::Feed;
 use crate::session::Change;
 use crate::window::clip;
 use crate::{
-    Action, AgentError, AgentRef, BoxFuture, Event, Message, PolicyRequest, Prompt, Status,
-    ToolError, Verdict,
+    AgentError, AgentRef, BoxFuture, Event, Message, PolicyRequest, Prompt, Status, ToolError,
+    Verdict,
 };
 
 /// Maximum number of prompts that wait for a turn, and of texts that wait to steer one.
@@ -82,8 +84,13 @@ impl Work {
             return Err(AgentError::Busy { waiting });
         }
         if let Some(sender) = &prompt.sender {
-            let request = self.policy_request(Action::Receive, sender);
-            self.admit(request, &id).await.map_err(AgentError::Denied)?;
+            let arguments = &json!({ "from": sender });
+            let labels = &(&self.session.labels | &prompt.labels);
+            for (action, resource) in receipt(sender, prompt.topic.as_deref()) {
+                let request =
+                    PolicyRequest { arguments, labels, ..self.policy_request(action, resource) };
+                self.admit(request, &id).await.map_err(AgentError::Denied)?;
+            }
         }
         if self.agent.is_delegate() {
             // A delegate has one task at a time, so its parent has given up all earlier ones.

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tracing::{Instrument, Span};
 use umbel_actors::Address;
-use umbel_trail::{Entry, digest};
+use umbel_trail::Entry;
 
 use super::Mail;
 use super::thinking::Thought;
@@ -75,12 +75,7 @@ impl Work {
         let (log, records) = agent.agents.0.store.open(agent.name()).await?;
         let session = match records.split_first() {
             Some((first, others)) => Session::replay(first, others).map_err(StoreError::Failed)?,
-            None => Session {
-                kind: agent.kind.agent.name.clone(),
-                id: digest::random::<8>(),
-                secret: digest::random::<32>(),
-                ..Session::default()
-            },
+            None => Session::new(&agent.kind.agent.name),
         };
         let mut work = Self {
             epoch: agent.agents.0.system.random(),

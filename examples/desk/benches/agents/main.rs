@@ -7,6 +7,7 @@
 //!
 //! `TEST_DIVISOR=10` divides the sizes. `recall` needs `TEST_VECTORS`, a file that `embed.py` writes.
 
+mod messages;
 mod overhead;
 mod tampering;
 
@@ -72,7 +73,8 @@ async fn main() -> Done {
         return overhead::work(&order).await;
     }
     let parts =
-        "calls overhead idle leases policies trail tampering stream notes scan recall".split(' ');
+        "calls overhead idle leases messages policies trail tampering stream notes scan recall"
+            .split(' ');
     for part in parts.filter(|part| wanted.is_empty() || wanted.iter().any(|it| it == part)) {
         let (system, folder) = (System::new("bench"), tempfile::tempdir()?);
         let stage = Stage {
@@ -85,6 +87,7 @@ async fn main() -> Done {
             "tampering" => tampering::run(&system).await?,
             "idle" => stage.idle().await?,
             "leases" => leases(),
+            "messages" => messages::run(size(1000)).await?,
             "policies" => policies()?,
             "trail" => stage.trail().await?,
             "stream" => stage.stream().await?,

@@ -282,7 +282,9 @@ async fn a_folder_of_format_1_opens_and_its_turn_continues() {
     let (place, fixture) =
         (Place::new().await, Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/agents/format-1/."));
     let prompt = Prompt::new(r#"pay {"cents": 7}"#).id("open");
-    let rules = lenient().require(
+    // The stored approval is valid only under the rules that have requested it.
+    use Action::*;
+    let rules = allowing(&[Call, Run, Delegate, Send, Receive, Remember, Recall]).require(
         Action::Call,
         "pay",
         Condition::Approval { role: None, within: Duration::MAX },

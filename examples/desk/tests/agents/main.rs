@@ -17,6 +17,7 @@ mod sdk;
 mod seats;
 mod support;
 mod teams;
+mod topics;
 mod trail;
 mod turns;
 

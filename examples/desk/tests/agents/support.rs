@@ -148,7 +148,11 @@ pub(crate) fn desk() -> Agent {
 }
 
 pub(crate) fn lenient() -> Rules {
-    let all = Action::ALL.iter().fold(Rules::new(), |rules, it| rules.allow_named(*it, "*"));
+    allowing(Action::ALL)
+}
+
+pub(crate) fn allowing(actions: &[Action]) -> Rules {
+    let all = actions.iter().fold(Rules::new(), |rules, it| rules.allow_named(*it, "*"));
     all.require_approval_if(|pay: &Pay| pay.cents > 2_500)
 }
 

@@ -91,7 +91,7 @@ async fn a_message_passes_the_gate_of_sender_and_receiver_and_is_untrusted() {
     let bob = agents.get("clerk", "bob").unwrap();
     assert!(bob.ask("next").await.unwrap().labels.contains(UNTRUSTED));
     let messages = bob.messages().await.unwrap();
-    assert_eq!((messages[0].text(), messages.len()), ("[from the agent desk/ada] hello", 4));
+    assert_eq!((messages[0].text(), messages.len()), (r#"[from the agent "desk/ada"] "hello""#, 4));
 }
 
 #[tokio::test]

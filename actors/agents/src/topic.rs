@@ -1,0 +1,171 @@
+//! Topics for the code around agents. These ends touch no session and no disk, so they are fast.
+
+use std::collections::BTreeMap;
+
+use futures_util::stream::{self, BoxStream, StreamExt};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use umbel_actors::{Overflow, SUBSCRIPTION_CAPACITY};
+use umbel_trail::digest;
+
+use crate::bus::receipt;
+use crate::gate::{Case, Judgement};
+use crate::session::Session;
+use crate::{Action, AgentError, AgentRef, Labels, PolicyRequest, Prompt};
+
+const TEXT_BYTES_MAX: usize = 64 << 10;
+
+/// The means to publish in the name of one agent. The policy decides on each message.
+pub struct Publisher(Pass);
+
+/// The messages of a topic that one agent may receive. Each arrives at most once, and none survives a crash.
+pub struct Listener {
+    pass: Pass,
+    publications: Publications,
+    /// The message that is at the gate.
+    pending: Option<Publication>,
+    lost: u64,
+}
+
+/// A message on a topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Publication {
+    /// The sender, as `kind/key`. The runtime of its node sets it.
+    pub from: String,
+    /// The text.
+    pub text: String,
+    /// The sender's labels, and [`UNTRUSTED`](crate::UNTRUSTED).
+    pub labels: Labels,
+}
+
+/// The messages of a topic, each with the number of those lost so far.
+pub type Publications = BoxStream<'static, (Publication, u64)>;
+
+/// A way through the gate that records a decision without conditions only when it changes.
+struct Pass {
+    agent: AgentRef,
+    topic: String,
+    /// An identity for the trail. The agent's real session may be on another node.
+    session: Box<Session>,
+    recorded: BTreeMap<(Action, String), Judgement>,
+}
+
+impl AgentRef {
+    /// Returns the means to publish to a topic without a turn.
+    pub fn publisher(&self, topic: &str) -> Result<Publisher, AgentError> {
+        Pass::new(self, topic).map(Publisher)
+    }
+
+    /// Listens to a topic without turns. `overflow` decides what happens when the listener falls behind.
+    pub async fn listen(&self, topic: &str, overflow: Overflow) -> Result<Listener, AgentError> {
+        let pass = Pass::new(self, topic)?;
+        let publications = match &self.agents.0.router {
+            Some(router) => router.listen(topic, overflow).await?,
+            None => {
+                let listeners = &self.agents.0.bus.topics[topic].listeners;
+                let queue = listeners.subscribe_with(SUBSCRIPTION_CAPACITY, overflow);
+                stream::unfold(queue, |mut it| async { Some(((it.recv().await?, it.lost()), it)) })
+                    .boxed()
+            }
+        };
+        Ok(Listener { pass, publications: publications.fuse().boxed(), pending: None, lost: 0 })
+    }
+}
+
+impl Publisher {
+    /// Publishes up to 64 KiB, and returns the errors of the [subscribers](crate::Agent::subscribes) that refused it.
+    ///
+    /// The message has only the labels of `message`, not those of the agent's session.
+    pub async fn publish(
+        &mut self,
+        message: impl Into<Prompt>,
+    ) -> Result<Vec<AgentError>, AgentError> {
+        let (prompt, topic) = (message.into(), &self.0.topic.clone());
+        if prompt.text.len() > TEXT_BYTES_MAX {
+            return Err(AgentError::TooLarge);
+        }
+        self.0.agent.pace(topic)?;
+        let admitted = self
+            .0
+            .admit((Action::Publish, topic), &json!({ "text": prompt.text }), &prompt.labels)
+            .await;
+        admitted.map_err(|why| self.0.agent.agents.refused(topic, why))?;
+        self.0.agent.broadcast(topic, prompt).await
+    }
+}
+
+impl Listener {
+    /// Returns the next message that the policy allows, or `None` after a disconnection. This method is cancel safe.
+    pub async fn next(&mut self) -> Option<Publication> {
+        loop {
+            let Some(publication) = &self.pending else {
+                let (publication, lost) = self.publications.next().await?;
+                (self.pending, self.lost) = (Some(publication), lost);
+                continue;
+            };
+            let Err(why) = self.pass.receive(publication).await else { return self.pending.take() };
+            self.pass.agent.agents.refused(&self.pass.session.kind, why);
+            self.pending = None;
+        }
+    }
+
+    /// Returns the number of messages that a full queue or a failed link had lost when the last one was read.
+    pub fn lost(&self) -> u64 {
+        self.lost
+    }
+}
+
+impl Pass {
+    fn new(agent: &AgentRef, topic: &str) -> Result<Self, AgentError> {
+        if !agent.agents.0.bus.topics.contains_key(topic) {
+            return Err(AgentError::NoSuchTopic(topic.into()));
+        }
+        let session = Box::new(Session::new(&agent.kind.agent.name));
+        Ok(Self { agent: agent.clone(), topic: topic.into(), session, recorded: BTreeMap::new() })
+    }
+
+    async fn receive(
+        &mut self,
+        Publication { from, labels, .. }: &Publication,
+    ) -> Result<(), AgentError> {
+        // This also bounds `recorded` by the number of kinds.
+        self.agent.agents.named(from).map_err(|why| AgentError::Denied(why.to_string()))?;
+        let (arguments, topic) = (json!({ "from": from }), self.topic.clone());
+        for action in receipt(from, Some(&topic)) {
+            self.admit(action, &arguments, labels).await?;
+        }
+        Ok(())
+    }
+
+    async fn admit(
+        &mut self,
+        (action, resource): (Action, &str),
+        arguments: &Value,
+        labels: &Labels,
+    ) -> Result<(), AgentError> {
+        let (gate, session) = (&self.agent.agents.0.gate, &*self.session);
+        let (key, remaining) = (self.agent.key(), self.agent.kind.agent.budget);
+        let request = PolicyRequest {
+            kind: &session.kind,
+            key,
+            action,
+            resource,
+            arguments,
+            remaining,
+            labels,
+        };
+        let (judgement, subject) = (gate.judge(&request), (action, resource.to_owned()));
+        if self.recorded.get(&subject) == Some(&judgement) {
+            return judgement.conditions.map(drop).map_err(AgentError::Denied);
+        }
+        let case =
+            Case { request, session, tool: None, grant: None, id: Some(digest::random::<8>()) };
+        let consent = gate.enforce(&case, judgement.clone()).await.consent();
+        // The two differ if there are conditions, or if the trail has refused the record.
+        if judgement.conditions == consent.clone().map(|()| Vec::new()) {
+            self.recorded.insert(subject, judgement);
+        }
+        consent.map_err(AgentError::Denied)
+    }
+}
