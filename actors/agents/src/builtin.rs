@@ -103,6 +103,7 @@ fn passed_on(permit: &Permit, text: String) -> Result<Prompt, ToolError> {
     let prompt = Prompt::new(text).id(permit.id().to_string());
     Ok(Prompt {
         labels: caller.labels.clone(),
+        tags: caller.tags.clone(),
         hops: caller.hops + 1,
         by: caller.by.clone(),
         ..prompt
@@ -152,6 +153,7 @@ async fn remember(permit: Permit) -> ToolResult {
         source: format!("a note of {}", agent.kind.agent.name),
         author: agent.name().into(),
         labels: permit.caller.labels.clone(),
+        tags: permit.caller.tags.clone(),
     };
     let memory = agent.agents.0.memory.as_ref().expect("the builder has checked the memory");
     memory.remember(note).await.map_err(|why| ToolError::Unknown(why.to_string()))?;

@@ -36,6 +36,7 @@ pub(crate) struct Caller {
     pub(crate) agent_id: String,
     pub(crate) by: Option<String>,
     pub(crate) labels: Labels,
+    pub(crate) tags: BTreeSet<String>,
     pub(crate) remaining: Budget,
     pub(crate) hops: u8,
     pub(crate) place: Option<usize>,

@@ -1,5 +1,6 @@
 //! The interface of long-term memory.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -19,6 +20,16 @@ pub trait Recall: Send + Sync + 'static {
         &'a self,
         spaces: &'a [String],
         question: &'a str,
+    ) -> BoxFuture<'a, Result<Recalled, StoreError>> {
+        self.recall_tagged(spaces, question, BTreeSet::new())
+    }
+
+    /// Does the same as [`recall`](Self::recall) among the notes that have all these tags.
+    fn recall_tagged<'a>(
+        &'a self,
+        spaces: &'a [String],
+        question: &'a str,
+        tags: BTreeSet<String>,
     ) -> BoxFuture<'a, Result<Recalled, StoreError>>;
 
     /// Removes the notes that are older than `age`.
@@ -53,6 +64,9 @@ pub struct Note {
     pub author: String,
     /// The labels, which a reading session takes on.
     pub labels: Labels,
+    /// The tags by which a search can be restricted.
+    #[serde(default)]
+    pub tags: BTreeSet<String>,
 }
 
 impl Note {

@@ -1,5 +1,7 @@
 //! The beginning and the end of a turn.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -13,6 +15,8 @@ pub struct Prompt {
     pub(crate) text: String,
     pub(crate) by: Option<String>,
     pub(crate) labels: Labels,
+    #[serde(default)]
+    pub(crate) tags: BTreeSet<String>,
     pub(crate) budget: Option<Budget>,
     pub(crate) schema: Option<Value>,
     /// The agent that has sent this message, as `kind/key`. Only the runtime sets it.
@@ -49,6 +53,13 @@ impl Prompt {
     #[must_use]
     pub fn label(mut self, label: &str) -> Self {
         self.labels.insert(label.into());
+        self
+    }
+
+    /// Adds a tag. The turn recalls only notes with all its tags, and passes them to its notes, tasks and messages.
+    #[must_use]
+    pub fn tag(mut self, tag: &str) -> Self {
+        self.tags.insert(tag.into());
         self
     }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::{Clock, WallClock};
+use umbel_agents::trail::digest;
 use umbel_agents::{BoxFuture, Embedder, Note, Recall, Recalled, StoreError};
 use umbel_database::sqlx::{query, query_scalar};
 use umbel_database::{Database, Transaction};
@@ -26,6 +27,8 @@ pub struct Memory {
     pub(crate) database: Database,
     pub(crate) embedder: Option<Arc<dyn Embedder>>,
     pub(crate) cache: Arc<Cache>,
+    /// The pattern for the [`marks`] of the notes that a search may find. Empty for all notes.
+    pub(crate) filter: String,
     notes_max: u32,
 }
 
@@ -37,6 +40,7 @@ impl Memory {
             database: database.clone(),
             embedder: None,
             cache: Arc::default(),
+            filter: String::new(),
             notes_max: 1_000_000,
         })
     }
@@ -126,8 +130,8 @@ impl Memory {
         vector: Option<&Vec<u8>>,
     ) -> Fallible<()> {
         let insert = query(
-            "INSERT INTO agent_note (space, id, author, source, labels, time_ms, embedder, body, vector)
-             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)",
+            "INSERT INTO agent_note (space, id, author, source, labels, time_ms, embedder, body, vector, tags, marks)
+             VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11)",
         );
         let embedder = vector.map(|_| self.embedder_name()).unwrap_or_default();
         let insert = insert.bind(&note.space).bind(&note.id).bind(&note.author).bind(&note.source);
@@ -136,6 +140,8 @@ impl Memory {
         insert
             .bind(note.text.replace('\0', " "))
             .bind(vector.cloned().unwrap_or_default())
+            .bind(serde_json::to_string(&note.tags)?)
+            .bind(marks(&note.tags))
             .execute(&mut **transaction)
             .await?;
         Ok(())
@@ -203,7 +209,7 @@ impl Memory {
                     .execute(&mut *transaction)
                     .await?;
             }
-            self.cache.lock().remove(space);
+            self.cache.lock().retain(|key, _| key.0 != *space);
         }
         erase(&self.database, transaction).await
     }
@@ -231,6 +237,11 @@ impl Memory {
     }
 }
 
+/// Returns the digests of tags in their order. As a pattern for `LIKE`, this text matches that of each superset.
+fn marks(tags: &BTreeSet<String>) -> String {
+    tags.iter().map(|it| format!("%{:.32}%", digest::plain(it))).collect()
+}
+
 /// Adds to the number of notes in a space, and returns the sum.
 async fn count(transaction: &mut Transaction, space: &str, added: i64) -> Fallible<i64> {
     let count = query_scalar(
@@ -245,12 +256,14 @@ impl Recall for Memory {
         Box::pin(async move { self.add(&[note]).await })
     }
 
-    fn recall<'a>(
+    fn recall_tagged<'a>(
         &'a self,
         spaces: &'a [String],
         question: &'a str,
+        tags: BTreeSet<String>,
     ) -> BoxFuture<'a, Result<Recalled, StoreError>> {
-        stored(self.search(spaces, question))
+        let tagged = Self { filter: marks(&tags), ..self.clone() };
+        stored(async move { tagged.search(spaces, question).await })
     }
 
     fn expire(&self, age: Duration) -> BoxFuture<'_, Result<(), StoreError>> {

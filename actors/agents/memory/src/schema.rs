@@ -46,6 +46,10 @@ pub(crate) const NOTES: &[Migration] = &[
          CREATE INDEX agent_note_vectors ON agent_note (space, embedder, n);
          CREATE INDEX agent_note_author ON agent_note (author)",
     ),
+    Migration::new(3, "tags",
+        "ALTER TABLE agent_note ADD COLUMN tags TEXT NOT NULL DEFAULT '[]';
+         ALTER TABLE agent_note ADD COLUMN marks TEXT NOT NULL DEFAULT ''",
+    ),
 ];
 
 /// Begins a transaction in which SQLite overwrites what it deletes.

@@ -22,8 +22,9 @@ const EMBED_WITHIN: Duration = Duration::from_secs(10);
 const STOP_WORDS: &str = "a an and are as at be by can do does for from how i if in is it me my of on or \
     that the this to was what when where which who why with you";
 
-/// The vectors of recently searched spaces. They are derived from the database.
-pub(crate) type Cache = parking_lot::Mutex<BTreeMap<String, (Instant, Arc<RwLock<Vectors>>)>>;
+/// The vectors of recently searched spaces, by space and filter. They are derived from the database.
+pub(crate) type Cache =
+    parking_lot::Mutex<BTreeMap<(String, String), (Instant, Arc<RwLock<Vectors>>)>>;
 
 impl Memory {
     pub(crate) async fn search(&self, spaces: &[String], question: &str) -> Fallible<Recalled> {
@@ -59,14 +60,16 @@ impl Memory {
             _ if words.is_empty() => return Ok(Vec::new()),
             DatabaseKind::Sqlite => (" OR ",
                 "SELECT n FROM agent_word CROSS JOIN agent_note ON n = agent_word.rowid
-                 WHERE agent_word MATCH $1 AND space = $2 ORDER BY rank LIMIT 20"),
+                 WHERE agent_word MATCH $1 AND space = $2 AND ($3 = '' OR marks LIKE $3) ORDER BY rank LIMIT 20"),
             _ => (" | ",
                 "SELECT n FROM agent_note, to_tsquery('english', $1) wanted
-                 WHERE words @@ wanted AND space = $2 ORDER BY ts_rank(words, wanted) DESC, n LIMIT 20"),
+                 WHERE words @@ wanted AND space = $2 AND ($3 = '' OR marks LIKE $3)
+                 ORDER BY ts_rank(words, wanted) DESC, n LIMIT 20"),
         };
         Ok(query_scalar(sql)
             .bind(words.join(or))
             .bind(space)
+            .bind(&self.filter)
             .fetch_all(self.database.pool())
             .await?)
     }
@@ -110,9 +113,11 @@ impl Memory {
         }
         loop {
             let new = query_as(
-                "SELECT n, vector FROM agent_note WHERE space = $1 AND embedder = $2 AND n > $3 ORDER BY n LIMIT 4096",
+                "SELECT n, vector FROM agent_note WHERE space = $1 AND embedder = $2 AND n > $3
+                 AND ($4 = '' OR marks LIKE $4) ORDER BY n LIMIT 4096",
             );
-            let new = new.bind(space).bind(self.embedder_name()).bind(vectors.last());
+            let new =
+                new.bind(space).bind(self.embedder_name()).bind(vectors.last()).bind(&self.filter);
             let new: Vec<(i64, Vec<u8>)> = new.fetch_all(self.database.pool()).await?;
             if new.is_empty() {
                 return Ok(shared);
@@ -122,29 +127,38 @@ impl Memory {
     }
 
     fn cached(&self, space: &str) -> Arc<RwLock<Vectors>> {
-        let mut cache = self.cache.lock();
-        let vectors = cache.remove(space).map(|it| it.1).unwrap_or_default();
+        let (mut cache, key) = (self.cache.lock(), (space.to_owned(), self.filter.clone()));
+        let vectors = cache.remove(&key).map(|it| it.1).unwrap_or_default();
         if cache.len() >= CACHED_SPACES_MAX {
             let oldest = cache.values().map(|it| it.0).min();
             cache.retain(|_, it| Some(it.0) != oldest);
         }
-        cache.insert(space.into(), (Instant::now(), vectors.clone()));
+        cache.insert(key, (Instant::now(), vectors.clone()));
         vectors
     }
 
     pub(crate) async fn fetch(&self, numbers: &[i64]) -> Fallible<BTreeMap<i64, Note>> {
         let list: String = numbers.iter().map(|it| format!(",{it}")).collect();
         let sql = format!(
-            "SELECT n, space, id, body, source, author, labels FROM agent_note WHERE n IN (0{list})"
+            "SELECT n, space, id, body, source, author, labels, tags FROM agent_note WHERE n IN (0{list})"
         );
-        let rows: Vec<(i64, _, _, _, _, _, String)> =
+        let rows: Vec<(i64, _, _, _, _, _, String, String)> =
             query_as(AssertSqlSafe(sql)).persistent(false).fetch_all(self.database.pool()).await?;
-        let notes = rows.into_iter().map(|(number, space, id, text, source, author, labels)| {
-            Ok((
-                number,
-                Note { space, id, text, source, author, labels: serde_json::from_str(&labels)? },
-            ))
-        });
+        let notes =
+            rows.into_iter().map(|(number, space, id, text, source, author, labels, tags)| {
+                Ok((
+                    number,
+                    Note {
+                        space,
+                        id,
+                        text,
+                        source,
+                        author,
+                        labels: serde_json::from_str(&labels)?,
+                        tags: serde_json::from_str(&tags)?,
+                    },
+                ))
+            });
         notes.collect()
     }
 }

@@ -107,6 +107,7 @@ impl Work {
                     agent: self.agent.clone(),
                     agent_id: self.session.id.clone(),
                     by: prompt.by.clone(),
+                    tags: prompt.tags.clone(),
                     labels: self.session.labels.clone(),
                     remaining: self
                         .remaining()

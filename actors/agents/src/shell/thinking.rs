@@ -51,7 +51,7 @@ impl Work {
             4096,
         );
         let (mut spaces, mut warnings) = (Vec::new(), Vec::new());
-        let kind = self.agent.kind.clone();
+        let (kind, tags) = (self.agent.kind.clone(), turn.prompt.tags.clone());
         for space in kind.agent.reached(Action::Recall) {
             match self
                 .admit(self.policy_request(Action::Recall, space), &digest::random::<8>())
@@ -68,8 +68,9 @@ impl Work {
             self.agent.agents.0.memory.clone().expect("the builder has checked the memory");
         let within = RECALL_WITHIN.min(self.remaining().time);
         self.plan(Step::Recall, self.span.clone(), async move {
-            let search =
-                async { memory.recall(&spaces, &question).await.map_err(|why| why.to_string()) };
+            let search = async {
+                memory.recall_tagged(&spaces, &question, tags).await.map_err(|why| why.to_string())
+            };
             let mut recalled = guarded(within, search).await.flatten().unwrap_or_else(|why| {
                 warnings.push(format!("the memory was not searched: {why}"));
                 Recalled::default()

@@ -105,6 +105,15 @@ async fn database_conforms(database: &Database) {
     has(words.clone().embedder(Kitchen(3)).add(&notes).await.unwrap_err(), "70 dimensions");
     let degraded = words.clone().embedder(Kitchen(0)).recall(&spaces, "cups").await.unwrap();
     assert_eq!((degraded.notes.len(), degraded.warnings.len()), (1, 1));
+    let tags = |all: &str| all.split(' ').map(String::from).collect();
+    let note = |all| Note { tags: tags(all), ..Note::new("tagged", all, "a kettle") };
+    both.add(&["a b c", "a", "A c", "%"].map(note)).await.unwrap();
+    for (wanted, found) in [("c a", "a b c"), ("%", "%")] {
+        for (memory, question) in [(&words, "kettle"), (&both, "pot")] {
+            let recalled = memory.recall_tagged(&["tagged".into()], question, tags(wanted)).await;
+            assert_eq!(recalled.unwrap().notes, [note(found)]);
+        }
+    }
     words.remove_older(Duration::ZERO).await.unwrap();
     assert_eq!(best(&both, "kettle").await, "");
 }

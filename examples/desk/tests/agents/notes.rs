@@ -58,3 +58,20 @@ async fn notes_that_are_older_than_memory_keep_are_removed() {
     start(place.builder(obedient()).memory(memory.clone()).config(config), desk()).await;
     until(async || memory.recall(&["shop".into()], "cups").await.unwrap().notes.is_empty()).await;
 }
+
+#[tokio::test]
+async fn a_turn_with_a_tag_finds_the_note_of_such_a_turn_behind_many_better_ones() {
+    let place = Place::new().await;
+    let memory = Memory::open(&place.database().await).await.unwrap();
+    let others = (0..30).map(|at| Note::new("shop", &at.to_string(), "tea"));
+    memory.add(&Vec::from_iter(others)).await.unwrap();
+    let (_, ada) =
+        start(place.builder(obedient()).memory(memory), desk().recalls("shop").remembers("shop"))
+            .await;
+    say(&ada, Prompt::new(r#"remember_shop {"text": "the tea was paid late"}"#).tag("billing"))
+        .await;
+    assert_eq!(
+        ada.ask(Prompt::new("tea").tag("billing")).await.unwrap().sources,
+        ["a note of desk"]
+    );
+}
