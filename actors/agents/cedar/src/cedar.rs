@@ -99,7 +99,9 @@ impl Cedar {
                 condition(name, value).ok_or(format!("@{name}({value:?}) is no condition"))
             });
             let name = policy.annotation("id").map_or(name, Into::into);
-            self.annotations.insert(id.clone(), (name, conditions.collect::<Result<_, _>>()?));
+            let conditions =
+                conditions.map(|it| it.map(|it| it.grouped(&name))).collect::<Result<_, _>>()?;
+            self.annotations.insert(id.clone(), (name, conditions));
             let resource = self.scope(policy).map_err(|it| format!("no request has {it}"))?;
             self.sets.entry(resource).or_default().add(policy.new_id(id))?;
         }
@@ -119,10 +121,12 @@ impl Cedar {
         {
             return Err(wrong.to_string());
         }
-        let Types { agent, tool, space, .. } = &self.types;
+        let Types { agent, tool, space, topic, .. } = &self.types;
         match (policy.principal_constraint(), policy.resource_constraint()) {
             (PrincipalConstraint::Eq(it), _) if it.type_name() != agent => Err(it.to_string()),
-            (_, ResourceConstraint::Eq(it)) if ![agent, tool, space].contains(&it.type_name()) => {
+            (_, ResourceConstraint::Eq(it))
+                if ![agent, tool, space, topic].contains(&it.type_name()) =>
+            {
                 Err(it.to_string())
             }
             (_, ResourceConstraint::Eq(it)) => Ok(Some(it)),

@@ -7,7 +7,7 @@
 //! permit (principal, action, resource == Tool::"refund") when { context.arguments.cents > 2500 };
 //! ```
 //!
-//! The principal is the agent's kind. The resource is a `Tool`, a `Space` of the memory, or an `Agent` kind.
+//! The principal is the agent's kind. The resource is a `Tool`, a `Space` of the memory, a `Topic`, or an `Agent` kind.
 //! `context` has `arguments`, `key`, `resource` (its name), `labels`, and `remaining` with `tokens` and `calls`.
 //! A fraction is a `decimal`, and a `null` is left out.
 //!

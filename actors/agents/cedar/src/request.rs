@@ -11,14 +11,15 @@ pub(crate) struct Types {
     pub(crate) agent: EntityTypeName,
     pub(crate) tool: EntityTypeName,
     pub(crate) space: EntityTypeName,
+    pub(crate) topic: EntityTypeName,
     action: EntityTypeName,
 }
 
 impl Types {
     pub(crate) fn new() -> Self {
-        let [agent, tool, space, action] =
-            ["Agent", "Tool", "Space", "Action"].map(|it| it.parse().expect("the name is valid"));
-        Self { agent, tool, space, action }
+        let [agent, tool, space, topic, action] = ["Agent", "Tool", "Space", "Topic", "Action"]
+            .map(|it| it.parse().expect("the name is valid"));
+        Self { agent, tool, space, topic, action }
     }
 
     pub(crate) fn action(&self, action: Action) -> EntityUid {
@@ -28,6 +29,7 @@ impl Types {
     pub(crate) fn resource(&self, action: Action) -> &EntityTypeName {
         match action {
             Action::Delegate | Action::Send | Action::Receive => &self.agent,
+            Action::Publish | Action::Subscribe => &self.topic,
             Action::Remember | Action::Recall => &self.space,
             _ => &self.tool,
         }

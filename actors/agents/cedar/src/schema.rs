@@ -12,7 +12,7 @@ const DEPTH_MAX: usize = 32;
 /// Maximum number of records and sets in a schema, for whose depth Cedar has no limit.
 const TYPES_MAX: usize = 32;
 
-const REQUEST: &str = "entity Agent, Tool, Space;
+const REQUEST: &str = "entity Agent, Tool, Space, Topic;
     type Context = {
         arguments: Arguments, key: String, resource: String, labels: Set<String>,
         remaining: { tokens: Long, calls: Long }

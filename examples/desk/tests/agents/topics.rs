@@ -132,6 +132,18 @@ async fn a_new_policy_applies_to_open_publishers_and_listeners_and_the_trail_has
 }
 
 #[tokio::test]
+async fn cedar_names_topics_and_counts_all_resources_of_a_policy_together() {
+    let text = r#"@at_most("1/3600s") permit (principal, action, resource);
+        forbid (principal, action, resource == Topic::"news");"#;
+    let place = Place::new().await;
+    let (agents, ada) = office(&place, Agent::new("clerk")).await;
+    agents.reload_policy(umbel_cedar::Cedar::from_text(text)).unwrap();
+    has(say(&ada, NEWS).await, "forbids it");
+    assert_eq!(say(&ada, r#"pay {"cents": 1}"#).await, "paid 1");
+    has(say(&ada, r#"echo {"text": "a", "times": 1}"#).await, "at most 1");
+}
+
+#[tokio::test]
 async fn all_publications_cross_a_link_and_its_capture_has_no_plain_text() {
     messages::run(size("TEST_SENDERS", 2)).await.unwrap();
 }
