@@ -119,7 +119,7 @@ async fn delegate(mut permit: Permit) -> ToolResult {
     let mut prompt = passed_on(&permit, task)?.budget(permit.caller.remaining);
     let errand = permit.caller.errand.take().expect("an agent within the hops has delegates");
     prompt.tether = Some(errand.tether.clone());
-    errand.follow(Request::Begin(prompt)).await
+    errand.follow(Request::Begin(Box::new(prompt))).await
 }
 
 async fn send(permit: Permit) -> ToolResult {

@@ -164,7 +164,7 @@ impl AgentRef {
         }
         let (is_attached, prompt) = (prompt.id.is_empty(), prompt.identified());
         let attached = is_attached.then(|| prompt.id.clone());
-        self.turn(Request::Begin(prompt), attached).await
+        self.turn(Request::Begin(Box::new(prompt)), attached).await
     }
 
     /// Returns the turn of a prompt with this [id](Prompt::id), and never begins one.

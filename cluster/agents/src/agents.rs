@@ -231,7 +231,7 @@ impl Router for Seats {
         agent: &'a str,
         prompt: Prompt,
     ) -> BoxFuture<'a, Result<(), AgentError>> {
-        Box::pin(async move { self.repeated(agent, &Order::Send(prompt)).await })
+        Box::pin(async move { self.repeated(agent, &Order::Send(Box::new(prompt))).await })
     }
 
     fn publish<'a>(

@@ -18,7 +18,7 @@ pub(crate) struct Mail(pub(crate) String, pub(crate) Reply<String>);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Order {
-    Send(Prompt),
+    Send(Box<Prompt>),
     Join(String),
     Decide(String, Verdict),
     Status,
@@ -70,7 +70,7 @@ async fn execute(agents: &Agents, agent: &AgentRef, order: &str) -> Result<Value
             return Ok(json!(outcome.ok().transpose()?));
         }
         Order::Status => return Ok(json!(agent.status().await?)),
-        Order::Send(prompt) => agent.begin(prompt).await?.detach(),
+        Order::Send(prompt) => agent.begin(*prompt).await?.detach(),
         Order::Decide(id, verdict) => agents.decide(&id, verdict).await?,
         Order::Expire => agent.expire().await?,
         Order::Cancel => agent.cancel().await?,

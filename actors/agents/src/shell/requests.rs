@@ -19,7 +19,7 @@ const WAITING_MAX: usize = 16;
 
 #[derive(Clone)]
 pub(crate) enum Request {
-    Begin(Prompt),
+    Begin(Box<Prompt>),
     Steer(String),
     Join(String),
     /// Cancels the turn with this id, and joins it.
@@ -47,7 +47,7 @@ pub(crate) enum Response {
 impl Work {
     pub(super) async fn serve(&mut self, request: Request) -> Result<Response, AgentError> {
         match request {
-            Request::Begin(prompt) => return self.begin(prompt).await.map(Response::Feed),
+            Request::Begin(prompt) => return self.begin(*prompt).await.map(Response::Feed),
             Request::Join(id) => return self.feed_of(&id).map(Response::Feed),
             Request::Revoke(id) => {
                 self.cancel(Some(id.clone()));
