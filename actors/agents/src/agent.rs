@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use schemars::JsonSchema;
 use umbel_services::{Method, ServiceHandle};
 
 use crate::method::MethodTool;
+use crate::pool::Pool;
 use crate::rules::matches;
-use crate::schedule::Pool;
-use crate::{Action, Budget, Tool, ToolSource};
+use crate::{Action, Budget, Resources, Tool, ToolSource};
 
 type Bind = fn(ServiceHandle) -> Arc<dyn ToolSource>;
 
@@ -23,15 +24,23 @@ pub struct Agent {
     pub(crate) instructions: String,
     pub(crate) model: String,
     pub(crate) budget: Budget,
+    pub(crate) daily: Option<Budget>,
     pub(crate) priority: u8,
     pub(crate) keep: Option<usize>,
+    pub(crate) expire_after: Option<Duration>,
     pub(crate) on_unknown: OnUnknown,
+    pub(crate) confirmers: BTreeSet<String>,
     pub(crate) is_single_turn: bool,
+    pub(crate) takes_notes: bool,
+    pub(crate) rewrites_queries: bool,
     pub(crate) methods: Vec<(String, Bind)>,
     pub(crate) patterns: Vec<String>,
     pub(crate) reaches: BTreeSet<(Action, String)>,
+    /// The topics, each with the key of a subscriber.
+    pub(crate) subscriptions: BTreeSet<(String, String)>,
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) sending: Vec<String>,
+    pub(crate) needs: Vec<(String, Resources)>,
 }
 
 /// The treatment of a call that may have run, and that the agent does not repeat.
@@ -41,6 +50,7 @@ pub enum OnUnknown {
     #[default]
     TellModel,
     /// The turn waits for up to a day, until a person states whether the call took effect.
+    /// It does so even if it is cancelled or out of time.
     AskPerson,
 }
 
@@ -65,7 +75,14 @@ impl Agent {
         Self { budget, ..self }
     }
 
-    /// Sets the priority for model calls. Higher ones go first, and 10 s of waiting add one. Default: 0.
+    /// Sets the limits of each agent for a day. When one is reached, the agent is suspended until midnight UTC.
+    ///
+    /// The step that reaches a limit can exceed it.
+    pub fn daily(self, budget: Budget) -> Self {
+        Self { daily: Some(budget), ..self }
+    }
+
+    /// Sets the priority for models and places. Higher ones go first, and 10 s of waiting add one. Default: 0.
     pub fn priority(self, priority: u8) -> Self {
         Self { priority, ..self }
     }
@@ -75,9 +92,24 @@ impl Agent {
         Self { keep: Some(turns), ..self }
     }
 
+    /// Removes a session with its delegates and sandboxes when it has not changed for this long. Its notes stay.
+    ///
+    /// A session with an open turn or a suspension never expires. One from before this setting ages from its next use.
+    pub fn expire_after(self, age: Duration) -> Self {
+        Self { expire_after: Some(age), ..self }
+    }
+
     /// Sets the treatment of unknown outcomes.
     pub fn on_unknown(self, on_unknown: OnUnknown) -> Self {
         Self { on_unknown, ..self }
+    }
+
+    /// Lets only a person with this role state an unknown outcome. Implies [`OnUnknown::AskPerson`].
+    ///
+    /// The person always needs the roles that the approval of the call has needed, too.
+    pub fn confirmed_by(mut self, role: &str) -> Self {
+        self.confirmers.insert(role.into());
+        self.on_unknown(OnUnknown::AskPerson)
     }
 
     /// Removes an agent's session when its work is done. The ids of its prompts are forgotten with it.
@@ -111,6 +143,14 @@ impl Agent {
         self
     }
 
+    /// Makes each call of the matching tools wait until a [place](crate::AgentsBuilder::place) has these resources.
+    ///
+    /// The first matching pattern applies. A service finds the name of the place in the header `place`.
+    pub fn needs(mut self, tools: &str, resources: Resources) -> Self {
+        self.needs.push((tools.into(), resources));
+        self
+    }
+
     /// Offers the tool `ask_KIND`. The delegate works within the rest of this agent's budget.
     pub fn delegates_to(self, kind: &str) -> Self {
         self.reach(Action::Delegate, kind)
@@ -121,9 +161,30 @@ impl Agent {
         self.reach(Action::Send, kind)
     }
 
+    /// Declares a topic, and offers the tool `publish_TOPIC`.
+    pub fn publishes(self, topic: &str) -> Self {
+        self.reach(Action::Publish, topic)
+    }
+
+    /// Gives the agent with this key a turn for each message that another agent publishes to the topic.
+    pub fn subscribes(mut self, topic: &str, key: &str) -> Self {
+        self.subscriptions.insert((topic.into(), key.into()));
+        self
+    }
+
     /// Searches a space of the memory at the beginning of each turn.
     pub fn recalls(self, space: &str) -> Self {
         self.reach(Action::Recall, space)
+    }
+
+    /// Lets the model write the query for [`recalls`](Self::recalls) from the conversation. This costs one call.
+    pub fn rewrites_queries(self) -> Self {
+        Self { rewrites_queries: true, ..self }
+    }
+
+    /// Offers the tool `note`. Its working notes outlast summaries, and end with the turn.
+    pub fn takes_notes(self) -> Self {
+        Self { takes_notes: true, ..self }
     }
 
     /// Offers the tool `remember_SPACE`.
@@ -134,6 +195,21 @@ impl Agent {
     fn reach(mut self, action: Action, resource: &str) -> Self {
         self.reaches.insert((action, resource.into()));
         self
+    }
+
+    pub(crate) fn needs_of(&self, tool: &Tool) -> Option<Resources> {
+        let needs = self.needs.iter().find(|it| matches(&it.0, &tool.name));
+        // A delegation would hold what its delegate waits for.
+        needs.map(|it| it.1).filter(|_| tool.action != Action::Delegate)
+    }
+
+    pub(crate) fn is_too_old(&self, dated_ms: u64, now_ms: u64) -> bool {
+        self.expire_after
+            .is_some_and(|it| Duration::from_millis(now_ms.saturating_sub(dated_ms)) >= it)
+    }
+
+    pub(crate) fn services(&self) -> impl Iterator<Item = &str> {
+        self.methods.iter().map(|it| &*it.0)
     }
 
     pub(crate) fn reached(&self, action: Action) -> impl Iterator<Item = &str> {
@@ -152,6 +228,20 @@ pub(crate) struct Kind {
 pub(crate) type Tools = BTreeMap<String, (Arc<Tool>, Arc<dyn ToolSource>)>;
 
 impl Kind {
+    /// Checks that each label applies to a tool. A mistyped name would switch off the protection of private data.
+    pub(crate) fn check_marks(&self) -> Result<(), String> {
+        let mut marks = self
+            .agent
+            .labels
+            .iter()
+            .map(|it| &it.0)
+            .chain(&self.agent.sending)
+            .chain(self.agent.needs.iter().map(|it| &it.0));
+        let tools = self.tools();
+        let unused = marks.find(|mark| !tools.keys().any(|it| matches(mark, it)));
+        unused.map_or(Ok(()), |mark| Err(format!("marks {mark:?}, but has no such tool")))
+    }
+
     /// Returns the current tools. A shared source cannot replace one of the kind's own.
     pub(crate) fn tools(&self) -> Tools {
         let mut tools = Tools::new();

@@ -4,24 +4,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
-use umbel_actors::simple::{Actor, ActorResult, Context};
+use tokio::time::{Instant, sleep};
+use umbel_actors::System;
 use umbel_actors::storage::Storage;
-use umbel_actors::{Message, System};
-use umbel_services::ServiceManager;
+use umbel_services::{Placement, ServiceManager};
 use umbel_trail::{Anchor, Entry, FolderAnchor, Trail, TrailOptions};
 
 use crate::agent::Kind;
 use crate::agents::Shared;
-use crate::builtin::{Builtin, MORE};
+use crate::builtin::{Builtin, MORE, NOTE};
+use crate::bus::Bus;
 use crate::gate::Gate;
-use crate::rules::matches;
-use crate::schedule::Pool;
+use crate::keeper::Keeper;
+use crate::places::Places;
+use crate::pool::Pool;
+use crate::tally::Tally;
 use crate::{
-    Action, Agent, AgentError, AgentRef, Agents, AgentsConfig, FileSessions, Model, Policy,
-    PolicyError, Recall, Router, Rules, SessionStore, StartError, ToolSource,
+    Action, Agent, Agents, AgentsConfig, Budget, FileSessions, Model, Policy, PolicyError, Recall,
+    Resources, Router, Rules, SessionStore, StartError, ToolSource,
 };
+
+/// Time for which a start waits for the services of its tools.
+const SERVICES_WITHIN: Duration = Duration::from_secs(5);
 
 /// The parts of [`Agents`].
 #[must_use]
@@ -36,6 +41,7 @@ pub struct AgentsBuilder {
     policy: Arc<dyn Policy>,
     models: BTreeMap<String, Vec<Arc<dyn Model>>>,
     sources: Vec<Arc<dyn ToolSource>>,
+    places: Vec<(String, Resources)>,
     anchors: Vec<Arc<dyn Anchor>>,
     agents: Vec<Agent>,
 }
@@ -56,6 +62,7 @@ impl AgentsBuilder {
             policy,
             models: BTreeMap::new(),
             sources: Vec::new(),
+            places: Vec::new(),
             anchors: Vec::new(),
             agents: Vec::new(),
         }
@@ -103,6 +110,15 @@ impl AgentsBuilder {
         self
     }
 
+    /// Adds a place for the tools that have [needs](Agent::needs), such as this machine or a host of sandboxes.
+    ///
+    /// Each node schedules by itself, so give it only its own share.
+    pub fn place(mut self, name: &str, capacity: Resources) -> Self {
+        self.places.retain(|it| it.0 != name);
+        self.places.push((name.into(), capacity));
+        self
+    }
+
     /// Adds an anchor for the trail. The one that always exists is in the same storage, so it is weak.
     pub fn anchor(mut self, anchor: impl Anchor) -> Self {
         self.anchors.push(Arc::new(anchor));
@@ -130,14 +146,26 @@ impl AgentsBuilder {
             .ok_or_else(|| StartError::Invalid("no storage is set; call `storage`".into()))?;
         let pool = |models: &Vec<_>| Arc::new(Pool::new(models.clone(), self.config.allocation));
         let pools = self.models.iter().map(|(name, models)| (name.clone(), pool(models))).collect();
+        let (place_names, capacities) =
+            self.places.drain(..).map(|it| (it.0, it.1.amounts())).unzip();
+        let places = Places::new(capacities, self.config.allocation);
         let mut kinds = BTreeMap::new();
         for agent in &self.agents {
             let invalid = |why| StartError::Invalid(format!("the kind {:?} {why}", agent.name));
+            if let Some((tools, _)) = agent.needs.iter().find(|it| !places.can_hold(it.1.amounts()))
+            {
+                return Err(invalid(format!(
+                    "has no place that is large enough for {tools:?}; add one by `place`"
+                )));
+            }
             let kind = self.kind(agent.clone(), &pools).map_err(invalid)?;
             if kinds.insert(agent.name.clone(), Arc::new(kind)).is_some() {
                 return Err(invalid("is defined twice".into()));
             }
         }
+        let bus =
+            Bus::new(&self.agents, self.config.messages_per_second).map_err(StartError::Invalid)?;
+        self.find_services().await.map_err(StartError::Invalid)?;
         let store = match self.store {
             Some(store) => store,
             None => Arc::new(FileSessions::new(storage.clone()).await?),
@@ -153,28 +181,31 @@ impl AgentsBuilder {
         let trail = Trail::open(&self.system, storage, options).await?;
         trail.append(Entry::new("start", self.system.name(), "done"))?;
         let Self { system, config, sources, memory, router, policy, .. } = self;
-        let (gate, policy_error, active) =
-            (Gate::new(policy, trail)?, Mutex::default(), Mutex::default());
+        let tally = |kind: &String| (kind.clone(), Tally::new(&system, store.clone(), kind));
+        let (gate, policy_error, active) = (
+            Gate::new(policy, trail, kinds.keys().map(tally).collect())?,
+            Mutex::default(),
+            Mutex::default(),
+        );
         let agents = Agents(Arc::new(Shared {
             system: system.clone(),
             config,
             kinds,
             pools,
+            places,
+            place_names,
             sources,
             store,
             memory,
             router,
             gate,
+            bus,
             is_draining: false.into(),
             policy_error,
             active,
         }));
         system.publish_view("agents", Arc::downgrade(&agents.0) as _);
-        let keeper = system
-            .start(Keeper(agents.clone()))
-            .await
-            .map_err(|why| StartError::Invalid(why.to_string()))?;
-        let _ = keeper.tell(Postponed(resume(agents.roots(&busy)).await)).await;
+        Keeper::start(&agents, &busy).await?;
         Ok(agents)
     }
 
@@ -198,6 +229,7 @@ impl AgentsBuilder {
         let mut abouts = self.models.values().flatten().map(|it| it.about());
         match abouts.find(|it| {
             !(it.calls_max > 0
+                && ![it.calls_per_minute, it.tokens_per_minute].contains(&Some(0))
                 && it.output_tokens_max > 0
                 && it.bytes_per_token > 0.0
                 && it.input_price >= 0.0
@@ -233,7 +265,15 @@ impl AgentsBuilder {
             .get(&agent.model)
             .ok_or("has no model; add it by `model` or `named_model`")?
             .clone();
-        if agent.budget.money_micros < u64::MAX
+        let daily = agent.daily.unwrap_or(Budget::UNLIMITED);
+        if daily.is_empty() || daily.calls == 0 {
+            return Err("has a daily limit of zero, so it would wait for ever".into());
+        } else if agent.daily.is_some() && agent.is_single_turn {
+            return Err(
+                "has a daily budget, which needs a session; replace `single_turn` by `keep(0)`"
+                    .into(),
+            );
+        } else if agent.budget.within(daily).money_micros < u64::MAX
             && pool.about().input_price + pool.about().output_price == 0.0
         {
             return Err("limits money, but its model has no prices".into());
@@ -263,6 +303,7 @@ impl AgentsBuilder {
             }
         }
         let mut names = BTreeSet::from([MORE.to_owned()]);
+        names.extend(agent.takes_notes.then(|| NOTE.into()));
         for tool in own.iter().flat_map(|it| it.tools()) {
             if !names.insert(tool.name.clone()) {
                 return Err(format!("has two tools named {:?}", tool.name));
@@ -273,58 +314,33 @@ impl AgentsBuilder {
                 ));
             }
         }
-        // A mistyped name would silently switch off the protection of private data.
-        let mut marked = agent.labels.iter().map(|it| &it.0).chain(&agent.sending);
-        let is_known = |mark: &str| {
-            names.iter().any(|it| matches(mark, it))
-                || agent.patterns.iter().any(|it| matches(it, mark) || matches(mark, it))
-        };
-        if let Some(mark) = marked.find(|it| !is_known(it)) {
-            return Err(format!("marks {mark:?}, but has no such tool"));
-        }
         let shared = if agent.patterns.is_empty() { Vec::new() } else { self.sources.clone() };
         if shared.is_empty() && !agent.patterns.is_empty() {
             return Err("selects tools by name, but there is no source; add one by `tools`".into());
         }
-        Ok(Kind { agent, pool, own, shared })
-    }
-}
-
-/// Wakes agents, and returns those for which there is no room yet. One that fails retries by itself.
-async fn resume(agents: Vec<AgentRef>) -> Vec<AgentRef> {
-    let wake = |agent: AgentRef| async move {
-        matches!(agent.status().await, Err(AgentError::Busy { .. })).then_some(agent)
-    };
-    stream::iter(agents).map(wake).buffered(16).filter_map(std::future::ready).collect().await
-}
-
-/// The actor that wakes postponed agents, and flushes the trail at a shutdown.
-struct Keeper(Agents);
-
-#[derive(Message)]
-struct Postponed(Vec<AgentRef>);
-
-impl Actor for Keeper {
-    type Message = Postponed;
-
-    async fn handle(
-        &mut self,
-        Postponed(agents): Postponed,
-        context: &mut Context<Self>,
-    ) -> ActorResult {
-        if !agents.is_empty() {
-            let later = async {
-                tokio::time::sleep(Duration::from_secs(1)).await;
-                resume(agents).await
-            };
-            context.pipe_to_self(later, Postponed);
+        let kind = Kind { agent, pool, own, shared };
+        // A source with a problem may lack tools for now. The health then reports the mark.
+        if kind.shared.iter().all(|it| it.problems().is_empty()) {
+            kind.check_marks()?;
         }
-        Ok(())
+        Ok(kind)
     }
 
-    async fn stopped(&mut self, _: &mut Context<Self>) -> ActorResult {
-        if let Err(why) = self.0.trail().anchor().await {
-            tracing::warn!(target: "umbel::agent", %why, "the end of the trail is not anchored");
+    /// Waits for an instance of each service, unless the configuration places it on other nodes.
+    async fn find_services(&self) -> Result<(), String> {
+        let since = Instant::now();
+        for name in BTreeSet::from_iter(self.agents.iter().flat_map(Agent::services)) {
+            let service = self.services.service(name);
+            while service.options().placement != Placement::Remote
+                && service.figures().await.is_empty()
+            {
+                if since.elapsed() > SERVICES_WITHIN {
+                    return Err(format!(
+                        "there is no service {name:?}; start it first, or set its placement to `remote`"
+                    ));
+                }
+                sleep(SERVICES_WITHIN / 100).await;
+            }
         }
         Ok(())
     }

@@ -1,16 +1,17 @@
 //! The tools by which an agent delegates, sends messages and writes notes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::bus::FROM;
 use crate::memory::space_of;
 use crate::method::describe;
+use crate::shell::Request;
 use crate::{
-    Action, AgentError, BoxFuture, End, Event, Note, OWN_SPACE, Permit, Prompt, Tool, ToolError,
-    ToolOutput, ToolResult, ToolSource, UNTRUSTED,
+    Action, AgentError, BoxFuture, Note, OWN_SPACE, Permit, Prompt, Tool, ToolError, ToolResult,
+    ToolSource,
 };
 
 /// Maximum number of agents through which a request passes, by delegation or by messages.
@@ -29,6 +30,12 @@ struct SendTo {
     text: String,
 }
 
+/// Publishes a message to all subscribers of the topic. Returns no answer.
+#[derive(Deserialize, JsonSchema)]
+struct Publish {
+    text: String,
+}
+
 /// Stores a note for later conversations.
 #[derive(Deserialize, JsonSchema)]
 struct Remember {
@@ -42,6 +49,14 @@ pub(crate) struct More {
     pub(crate) from: usize,
 }
 
+/// Keeps a working note in view until this task ends. The same name replaces it, and an empty text removes it.
+#[derive(Deserialize, JsonSchema)]
+pub(crate) struct WorkingNote {
+    pub(crate) name: String,
+    pub(crate) text: String,
+}
+
+pub(crate) const NOTE: &str = "note";
 pub(crate) const MORE: &str = "more";
 
 /// One built-in tool. Each is idempotent by the id of its call.
@@ -52,12 +67,13 @@ impl Builtin {
         let mut tool = match action {
             Action::Delegate => describe::<Delegate>(&format!("ask_{resource}")),
             Action::Send => describe::<SendTo>(&format!("send_to_{resource}")),
+            Action::Publish => describe::<Publish>(&format!("publish_{resource}")),
             _ => describe::<Remember>(&format!("remember_{resource}")),
         };
         (tool.action, tool.resource, tool.is_idempotent) = (action, resource.into(), true);
         // Other conversations can read messages and shared notes.
-        tool.sends =
-            action == Action::Send || (action == Action::Remember && resource != OWN_SPACE);
+        tool.sends = matches!(action, Action::Send | Action::Publish)
+            || (action == Action::Remember && resource != OWN_SPACE);
         Self(Arc::new(tool))
     }
 }
@@ -71,6 +87,7 @@ impl ToolSource for Builtin {
         match self.0.action {
             Action::Delegate => Box::pin(delegate(permit)),
             Action::Send => Box::pin(send(permit)),
+            Action::Publish => Box::pin(publish(permit)),
             _ => Box::pin(remember(permit)),
         }
     }
@@ -86,60 +103,45 @@ fn passed_on(permit: &Permit, text: String) -> Result<Prompt, ToolError> {
     let prompt = Prompt::new(text).id(permit.id().to_string());
     Ok(Prompt {
         labels: caller.labels.clone(),
+        tags: caller.tags.clone(),
         hops: caller.hops + 1,
         by: caller.by.clone(),
         ..prompt
     })
 }
 
-async fn delegate(permit: Permit) -> ToolResult {
-    let prompt =
-        passed_on(&permit, permit.parse::<Delegate>()?.task)?.budget(permit.caller.remaining);
-    let delegate = permit.caller.agent.delegate(&permit.tool().resource);
-    let attempt = async || {
-        let mut turn = delegate.begin(prompt.clone()).await?;
-        while let Some(event) = turn.next().await {
-            if matches!(event, Event::ApprovalRequested(_)) {
-                permit.caller.feed.push(event);
-            }
-        }
-        turn.outcome().await
-    };
-    let mut waited = Duration::ZERO;
-    let outcome = loop {
-        match attempt().await {
-            // The delegate recovers by itself. To go on without it would lose what it has spent.
-            Err(AgentError::Interrupted(_) | AgentError::Stopped)
-                if waited < permit.caller.remaining.time =>
-            {
-                waited += Duration::from_secs(1);
-                tokio::time::sleep(Duration::from_secs(1)).await;
-            }
-            // An earlier attempt may have run.
-            Err(why) if !waited.is_zero() => return Err(ToolError::Unknown(why.to_string())),
-            other => break other?,
-        }
-    };
-    let (mut text, mut warnings) = (outcome.text, outcome.warnings);
-    if outcome.end != End::Answered {
-        let warning = format!("{} ended as {:?}", permit.tool().resource, outcome.end);
-        text = format!("{warning}. {text}");
-        warnings.push(warning);
+async fn delegate(mut permit: Permit) -> ToolResult {
+    let mut task = permit.parse::<Delegate>()?.task;
+    if task.contains(FROM) {
+        // A task must not pose as the message of another agent.
+        task = serde_json::Value::from(task).to_string();
     }
-    Ok(ToolOutput { labels: outcome.labels, spent: Some(outcome.spent), warnings, ..text.into() })
+    let mut prompt = passed_on(&permit, task)?.budget(permit.caller.remaining);
+    let errand = permit.caller.errand.take().expect("an agent within the hops has delegates");
+    prompt.tether = Some(errand.tether.clone());
+    errand.follow(Request::Begin(Box::new(prompt))).await
 }
 
 async fn send(permit: Permit) -> ToolResult {
     let (SendTo { key, text }, sender) = (permit.parse()?, &permit.caller.agent);
-    let mut prompt =
-        passed_on(&permit, format!("[from the agent {}] {text}", sender.name()))?.label(UNTRUSTED);
-    prompt.sender = Some(sender.kind.agent.name.clone());
-    let receiver = sender.agents.get(&permit.tool().resource, &key)?;
-    match &sender.agents.0.router {
-        Some(router) => router.deliver(receiver.name(), prompt).await?,
-        None => receiver.begin(prompt).await?.detach(),
-    }
+    let kind = &permit.tool().resource;
+    let (prompt, receiver) = (passed_on(&permit, text)?, sender.agents.get(kind, &key)?);
+    sender.pace(kind)?;
+    sender.deliver(&receiver, prompt).await?;
     Ok("delivered".into())
+}
+
+async fn publish(permit: Permit) -> ToolResult {
+    let (sender, topic) = (&permit.caller.agent, &permit.tool().resource);
+    let prompt = passed_on(&permit, permit.parse::<Publish>()?.text)?;
+    sender.pace(topic)?;
+    match &sender.broadcast(topic, prompt).await?[..] {
+        [] => Ok("published".into()),
+        all @ [why, ..] => Err(ToolError::Failed(format!(
+            "published, but {} of the subscribers did not take it: {why}",
+            all.len()
+        ))),
+    }
 }
 
 async fn remember(permit: Permit) -> ToolResult {
@@ -151,6 +153,7 @@ async fn remember(permit: Permit) -> ToolResult {
         source: format!("a note of {}", agent.kind.agent.name),
         author: agent.name().into(),
         labels: permit.caller.labels.clone(),
+        tags: permit.caller.tags.clone(),
     };
     let memory = agent.agents.0.memory.as_ref().expect("the builder has checked the memory");
     memory.remember(note).await.map_err(|why| ToolError::Unknown(why.to_string()))?;

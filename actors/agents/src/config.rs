@@ -5,9 +5,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde::Deserialize;
-use umbel_config::{ConfigError, ConfigReader, Source};
+use umbel_config::{ConfigError, ConfigReader, Source, Tree, environment};
 
-use crate::{Agent, Allocation};
+use crate::{Agent, Allocation, Budget};
+
+const PREFIX: &str = "UMBEL_AGENTS_";
+const FILE_VARIABLE: &str = "UMBEL_AGENTS_CONFIG";
 
 /// The settings of [`Agents`](crate::Agents). None of them switches off the policy or the trail.
 #[derive(Clone, Debug, Deserialize)]
@@ -22,7 +25,12 @@ pub struct AgentsConfig {
     /// Age at which segments of the trail are removed. Default: never.
     #[serde(deserialize_with = "umbel_config::optional_duration")]
     pub trail_keep: Option<Duration>,
-    /// The choice among the servers of a model.
+    /// Age at which all notes of the memory are removed. Default: never.
+    #[serde(deserialize_with = "umbel_config::optional_duration")]
+    pub memory_keep: Option<Duration>,
+    /// The rate at which one agent may send and publish. A burst may be twice as large. Default: 100.
+    pub messages_per_second: u32,
+    /// The choice among the servers of a model, and among places.
     pub allocation: Allocation,
     pub(crate) kinds: BTreeMap<String, KindConfig>,
 }
@@ -38,6 +46,19 @@ pub(crate) struct KindConfig {
     time: Option<Duration>,
     priority: Option<u8>,
     keep: Option<usize>,
+    daily: Option<BudgetConfig>,
+    #[serde(deserialize_with = "umbel_config::optional_duration")]
+    expire_after: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct BudgetConfig {
+    tokens: Option<u64>,
+    money_micros: Option<u64>,
+    calls: Option<u64>,
+    #[serde(deserialize_with = "umbel_config::optional_duration")]
+    time: Option<Duration>,
 }
 
 impl Default for AgentsConfig {
@@ -46,6 +67,8 @@ impl Default for AgentsConfig {
             active_max: 10_000,
             idle_after: Duration::from_secs(600),
             trail_keep: None,
+            memory_keep: None,
+            messages_per_second: 100,
             allocation: Allocation::default(),
             kinds: BTreeMap::new(),
         }
@@ -53,23 +76,57 @@ impl Default for AgentsConfig {
 }
 
 impl AgentsConfig {
-    /// Reads the section `agents` of a TOML or YAML file. Reads no environment variables.
+    /// Reads the section `agents` of a TOML or YAML file. Variables such as `UMBEL_AGENTS_ACTIVE_MAX` override it.
     pub fn read(file: impl AsRef<Path>) -> Result<Self, ConfigError> {
-        #[derive(Deserialize)]
-        struct File {
-            agents: AgentsConfig,
-        }
-        Ok(ConfigReader::new("").load::<File>(Source::File(file.as_ref()), [])?.0.agents)
+        Self::load(Source::File(file.as_ref()), environment().collect())
+    }
+
+    /// Reads the file that `UMBEL_AGENTS_CONFIG` names, if any, and the other variables with that prefix.
+    pub fn from_env() -> Result<Self, ConfigError> {
+        Self::from_variables(environment())
+    }
+
+    /// Does the same as [`from_env`](Self::from_env) with these variables.
+    pub fn from_variables(
+        variables: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, ConfigError> {
+        let variables = BTreeMap::from_iter(variables);
+        let file = variables.get(FILE_VARIABLE).filter(|it| !it.is_empty()).cloned();
+        Self::load(
+            file.as_ref().map_or(Source::Environment, |it| Source::File(it.as_ref())),
+            variables,
+        )
+    }
+
+    fn load(
+        source: Source<'_>,
+        mut variables: BTreeMap<String, String>,
+    ) -> Result<Self, ConfigError> {
+        let section = |tree: &mut Tree| {
+            *tree = tree.get("agents").unwrap_or(tree).clone();
+            Vec::new()
+        };
+        variables.remove(FILE_VARIABLE);
+        Ok(ConfigReader::new(PREFIX).adapt(section).load(source, variables)?.0)
     }
 }
 
 impl KindConfig {
-    pub(crate) fn apply(&self, Agent { budget, priority, keep, .. }: &mut Agent) {
+    pub(crate) fn apply(&self, agent: &mut Agent) {
+        let Self { tokens, money_micros, calls, time, .. } = *self;
+        BudgetConfig { tokens, money_micros, calls, time }.apply(&mut agent.budget);
+        self.daily.inspect(|it| it.apply(agent.daily.get_or_insert(Budget::UNLIMITED)));
+        agent.priority = self.priority.unwrap_or(agent.priority);
+        agent.keep = self.keep.or(agent.keep);
+        agent.expire_after = self.expire_after.or(agent.expire_after);
+    }
+}
+
+impl BudgetConfig {
+    fn apply(self, budget: &mut Budget) {
         budget.tokens = self.tokens.unwrap_or(budget.tokens);
         budget.money_micros = self.money_micros.unwrap_or(budget.money_micros);
         budget.calls = self.calls.unwrap_or(budget.calls);
         budget.time = self.time.unwrap_or(budget.time);
-        *priority = self.priority.unwrap_or(*priority);
-        *keep = self.keep.or(*keep);
     }
 }

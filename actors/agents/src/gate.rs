@@ -1,6 +1,6 @@
 //! The gate: it asks the policy, records the decision, and issues permits.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,17 +8,17 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tokio::time::Instant;
 use umbel_services::RequestId;
 use umbel_trail::{Entry, Trail, TrailError};
 
-use crate::handle::Feed;
+use crate::delegate::Errand;
 use crate::policy::a_day;
 use crate::session::{Grant, Session};
+use crate::tally::{Limits, Tally};
 use crate::window::clip;
 use crate::{
-    Action, AgentRef, Budget, Condition, Decision, Labels, PRIVATE, Policy, PolicyRequest, Tool,
-    ToolError, UNTRUSTED,
+    AgentRef, Budget, Condition, Decision, Labels, PRIVATE, Policy, PolicyRequest, Tool, ToolError,
+    UNTRUSTED,
 };
 
 /// The right to make one tool call. Only the gate creates permits.
@@ -36,9 +36,11 @@ pub(crate) struct Caller {
     pub(crate) agent_id: String,
     pub(crate) by: Option<String>,
     pub(crate) labels: Labels,
+    pub(crate) tags: BTreeSet<String>,
     pub(crate) remaining: Budget,
     pub(crate) hops: u8,
-    pub(crate) feed: Feed,
+    pub(crate) place: Option<usize>,
+    pub(crate) errand: Option<Errand>,
 }
 
 impl Permit {
@@ -72,6 +74,11 @@ impl Permit {
         &self.caller.agent_id
     }
 
+    /// Returns the place whose resources are reserved for the call, if the tool has [needs](crate::Agent::needs).
+    pub fn place(&self) -> Option<&str> {
+        Some(&self.caller.agent.agents.0.place_names[self.caller.place?])
+    }
+
     /// Returns the least sandbox tier that the policy demands, or 0.
     pub fn tier(&self) -> u8 {
         self.terms.tier
@@ -90,10 +97,27 @@ impl Terms {
     }
 }
 
+/// The answer of one version of the policy.
+#[derive(Clone, PartialEq)]
+pub(crate) struct Judgement {
+    pub(crate) conditions: Result<Vec<Condition>, String>,
+    version: Arc<str>,
+}
+
 pub(crate) enum Ruling {
     Allowed(Terms),
     Held(Question),
     Denied(String),
+}
+
+impl Ruling {
+    /// Returns the reason against an action that cannot wait for a person.
+    pub(crate) fn consent(self) -> Result<(), String> {
+        match self {
+            Self::Allowed(_) => Ok(()),
+            Self::Held(Question { reason, .. }) | Self::Denied(reason) => Err(reason),
+        }
+    }
 }
 
 pub(crate) struct Question {
@@ -109,41 +133,44 @@ pub(crate) struct Case<'a> {
     pub(crate) session: &'a Session,
     pub(crate) tool: Option<&'a Tool>,
     pub(crate) grant: Option<&'a Grant>,
+    /// The id by which rate limits count the action once. `None` if they have counted it.
+    pub(crate) id: Option<String>,
 }
 
-/// An agent kind, its action and resource, and the window of a rate limit.
-type Rate = (String, Action, String, Duration);
-
 pub(crate) struct Gate {
-    policy: Mutex<(Arc<dyn Policy>, String)>,
-    rates: Mutex<BTreeMap<Rate, VecDeque<Instant>>>,
+    policy: Mutex<(Arc<dyn Policy>, Arc<str>)>,
+    tallies: BTreeMap<String, Tally>,
     pub(crate) trail: Trail,
 }
 
 impl Gate {
-    pub(crate) fn new(policy: Arc<dyn Policy>, trail: Trail) -> Result<Self, TrailError> {
-        let gate = Self {
-            policy: Mutex::new((policy.clone(), String::new())),
-            rates: Mutex::default(),
-            trail,
-        };
+    pub(crate) fn new(
+        policy: Arc<dyn Policy>,
+        trail: Trail,
+        tallies: BTreeMap<String, Tally>,
+    ) -> Result<Self, TrailError> {
+        let gate = Self { policy: Mutex::new((policy.clone(), Arc::default())), tallies, trail };
         gate.replace(policy).map(|()| gate)
     }
 
     pub(crate) fn replace(&self, policy: Arc<dyn Policy>) -> Result<(), TrailError> {
         let (version, mut current) = (policy.version(), self.policy.lock());
         self.trail.append(Entry::new("policy", &version, "loaded"))?;
-        *current = (policy, version);
+        *current = (policy, version.into());
         Ok(())
     }
 
     pub(crate) fn version(&self) -> String {
-        self.policy.lock().1.clone()
+        self.policy.lock().1.to_string()
     }
 
-    pub(crate) fn rule(&self, case: &Case<'_>) -> Ruling {
-        let (Case { request, session, tool, .. }, (policy, version)) =
-            (case, self.policy.lock().clone());
+    pub(crate) async fn rule(&self, case: &Case<'_>) -> Ruling {
+        self.enforce(case, self.judge(&case.request)).await
+    }
+
+    /// Asks the policy, and records nothing.
+    pub(crate) fn judge(&self, request: &PolicyRequest<'_>) -> Judgement {
+        let (policy, version) = self.policy.lock().clone();
         let conditions = match catch_unwind(AssertUnwindSafe(|| policy.decide(request))) {
             Ok(Ok(Decision::Allow)) => Ok(Vec::new()),
             Ok(Ok(Decision::AllowWith(conditions))) => Ok(conditions),
@@ -151,9 +178,17 @@ impl Gate {
             Ok(Err(why)) => Err(format!("the policy cannot decide: {why}")),
             Err(_) => Err("the policy has panicked".into()),
         };
+        Judgement { conditions, version }
+    }
+
+    /// Applies a judgement, and records the result.
+    pub(crate) async fn enforce(&self, case: &Case<'_>, judgement: Judgement) -> Ruling {
+        let (Case { request, session, tool, .. }, Judgement { conditions, version }) =
+            (case, judgement);
         let is_in_full = conditions.as_ref().is_ok_and(|it| it.contains(&Condition::RecordInFull));
-        let ruling =
-            conditions.and_then(|it| self.meet(case, it, &version)).unwrap_or_else(Ruling::Denied);
+        let ruling = async { self.meet(case, conditions?, &version).await }
+            .await
+            .unwrap_or_else(Ruling::Denied);
         let (decision, reason) = match &ruling {
             Ruling::Allowed(_) if case.grant.is_some() => ("approved", ""),
             Ruling::Allowed(_) => ("allowed", ""),
@@ -168,7 +203,7 @@ impl Gate {
         }
         let entry = Entry {
             reason: clip(reason, 1024),
-            policy: version,
+            policy: version.to_string(),
             labels: labels.into_iter().collect(),
             digest: session.digest(&arguments),
             content: if is_in_full { arguments } else { String::new() },
@@ -178,14 +213,18 @@ impl Gate {
     }
 
     /// Applies the conditions. An error is the reason why one cannot be met.
-    fn meet(
+    async fn meet(
         &self,
         case: &Case<'_>,
         conditions: Vec<Condition>,
         version: &str,
     ) -> Result<Ruling, String> {
         let mut terms = Terms { tier: 0, redact: Vec::new() };
-        let (mut roles, mut waits, mut rates) = (BTreeSet::new(), Vec::new(), BTreeMap::new());
+        let (mut roles, mut waits, mut rates) = (BTreeSet::new(), Vec::new(), Limits::new());
+        let mut limit = |group: &str, calls: u16, per| {
+            let counter = (format!("{} {group}", case.request.action.name()), per);
+            rates.entry(counter).and_modify(|it| *it = calls.min(*it)).or_insert(calls);
+        };
         for condition in conditions {
             match condition {
                 Condition::Approval { role, within } => {
@@ -193,10 +232,8 @@ impl Gate {
                     waits.push(within);
                 }
                 Condition::Sandboxed(tier) => terms.tier = terms.tier.max(tier),
-                Condition::AtMost { calls, per } => {
-                    let least = rates.entry(per).or_insert(calls);
-                    *least = calls.min(*least);
-                }
+                Condition::AtMost { calls, per } => limit(case.request.resource, calls, per),
+                Condition::AtMostTogether { group, calls, per } => limit(&group, calls, per),
                 Condition::Redact(fields) => terms.redact.extend(fields),
                 Condition::RecordInFull => {}
             }
@@ -230,26 +267,10 @@ impl Gate {
                 policy: version.into(),
             }));
         }
-        self.count(&case.request, &rates).map(|()| Ruling::Allowed(terms))
-    }
-
-    fn count(
-        &self,
-        request: &PolicyRequest<'_>,
-        limits: &BTreeMap<Duration, u16>,
-    ) -> Result<(), String> {
-        let key = |per| (request.kind.to_owned(), request.action, request.resource.to_owned(), per);
-        let (mut rates, now) = (self.rates.lock(), Instant::now());
-        for (per, calls) in limits {
-            let times = rates.entry(key(*per)).or_default();
-            times.drain(..times.partition_point(|at| now - *at >= *per));
-            if times.len() >= usize::from(*calls) {
-                let wait = times.front().map_or(*per, |at| *per - (now - *at));
-                return Err(format!("at most {calls} in {per:?} are allowed; wait for {wait:.0?}"));
-            }
+        if let Some(id) = case.id.as_ref().filter(|_| !rates.is_empty()) {
+            self.tallies[case.request.kind].count(id, &rates).await?;
         }
-        limits.keys().for_each(|per| rates.entry(key(*per)).or_default().push_back(now));
-        Ok(())
+        Ok(Ruling::Allowed(terms))
     }
 }
 

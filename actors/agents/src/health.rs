@@ -27,9 +27,11 @@ pub struct Status {
     pub open_turns: usize,
     /// The steps in progress.
     pub waits_for: Vec<String>,
+    /// True if the agent waits for the next day's budget.
+    pub is_day_spent: bool,
     /// The open approvals.
     pub approvals: Vec<ApprovalRequest>,
-    /// The reason for [`State::Failed`].
+    /// The reason for [`State::Failed`], or the failure of a delegate.
     pub failure: Option<String>,
 }
 
@@ -43,6 +45,8 @@ pub struct Health {
     pub active: usize,
     /// Number of turns that wait for a free model.
     pub waiting_for_model: usize,
+    /// Number of tool calls that wait for a place.
+    pub waiting_for_place: usize,
     /// The version of the policy.
     pub policy: String,
 }
@@ -51,10 +55,11 @@ impl Agents {
     /// Returns the health of this node's agents.
     pub fn health(&self) -> Health {
         let (problems, waiting_for_model) =
-            (self.0.problems(), self.0.pools.values().map(|it| it.waiting()).sum());
+            (self.0.problems(), self.0.pools.values().map(|it| it.places.waiting()).sum());
         Health {
             problems,
             waiting_for_model,
+            waiting_for_place: self.0.places.waiting(),
             policy: self.0.gate.version(),
             active: self.0.active.lock().len(),
         }
@@ -68,7 +73,11 @@ impl Shared {
             .pools
             .values()
             .find_map(|it| it.failure.lock().clone().filter(|it| it.0.elapsed() < FAILURE_SHOWN));
-        let tools: Vec<_> = self.sources.iter().flat_map(|it| it.problems()).take(8).collect();
+        let marks = self.kinds.iter().filter_map(|(name, it)| {
+            Some(format!("the kind {name:?} {}", it.check_marks().err()?))
+        });
+        let tools: Vec<_> =
+            self.sources.iter().flat_map(|it| it.problems()).chain(marks).take(8).collect();
         let sessions = self.active.lock().values().find_map(|it| it.status.failure.clone());
         let parts = [
             ("model", model.map(|it| it.1)),
@@ -106,6 +115,7 @@ impl View for Shared {
                 .iter()
                 .cloned()
                 .chain(approvals)
+                .chain(active.status.is_day_spent.then(|| "the next day's budget".into()))
                 .map(|it| format!("waits for {it}"))
                 .collect();
             let (state, reason) =

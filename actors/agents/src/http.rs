@@ -1,5 +1,7 @@
 //! The HTTP routes of agents.
 
+mod chat;
+
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response, Sse, sse};
@@ -16,9 +18,13 @@ type Name = Path<(String, String)>;
 
 impl Agents {
     /// Returns the routes for conversations: `POST`, `GET` and `DELETE` on `/agents/{kind}/{key}`.
+    ///
+    /// `POST /v1/chat/completions` and `GET /v1/models` offer each kind as a model to chat programs.
     pub fn routes(&self, bearer: Bearer) -> Router {
         Router::new()
             .route("/agents/{kind}/{key}", post(talk).get(read).delete(forget))
+            .route("/v1/chat/completions", post(chat::complete))
+            .route("/v1/models", get(chat::models))
             .route_layer(bearer)
             .with_state(self.clone())
     }
@@ -102,10 +108,13 @@ async fn decide(
 impl IntoResponse for AgentError {
     fn into_response(self) -> Response {
         let status = match self {
-            Self::NoSuchKind { .. } | Self::NoSuchApproval => StatusCode::NOT_FOUND,
+            Self::NoSuchKind { .. } | Self::NoSuchTopic(_) | Self::NoSuchApproval => {
+                StatusCode::NOT_FOUND
+            }
             Self::BadKey | Self::NoTurn => StatusCode::BAD_REQUEST,
+            Self::Forgotten => StatusCode::GONE,
             Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::Busy { .. } => StatusCode::TOO_MANY_REQUESTS,
+            Self::Busy { .. } | Self::RateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Unfit { .. } => StatusCode::BAD_GATEWAY,
             Self::Stopped | Self::Interrupted(_) => StatusCode::SERVICE_UNAVAILABLE,

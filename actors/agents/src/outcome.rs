@@ -1,8 +1,11 @@
 //! The beginning and the end of a turn.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::delegate::Tether;
 use crate::{Budget, Labels, Limit, Spent};
 
 /// A message to an agent. Every text converts into one.
@@ -12,12 +15,17 @@ pub struct Prompt {
     pub(crate) text: String,
     pub(crate) by: Option<String>,
     pub(crate) labels: Labels,
+    #[serde(default)]
+    pub(crate) tags: BTreeSet<String>,
     pub(crate) budget: Option<Budget>,
     pub(crate) schema: Option<Value>,
-    /// The kind of the agent that has sent this message.
+    /// The agent that has sent this message, as `kind/key`. Only the runtime sets it.
     pub(crate) sender: Option<String>,
+    pub(crate) topic: Option<String>,
     /// Number of agents between a caller and this message.
     pub(crate) hops: u8,
+    #[serde(skip)]
+    pub(crate) tether: Option<Tether>,
 }
 
 impl Prompt {
@@ -48,10 +56,23 @@ impl Prompt {
         self
     }
 
+    /// Adds a tag. The turn recalls only notes with all its tags, and passes them to its notes, tasks and messages.
+    #[must_use]
+    pub fn tag(mut self, tag: &str) -> Self {
+        self.tags.insert(tag.into());
+        self
+    }
+
     /// Lowers the budget for this turn.
     #[must_use]
     pub fn budget(self, budget: Budget) -> Self {
         Self { budget: Some(budget), ..self }
+    }
+
+    /// Returns the id.
+    #[doc(hidden)]
+    pub fn identity(&self) -> &str {
+        &self.id
     }
 
     /// Sets a random id, unless the prompt has one.

@@ -3,7 +3,7 @@
 //! These types are a stored format. The first record is [`FORMAT`] and a whole [`Session`]. Each later
 //! one is a list of [`Change`]s, which a crash keeps or loses together.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -39,6 +39,13 @@ pub(crate) struct Session {
     pub(crate) is_suspended: bool,
     /// Number of tool calls that the model has ever requested.
     pub(crate) serial: u64,
+    /// The day that `spent_today` is for, since 1970.
+    #[serde(default)]
+    pub(crate) day: u64,
+    #[serde(default)]
+    spent_today: Spent,
+    /// The time since 1970 at which the last work ended, if the kind expires. Each other change clears it.
+    pub(crate) dated_ms: Option<u64>,
 }
 
 /// A unit of the conversation. Calls and their results are one unit, so nothing can separate them.
@@ -82,6 +89,10 @@ pub(crate) struct OpenTurn {
     pub(crate) prompt: Prompt,
     /// The index of the prompt's item, until it is summarised.
     pub(crate) position: Option<usize>,
+    /// The query that the model has written. Empty if it has failed to.
+    pub(crate) query: Option<String>,
+    #[serde(default)]
+    pub(crate) notes: BTreeMap<String, String>,
     pub(crate) recalled: Option<Recalled>,
     pub(crate) steering: Vec<String>,
     /// The estimate for the model call that has not returned.
@@ -89,6 +100,8 @@ pub(crate) struct OpenTurn {
     pub(crate) retries: u8,
     /// The session's serial number at the warning.
     pub(crate) warned_at: Option<u64>,
+    /// The end that waits until the open calls are settled.
+    pub(crate) ending: Option<End>,
     spent: Spent,
     warnings: Vec<String>,
     mistakes: u32,
@@ -102,7 +115,11 @@ pub(crate) enum Change {
     Withdrawn(String),
     Suspended(bool),
     Trimmed(usize),
+    Dated(u64),
+    DayBegan(u64),
     Began,
+    Noted(String, String),
+    Rewritten(String),
     Recalled(Recalled),
     Steered(String),
     SteeringRead,
@@ -114,15 +131,23 @@ pub(crate) enum Change {
     Answered(Answer),
     Held(usize, Box<ApprovalRequest>),
     Granted(usize),
+    /// A call that has started must not be repeated.
+    Refused(usize),
     ToolStarted(usize, Started),
     ToolFinished(usize, Result<String, String>),
     Labelled(Labels),
     Delegated(Spent, Vec<String>),
     Warned,
+    Ending(End),
     Ended(End),
 }
 
 impl Session {
+    pub(crate) fn new(kind: &str) -> Self {
+        let (id, secret) = (digest::random::<8>(), digest::random::<32>());
+        Self { kind: kind.into(), id, secret, ..Self::default() }
+    }
+
     /// Reads a journal that is not empty.
     pub(crate) fn replay(first: &str, others: &[String]) -> Result<Self, String> {
         let first =
@@ -145,6 +170,7 @@ impl Session {
 
     /// Applies a change. Returns `None` if it does not fit the state.
     pub(crate) fn apply(&mut self, change: Change) -> Option<()> {
+        self.dated_ms = None;
         let turn = self.turn.as_mut();
         match change {
             Change::Received(prompt) => self.inbox.push_back(*prompt),
@@ -157,6 +183,8 @@ impl Session {
                 self.items = self.items.split_off(count.min(self.items.len()));
                 self.summary.clear();
             }
+            Change::Dated(ms) => self.dated_ms = Some(ms),
+            Change::DayBegan(day) => (self.day, self.spent_today) = (day, Spent::default()),
             Change::Began => {
                 let (prompt, position) = (self.inbox.pop_front()?, Some(self.items.len()));
                 self.labels.extend(prompt.labels.iter().cloned());
@@ -167,18 +195,18 @@ impl Session {
                 self.labels.extend(recalled.notes.iter().flat_map(|it| it.labels.clone()));
                 turn?.recalled = Some(recalled);
             }
+            Change::Noted(name, text) if text.is_empty() => _ = turn?.notes.remove(&name),
+            Change::Noted(name, text) => _ = turn?.notes.insert(name, text),
+            Change::Rewritten(query) => turn?.query = Some(query),
             Change::Steered(text) => turn?.steering.push(text),
             Change::SteeringRead => self.items.extend(turn?.steering.drain(..).map(Item::User)),
             Change::ElapsedMs(ms) => {
-                turn?.spent += Spent { time: Duration::from_millis(ms), ..Spent::default() }
+                self.spend(Spent { time: Duration::from_millis(ms), ..Spent::default() })?
             }
-            Change::Reserved(cost) => {
-                turn.map(|it| (it.spent, it.reserved) = (it.spent(), cost))?
-            }
+            Change::Reserved(cost) => self.reserve(cost)?,
             Change::Charged(cost) => {
-                let turn = turn?;
-                turn.reserved = Cost::default();
-                turn.spent += cost.into();
+                turn?.reserved = Cost::default();
+                self.spend(cost.into())?;
             }
             Change::Retried => turn?.retries += 1,
             Change::Summarised(count, summary) => {
@@ -193,27 +221,43 @@ impl Session {
                 call.grant =
                     call.question.take().map(|it| Grant { policy: it.policy, roles: it.roles });
             }
+            Change::Refused(at) => {
+                let call = self.calls_mut().get_mut(at)?;
+                (call.question, call.started.as_mut()?.idempotent) = (None, false);
+            }
             Change::ToolStarted(at, started) => {
                 let call = self.calls_mut().get_mut(at)?;
                 call.attempts += 1;
                 let is_first = call.started.replace(started).is_none();
-                self.turn.as_mut()?.spent.calls += u64::from(is_first);
+                self.spend(Spent { calls: is_first.into(), ..Spent::default() })?;
             }
             Change::ToolFinished(at, result) => self.finished(at, result)?,
             Change::Labelled(labels) => self.labels.extend(labels),
             Change::Delegated(spent, warnings) => {
                 let turn = turn?;
-                turn.spent += spent;
                 warnings.iter().for_each(|it| turn.warn(it));
+                self.spend(spent)?;
             }
             Change::Warned => {
                 turn?.warned_at = Some(self.serial);
                 let last = self.calls_mut().last_mut()?.result.as_mut()?;
                 last.push_str("\n[Your last calls failed or repeated each other. Change course, or the turn ends.]");
             }
+            Change::Ending(end) => self.ending(end)?,
             Change::Ended(end) => self.ended(end)?,
         }
         Some(())
+    }
+
+    fn spend(&mut self, spent: Spent) -> Option<()> {
+        self.spent_today += spent;
+        self.turn.as_mut().map(|it| it.spent += spent)
+    }
+
+    /// Replaces the reservation. A former one belongs to a lost call, and counts as spent.
+    fn reserve(&mut self, cost: Cost) -> Option<()> {
+        let lost = std::mem::replace(&mut self.turn.as_mut()?.reserved, cost);
+        self.spend(lost.into())
     }
 
     fn answered(&mut self, Answer { text, calls: requests, reasoning, .. }: Answer) {
@@ -256,6 +300,14 @@ impl Session {
         Some(())
     }
 
+    fn ending(&mut self, end: End) -> Option<()> {
+        // No call starts any more, so no person needs to approve one.
+        for call in self.calls_mut() {
+            call.question.take_if(|it| !it.is_about_outcome);
+        }
+        self.turn.as_mut().map(|it| it.ending = Some(end))
+    }
+
     fn ended(&mut self, end: End) -> Option<()> {
         while let Some(at) = self.calls().iter().position(|it| it.result.is_none()) {
             let error = if self.calls()[at].started.is_some() {
@@ -270,6 +322,7 @@ impl Session {
                 *reasoning = String::new();
             }
         }
+        self.reserve(Cost::default())?;
         self.turn.take().map(|turn| self.conclude(turn, end))
     }
 
@@ -313,6 +366,19 @@ impl Session {
             .filter_map(|(at, call)| Some((at, call.question.as_deref()?)))
     }
 
+    /// Returns the prompts of the current turn and of the waiting ones.
+    pub(crate) fn prompts(&mut self) -> impl Iterator<Item = &mut Prompt> {
+        self.turn.iter_mut().map(|it| &mut it.prompt).chain(&mut self.inbox)
+    }
+
+    /// Returns the calls that have started, and have no result.
+    pub(crate) fn open_calls(&self) -> impl Iterator<Item = (usize, &Call)> {
+        self.calls()
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.started.is_some() && it.result.is_none())
+    }
+
     pub(crate) fn has_work(&self) -> bool {
         self.turn.is_some() || !self.inbox.is_empty()
     }
@@ -321,6 +387,10 @@ impl Session {
         self.turn
             .as_ref()
             .map_or(budget, |it| budget.within(it.prompt.budget.unwrap_or(budget)).less(it.spent()))
+    }
+
+    pub(crate) fn remaining_today(&self, daily: Option<Budget>) -> Budget {
+        daily.map_or(Budget::UNLIMITED, |it| it.less(self.spent_today))
     }
 
     /// Returns the approximate size of the conversation.
@@ -347,7 +417,7 @@ impl Session {
 }
 
 impl OpenTurn {
-    fn spent(&self) -> Spent {
+    pub(crate) fn spent(&self) -> Spent {
         let mut spent = self.spent;
         spent += self.reserved.into();
         spent

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use crate::budget::Cost;
-use crate::session::{Change, Item, Session};
-use crate::{About, Action, Agent, Budget, End, Limit, ModelRequest, Usage};
+use crate::session::{Call, Change, Item, Session};
+use crate::{About, Action, Agent, Budget, End, Limit, ModelRequest, OnUnknown, Usage};
 
 const PARALLEL_MAX: usize = 16;
+pub(crate) const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// The output that is assumed for a call whose answer never arrives.
 const OUTPUT_ESTIMATE: u64 = 256;
@@ -21,11 +22,15 @@ pub(crate) enum Step {
 
 pub(crate) enum Next {
     Wait,
+    /// A wait for the next day's budget.
+    Tomorrow,
     Change(Change),
     Recall,
     Model,
     Call(usize),
     Expire(usize),
+    /// A search for the outcome of a call that is not repeated.
+    Recover(usize),
     End(End),
 }
 
@@ -45,9 +50,21 @@ pub(crate) fn next(
             _ => Next::Change(Change::Began),
         };
     };
+    if let Some(end) = &turn.ending {
+        return match unsettled(session, agent).min_by_key(|(_, it)| it.question.is_some()) {
+            // One at a time, because an agent has one tether.
+            Some((at, call)) if call.question.is_none() && running.is_empty() => Next::Recover(at),
+            Some(_) => Next::Wait,
+            None => Next::End(end.clone()),
+        };
+    }
     if session.is_suspended {
         return Next::Wait;
     }
+    if agent.daily.is_some() && now_ms / DAY_MS > session.day {
+        return Next::Change(Change::DayBegan(now_ms / DAY_MS));
+    }
+    let today = session.remaining_today(agent.daily);
     let (remaining, calls) = (session.remaining(agent.budget), session.calls());
     let when_quiet = |next| if running.is_empty() { next } else { Next::Wait };
     if remaining.time.is_zero() {
@@ -60,6 +77,8 @@ pub(crate) fn next(
     if let Some((at, call)) = due.min_by_key(|(_, it)| it.started.is_none()) {
         return if call.started.is_none() && remaining.calls == 0 {
             when_quiet(Next::End(End::OutOfBudget(Limit::Calls)))
+        } else if call.started.is_none() && (today.is_empty() || today.calls == 0) {
+            Next::Tomorrow
         } else if delegate_of(agent, &call.request.name).is_some()
             || is_delegating(session, agent, running)
         {
@@ -75,11 +94,22 @@ pub(crate) fn next(
         _ if calls.iter().any(|it| it.result.is_none()) => Next::Wait,
         Some(serial) if serial < session.serial => Next::End(End::Looping),
         None if turn.is_stuck() => Next::Change(Change::Warned),
+        _ if today.is_empty() => Next::Tomorrow,
         _ if !turn.steering.is_empty() => Next::Change(Change::SteeringRead),
         _ if turn.recalled.is_none() && agent.reached(Action::Recall).next().is_some() => {
             Next::Recall
         }
         _ => Next::Model,
+    })
+}
+
+/// Returns the calls whose outcomes must be known before the turn ends.
+pub(crate) fn unsettled<'a>(
+    session: &'a Session,
+    agent: &'a Agent,
+) -> impl Iterator<Item = (usize, &'a Call)> {
+    session.open_calls().filter(|(_, it)| {
+        agent.on_unknown == OnUnknown::AskPerson || delegate_of(agent, &it.request.name).is_some()
     })
 }
 

@@ -18,12 +18,13 @@ pub(crate) struct Mail(pub(crate) String, pub(crate) Reply<String>);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Order {
-    Send(Prompt),
-    Ask(Prompt),
+    Send(Box<Prompt>),
+    Join(String),
     Decide(String, Verdict),
     Status,
     Cancel,
     Forget,
+    Expire,
 }
 
 #[derive(Default)]
@@ -63,13 +64,15 @@ impl Drop for Seat {
 
 async fn execute(agents: &Agents, agent: &AgentRef, order: &str) -> Result<Value, AgentError> {
     match serde_json::from_str(order).map_err(|why| AgentError::Interrupted(why.to_string()))? {
-        Order::Ask(prompt) => {
-            let outcome = tokio::time::timeout(POLL, agent.ask(prompt)).await;
+        Order::Join(id) => {
+            let outcome =
+                tokio::time::timeout(POLL, async { agent.join(&id).await?.outcome().await }).await;
             return Ok(json!(outcome.ok().transpose()?));
         }
         Order::Status => return Ok(json!(agent.status().await?)),
-        Order::Send(prompt) => agent.begin(prompt).await?.detach(),
+        Order::Send(prompt) => agent.begin(*prompt).await?.detach(),
         Order::Decide(id, verdict) => agents.decide(&id, verdict).await?,
+        Order::Expire => agent.expire().await?,
         Order::Cancel => agent.cancel().await?,
         Order::Forget => agent.forget().await?,
     }

@@ -11,26 +11,31 @@ pub(crate) struct Types {
     pub(crate) agent: EntityTypeName,
     pub(crate) tool: EntityTypeName,
     pub(crate) space: EntityTypeName,
+    pub(crate) topic: EntityTypeName,
     action: EntityTypeName,
 }
 
 impl Types {
     pub(crate) fn new() -> Self {
-        let [agent, tool, space, action] =
-            ["Agent", "Tool", "Space", "Action"].map(|it| it.parse().expect("the name is valid"));
-        Self { agent, tool, space, action }
+        let [agent, tool, space, topic, action] = ["Agent", "Tool", "Space", "Topic", "Action"]
+            .map(|it| it.parse().expect("the name is valid"));
+        Self { agent, tool, space, topic, action }
     }
 
     pub(crate) fn action(&self, action: Action) -> EntityUid {
         entity(&self.action, action.name())
     }
 
-    pub(crate) fn request(&self, asked: &PolicyRequest<'_>) -> Result<Request, String> {
-        let resource = match asked.action {
+    pub(crate) fn resource(&self, action: Action) -> &EntityTypeName {
+        match action {
             Action::Delegate | Action::Send | Action::Receive => &self.agent,
+            Action::Publish | Action::Subscribe => &self.topic,
             Action::Remember | Action::Recall => &self.space,
             _ => &self.tool,
-        };
+        }
+    }
+
+    pub(crate) fn request(&self, asked: &PolicyRequest<'_>) -> Result<Request, String> {
         let [tokens, calls] =
             [asked.remaining.tokens, asked.remaining.calls].map(|it| it.min(i64::MAX as u64));
         let context = [
@@ -48,7 +53,7 @@ impl Types {
         Request::new(
             entity(&self.agent, asked.kind),
             self.action(asked.action),
-            entity(resource, asked.resource),
+            entity(self.resource(asked.action), asked.resource),
             context,
             None,
         )

@@ -13,6 +13,9 @@ pub(crate) const SESSIONS: &[Migration] = &[Migration::new(1, "sessions",
      CREATE TABLE agent_record (
          agent TEXT NOT NULL REFERENCES agent_session ON DELETE CASCADE, n BIGINT NOT NULL,
          record TEXT NOT NULL, PRIMARY KEY (agent, n))",
+), Migration::new(2, "dates",
+    "ALTER TABLE agent_session ADD COLUMN dated_ms BIGINT NOT NULL DEFAULT 0;
+     CREATE INDEX agent_session_dated ON agent_session (dated_ms)",
 )];
 
 pub(crate) const NOTES: &[Migration] = &[
@@ -42,6 +45,10 @@ pub(crate) const NOTES: &[Migration] = &[
         "CREATE TABLE agent_space (name TEXT PRIMARY KEY, notes BIGINT NOT NULL);
          CREATE INDEX agent_note_vectors ON agent_note (space, embedder, n);
          CREATE INDEX agent_note_author ON agent_note (author)",
+    ),
+    Migration::new(3, "tags",
+        "ALTER TABLE agent_note ADD COLUMN tags TEXT NOT NULL DEFAULT '[]';
+         ALTER TABLE agent_note ADD COLUMN marks TEXT NOT NULL DEFAULT ''",
     ),
 ];
 

@@ -7,27 +7,35 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tracing::{Instrument, Span};
 use umbel_actors::Address;
-use umbel_trail::{Entry, digest};
+use umbel_trail::Entry;
 
+use super::Mail;
 use super::thinking::Thought;
-use super::{Mail, Request};
 use crate::handle::Feed;
+use crate::places::Lease;
 use crate::session::{Change, Session};
 use crate::turn::{self, Next, Step};
 use crate::{
-    Action, AgentRef, BoxFuture, Budget, End, Event, PolicyRequest, Recalled, SessionLog, State,
+    Action, AgentRef, BoxFuture, Budget, Event, PolicyRequest, Recalled, SessionLog, Spent, State,
     Status, StoreError, ToolError, ToolResult,
 };
+
+pub(super) const INTERRUPTED: &str = "the agent was interrupted";
 
 /// The result of a step.
 pub(crate) enum Done {
     Recall(Recalled),
     Model(Thought),
     Call(usize, ToolResult),
+    /// A call has got its place, or the time of the turn is used up.
+    Placed(usize, Option<Lease>),
+    /// A delegation was dropped, because the parent of this agent no longer waits.
+    Orphaned(usize),
 }
 
 impl Done {
@@ -50,10 +58,13 @@ pub(super) struct Work {
     snapshot_bytes: usize,
     appended_bytes: usize,
     planned: Vec<BoxFuture<'static, Done>>,
-    /// The turns of delegates that must be cancelled.
-    orphans: Vec<(AgentRef, String)>,
+    /// The reports of the delegate. It works only while this exists.
+    pub(super) lent: Option<watch::Receiver<Spent>>,
+    /// The place that a call has just got. A call that does not start at once loses it.
+    pub(super) lease: Option<(usize, Lease)>,
     running: BTreeSet<Step>,
     tasks: JoinSet<()>,
+    is_day_spent: bool,
     epoch: u64,
     /// The time up to which the budget is charged, while it runs.
     counted: Option<Instant>,
@@ -64,12 +75,7 @@ impl Work {
         let (log, records) = agent.agents.0.store.open(agent.name()).await?;
         let session = match records.split_first() {
             Some((first, others)) => Session::replay(first, others).map_err(StoreError::Failed)?,
-            None => Session {
-                kind: agent.kind.agent.name.clone(),
-                id: digest::random::<8>(),
-                secret: digest::random::<32>(),
-                ..Session::default()
-            },
+            None => Session::new(&agent.kind.agent.name),
         };
         let mut work = Self {
             epoch: agent.agents.0.system.random(),
@@ -84,9 +90,11 @@ impl Work {
             snapshot_bytes: records.first().map_or(0, String::len),
             appended_bytes: records.iter().skip(1).map(String::len).sum(),
             planned: Vec::new(),
-            orphans: Vec::new(),
+            lent: None,
+            lease: None,
             running: BTreeSet::new(),
             tasks: JoinSet::new(),
+            is_day_spent: false,
             counted: None,
         };
         work.status().approvals.into_iter().for_each(|it| work.announce(it));
@@ -99,8 +107,9 @@ impl Work {
     }
 
     /// Plans all that can be done now.
-    pub(super) fn advance(&mut self) {
-        loop {
+    pub(super) async fn advance(&mut self) {
+        self.is_day_spent = false;
+        while !self.is_orphan() {
             if self.session.turn.is_some() && self.span.is_none() {
                 let Session { kind, id, .. } = &self.session;
                 self.span = tracing::debug_span!(target: "umbel::agent", "invoke_agent", gen_ai.operation.name = "invoke_agent", gen_ai.agent.name = kind, gen_ai.conversation.id = id);
@@ -108,18 +117,31 @@ impl Work {
             match turn::next((&self.session, &self.agent.kind.agent), &self.running, self.now_ms())
             {
                 Next::Wait => break,
+                Next::Tomorrow => {
+                    self.is_day_spent = true;
+                    break;
+                }
                 Next::Change(change) => self.change(change),
-                Next::Recall => self.recall(),
+                Next::Recall => self.recall().await,
                 Next::Model => self.think(),
-                Next::Call(at) => self.call(at),
+                Next::Call(at) => self.call(at).await,
+                Next::Recover(at) => self.recover(at, INTERRUPTED.into()),
                 Next::Expire(at) => self.expire(at),
                 Next::End(end) => self.end(end),
             }
         }
         // A delegate counts its own time, because it may wait for a person.
-        let counts = !self.running.is_empty()
-            && !turn::is_delegating(&self.session, &self.agent.kind.agent, &self.running);
+        let counts = !self.running.is_empty() && !self.is_delegating();
         self.counted = counts.then(|| self.counted.unwrap_or_else(Instant::now));
+    }
+
+    pub(super) fn is_delegating(&self) -> bool {
+        turn::is_delegating(&self.session, &self.agent.kind.agent, &self.running)
+    }
+
+    /// Returns whether the actor may stop.
+    pub(super) fn is_idle(&self) -> bool {
+        !self.session.has_work() || (self.is_orphan() && self.running.is_empty())
     }
 
     pub(super) fn plan(
@@ -134,6 +156,7 @@ impl Work {
 
     /// Makes the changes durable. Returns whether there were any.
     pub(super) async fn commit(&mut self) -> Result<bool, StoreError> {
+        self.report();
         if self.changes.is_empty() {
             return Ok(false);
         }
@@ -156,6 +179,7 @@ impl Work {
     /// Starts the planned steps and publishes the events. Follows a commit.
     pub(super) fn release(&mut self, myself: &Address<Mail>) {
         std::mem::take(&mut self.events).into_iter().for_each(|(feed, event)| feed.push(event));
+        self.lease = None;
         while self.tasks.try_join_next().is_some() {}
         for step in self.planned.drain(..) {
             let (myself, epoch) = (myself.clone(), self.epoch);
@@ -163,13 +187,26 @@ impl Work {
                 _ = myself.tell(Mail::Done(epoch, Box::new(step.await))).await
             });
         }
-        for (delegate, id) in self.orphans.drain(..) {
-            tokio::spawn(async move { _ = delegate.request(Request::Cancel(Some(id))).await });
-        }
     }
 
     pub(super) async fn rest(&mut self) -> Result<(), StoreError> {
-        if std::mem::replace(&mut self.is_resting, true) { Ok(()) } else { self.log.rest().await }
+        if self.is_resting {
+            return Ok(());
+        }
+        let can_expire = self.agent.kind.agent.expire_after.is_some() && !self.agent.is_delegate();
+        if can_expire && self.snapshot_bytes > 0 && self.session.dated_ms.is_none() {
+            self.change(Change::Dated(self.now_ms()));
+            self.commit().await?;
+        }
+        self.is_resting = true;
+        self.log.rest(self.session.dated_ms).await
+    }
+
+    /// Returns whether the session is too old. So is an empty one, whose removal may have been interrupted.
+    pub(super) fn has_expired(&self) -> bool {
+        let is_old = |ms| self.agent.kind.agent.is_too_old(ms, self.now_ms());
+        self.snapshot_bytes == 0
+            || (!self.session.is_suspended && self.session.dated_ms.is_some_and(is_old))
     }
 
     pub(super) fn done(&mut self, epoch: u64, done: Done) {
@@ -180,7 +217,8 @@ impl Work {
         let (step, name) = match &done {
             Done::Recall(_) => (Step::Recall, "recall"),
             Done::Model(_) => (Step::Model, "model"),
-            Done::Call(at, _) => (Step::Call(*at), "tool"),
+            Done::Call(at, _) | Done::Orphaned(at) => (Step::Call(*at), "tool"),
+            Done::Placed(at, _) => (Step::Call(*at), "place"),
         };
         self.running.remove(&step);
         metrics::counter!("umbel_agent_steps_total", "kind" => self.session.kind.clone(), "step" => name).increment(1);
@@ -188,6 +226,8 @@ impl Work {
             Done::Recall(recalled) => self.recalled(recalled),
             Done::Model(thought) => self.thought(thought),
             Done::Call(at, result) => self.returned(at, result),
+            Done::Placed(at, lease) => self.lease = lease.map(|it| (at, it)),
+            Done::Orphaned(_) => drop(self.retie()),
         }
     }
 
@@ -200,43 +240,16 @@ impl Work {
         }
     }
 
-    pub(super) fn end(&mut self, end: End) {
+    /// Drops all steps, and stops the delegate.
+    pub(super) fn abort(&mut self) {
         self.count_time();
-        for call in
-            self.session.calls().iter().filter(|it| it.started.is_some() && it.result.is_none())
-        {
-            self.audit(self.session.entry("result", &call.request.name, "unknown"));
-            if let Some(kind) = turn::delegate_of(&self.agent.kind.agent, &call.request.name) {
-                self.orphans
-                    .push((self.agent.delegate(kind), self.session.request_id(call).to_string()));
-            }
+        if self.lent.is_some() {
+            self.retie();
         }
         self.tasks.abort_all();
         self.planned.clear();
         self.running.clear();
-        (self.epoch, self.counted, self.span) = (self.epoch.wrapping_add(1), None, Span::none());
-        self.conclude(Change::Ended(end));
-    }
-
-    /// Applies a change that yields an outcome, and reports that outcome.
-    pub(super) fn conclude(&mut self, change: Change) {
-        self.change(change);
-        let (id, outcome) = self.session.outcomes.back().cloned().expect("a turn has just ended");
-        let end = outcome.end.name();
-        metrics::counter!("umbel_agent_turns_total", "kind" => self.session.kind.clone(), "end" => end).increment(1);
-        self.audit(Entry { tokens: outcome.spent.tokens, ..self.session.entry("turn", "", end) });
-        self.events.extend(self.feeds.remove(&id).map(|feed| (feed, Event::Ended(outcome))));
-    }
-
-    /// Cancels the current turn and the waiting ones. A caller would repeat a turn that was only interrupted.
-    pub(super) async fn cancel_all(&mut self) {
-        self.cancel(None);
-        for id in Vec::from_iter(self.session.inbox.iter().map(|it| it.id.clone())) {
-            self.cancel(Some(id));
-        }
-        if self.commit().await.is_ok() {
-            self.events.drain(..).for_each(|(feed, event)| feed.push(event));
-        }
+        (self.epoch, self.counted) = (self.epoch.wrapping_add(1), None);
     }
 
     /// Ends the streams of all callers without an outcome.
@@ -290,7 +303,8 @@ impl Work {
     }
 
     pub(super) fn next_expiry(&self) -> Option<Duration> {
-        let first = self.session.questions().map(|(_, it)| it.expires_ms).min()?;
+        let midnight = self.is_day_spent.then(|| (self.session.day + 1) * turn::DAY_MS);
+        let first = self.session.questions().map(|(_, it)| it.expires_ms).chain(midnight).min()?;
         // The wall clock can jump, so the agent looks at it once a minute.
         Some(Duration::from_millis(first.saturating_sub(self.now_ms()).clamp(1, 60_000)))
     }
@@ -300,6 +314,7 @@ impl Work {
             true if self.session.is_suspended || self.session.questions().next().is_some() => {
                 State::Suspended
             }
+            true if self.is_day_spent || self.is_orphan() => State::Suspended,
             true if !self.session.has_work() => State::Ready,
             _ => State::Running,
         }
@@ -318,6 +333,7 @@ impl Work {
             open_turns: session.inbox.len() + usize::from(session.turn.is_some()),
             waits_for: self.running.iter().map(step).collect(),
             approvals: session.questions().map(|(_, it)| it.clone()).collect(),
+            is_day_spent: self.is_day_spent,
             failure: None,
         }
     }

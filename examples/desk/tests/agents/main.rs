@@ -1,15 +1,23 @@
 //! The tests of all crates of agents, in one program. `r1` to `r19` answer known problems of agent runtimes.
 #![cfg(target_os = "linux")]
 
+mod cedar;
+mod chat;
 mod cluster;
 mod crashes;
+mod endings;
+mod limits;
 mod mcp;
 mod memory;
 mod models;
+mod notes;
 mod operation;
 mod policies;
+mod sdk;
+mod seats;
 mod support;
 mod teams;
+mod topics;
 mod trail;
 mod turns;
 

@@ -1,5 +1,7 @@
 //! Notes and sessions, on SQLite and on PostgreSQL.
 
+use std::fs::File;
+use std::path::Path;
 use std::time::Duration;
 
 use umbel_agents::*;
@@ -32,7 +34,11 @@ async fn sessions_conform(store: &impl SessionStore) {
     let (mut log, records) = store.open("desk/é").await.unwrap();
     assert!(records.is_empty() && store.busy().await.unwrap().is_empty());
     log.append(vec!["a".into(), "b".into()]).await.unwrap();
-    log.rest().await.unwrap();
+    log.rest(Some(7)).await.unwrap();
+    assert_eq!(
+        [store.dated(6).await, store.dated(7).await],
+        [Ok(vec![]), Ok(vec![("desk/é".into(), 7)])]
+    );
     assert!(store.busy().await.unwrap().is_empty());
     log.append(vec!["c".into()]).await.unwrap();
     assert_eq!(store.busy().await.unwrap(), ["desk/é"]);
@@ -43,6 +49,7 @@ async fn sessions_conform(store: &impl SessionStore) {
     assert_eq!(store.open("desk/é").await.unwrap().1, ["d", "e"]);
     for _ in 0..2 {
         store.remove("desk/é").await.unwrap();
+        assert_eq!(store.dated(7).await, Ok(vec![]));
         assert!(
             store.open("desk/é").await.unwrap().1.is_empty()
                 && store.busy().await.unwrap().is_empty()
@@ -98,6 +105,15 @@ async fn database_conforms(database: &Database) {
     has(words.clone().embedder(Kitchen(3)).add(&notes).await.unwrap_err(), "70 dimensions");
     let degraded = words.clone().embedder(Kitchen(0)).recall(&spaces, "cups").await.unwrap();
     assert_eq!((degraded.notes.len(), degraded.warnings.len()), (1, 1));
+    let tags = |all: &str| all.split(' ').map(String::from).collect();
+    let note = |all| Note { tags: tags(all), ..Note::new("tagged", all, "a kettle") };
+    both.add(&["a b c", "a", "A c", "%"].map(note)).await.unwrap();
+    for (wanted, found) in [("c a", "a b c"), ("%", "%")] {
+        for (memory, question) in [(&words, "kettle"), (&both, "pot")] {
+            let recalled = memory.recall_tagged(&["tagged".into()], question, tags(wanted)).await;
+            assert_eq!(recalled.unwrap().notes, [note(found)]);
+        }
+    }
     words.remove_older(Duration::ZERO).await.unwrap();
     assert_eq!(best(&both, "kettle").await, "");
 }
@@ -206,10 +222,46 @@ async fn a_long_conversation_is_summarised_by_the_model_or_else_by_excerpts() {
     }
 }
 
+#[tokio::test]
+async fn after_any_sigkill_each_stored_note_is_found_and_has_its_vector() {
+    let open = async |folder: &Path| {
+        let database =
+            Database::open(&format!("sqlite:{}/notes.db", folder.display())).await.unwrap();
+        (Memory::open(&database).await.unwrap().embedder(Kitchen(8)), database)
+    };
+    // The length of this file is the number of confirmed notes.
+    let confirmed = |folder: &Path| contents(&folder.join("confirmed")).len();
+    let note = |at: usize| Note::new("s", &at.to_string(), format!("word{at}"));
+    if let Some(folder) = std::env::var_os("TEST_CHILD").as_deref().map(Path::new) {
+        let (memory, _) = open(folder).await;
+        let file =
+            File::options().create(true).append(true).open(folder.join("confirmed")).unwrap();
+        for at in (confirmed(folder)..).take(10_000) {
+            memory.remember(note(at)).await.unwrap();
+            file.set_len(at as u64 + 1).unwrap();
+        }
+        return;
+    }
+    let (folder, kills) = (tempfile::tempdir().unwrap(), size("TEST_KILLS", 5));
+    let folder = folder.path();
+    for kill in 0..kills {
+        let (before, mut victim) = (confirmed(folder), child(folder).spawn().unwrap());
+        until(async || confirmed(folder) > before + kill % 4).await;
+        victim.kill().await.unwrap();
+    }
+    let (memory, database) = open(folder).await;
+    assert_eq!(memory.reembed().await, Ok(0));
+    let words = Memory::open(&database).await.unwrap();
+    for note in (0..confirmed(folder)).map(note) {
+        assert_eq!(words.recall(&["s".into()], &note.text).await.unwrap().notes, [note]);
+    }
+    assert!(!memory.recall(&["s".into()], "other").await.unwrap().notes.is_empty());
+    println!("{kills} kills, {} notes", confirmed(folder));
+}
+
 #[test]
 fn r18_the_vector_search_has_no_foreign_code_and_one_unsafe_block() {
-    let folder =
-        std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../actors/agents/memory");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../actors/agents/memory");
     let [all, search] =
         ["src", "src/vectors.rs"].map(|it| String::from_utf8(contents(&folder.join(it))).unwrap());
     assert_eq!([&all, &search].map(|it| it.matches("unsafe ").count()), [1, 1]);
