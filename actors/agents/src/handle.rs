@@ -263,6 +263,13 @@ impl AgentRef {
         self.name.contains('~')
     }
 
+    /// Returns whether the session is removed when its work is done.
+    pub(crate) fn is_single_turn(&self) -> bool {
+        let kind = &self.kind.agent;
+        kind.is_single_turn
+            || (!self.is_delegate() && self.key().starts_with(&guest_prefix(&kind.name)))
+    }
+
     /// Returns this agent's own delegate of a kind. Its key is this key, `~` and this kind.
     pub(crate) fn delegate(&self, kind: &str) -> Self {
         let name = format!("{kind}/{}~{}", self.key(), self.kind.agent.name);
@@ -313,4 +320,10 @@ impl fmt::Debug for Turn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Turn").field(&self.guard.0.name).finish()
     }
+}
+
+/// Returns the start of the keys of agents that serve one chat. Agents of other kinds get the same key with a message,
+/// and keep their sessions.
+pub(crate) fn guest_prefix(kind: &str) -> String {
+    format!("guest:{kind}:")
 }

@@ -141,7 +141,7 @@ impl Shell {
         }
         self.enter(state);
         self.load().await?.release(context.address());
-        if is_idle && has_ended && self.agent.kind.agent.is_single_turn {
+        if is_idle && has_ended && self.agent.is_single_turn() {
             [State::Running, State::Completed, State::Terminating]
                 .into_iter()
                 .for_each(|it| self.enter(it));

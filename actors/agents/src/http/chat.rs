@@ -10,7 +10,8 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use umbel_trail::digest;
 
-use crate::{AgentError, AgentRef, Agents, End, Event, Outcome, PRIVATE, Prompt, Turn, UNTRUSTED};
+use crate::handle::guest_prefix;
+use crate::{AgentError, Agents, End, Event, Outcome, PRIVATE, Prompt, Turn, UNTRUSTED};
 
 /// A request. Its instructions, tools and parameters are ignored, because the kind has its own.
 #[derive(Deserialize)]
@@ -34,17 +35,20 @@ pub(super) async fn complete(
     let Json(chat) = chat.map_err(|why| Failure(why.status(), why.body_text()))?;
     let ((kind, key), random) = (chat.agent(), format!("chatcmpl-{}", digest::random::<12>()));
     let id = headers.get("idempotency-key").map(|it| it.as_bytes().escape_ascii().to_string());
-    if id.is_some() && key.is_none() {
-        return Err(Failure::invalid("an Idempotency-Key needs a session; set `user`"));
+    let guest = guest_prefix(kind) + &random;
+    let agent = agents.get(kind, key.unwrap_or(&guest))?;
+    if id.is_some() && agent.is_single_turn() {
+        return Err(Failure::invalid(
+            "an Idempotency-Key needs a session; set `user`, and use a kind without `single_turn`",
+        ));
     }
-    let (agent, prompt) = (agents.get(kind, key.unwrap_or(&random))?, chat.prompt()?);
-    let guest = key.is_none().then(|| Guest(agent.clone()));
+    let prompt = chat.prompt(!agent.is_single_turn())?;
     let turn = agent.begin(prompt.id(id.unwrap_or_default())).await?;
     let created = agents.0.system.clock().now().as_secs();
     let mut body = json!({ "id": random, "created": created, "model": chat.model });
     if chat.stream == Some(true) {
         body["object"] = "chat.completion.chunk".into();
-        return Ok(Chunks { turn, body, step: String::new(), _guest: guest }.into_response());
+        return Ok(Chunks { turn, body, step: String::new() }.into_response());
     }
     let outcome = turn.outcome().await?;
     let message = json!({ "role": "assistant", "content": outcome.text });
@@ -63,15 +67,17 @@ impl Chat {
         }
     }
 
-    /// Returns the user's messages since the last answer. An agent without a session also gets the earlier ones.
-    fn prompt(&self) -> Result<Prompt, Failure> {
+    /// Returns the user's last message, or the whole conversation for an agent without a session.
+    fn prompt(&self, has_session: bool) -> Result<Prompt, Failure> {
         let answered = self.messages.iter().rposition(|it| it["role"] == "assistant");
         let (earlier, new) = self.messages.split_at(answered.map_or(0, |at| at + 1));
         let new = new.iter().filter(|it| it["role"] == "user").map(text);
-        let new = new.collect::<Result<Vec<_>, _>>()?.join("\n\n");
+        let mut new = new.collect::<Result<Vec<_>, _>>()?;
+        // A message without an answer is in the session, too, and its tools may have run.
+        let new = if has_session { new.pop().unwrap_or_default() } else { new.join("\n\n") };
         if new.is_empty() {
             return Err(Failure::invalid("`messages` must end with a text of the user"));
-        } else if earlier.is_empty() || self.agent().1.is_some() {
+        } else if earlier.is_empty() || has_session {
             return Ok(new.into());
         }
         let mut all = String::from("The conversation so far:\n");
@@ -103,29 +109,12 @@ fn finish(outcome: &Outcome) -> Result<&'static str, Failure> {
     }
 }
 
-/// An agent that is forgotten after its one request.
-struct Guest(AgentRef);
-
-impl Drop for Guest {
-    fn drop(&mut self) {
-        let (agent, Ok(runtime)) = (self.0.clone(), tokio::runtime::Handle::try_current()) else {
-            return;
-        };
-        runtime.spawn(async move {
-            if let Err(why) = agent.forget().await {
-                tracing::warn!(target: "umbel::agent", agent = agent.name(), %why, "a chat was not forgotten");
-            }
-        });
-    }
-}
-
 /// A streamed answer. The protocol cannot take text back, so each step and each retry begins a paragraph.
 struct Chunks {
     turn: Turn,
     body: Value,
     /// The text of the current step that was sent.
     step: String,
-    _guest: Option<Guest>,
 }
 
 impl Chunks {

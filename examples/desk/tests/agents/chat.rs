@@ -8,7 +8,11 @@ use umbel_models::OpenAi;
 use crate::support::*;
 
 async fn serve(place: &Place, model: Script) -> (Agents, String) {
-    let (agents, _) = start(place.builder(model), desk().sending("pay")).await;
+    serve_kind(place, model, desk().sending("pay")).await
+}
+
+async fn serve_kind(place: &Place, model: Script, kind: Agent) -> (Agents, String) {
+    let (agents, _) = start(place.builder(model), kind).await;
     let routes = agents.routes(umbel_http::Bearer::new("sesame".into()).unwrap());
     (agents, crate::operation::serve(routes).await + "/v1")
 }
@@ -98,5 +102,40 @@ async fn a_repeated_chat_with_an_idempotency_key_pays_once() {
         let body = json!({ "model": "desk", "user": user, "stream": stream, "messages": messages });
         has(send(client.post(format!("{url}/chat/completions")).json(&body)).await, answer);
     }
+    assert_eq!(place.paid(), [5]);
+
+    let place = Place::new().await;
+    let (_agents, url) = serve_kind(&place, obedient(), desk().single_turn()).await;
+    let body = json!({ "model": "desk/ada", "messages": messages });
+    has(send(client.post(format!("{url}/chat/completions")).json(&body)).await, "needs a session");
+}
+
+#[tokio::test]
+async fn a_chat_with_a_key_does_not_repeat_a_message_that_got_no_answer() {
+    let place = Place::new().await;
+    let (_agents, url) = serve(&place, Script::new().echoes()).await;
+    let messages = ["pay", "hello?"].map(|it| json!({ "role": "user", "content": it }));
+    let client = client(&url, "desk/ada").parameter("messages", json!(messages));
+    assert_eq!(chat(client, &[]).await.unwrap().concat(), "hello?");
+}
+
+#[tokio::test]
+async fn a_guest_that_hangs_up_in_a_payment_is_forgotten_after_its_outcome_is_known() {
+    let mut place = Place::new().await;
+    let stuck = place.shop.receipts.clone().lock_owned().await;
+    let kind = desk().on_unknown(OnUnknown::AskPerson);
+    let (_agents, url) = serve_kind(&place, obedient(), kind.clone()).await;
+    tokio::select! {
+        answer = chat(client(&url, "desk"), &[r#"pay {"cents": 5}"#]) => panic!("{answer:?}"),
+        () = until(async || place.paid() == [5]) => {}
+    }
+    place.restart().await;
+    drop(stuck);
+    place.services = place.shop.serve(MINUTE).await;
+    let (agents, _) = serve_kind(&place, obedient(), kind).await;
+    until(async || !agents.approvals().is_empty()).await;
+    agents.decide(&agents.approvals()[0].id, Verdict::Grant("eve".into())).await.unwrap();
+    until(async || agents.health().active == 0).await;
+    assert!(contents(&place.path("sessions")).is_empty());
     assert_eq!(place.paid(), [5]);
 }
