@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use thiserror::Error;
 use tokio::sync::SetOnce;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::{Message, Overflow, SUBSCRIPTION_CAPACITY};
 use umbel_agents::trail::Trail;
 use umbel_agents::{
@@ -28,6 +28,9 @@ const SWEEP_EVERY: Duration = Duration::from_secs(5);
 
 /// Time for which a repeatable request waits for an agent's next node.
 const RETRY_WITHIN: Duration = Duration::from_secs(60);
+
+/// Time for the status of one agent in a list. It covers a move after a crash.
+const STATUS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The agents of a cluster. All nodes must define the same kinds, and share one store of sessions.
 #[derive(Clone)]
@@ -102,14 +105,20 @@ impl ClusterAgents {
         Ok(ClusterAgent { name: local.name().into(), local, seats: self.seats.clone() })
     }
 
-    /// Returns the open approvals of all nodes. Waits for agents that are moving.
+    /// Returns the open approvals of all nodes. An agent that gives no status within 10 s is logged and left out.
     pub async fn approvals(&self) -> Result<Vec<ApprovalRequest>, AgentError> {
         let agents = self.local.unfinished().await;
         let agents = agents.map_err(|why| AgentError::Interrupted(why.to_string()))?;
         let open = stream::iter(agents).map(|it| async move {
-            Ok(self.seats.repeated::<Status>(it.name(), &Order::Status).await?.approvals)
+            match timeout(STATUS_WITHIN, self.seats.repeated::<Status>(it.name(), &Order::Status)).await {
+                Ok(Ok(status)) => status.approvals,
+                why => {
+                    tracing::warn!(target: "umbel::agent", agent = it.name(), ?why, "approvals are unknown");
+                    Vec::new()
+                }
+            }
         });
-        open.buffered(64).try_concat().await
+        Ok(open.buffered(64).concat().await)
     }
 
     /// Decides an approval of any node.
