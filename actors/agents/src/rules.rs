@@ -135,6 +135,19 @@ impl Rules {
         self.require_if(Condition::approval(None), test)
     }
 
+    /// Returns the name under which a rule counts its calls. It is stored, so it must outlast edits of other rules.
+    fn group(&self, at: usize) -> String {
+        let Rule { resource, label, test, .. } = &self.rules[at];
+        let is_alike = |it: &&Rule| it.test.is_some() && it.resource == *resource;
+        match (label, test) {
+            (Some(label), _) => format!("{resource} with the label {label}"),
+            (None, Some(_)) => {
+                format!("{resource} by test {}", self.rules[..=at].iter().filter(is_alike).count())
+            }
+            (None, None) => resource.clone(),
+        }
+    }
+
     fn add(mut self, rule: Rule) -> Self {
         self.rules.push(Rule { agent: self.scope.clone(), ..rule });
         self
@@ -186,7 +199,8 @@ impl Policy for Rules {
                     return Ok(Decision::Deny { reason: format!("rule {number} denies it") });
                 }
                 is_allowed |= rule.effect == Effect::Allow;
-                conditions.extend(rule.conditions.iter().map(|it| it.grouped(&rule.resource)));
+                conditions
+                    .extend(rule.conditions.iter().map(|it| it.grouped(&self.group(number - 1))));
             }
         }
         let PolicyRequest { kind, action, resource, .. } = request;

@@ -93,6 +93,10 @@ impl Cedar {
         }
         for policy in set.policies() {
             let name = format!("{file}#{}", policy.id());
+            // The number of a policy changes when another one is inserted above it.
+            if policy.annotation("at_most").is_some() && policy.annotation("id").is_none() {
+                return Err("@at_most needs an @id, under which its count is stored".into());
+            }
             let id = PolicyId::new(&name);
             let conditions = policy.annotations().filter(|it| !["id", "doc"].contains(&it.0));
             let conditions = conditions.map(|(name, value)| {

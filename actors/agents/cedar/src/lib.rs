@@ -13,6 +13,7 @@
 //!
 //! The conditions of all matching permits apply: `@approval`, `@approval("role")`, `@sandboxed("2")`,
 //! `@at_most("10/60s")`, `@redact("iban, phone")` and `@record_in_full`. `@id` and `@doc` are free text.
+//! `@at_most` needs an `@id`, under which its count is stored.
 //!
 //! Unlike in plain Cedar, a policy that cannot be evaluated denies the action. A schema finds such mistakes
 //! when the policies are loaded. `shop.cedarschema` declares the arguments that `shop.cedar` reads, and Umbel adds

@@ -139,14 +139,18 @@ impl Work {
                     feed.push(Event::Text(text.into()));
                 }
             };
+            let mut is_sent = false;
             let call = async {
                 let slot = kind.pool.slot(kind.agent.priority, tokens).await?;
+                is_sent = true;
                 let answer = slot.call(&request, &stream).await;
                 *kind.pool.failure.lock() =
                     answer.as_ref().err().and_then(symptom).map(|it| (Instant::now(), it));
                 answer
             };
-            let answer = guarded(within, call).await.map_err(ModelError::Unreadable).flatten();
+            let answer = guarded(within, call).await;
+            let error = if is_sent { ModelError::Unreadable } else { ModelError::NotSent };
+            let answer = answer.map_err(error).flatten();
             let estimate =
                 |bytes| Usage { input: about.tokens(request.bytes()), output: about.tokens(bytes) };
             let usage = match &answer {

@@ -70,6 +70,18 @@ async fn at_most_counts_all_tools_of_its_rule_together() {
 }
 
 #[tokio::test]
+async fn at_most_counts_only_the_calls_to_which_its_rule_applies() {
+    let (place, most) = (Place::new().await, |calls| Condition::AtMost { calls, per: 60 * MINUTE });
+    let rules = lenient().require(Action::Call, "pay", most(9));
+    let rules = rules.require_if(most(1), |it: &Pay| it.cents > 1);
+    let (_, ada) = start(place.builder(obedient()).policy(rules), desk()).await;
+    for cents in [1, 2, 3, 1] {
+        say(&ada, format!(r#"pay {{"cents": {cents}}}"#)).await;
+    }
+    assert_eq!(place.paid(), [1, 2, 1]);
+}
+
+#[tokio::test]
 async fn nodes_that_share_their_sessions_share_at_most() {
     let places = [Place::new().await, Place::new().await];
     let store = DatabaseSessions::open(&places[0].database().await).await.unwrap();
@@ -190,6 +202,17 @@ async fn calls_beyond_the_calls_or_tokens_of_a_minute_wait_for_the_next() {
             say(&ada, "go").await;
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_call_that_never_got_its_lease_costs_nothing() {
+    let about = About { calls_per_minute: Some(1), ..About::default() };
+    let (place, model) = (Place::new().await, Script::new().says("so").limits(about));
+    let kind = desk().budget(Budget { time: MINUTE / 2, ..Budget::default() });
+    let (_, ada) = start(place.builder(model), kind).await;
+    say(&ada, "go").await;
+    let outcome = ada.ask("go").await.unwrap();
+    assert_eq!((outcome.end, outcome.spent.tokens), (End::OutOfBudget(Limit::Time), 0));
 }
 
 #[tokio::test(start_paused = true)]

@@ -137,7 +137,9 @@ async fn cedar_names_topics_and_counts_all_resources_of_a_policy_together() {
         forbid (principal, action, resource == Topic::"news");"#;
     let place = Place::new().await;
     let (agents, ada) = office(&place, Agent::new("clerk")).await;
-    agents.reload_policy(umbel_cedar::Cedar::from_text(text)).unwrap();
+    let load = |text: &str| agents.reload_policy(umbel_cedar::Cedar::from_text(text));
+    has(load(text).unwrap_err(), "needs an @id");
+    load(&format!(r#"@id("all") {text}"#)).unwrap();
     has(say(&ada, NEWS).await, "forbids it");
     assert_eq!(say(&ada, r#"pay {"cents": 1}"#).await, "paid 1");
     has(say(&ada, r#"echo {"text": "a", "times": 1}"#).await, "at most 1");
