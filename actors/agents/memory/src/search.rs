@@ -28,11 +28,16 @@ pub(crate) type Cache =
 
 impl Memory {
     pub(crate) async fn search(&self, spaces: &[String], question: &str) -> Fallible<Recalled> {
-        let (mut rankings, mut warnings) = (Vec::new(), Vec::new());
-        for space in spaces {
-            rankings.push(self.by_words(space, question).await?);
-        }
-        match self.by_meaning(spaces, question).await {
+        let by_words = async {
+            let mut rankings = Vec::new();
+            for space in spaces {
+                rankings.push(self.by_words(space, question).await?);
+            }
+            Fallible::Ok(rankings)
+        };
+        let (by_words, by_meaning) = tokio::join!(by_words, self.by_meaning(spaces, question));
+        let (mut rankings, mut warnings) = (by_words?, Vec::new());
+        match by_meaning {
             Ok(more) => rankings.extend(more),
             Err(why) => warnings.push(format!("only words were searched: {why}")),
         }
