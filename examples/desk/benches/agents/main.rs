@@ -13,6 +13,7 @@ mod tampering;
 
 use std::error::Error;
 use std::hint::black_box;
+use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -180,6 +181,9 @@ impl Stage {
         println!(
             "a model step and its tool call: {whole:.1?} CPU, {wall:.1?}; a bare call: {bare:.1?} CPU"
         );
+        let (mut file, before) = (tempfile::tempfile()?, cpu());
+        (0..1500).try_for_each(|_| file.write_all(&[0; 300]).and(file.sync_data()))?;
+        println!("three bare writes with their syncs: {:.1?} CPU", (cpu() - before) / 500);
         Ok(())
     }
 
