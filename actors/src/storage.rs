@@ -192,6 +192,23 @@ pub trait StorageFile: fmt::Debug + Send + Sync + 'static {
     /// the future of the first failed sync was dropped. Operating systems discard data that they
     /// could not write, so a later successful sync would prove nothing.
     fn sync(&self) -> BoxFuture<'static, Result<(), StorageError>>;
+
+    /// Does a [`write`](Self::write) and, if that succeeds, a [`sync`](Self::sync). [`DirStorage`] wakes a
+    /// thread once for both, which takes more processor time than the write itself.
+    ///
+    /// # Errors
+    /// Returns the error of either operation.
+    fn write_and_sync(
+        &self,
+        offset_bytes: u64,
+        bytes: Vec<u8>,
+    ) -> BoxFuture<'static, Result<(), StorageError>> {
+        let (write, sync) = (self.write(offset_bytes, bytes), self.sync());
+        Box::pin(async {
+            write.await?;
+            sync.await
+        })
+    }
 }
 
 /// The treatment of existing and missing files by [`Storage::open`].

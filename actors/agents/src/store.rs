@@ -183,11 +183,7 @@ impl FileLog {
 
 impl SessionLog for FileLog {
     fn append(&mut self, records: Vec<String>) -> BoxFuture<'_, Result<(), StoreError>> {
-        Box::pin(async move {
-            let journal = self.wake().await?;
-            journal.append_all(&records).await?;
-            Ok(journal.sync().await?)
-        })
+        Box::pin(async move { Ok(self.wake().await?.append_and_sync(&records).await?) })
     }
 
     fn replace(&mut self, record: String) -> BoxFuture<'_, Result<(), StoreError>> {

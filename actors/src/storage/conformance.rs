@@ -105,6 +105,8 @@ async fn written_data_reads_back(storage: Arc<dyn Storage>) {
     assert_eq!(read(&*storage, "a").await, b"hello there", "another handle sees the same");
     file.write(3, Vec::new()).await.expect("nothing is written");
     assert_eq!(file.length().await.expect("measured"), 11);
+    file.write_and_sync(6, b"again!".to_vec()).await.expect("written and synced");
+    assert_eq!(read(&*storage, "a").await, b"hello again!");
 }
 
 async fn a_gap_reads_as_zeros(storage: Arc<dyn Storage>) {

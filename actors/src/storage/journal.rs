@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::{OpenMode, Storage, StorageFile, StoragePath};
+use super::{OpenMode, Storage, StorageError, StorageFile, StoragePath};
 
 mod error;
 mod layout;
@@ -199,6 +199,33 @@ impl Journal {
         &mut self,
         records: &[impl AsRef<[u8]> + Sync],
     ) -> Result<(), JournalError> {
+        let (bytes, end, chain) = self.frame(records)?;
+        // Written at an offset and not at the end of the file, where parts of a failed record may
+        // be.
+        self.file.write(self.end, bytes).await?;
+        (self.end, self.chain) = (end, chain);
+        Ok(())
+    }
+
+    /// Does the same as [`append_all`](Self::append_all) and then [`sync`](Self::sync), in less time.
+    ///
+    /// # Errors
+    /// Returns the error of either method, with the same consequences.
+    pub async fn append_and_sync(
+        &mut self,
+        records: &[impl AsRef<[u8]> + Sync],
+    ) -> Result<(), JournalError> {
+        let (bytes, end, chain) = self.frame(records)?;
+        let written = self.file.write_and_sync(self.end, bytes).await;
+        self.broken = matches!(written, Err(StorageError::SyncFailed { .. }));
+        written?;
+        (self.end, self.chain, self.synced) = (end, chain, end);
+        self.note_synced().await;
+        Ok(())
+    }
+
+    /// Returns the bytes of records, and the end and the checksum of the journal with them.
+    fn frame(&self, records: &[impl AsRef<[u8]>]) -> Result<(Vec<u8>, u64, u32), JournalError> {
         self.check_whole()?;
         // The length is stored plus one, and has to fit into four bytes.
         let max_bytes = self.options.record_bytes_max.min(u32::MAX - 1);
@@ -215,12 +242,7 @@ impl Journal {
             let max_bytes = self.options.journal_bytes_max;
             return Err(JournalError::Full { path: self.path.clone(), max_bytes });
         }
-        // Written at an offset and not at the end of the file, where parts of a failed record may
-        // be.
-        self.file.write(self.end, bytes).await?;
-        self.end = end;
-        self.chain = chain;
-        Ok(())
+        Ok((bytes, end, chain))
     }
 
     /// Makes all appended records durable. Does nothing if there are none since the last sync.

@@ -87,8 +87,7 @@ impl Writer {
         let checkpoint = Checkpoint::sign(&self.key, &chain);
         let text = lines.concat() + &checkpoint.line();
         let end = self.end + text.len() as u64;
-        file.write(self.end, text.into()).await?;
-        file.sync().await?;
+        file.write_and_sync(self.end, text.into()).await?;
         (self.file, self.end, self.chain, self.checkpoint) = (Some(file), end, chain, checkpoint);
         Ok(())
     }

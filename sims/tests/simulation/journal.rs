@@ -22,6 +22,10 @@ async fn open(disk: &Disk) -> Result<(Journal, Vec<Vec<u8>>), JournalError> {
     Ok((journal, records))
 }
 
+fn is_failed_sync(result: &Result<(), JournalError>) -> bool {
+    matches!(result, Err(JournalError::Storage(StorageError::SyncFailed { .. })))
+}
+
 /// The faults of a run in addition to power losses.
 #[derive(Clone, Copy, Debug)]
 struct Plagues {
@@ -97,26 +101,30 @@ impl History {
             // The first records of a failed write may be complete, and come back.
             let count = if plagues.failures { 1 } else { self.chance.random_range(1..4) };
             let records: Vec<_> = (0..count).map(|_| self.next_record()).collect();
-            match journal.append_all(&records).await {
-                Ok(()) => self.perhaps.extend(records),
-                Err(JournalError::Storage(_)) if plagues.failures => self.failed += 1,
-                Err(why) => panic!("nothing was appended: {why}"),
+            let (is_synced, is_one_call) =
+                (self.chance.random_bool(0.3), self.chance.random_bool(0.5));
+            let mut result = match is_synced && is_one_call {
+                true => journal.append_and_sync(&records).await,
+                false => journal.append_all(&records).await,
+            };
+            if result.is_ok() || is_failed_sync(&result) {
+                self.perhaps.extend(records);
             }
-            if self.chance.random_bool(0.3) {
-                match journal.sync().await {
-                    Ok(()) => self.durable.append(&mut self.perhaps),
-                    Err(JournalError::Storage(StorageError::SyncFailed { .. }))
-                        if plagues.failures =>
-                    {
-                        self.failed += 1;
-                        let broken = journal.append(b"no more").await;
-                        assert!(matches!(broken, Err(JournalError::Broken { .. })), "{broken:?}");
-                        let broken = journal.sync().await;
-                        assert!(matches!(broken, Err(JournalError::Broken { .. })), "{broken:?}");
-                        return;
-                    }
-                    Err(why) => panic!("it was not synced: {why}"),
-                }
+            if result.is_ok() && is_synced && !is_one_call {
+                result = journal.sync().await;
+            }
+            match &result {
+                Ok(()) if is_synced => self.durable.append(&mut self.perhaps),
+                Ok(()) => {}
+                Err(JournalError::Storage(_)) if plagues.failures => self.failed += 1,
+                Err(why) => panic!("it was not written: {why}"),
+            }
+            if is_failed_sync(&result) {
+                let broken = journal.append(b"no more").await;
+                assert!(matches!(broken, Err(JournalError::Broken { .. })), "{broken:?}");
+                let broken = journal.sync().await;
+                assert!(matches!(broken, Err(JournalError::Broken { .. })), "{broken:?}");
+                return;
             }
         }
     }

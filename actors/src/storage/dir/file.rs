@@ -96,16 +96,31 @@ impl StorageFile for DirFile {
     }
 
     fn sync(&self) -> BoxFuture<'static, Result<(), StorageError>> {
-        self.run("synced", move |open, path| {
-            if open.sync_failed {
-                let source = io::Error::other("an earlier sync failed");
-                return Err(StorageError::SyncFailed { path, source });
-            }
-            // Syncs the length, but not the timestamps, which are not used here.
-            open.file.sync_data().map_err(|source| {
-                open.sync_failed = true;
-                StorageError::SyncFailed { path, source }
-            })
+        self.run("synced", Open::sync)
+    }
+
+    fn write_and_sync(
+        &self,
+        offset_bytes: u64,
+        bytes: Vec<u8>,
+    ) -> BoxFuture<'static, Result<(), StorageError>> {
+        self.run("written", move |open, path| {
+            write(&open.file, path.clone(), offset_bytes, &bytes)?;
+            open.sync(path)
+        })
+    }
+}
+
+impl Open {
+    fn sync(&mut self, path: String) -> Result<(), StorageError> {
+        if self.sync_failed {
+            let source = io::Error::other("an earlier sync failed");
+            return Err(StorageError::SyncFailed { path, source });
+        }
+        // Syncs the length, but not the timestamps, which are not used here.
+        self.file.sync_data().map_err(|source| {
+            self.sync_failed = true;
+            StorageError::SyncFailed { path, source }
         })
     }
 }
