@@ -283,3 +283,25 @@ fn cast<M: Message>(actor: &ActorRef<M>, message: &mut Outgoing<M>) -> Result<()
         }
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use std::mem::offset_of;
+
+    use super::*;
+
+    /// Checks the order for any message type. Each `Gap` inside the fields keeps the distance.
+    fn check_order<M: Message>() {
+        let gate = offset_of!(Incarnation<M>, gate);
+        assert_eq!(offset_of!(Incarnation<M>, progress) + size_of::<Progress>(), gate);
+        assert_eq!(gate + size_of::<Gate>(), offset_of!(Incarnation<M>, backlog));
+        assert!(offset_of!(Incarnation<M>, backlog) < offset_of!(Incarnation<M>, actor));
+    }
+
+    #[test]
+    fn the_fields_that_one_side_writes_for_each_message_are_neighbours() {
+        #[derive(crate::Message)]
+        struct Ping;
+        check_order::<Ping>();
+    }
+}
