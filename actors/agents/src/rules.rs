@@ -119,6 +119,9 @@ impl Rules {
     }
 
     /// Adds a condition to the calls for which `test` holds.
+    ///
+    /// A closure has no name under which the count of [`Condition::AtMost`] could be stored. So equal limits on one
+    /// method share a count, and a changed limit begins a new one, unless [`Condition::grouped`] names it.
     pub fn require_if<M: Method>(
         self,
         condition: Condition,
@@ -133,19 +136,6 @@ impl Rules {
         test: impl Fn(&M) -> bool + Send + Sync + 'static,
     ) -> Self {
         self.require_if(Condition::approval(None), test)
-    }
-
-    /// Returns the name under which a rule counts its calls. It is stored, so it must outlast edits of other rules.
-    fn group(&self, at: usize) -> String {
-        let Rule { resource, label, test, .. } = &self.rules[at];
-        let is_alike = |it: &&Rule| it.test.is_some() && it.resource == *resource;
-        match (label, test) {
-            (Some(label), _) => format!("{resource} with the label {label}"),
-            (None, Some(_)) => {
-                format!("{resource} by test {}", self.rules[..=at].iter().filter(is_alike).count())
-            }
-            (None, None) => resource.clone(),
-        }
     }
 
     fn add(mut self, rule: Rule) -> Self {
@@ -170,6 +160,18 @@ impl Rule {
     fn typed<M: Method>(effect: Effect, test: impl Fn(&M) -> bool + Send + Sync + 'static) -> Self {
         let test: Test = Arc::new(move |arguments| Some(test(&M::deserialize(arguments).ok()?)));
         Self { test: Some(test), ..Self::new(effect, Action::Call, M::NAME) }
+    }
+
+    /// Gives a rate limit the name under which its count is stored. The name must outlast edits of other rules.
+    fn named(&self, condition: &Condition) -> Condition {
+        let (Condition::AtMost { calls, .. }, resource) = (condition, &self.resource) else {
+            return condition.clone();
+        };
+        condition.grouped(&match (&self.label, &self.test) {
+            (Some(label), _) => format!("{resource} with the label {label}"),
+            (None, Some(_)) => format!("{resource} by a test, at most {calls}"),
+            (None, None) => resource.clone(),
+        })
     }
 
     fn is_for(&self, kind: &str) -> bool {
@@ -199,8 +201,7 @@ impl Policy for Rules {
                     return Ok(Decision::Deny { reason: format!("rule {number} denies it") });
                 }
                 is_allowed |= rule.effect == Effect::Allow;
-                conditions
-                    .extend(rule.conditions.iter().map(|it| it.grouped(&self.group(number - 1))));
+                conditions.extend(rule.conditions.iter().map(|it| rule.named(it)));
             }
         }
         let PolicyRequest { kind, action, resource, .. } = request;

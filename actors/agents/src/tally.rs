@@ -3,7 +3,7 @@
 //! Each kind has a journal among the sessions. A shared store fences a writer that has not read the latest
 //! record, so all nodes count as one. Each record is [`FORMAT`] and a list of [`Use`]s.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,7 +31,10 @@ pub(crate) struct Tally {
 
 struct Book {
     log: Box<dyn SessionLog>,
-    uses: Vec<Use>,
+    /// The uses of each counter, as their ends and ids.
+    uses: BTreeMap<Counter, BTreeSet<(Duration, String)>>,
+    /// The number of counters that have each id.
+    ids: BTreeMap<String, usize>,
     records: usize,
 }
 
@@ -76,8 +79,8 @@ impl Tally {
             None => self.read().await?,
         };
         let now = self.system.clock().now();
-        book.uses.retain(|it| it.until > now);
-        if book.uses.iter().any(|it| it.id == id) {
+        book.expire(now);
+        if book.ids.contains_key(id) {
             return Ok((book, Ok(())));
         }
         let verdict = book.check(limits, now);
@@ -93,23 +96,44 @@ impl Tally {
     }
 
     async fn read(&self) -> Result<Book, StoreError> {
-        let ((log, records), mut uses) = (self.store.open(&self.name).await?, Vec::new());
+        let (log, records) = self.store.open(&self.name).await?;
+        let mut book =
+            Book { log, uses: BTreeMap::new(), ids: BTreeMap::new(), records: records.len() };
         for record in &records {
             let list = record.strip_prefix(FORMAT).and_then(|it| serde_json::from_str(it).ok());
             let unknown = || StoreError::Failed(format!("{} has an unknown format", self.name));
-            uses.append(&mut list.ok_or_else(unknown)?);
+            book.insert(list.ok_or_else(unknown)?);
         }
-        Ok(Book { log, uses, records: records.len() })
+        Ok(book)
     }
 }
 
 impl Book {
+    fn insert(&mut self, uses: Vec<Use>) {
+        for Use { counter, id, until } in uses {
+            if self.uses.entry(counter).or_default().insert((until, id.clone())) {
+                *self.ids.entry(id).or_default() += 1;
+            }
+        }
+    }
+
+    fn expire(&mut self, now: Duration) {
+        self.uses.retain(|_, uses| {
+            while uses.first().is_some_and(|it| it.0 <= now) {
+                let (_, id) = uses.pop_first().expect("there is a first use");
+                if let Some((id, counters @ 2..)) = self.ids.remove_entry(&id) {
+                    self.ids.insert(id, counters - 1);
+                }
+            }
+            !uses.is_empty()
+        });
+    }
+
     fn check(&self, limits: &Limits, now: Duration) -> Result<(), String> {
         for (counter @ (_, per), calls) in limits {
-            let waits =
-                self.uses.iter().filter(|it| it.counter == *counter).map(|it| it.until - now);
-            if waits.clone().count() >= usize::from(*calls) {
-                let wait = waits.min().unwrap_or(*per);
+            let uses = self.uses.get(counter);
+            if uses.map_or(0, BTreeSet::len) >= usize::from(*calls) {
+                let wait = uses.and_then(BTreeSet::first).map_or(*per, |it| it.0 - now);
                 return Err(format!("at most {calls} in {per:?} are allowed; wait for {wait:.0?}"));
             }
         }
@@ -118,13 +142,16 @@ impl Book {
 
     async fn add(&mut self, new: Vec<Use>) -> Result<(), StoreError> {
         let record = encode(&new);
-        self.uses.extend(new);
+        self.insert(new);
         self.records += 1;
-        if self.records < 64 + 2 * self.uses.len() {
+        if self.records < 64 + 2 * self.ids.len() {
             return self.log.append(vec![record]).await;
         }
         self.records = 1;
-        self.log.replace(encode(&self.uses)).await
+        let all = self.uses.iter().flat_map(|(counter, uses)| {
+            uses.iter().cloned().map(|(until, id)| Use { counter: counter.clone(), id, until })
+        });
+        self.log.replace(encode(&Vec::from_iter(all))).await
     }
 }
 

@@ -82,6 +82,33 @@ async fn at_most_counts_only_the_calls_to_which_its_rule_applies() {
 }
 
 #[tokio::test]
+async fn a_closure_keeps_its_count_when_another_rule_is_inserted_before_it() {
+    let mut place = Place::new().await;
+    for rules in [lenient(), lenient().deny_if(|it: &Pay| it.cents > 9)] {
+        let once = Condition::AtMost { calls: 1, per: 60 * MINUTE };
+        let rules = rules.require_if(once, |it: &Pay| it.cents > 0);
+        say(&start(place.builder(obedient()).policy(rules), desk()).await.1, PAY).await;
+        place.restart().await;
+    }
+    assert_eq!(place.paid(), [1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_action_under_two_limits_leaves_each_window_at_its_own_time() {
+    let (mut place, calendar) = (Place::new().await, Calendar::default());
+    calendar.restart(&mut place).await;
+    let rules = at_most(Action::Call, 1);
+    let rules = rules.require(Action::Call, "pay", Condition::AtMost { calls: 2, per: DAY });
+    let (_, ada) = start(place.builder(obedient()).policy(rules), desk().keep(0)).await;
+    for (hours, answer) in
+        [(0, "paid"), (0, "at most 1"), (1, "paid"), (2, "at most 2"), (24, "paid")]
+    {
+        *calendar.0.lock() = hours * 60 * MINUTE;
+        has(say(&ada, PAY).await, answer);
+    }
+}
+
+#[tokio::test]
 async fn nodes_that_share_their_sessions_share_at_most() {
     let places = [Place::new().await, Place::new().await];
     let store = DatabaseSessions::open(&places[0].database().await).await.unwrap();
