@@ -22,6 +22,10 @@ use crate::{AgentError, AgentRef, State, Status, StoreError};
 /// Time without work after which the journal is closed.
 const REST_AFTER: Duration = Duration::from_secs(1);
 
+/// Maximum number of cancellations that wait for a failed store. The first ones are kept, because later ones are
+/// of prompts that the store has refused.
+const ABANDONED_MAX: usize = 256;
+
 #[derive(Message)]
 pub(crate) enum Mail {
     Request(Box<Request>, Reply<Result<Response, AgentError>>),
@@ -39,6 +43,8 @@ pub(crate) struct Shell {
     state: State,
     failure: Option<String>,
     failures: u32,
+    /// The turns without a caller whose cancellation is not durable yet.
+    abandoned: Vec<String>,
     used: Instant,
     alarm: Option<Timer>,
 }
@@ -81,6 +87,7 @@ impl Shell {
             state: State::Created,
             failure: None,
             failures: 0,
+            abandoned: Vec::new(),
             used: Instant::now(),
             alarm: None,
         }
@@ -125,17 +132,20 @@ impl Shell {
             {
                 return Ok(());
             }
-            Mail::Abandoned(id) => self.load().await?.cancel(Some(id)),
+            Mail::Abandoned(id) if self.abandoned.len() < ABANDONED_MAX => self.abandoned.push(id),
             Mail::Done(epoch, done) => self.load().await?.done(epoch, *done),
-            Mail::Alarm | Mail::Evict => {}
+            Mail::Abandoned(_) | Mail::Alarm | Mail::Evict => {}
         }
+        let abandoned = self.abandoned.clone();
         let work = self.load().await?;
+        abandoned.into_iter().for_each(|id| work.cancel(Some(id)));
         if !work.agent.agents.is_closing() {
             work.advance().await;
         }
         let has_written = work.commit().await?;
         let (state, is_idle, has_ended) =
             (work.state(), work.is_idle(), !work.session.outcomes.is_empty());
+        self.abandoned.clear();
         if has_written {
             self.failures = 0;
         }

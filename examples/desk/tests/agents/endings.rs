@@ -108,6 +108,21 @@ async fn the_delegate_of_a_cancelled_turn_calls_no_tool_although_its_store_or_pr
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_turn_that_is_dropped_while_its_store_fails_is_cancelled_when_the_store_is_back() {
+    let place = Place::new().await;
+    let team = Team::start(&place).await;
+    let mut turn = team.agents.get("clerk", "ada").unwrap().begin("work").await.unwrap();
+    let question = approval(&mut turn).await;
+    *team.error.lock() = Some(StoreError::Failed("full".into()));
+    drop(turn);
+    until(async || team.agents.health().problems.contains_key("sessions")).await;
+    *team.error.lock() = None;
+    let _ = question.grant("eve").await;
+    sleep(MINUTE).await;
+    assert!(place.paid().is_empty() && team.agents.approvals().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_delegate_that_is_lost_is_charged_and_never_reported_as_not_executed() {
     let place = Place::new().await;
     let team = Team::start(&place).await;
