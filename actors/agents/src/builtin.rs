@@ -126,6 +126,12 @@ async fn send(permit: Permit) -> ToolResult {
     let (SendTo { key, text }, sender) = (permit.parse()?, &permit.caller.agent);
     let kind = &permit.tool().resource;
     let (prompt, receiver) = (passed_on(&permit, text)?, sender.agents.get(kind, &key)?);
+    if receiver.is_single_turn() {
+        // It forgets the id of the message with its session, and would work a repeated one again.
+        return Err(ToolError::NotExecuted(
+            "the agent serves one chat, and takes no messages".into(),
+        ));
+    }
     sender.pace(kind)?;
     sender.deliver(&receiver, prompt).await?;
     Ok("delivered".into())

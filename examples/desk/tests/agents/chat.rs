@@ -139,3 +139,11 @@ async fn a_guest_that_hangs_up_in_a_payment_is_forgotten_after_its_outcome_is_kn
     assert!(contents(&place.path("sessions")).is_empty());
     assert_eq!(place.paid(), [5]);
 }
+
+#[tokio::test]
+async fn a_message_to_a_guest_is_refused_because_a_repeated_one_would_be_worked_twice() {
+    let place = Place::new().await;
+    let (_, ada) = start(place.builder(obedient()), desk().sends_to("desk")).await;
+    let send = r#"send_to_desk {"key": "guest:desk:1", "text": "pay"}"#;
+    has(say(&ada, send).await, "not executed: the agent serves one chat");
+}
