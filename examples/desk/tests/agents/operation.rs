@@ -189,3 +189,11 @@ async fn the_rules_and_the_configuration_of_the_manual_are_valid() {
     assert!(Rules::from_toml(&format!("[[rule]]{}", block("[[rule]]"))).is_ok());
     assert!(config(&Place::new().await, block("[agents]")).unwrap().trail_keep.is_some());
 }
+
+#[tokio::test]
+async fn an_approval_id_that_no_agent_can_have_starts_no_agent() {
+    let place = Place::new().await;
+    let (agents, _) = start(place.builder(obedient()), desk()).await;
+    let decided = agents.decide("desk/\0/1", Verdict::Grant("eve".into())).await;
+    assert_eq!((decided, agents.health().active), (Err(AgentError::NoSuchApproval), 0));
+}
