@@ -2,6 +2,8 @@
 //!
 //! One program: building one for each file takes several times as long.
 
+#[cfg(feature = "command")]
+mod approvals;
 mod attention;
 mod disk;
 #[cfg(feature = "command")]

@@ -143,11 +143,10 @@ impl Work {
             labels: is_own.then(|| "own-request".into()).into_iter().collect(),
             ..session.entry(action, &question.tool, if is_granted { "granted" } else { "refused" })
         };
-        self.agent
-            .agents
-            .trail()
-            .append(entry)
-            .map_err(|why| AgentError::Denied(why.to_string()))?;
+        // A queued record would be written later, although its decision has failed.
+        let trail = self.agent.agents.trail();
+        let recorded = trail.status().write_error.map_or_else(|| trail.append(entry), Err);
+        recorded.map_err(|why| AgentError::Denied(why.to_string()))?;
         match (question.is_about_outcome, is_granted) {
             (false, true) => self.change(Change::Granted(at)),
             (false, false) => self.refuse(at, "a person has refused the call".into()),
