@@ -1,6 +1,7 @@
 //! The tests of all crates of agents, in one program. `r1` to `r19` answer known problems of agent runtimes.
 #![cfg(target_os = "linux")]
 
+mod budgets;
 mod cedar;
 mod chat;
 mod cluster;

@@ -37,23 +37,27 @@ pub(crate) async fn connect(
 }
 
 #[tokio::test]
-async fn r9_when_a_server_is_killed_its_call_fails_and_another_server_starts() {
+async fn r9_when_a_server_is_killed_its_call_fails_within_a_second_and_another_server_starts() {
     let mut place = Place::new().await;
     let (_, ada) = connect(
         &place,
         [server(&place, "s", &tool("Reads.")).env("NAMED", "pot").deadline(9 * MINUTE)],
     )
     .await;
-    let (turn, file) = (ada.begin(r#"s.read {"hang": 1}"#).await.unwrap(), place.path("s.pid"));
-    until(async || place.path("s.hangs").exists()).await;
-    let (pid, since) = (
-        || std::fs::read_to_string(&file).unwrap().trim().parse().unwrap(),
-        tokio::time::Instant::now(),
-    );
-    kill_process(Pid::from_raw(pid()).unwrap(), Signal::KILL).unwrap();
-    has(turn.outcome().await.unwrap().text, "outcome unknown");
-    println!("the call failed after {:?}", since.elapsed());
-    until(async || say(&ada, "s.read {}").await == "teapot").await;
+    let (file, hangs, mut times) = (place.path("s.pid"), place.path("s.hangs"), Vec::new());
+    let pid = || std::fs::read_to_string(&file).unwrap().trim().parse().unwrap();
+    for _ in 0..3 {
+        let turn = ada.begin(r#"s.read {"hang": 1}"#).await.unwrap();
+        until(async || std::fs::remove_file(&hangs).is_ok()).await;
+        let since = tokio::time::Instant::now();
+        kill_process(Pid::from_raw(pid()).unwrap(), Signal::KILL).unwrap();
+        has(turn.outcome().await.unwrap().text, "outcome unknown");
+        times.push(since.elapsed());
+        until(async || say(&ada, "s.read {}").await == "teapot").await;
+    }
+    let failed = median(times);
+    println!("the call failed after {failed:?}");
+    assert!(failed < MINUTE / 60);
     place.restart().await;
     until(async || contents(format!("/proc/{}/cmdline", pid()).as_ref()).is_empty()).await;
 }

@@ -116,6 +116,29 @@ async fn database_conforms(database: &Database) {
     }
     words.remove_older(Duration::ZERO).await.unwrap();
     assert_eq!(best(&both, "kettle").await, "");
+    filled_tables_without_dates_and_tags_are_migrated(database).await;
+}
+
+async fn filled_tables_without_dates_and_tags_are_migrated(database: &Database) {
+    let open = async || {
+        let sessions = DatabaseSessions::open(database).await.unwrap();
+        (sessions, Memory::open(database).await.unwrap().embedder(Kitchen(70)))
+    };
+    let ((sessions, memory), note) = (open().await, Note::new("old", "1", "a kettle"));
+    sessions.open("desk/old").await.unwrap().0.append(vec!["a".into()]).await.unwrap();
+    memory.remember(note.clone()).await.unwrap();
+    let undo = "DROP INDEX agent_session_dated;
+        ALTER TABLE agent_session DROP COLUMN dated_ms;
+        ALTER TABLE agent_note DROP COLUMN tags;
+        ALTER TABLE agent_note DROP COLUMN marks;
+        DELETE FROM umbel_migrations WHERE name IN ('dates', 'tags')";
+    database.pool().execute(undo).await.unwrap();
+    let ((sessions, memory), spaces) = (open().await, ["old".to_owned()]);
+    assert_eq!(sessions.open("desk/old").await.unwrap().1, ["a"]);
+    assert_eq!(sessions.dated(1 << 60).await, Ok(vec![]));
+    assert_eq!(memory.recall(&spaces, "pot").await.unwrap().notes, [note]);
+    let tagged = memory.recall_tagged(&spaces, "kettle", ["a".into()].into());
+    assert_eq!(tagged.await.unwrap().notes, []);
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! The client against servers that differ and fail.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::Instant;
@@ -132,7 +134,7 @@ async fn a_broken_stream_is_repeated_and_charged_and_requests_stay_valid() {
 }
 
 #[tokio::test]
-async fn r8_a_dropped_turn_closes_its_connection_to_the_model() {
+async fn r8_a_dropped_turn_closes_its_connection_to_the_model_within_100_ms() {
     let (place, server) = (Place::new().await, ModelServer::start(obedient()).await.unwrap());
     let client = server
         .client()
@@ -146,8 +148,14 @@ async fn r8_a_dropped_turn_closes_its_connection_to_the_model() {
     }))
     .await;
     until(async || server.open_responses() == streams).await;
-    let since = Instant::now();
-    turns.pop();
-    until(async || server.open_responses() == streams - 1).await;
-    println!("one of {streams} streams was closed after {:?}", since.elapsed());
+    let mut times = Vec::new();
+    while times.len() < 9 {
+        let since = Instant::now();
+        turns.pop();
+        until(async || server.open_responses() == turns.len()).await;
+        times.push(since.elapsed());
+    }
+    let closed = median(times);
+    println!("one of {streams} streams was closed after {closed:?}");
+    assert!(closed < Duration::from_millis(100));
 }

@@ -46,3 +46,14 @@ async fn a_session_expires_in_a_cluster() {
     assert_eq!(agents.get("desk", "ada").unwrap().ask("tea").await.unwrap().text, "tea");
     until(async || contents(&place.path("sessions")).is_empty()).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_damaged_session_does_not_hide_the_approvals_of_other_agents() {
+    let (agents, place) = alone(desk()).await;
+    let sessions = FileSessions::new(place.storage.clone()).await.unwrap();
+    sessions.open("desk/bob").await.unwrap().0.append(vec!["no session".into()]).await.unwrap();
+    agents.get("desk", "ada").unwrap().send(r#"pay {"cents": 4000}"#).await.unwrap();
+    until(async || !agents.local().approvals().is_empty()).await;
+    assert_eq!(sessions.busy().await.unwrap().len(), 2);
+    assert_eq!(agents.approvals().await.unwrap()[0].tool, "pay");
+}
