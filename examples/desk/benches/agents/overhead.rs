@@ -6,20 +6,38 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde_json::json;
 use tokio::process::Command;
 use umbel_actors::System;
 use umbel_actors::storage::DirStorage;
+use umbel_agents::{Answer, Script};
 use umbel_http::Metrics;
-use umbel_models::{ModelServer, OpenAi};
+use umbel_models::{Fault, ModelServer, OpenAi};
 use umbel_services::ServiceManager;
 use umbel_telemetry::Telemetry;
 
 use crate::{Done, Stage, cpu, size, ten_calls};
 
-const TURNS: u32 = 100;
+/// Number of tokens in a streamed step. A real model needs about as many for a short tool call.
+const TOKENS: usize = 20;
 
 pub(crate) async fn compare() -> Done {
-    let model = ModelServer::start(ten_calls()).await?;
+    let step =
+        |n| Answer { text: "so ".repeat(TOKENS), ..Answer::call("count", json!({ "n": n })) };
+    let script = (0..10).fold(Script::new(), |it, n| it.answers(step(n))).says("done");
+    let (streaming, turns) = (ModelServer::start(script).await?, 20);
+    // For the 11 steps of a turn, in both children.
+    (0..rounds() * turns * 22)
+        .for_each(|_| streaming.inject(Fault::Slow(Duration::from_millis(1))));
+    measure(&format!("the model streams {TOKENS} tokens"), &streaming, turns).await?;
+    measure("the model answers in one piece", &ModelServer::start(ten_calls()).await?, 100).await
+}
+
+fn rounds() -> usize {
+    size(7).max(1)
+}
+
+async fn measure(case: &str, model: &ModelServer, turns: usize) -> Done {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let collector = format!("http://{}", listener.local_addr()?);
     let routes = axum::Router::new().fallback(async |_: axum::body::Bytes| ());
@@ -28,28 +46,33 @@ pub(crate) async fn compare() -> Done {
         let mut child = Command::new(std::env::current_exe()?);
         // Variables of OpenTelemetry would override the collector.
         child.env_clear().env("TMPDIR", std::env::temp_dir());
-        let output =
-            child.env("TEST_CHILD", format!("{} {collector}", model.url())).output().await?;
+        let output = child
+            .env("TEST_CHILD", format!("{turns} {} {collector}", model.url()))
+            .output()
+            .await?;
         assert!(output.status.success(), "{output:?}");
         Ok(String::from_utf8(output.stdout)?.trim().parse()?)
     };
-    let mut rounds = Vec::new();
-    for _ in 0..size(7).max(1) {
+    let mut all = Vec::new();
+    for _ in 0..rounds() {
         let (with, without) = tokio::try_join!(run(&collector), run(""))?;
-        rounds.push((100.0 * (with / without - 1.0), without));
+        all.push((100.0 * (with / without - 1.0), without));
     }
-    rounds.sort_by(|a, b| a.0.total_cmp(&b.0));
+    all.sort_by(|a, b| a.0.total_cmp(&b.0));
     let [(least, _), (median, base), (most, _)] =
-        [0, rounds.len() / 2, rounds.len() - 1].map(|at| rounds[at]);
+        [0, all.len() / 2, all.len() - 1].map(|at| all[at]);
     println!(
-        "telemetry adds {median:.1} % ({least:.1} to {most:.1}) to the {base} µs CPU of a model step and its tool call"
+        "{case}: telemetry adds {median:.1} % ({least:.1} to {most:.1}) to the {base} µs CPU of a model step and its tool call"
     );
     Ok(())
 }
 
 /// Runs turns, and prints the processor time for each tool call in microseconds.
 pub(crate) async fn work(order: &str) -> Done {
-    let (model, collector) = order.split_once(' ').ok_or("TEST_CHILD is invalid")?;
+    let [turns, model, collector] = Vec::from_iter(order.split(' '))[..] else {
+        return Err("TEST_CHILD is invalid".into());
+    };
+    let turns: u32 = turns.parse()?;
     let (mut system, mut observers) = (System::builder("bench"), None);
     if !collector.is_empty() {
         let telemetry = Telemetry::builder("bench").endpoint(collector).init()?;
@@ -62,7 +85,7 @@ pub(crate) async fn work(order: &str) -> Done {
         .counting(OpenAi::at(model)?)
         .await?;
     let (agent, before) = (agents.get("a", "k")?, cpu());
-    for turn in 0..TURNS {
+    for turn in 0..turns {
         assert_eq!(agent.ask("go").await?.spent.calls, 10);
         if let Some((_, metrics)) = observers.as_ref().filter(|_| turn % 25 == 0) {
             assert!(metrics.render().contains("umbel_agent_steps_total"));
@@ -73,12 +96,12 @@ pub(crate) async fn work(order: &str) -> Done {
         // The agent, the caller of the service and its worker each record spans.
         let spans = telemetry.figures();
         assert!(
-            spans.exported > u64::from(TURNS) * 35 && spans.dropped + spans.failed == 0,
+            spans.exported > u64::from(turns) * 35 && spans.dropped + spans.failed == 0,
             "{spans:?}"
         );
         telemetry.shutdown(Duration::from_secs(10)).await?;
     }
-    println!("{}", ((cpu() - before) / (10 * TURNS)).as_micros());
+    println!("{}", ((cpu() - before) / (10 * turns)).as_micros());
     system.shutdown(Duration::from_secs(10)).await;
     Ok(())
 }
