@@ -13,6 +13,8 @@ use crate::{BoxFuture, Tool};
 /// A language model. `umbel-models` has a client for servers, and [`Script`](crate::Script) is for tests.
 pub trait Model: Send + Sync + 'static {
     /// Returns the model's answer, and passes its text to `text` as it arrives. A drop ends the call.
+    ///
+    /// Up to its first wait, the call runs in the span `chat`. Later spans must name that one as their parent.
     fn call<'a>(
         &'a self,
         request: &'a ModelRequest,

@@ -1,5 +1,7 @@
 //! The steps that search the memory and call the model.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -133,7 +135,7 @@ impl Work {
         let (kind, within, feed) = (self.agent.kind.clone(), self.remaining().time, self.feed());
         let about = kind.pool.about();
         let span = tracing::debug_span!(target: "umbel::agent", parent: &self.span, "chat", gen_ai.operation.name = "chat", gen_ai.request.model = about.name, gen_ai.usage.input_tokens = Empty, gen_ai.usage.output_tokens = Empty);
-        self.plan(Step::Model, span, async move {
+        self.plan(Step::Model, Span::none(), async move {
             let stream = |text: &str| {
                 if purpose == Purpose::Answer {
                     feed.push(Event::Text(text.into()));
@@ -143,7 +145,7 @@ impl Work {
             let call = async {
                 let slot = kind.pool.slot(kind.agent.priority, tokens).await?;
                 is_sent = true;
-                let answer = slot.call(&request, &stream).await;
+                let answer = begun_in(&span, async { slot.call(&request, &stream).await }).await;
                 *kind.pool.failure.lock() =
                     answer.as_ref().err().and_then(symptom).map(|it| (Instant::now(), it));
                 answer
@@ -159,8 +161,7 @@ impl Work {
                 Err(ModelError::Cut { after_bytes }) => estimate(*after_bytes),
                 Err(ModelError::Unreadable(_)) => estimate(0),
             };
-            Span::current()
-                .record("gen_ai.usage.input_tokens", usage.input)
+            span.record("gen_ai.usage.input_tokens", usage.input)
                 .record("gen_ai.usage.output_tokens", usage.output);
             Done::Model(Thought { answer, usage, purpose })
         });
@@ -208,6 +209,17 @@ impl Work {
             Err(why) => self.end(End::ModelFailed(why.to_string())),
         }
     }
+}
+
+/// Runs `work`, and is in a span only up to its first wait. Entering the span for each token of a stream would double
+/// the cost of tracing.
+async fn begun_in<T>(span: &Span, work: impl Future<Output = T>) -> T {
+    let (mut work, mut span) = (pin!(work), Some(span));
+    poll_fn(|cx| {
+        let _entered = span.take().map(Span::enter);
+        work.as_mut().poll(cx)
+    })
+    .await
 }
 
 /// Returns what operators see of an error. A server's text can quote a prompt, and one bad prompt is no outage.

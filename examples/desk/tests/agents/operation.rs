@@ -197,3 +197,16 @@ async fn an_approval_id_that_no_agent_can_have_starts_no_agent() {
     let decided = agents.decide("desk/\0/1", Verdict::Grant("eve".into())).await;
     assert_eq!((decided, agents.health().active), (Err(AgentError::NoSuchApproval), 0));
 }
+
+#[tokio::test]
+async fn a_model_call_begins_in_the_span_chat() {
+    // A process of its own, because tracing caches for all threads whether a span is wanted.
+    if std::env::var_os("TEST_CHILD").is_none() {
+        return assert!(child("".as_ref()).status().await.unwrap().success());
+    }
+    tracing::subscriber::set_global_default(tracing_subscriber::registry()).unwrap();
+    let span = || tracing::Span::current().metadata().map_or("none", |it| it.name());
+    let (place, model) =
+        (Place::new().await, Script::new().then(move |_| Ok(Answer::text(span()))));
+    assert_eq!(say(&start(place.builder(model), desk()).await.1, "go").await, "chat");
+}
