@@ -31,7 +31,9 @@ pub enum StorageError {
     },
     /// The directory is in use by another storage, of this process or of another. Nothing has
     /// changed.
-    #[error("{path} is already in use by another storage; choose another directory")]
+    #[error(
+        "{path} is already in use by another storage; stop the program that has it, or choose another directory"
+    )]
     InUse {
         /// The directory.
         path: String,
