@@ -228,6 +228,11 @@ pub(crate) struct Kind {
 pub(crate) type Tools = BTreeMap<String, (Arc<Tool>, Arc<dyn ToolSource>)>;
 
 impl Kind {
+    /// Returns whether no source of tools has a problem, during which it may lack some.
+    pub(crate) fn has_all_tools(&self) -> bool {
+        self.shared.iter().all(|it| it.problems().is_empty())
+    }
+
     /// Checks that each label applies to a tool. A mistyped name would switch off the protection of private data.
     pub(crate) fn check_marks(&self) -> Result<(), String> {
         let mut marks = self

@@ -114,12 +114,13 @@ impl Agents {
     /// Replaces the policy: `agents.reload_policy(Rules::from_file("policy.toml"))`.
     ///
     /// # Errors
-    /// Returns the error of loading. The old policy stays, and [`Agents::health`] reports the error.
+    /// Returns the error of loading, or of a [misspelt name](Policy::restricted). The old policy stays, and [`Agents::health`] reports the error.
     pub fn reload_policy(
         &self,
         loaded: Result<impl Policy, PolicyError>,
     ) -> Result<(), PolicyError> {
         let replaced = loaded.and_then(|it| {
+            crate::subject::admit(&it, &self.0.kinds)?;
             self.0.gate.replace(Arc::new(it)).map_err(|why| PolicyError(why.to_string()))
         });
         if replaced.is_err() {

@@ -163,6 +163,7 @@ impl AgentsBuilder {
                 return Err(invalid("is defined twice".into()));
             }
         }
+        crate::subject::admit(&*self.policy, &kinds).map_err(|why| StartError::Invalid(why.0))?;
         let bus =
             Bus::new(&self.agents, self.config.messages_per_second).map_err(StartError::Invalid)?;
         self.find_services().await.map_err(StartError::Invalid)?;
@@ -320,7 +321,7 @@ impl AgentsBuilder {
         }
         let kind = Kind { agent, pool, own, shared };
         // A source with a problem may lack tools for now. The health then reports the mark.
-        if kind.shared.iter().all(|it| it.problems().is_empty()) {
+        if kind.has_all_tools() {
             kind.check_marks()?;
         }
         Ok(kind)

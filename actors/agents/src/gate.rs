@@ -160,6 +160,10 @@ impl Gate {
         Ok(())
     }
 
+    pub(crate) fn policy(&self) -> Arc<dyn Policy> {
+        self.policy.lock().0.clone()
+    }
+
     pub(crate) fn version(&self) -> String {
         self.policy.lock().1.to_string()
     }

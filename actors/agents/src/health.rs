@@ -79,9 +79,10 @@ impl Shared {
         let tools: Vec<_> =
             self.sources.iter().flat_map(|it| it.problems()).chain(marks).take(8).collect();
         let sessions = self.active.lock().values().find_map(|it| it.status.failure.clone());
+        let misspelt = crate::subject::check(&*self.gate.policy(), &self.kinds).err();
         let parts = [
             ("model", model.map(|it| it.1)),
-            ("policy", self.policy_error.lock().clone().map(|it| it.0)),
+            ("policy", self.policy_error.lock().clone().or(misspelt).map(|it| it.0)),
             ("sessions", sessions),
             ("tools", (!tools.is_empty()).then(|| tools.join("; "))),
             ("trail", trail.write_error.map(|it| it.to_string())),

@@ -49,6 +49,7 @@ mod script;
 mod session;
 mod shell;
 mod store;
+mod subject;
 mod tally;
 mod tool;
 mod topic;
@@ -86,6 +87,7 @@ pub use schedule::Allocation;
 pub use schedule::Schedule;
 pub use script::Script;
 pub use store::{FileSessions, OpenSession, SessionLog, SessionStore, StoreError};
+pub use subject::Subject;
 pub use tool::{Tool, ToolError, ToolOutput, ToolResult, ToolSource};
 #[doc(hidden)]
 pub use topic::Publications;

@@ -8,7 +8,7 @@ use serde_json::Value;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
-use crate::Budget;
+use crate::{Budget, Subject};
 
 /// The classes of data in a session, a note or a result. A session never loses a label.
 pub type Labels = BTreeSet<String>;
@@ -26,6 +26,11 @@ pub trait Policy: Send + Sync + 'static {
 
     /// Returns the version. An approval is valid only under the version that requested it.
     fn version(&self) -> String;
+
+    /// Returns the exact names in its denials and conditions. Agents refuse the policy if one does not exist.
+    fn restricted(&self) -> Vec<Subject> {
+        Vec::new()
+    }
 }
 
 /// A policy that could not be loaded denies everything, with the reason.
@@ -36,6 +41,10 @@ impl<P: Policy> Policy for Result<P, PolicyError> {
 
     fn version(&self) -> String {
         self.as_ref().map_or_else(|_| "none".into(), Policy::version)
+    }
+
+    fn restricted(&self) -> Vec<Subject> {
+        self.as_ref().map(Policy::restricted).unwrap_or_default()
     }
 }
 

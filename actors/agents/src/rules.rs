@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use umbel_services::Method;
 
-use crate::{Action, Condition, Decision, Policy, PolicyError, PolicyRequest};
+use crate::{Action, Condition, Decision, Policy, PolicyError, PolicyRequest, Subject};
 
 type Test = Arc<dyn Fn(&Value) -> Option<bool> + Send + Sync>;
 
@@ -120,13 +120,19 @@ impl Rules {
 
     /// Adds a condition to the calls for which `test` holds.
     ///
-    /// A closure has no name under which the count of [`Condition::AtMost`] could be stored. So equal limits on one
-    /// method share a count, and a changed limit begins a new one, unless [`Condition::grouped`] names it.
+    /// The count of a [`Condition::AtMost`] is stored under the method, the limit, and its position among equal
+    /// limits. Name it by [`Condition::grouped`] to keep the count when one of these changes.
     pub fn require_if<M: Method>(
         self,
-        condition: Condition,
+        mut condition: Condition,
         test: impl Fn(&M) -> bool + Send + Sync + 'static,
     ) -> Self {
+        if let Condition::AtMost { calls, .. } = condition {
+            let named = |at| condition.grouped(&format!("{} by test {at} of {calls}", M::NAME));
+            let is_free =
+                |it: &Condition| self.rules.iter().all(|rule| !rule.conditions.contains(it));
+            condition = (1..).map(named).find(is_free).expect("there are fewer rules than numbers");
+        }
         self.add(Rule { conditions: vec![condition], ..Rule::typed(Effect::Require, test) })
     }
 
@@ -164,14 +170,10 @@ impl Rule {
 
     /// Gives a rate limit the name under which its count is stored. The name must outlast edits of other rules.
     fn named(&self, condition: &Condition) -> Condition {
-        let (Condition::AtMost { calls, .. }, resource) = (condition, &self.resource) else {
-            return condition.clone();
-        };
-        condition.grouped(&match (&self.label, &self.test) {
-            (Some(label), _) => format!("{resource} with the label {label}"),
-            (None, Some(_)) => format!("{resource} by a test, at most {calls}"),
-            (None, None) => resource.clone(),
-        })
+        match &self.label {
+            Some(label) => condition.grouped(&format!("{} with the label {label}", self.resource)),
+            None => condition.grouped(&self.resource),
+        }
     }
 
     fn is_for(&self, kind: &str) -> bool {
@@ -215,6 +217,22 @@ impl Policy for Rules {
                 reason: format!("the policy has no rule for the agent kind `{kind}`"),
             },
         })
+    }
+
+    fn restricted(&self) -> Vec<Subject> {
+        let mut subjects = Vec::new();
+        for rule in &self.rules {
+            if rule.effect == Effect::Allow && rule.conditions.is_empty() {
+                continue;
+            }
+            let Rule { agent, action, resource, test, .. } = rule.clone();
+            subjects.extend(agent.filter(|it| !it.contains('*')).map(Subject::Kind));
+            // The compiler has checked the method of a closure.
+            if test.is_none() && !resource.contains('*') {
+                subjects.push(Subject::Resource(Some(action), resource));
+            }
+        }
+        subjects
     }
 
     fn version(&self) -> String {

@@ -5,11 +5,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use cedar_policy::{
-    ActionConstraint, Authorizer, Entities, EntityUid, PolicyId, PolicySet, PrincipalConstraint,
-    ResourceConstraint,
+    ActionConstraint, Authorizer, Effect, Entities, EntityUid, PolicyId, PolicySet,
+    PrincipalConstraint, ResourceConstraint,
 };
 use umbel_agents::trail::digest;
-use umbel_agents::{Action, Condition, Decision, Policy, PolicyError, PolicyRequest, read_text};
+use umbel_agents::{
+    Action, Condition, Decision, Policy, PolicyError, PolicyRequest, Subject, read_text,
+};
 
 use crate::request::Types;
 use crate::schema;
@@ -191,6 +193,22 @@ impl Policy for Cedar {
             Some(conditions) if conditions.is_empty() => Decision::Allow,
             Some(conditions) => Decision::AllowWith(conditions),
         })
+    }
+
+    fn restricted(&self) -> Vec<Subject> {
+        let mut subjects = Vec::new();
+        for policy in self.sets.values().flat_map(PolicySet::policies) {
+            if policy.effect() == Effect::Permit && self.annotations[policy.id()].1.is_empty() {
+                continue;
+            }
+            if let PrincipalConstraint::Eq(it) = policy.principal_constraint() {
+                subjects.push(Subject::Kind(it.id().unescaped().into()));
+            }
+            if let ResourceConstraint::Eq(it) = policy.resource_constraint() {
+                subjects.push(Subject::Resource(None, it.id().unescaped().into()));
+            }
+        }
+        subjects
     }
 
     fn version(&self) -> String {

@@ -131,7 +131,9 @@ impl Work {
             return Err(AgentError::Denied("the approver needs a name".into()));
         }
         if let Some(role) = question.roles.difference(&by.roles).next() {
-            return Err(AgentError::Denied(format!("the approver needs the role {role:?}")));
+            return Err(AgentError::Denied(format!(
+                "the approver needs the role {role:?}; add it by `Approver::role`, or as `roles` in JSON"
+            )));
         }
         let is_own =
             session.turn.as_ref().is_some_and(|it| it.prompt.by.as_ref() == Some(&by.name));

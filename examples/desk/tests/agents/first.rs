@@ -32,7 +32,7 @@ async fn complain(model: impl Model, folder: &Path) -> Result<Outcome, Box<dyn E
     let mut turn = agents.get("desk", "ada")?.begin(prompt).await?;
     while let Some(event) = turn.next().await {
         if let Event::ApprovalRequested(approval) = event {
-            approval.grant("manager").await?; // ask a person here
+            approval.grant("eve").await?; // ask a person here
         }
     }
     system.shutdown(std::time::Duration::from_secs(10)).await;

@@ -82,6 +82,18 @@ async fn at_most_counts_only_the_calls_to_which_its_rule_applies() {
 }
 
 #[tokio::test]
+async fn two_closures_with_equal_limits_have_a_count_each() {
+    let (place, once) = (Place::new().await, Condition::AtMost { calls: 1, per: 60 * MINUTE });
+    let rules = lenient().require_if(once.clone(), |it: &Pay| it.cents > 9);
+    let rules = rules.require_if(once, |it: &Pay| it.cents <= 9);
+    let (_, ada) = start(place.builder(obedient()).policy(rules), desk()).await;
+    for cents in [10, 11, 1, 2] {
+        say(&ada, format!(r#"pay {{"cents": {cents}}}"#)).await;
+    }
+    assert_eq!(place.paid(), [10, 1]);
+}
+
+#[tokio::test]
 async fn a_closure_keeps_its_count_when_another_rule_is_inserted_before_it() {
     let mut place = Place::new().await;
     for rules in [lenient(), lenient().deny_if(|it: &Pay| it.cents > 9)] {

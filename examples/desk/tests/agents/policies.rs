@@ -151,6 +151,56 @@ fn cedar_applies_the_conditions_of_all_permits_and_denies_on_an_error() {
 }
 
 #[tokio::test]
+async fn a_restriction_with_a_misspelt_name_is_refused_at_the_start_and_at_a_reload() {
+    let (place, approval) = (Place::new().await, || Condition::approval(None));
+    let wrong = [
+        (lenient().require(Action::Call, "pya", approval()), r#""pya", which is no resource"#),
+        (lenient().deny_named(Action::Run, "pay"), "no resource of `run`"),
+        (lenient().for_agent("dsek").deny_if(|_: &Pay| true), r#"kind; there are ["desk"]"#),
+    ];
+    for (rules, reason) in wrong.clone() {
+        let builder = place.builder(obedient()).policy(rules).agent(desk());
+        has(builder.start().await.unwrap_err(), reason);
+    }
+    let right = lenient().deny_named(Action::Call, "later*").allow_named(Action::Call, "unused");
+    let (agents, _) = start(place.builder(obedient()).policy(right), desk()).await;
+    assert!(agents.health().problems.is_empty());
+    for (rules, reason) in wrong {
+        has(agents.reload_policy(Ok(rules)).unwrap_err(), reason);
+    }
+    for (text, name) in [
+        (r#"forbid (principal == Agent::"dsek", action, resource);"#, "dsek"),
+        (r#"@approval permit (principal, action, resource == Tool::"pya");"#, "pya"),
+    ] {
+        has(agents.reload_policy(Cedar::from_text(text)).unwrap_err(), name);
+    }
+}
+
+/// A source that has a problem, and no tools.
+struct Absent;
+
+impl ToolSource for Absent {
+    fn tools(&self) -> Vec<std::sync::Arc<Tool>> {
+        Vec::new()
+    }
+
+    fn call(&self, _: Permit) -> BoxFuture<'_, ToolResult> {
+        unreachable!("there is no tool")
+    }
+
+    fn problems(&self) -> Vec<String> {
+        vec!["it is down".into()]
+    }
+}
+
+#[tokio::test]
+async fn while_a_source_of_tools_is_down_the_health_reports_an_unknown_name() {
+    let (place, rules) = (Place::new().await, lenient().deny_named(Action::Call, "files.remove"));
+    let builder = place.builder(obedient()).tools(Absent).policy(rules);
+    has(&start(builder, desk().tools("*")).await.0.health().problems["policy"], "files.remove");
+}
+
+#[tokio::test]
 async fn forgetting_an_agent_cancels_its_turns_and_closes_its_approval() {
     let place = Place::new().await;
     let (_agents, ada) = start(place.builder(obedient()), desk()).await;
