@@ -132,13 +132,15 @@ impl Shell {
             {
                 return Ok(());
             }
-            Mail::Abandoned(id) if self.abandoned.len() < ABANDONED_MAX => self.abandoned.push(id),
+            Mail::Abandoned(id) => {
+                self.abandoned.push(id.clone());
+                self.abandoned.truncate(ABANDONED_MAX);
+                self.load().await?.cancel(Some(id));
+            }
             Mail::Done(epoch, done) => self.load().await?.done(epoch, *done),
-            Mail::Abandoned(_) | Mail::Alarm | Mail::Evict => {}
+            Mail::Alarm | Mail::Evict => {}
         }
-        let abandoned = self.abandoned.clone();
         let work = self.load().await?;
-        abandoned.into_iter().for_each(|id| work.cancel(Some(id)));
         if !work.agent.agents.is_closing() {
             work.advance().await;
         }
@@ -173,7 +175,9 @@ impl Shell {
             None => {
                 self.failure = None;
                 self.enter(State::Initializing);
-                Box::new(Work::load(self.agent.clone()).await?)
+                let mut work = Box::new(Work::load(self.agent.clone()).await?);
+                self.abandoned.iter().for_each(|id| work.cancel(Some(id.clone())));
+                work
             }
         };
         Ok(self.work.insert(work))

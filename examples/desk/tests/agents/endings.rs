@@ -117,7 +117,7 @@ async fn a_turn_that_is_dropped_while_its_store_fails_is_cancelled_when_the_stor
     drop(turn);
     until(async || team.agents.health().problems.contains_key("sessions")).await;
     *team.error.lock() = None;
-    let _ = question.grant("eve").await;
+    assert_eq!(question.grant("eve").await, Err(AgentError::NoSuchApproval));
     sleep(MINUTE).await;
     assert!(place.paid().is_empty() && team.agents.approvals().is_empty());
 }
