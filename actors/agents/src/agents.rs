@@ -114,13 +114,16 @@ impl Agents {
     /// Replaces the policy: `agents.reload_policy(Rules::from_file("policy.toml"))`.
     ///
     /// # Errors
-    /// Returns the error of loading, or of a [misspelt name](Policy::restricted). The old policy stays, and [`Agents::health`] reports the error.
+    /// Returns the error of loading, or of a [misspelt name](Policy::restricted). The old policy stays, and
+    /// [`Agents::health`] reports the error.
     pub fn reload_policy(
         &self,
         loaded: Result<impl Policy, PolicyError>,
     ) -> Result<(), PolicyError> {
         let replaced = loaded.and_then(|it| {
-            crate::subject::admit(&it, &self.0.kinds)?;
+            // A tool that the current policy restricts may be missing for now.
+            let current = self.0.gate.policy().restricted();
+            crate::subject::check(&it, &self.0.kinds, |it| current.contains(it))?;
             self.0.gate.replace(Arc::new(it)).map_err(|why| PolicyError(why.to_string()))
         });
         if replaced.is_err() {

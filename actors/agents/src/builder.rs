@@ -19,6 +19,7 @@ use crate::gate::Gate;
 use crate::keeper::Keeper;
 use crate::places::Places;
 use crate::pool::Pool;
+use crate::subject;
 use crate::tally::Tally;
 use crate::{
     Action, Agent, Agents, AgentsConfig, Budget, FileSessions, Model, Policy, PolicyError, Recall,
@@ -163,7 +164,9 @@ impl AgentsBuilder {
                 return Err(invalid("is defined twice".into()));
             }
         }
-        crate::subject::admit(&*self.policy, &kinds).map_err(|why| StartError::Invalid(why.0))?;
+        let lacks_tools = !kinds.values().all(|it| it.has_all_tools());
+        subject::check(&*self.policy, &kinds, |it| lacks_tools && it.may_be_tool())
+            .map_err(|why| StartError::Invalid(why.0))?;
         let bus =
             Bus::new(&self.agents, self.config.messages_per_second).map_err(StartError::Invalid)?;
         self.find_services().await.map_err(StartError::Invalid)?;

@@ -76,13 +76,13 @@ impl Shared {
         let marks = self.kinds.iter().filter_map(|(name, it)| {
             Some(format!("the kind {name:?} {}", it.check_marks().err()?))
         });
-        let tools: Vec<_> =
-            self.sources.iter().flat_map(|it| it.problems()).chain(marks).take(8).collect();
+        let rule = crate::subject::check(&*self.gate.policy(), &self.kinds, |_| false).err();
+        let sources = self.sources.iter().flat_map(|it| it.problems());
+        let tools: Vec<_> = sources.chain(marks).chain(rule.map(|it| it.0)).take(8).collect();
         let sessions = self.active.lock().values().find_map(|it| it.status.failure.clone());
-        let misspelt = crate::subject::check(&*self.gate.policy(), &self.kinds).err();
         let parts = [
             ("model", model.map(|it| it.1)),
-            ("policy", self.policy_error.lock().clone().or(misspelt).map(|it| it.0)),
+            ("policy", self.policy_error.lock().clone().map(|it| it.0)),
             ("sessions", sessions),
             ("tools", (!tools.is_empty()).then(|| tools.join("; "))),
             ("trail", trail.write_error.map(|it| it.to_string())),

@@ -229,7 +229,7 @@ impl Policy for Rules {
             subjects.extend(agent.filter(|it| !it.contains('*')).map(Subject::Kind));
             // The compiler has checked the method of a closure.
             if test.is_none() && !resource.contains('*') {
-                subjects.push(Subject::Resource(Some(action), resource));
+                subjects.push(Subject::Resource(vec![action], resource));
             }
         }
         subjects

@@ -12,34 +12,34 @@ use crate::{Action, Policy, PolicyError};
 pub enum Subject {
     /// An agent kind.
     Kind(String),
-    /// The resource of an action, or of any action.
-    Resource(Option<Action>, String),
+    /// The resource of one of these actions.
+    Resource(Vec<Action>, String),
+}
+
+impl Subject {
+    /// Returns whether a source of tools could supply it later.
+    pub(crate) fn may_be_tool(&self) -> bool {
+        let is_of_tools = |it: &Action| matches!(it, Action::Call | Action::Run);
+        matches!(self, Self::Resource(actions, _) if actions.iter().any(is_of_tools))
+    }
 }
 
 type Kinds = BTreeMap<String, Arc<Kind>>;
 
-/// Checks a policy before it applies. A source with a problem may lack tools for now, which leaves it to the health.
-pub(crate) fn admit(policy: &dyn Policy, kinds: &Kinds) -> Result<(), PolicyError> {
-    match kinds.values().all(|it| it.has_all_tools()) {
-        true => check(policy, kinds),
-        false => Ok(()),
-    }
-}
-
-/// Checks that each name in a restriction exists.
-pub(crate) fn check(policy: &dyn Policy, kinds: &Kinds) -> Result<(), PolicyError> {
+/// Checks that each name in a restriction exists, or is excused.
+pub(crate) fn check(
+    policy: &dyn Policy,
+    kinds: &Kinds,
+    is_excused: impl Fn(&Subject) -> bool,
+) -> Result<(), PolicyError> {
     let resources = resources(kinds);
-    for subject in policy.restricted() {
+    for subject in policy.restricted().into_iter().filter(|it| !is_excused(it)) {
         let (noun, name, known): (_, _, BTreeSet<_>) = match subject {
             Subject::Kind(name) => ("agent kind".into(), name, kinds.keys().collect()),
-            Subject::Resource(action, name) => (
-                action.map_or("resource".into(), |it| format!("resource of `{}`", it.name())),
+            Subject::Resource(actions, name) => (
+                format!("resource of {:?}", Vec::from_iter(actions.iter().map(|it| it.name()))),
                 name,
-                resources
-                    .iter()
-                    .filter(|it| action.is_none_or(|a| a == it.0))
-                    .map(|it| &it.1)
-                    .collect(),
+                resources.iter().filter(|it| actions.contains(&it.0)).map(|it| &it.1).collect(),
             ),
         };
         if !known.contains(&name) {
@@ -53,11 +53,12 @@ pub(crate) fn check(policy: &dyn Policy, kinds: &Kinds) -> Result<(), PolicyErro
     Ok(())
 }
 
-/// Returns each action that a kind can take, with its resource.
+/// Returns the resources with their actions, including tools that no kind has selected.
 fn resources(kinds: &Kinds) -> BTreeSet<(Action, String)> {
     let mut all = BTreeSet::new();
     for (name, kind) in kinds {
-        all.extend(kind.tools().into_values().map(|(it, _)| (it.action, it.resource.clone())));
+        let tools = kind.own.iter().chain(&kind.shared).flat_map(|it| it.tools());
+        all.extend(tools.map(|it| (it.action, it.resource.clone())));
         all.extend(kind.agent.reaches.iter().cloned());
         all.extend(kind.agent.reached(Action::Publish).map(|it| (Action::Subscribe, it.into())));
         all.insert((Action::Receive, name.clone()));

@@ -116,12 +116,7 @@ impl Cedar {
 
     /// Returns the policy's only resource. An error is a mistyped entity, with which a `forbid` would never apply.
     fn scope(&self, policy: &cedar_policy::Policy) -> Result<Option<EntityUid>, String> {
-        let actions = match policy.action_constraint() {
-            ActionConstraint::Any => Vec::new(),
-            ActionConstraint::Eq(one) => vec![one],
-            ActionConstraint::In(all) => all,
-        };
-        if let Some(wrong) = actions
+        if let Some(wrong) = actions(policy)
             .iter()
             .find(|it| Action::ALL.iter().all(|known| self.types.action(*known) != **it))
         {
@@ -138,6 +133,15 @@ impl Cedar {
             (_, ResourceConstraint::Eq(it)) => Ok(Some(it)),
             _ => Ok(None),
         }
+    }
+}
+
+/// Returns the actions that a policy names. It names none if it applies to all.
+fn actions(policy: &cedar_policy::Policy) -> Vec<EntityUid> {
+    match policy.action_constraint() {
+        ActionConstraint::Any => Vec::new(),
+        ActionConstraint::Eq(one) => vec![one],
+        ActionConstraint::In(all) => all,
     }
 }
 
@@ -201,11 +205,22 @@ impl Policy for Cedar {
             if policy.effect() == Effect::Permit && self.annotations[policy.id()].1.is_empty() {
                 continue;
             }
-            if let PrincipalConstraint::Eq(it) = policy.principal_constraint() {
+            // Entities have no parents here, so `in` means the same as `==`.
+            if let PrincipalConstraint::Eq(it) | PrincipalConstraint::In(it) =
+                policy.principal_constraint()
+            {
                 subjects.push(Subject::Kind(it.id().unescaped().into()));
             }
-            if let ResourceConstraint::Eq(it) = policy.resource_constraint() {
-                subjects.push(Subject::Resource(None, it.id().unescaped().into()));
+            if let ResourceConstraint::Eq(it) | ResourceConstraint::In(it) =
+                policy.resource_constraint()
+            {
+                let named = actions(policy);
+                let fits = |action: &Action| {
+                    self.types.resource(*action) == it.type_name()
+                        && (named.is_empty() || named.contains(&self.types.action(*action)))
+                };
+                let actions = Action::ALL.iter().copied().filter(fits).collect();
+                subjects.push(Subject::Resource(actions, it.id().unescaped().into()));
             }
         }
         subjects

@@ -155,7 +155,7 @@ async fn a_restriction_with_a_misspelt_name_is_refused_at_the_start_and_at_a_rel
     let (place, approval) = (Place::new().await, || Condition::approval(None));
     let wrong = [
         (lenient().require(Action::Call, "pya", approval()), r#""pya", which is no resource"#),
-        (lenient().deny_named(Action::Run, "pay"), "no resource of `run`"),
+        (lenient().deny_named(Action::Run, "pay"), r#"no resource of ["run"]"#),
         (lenient().for_agent("dsek").deny_if(|_: &Pay| true), r#"kind; there are ["desk"]"#),
     ];
     for (rules, reason) in wrong.clone() {
@@ -170,22 +170,24 @@ async fn a_restriction_with_a_misspelt_name_is_refused_at_the_start_and_at_a_rel
     }
     for (text, name) in [
         (r#"forbid (principal == Agent::"dsek", action, resource);"#, "dsek"),
-        (r#"@approval permit (principal, action, resource == Tool::"pya");"#, "pya"),
+        (r#"@approval permit (principal, action, resource in Tool::"pya");"#, "pya"),
+        (r#"forbid (principal, action, resource == Tool::"desk");"#, "desk"),
+        (r#"forbid (principal, action == Action::"run", resource == Tool::"pay");"#, "pay"),
     ] {
         has(agents.reload_policy(Cedar::from_text(text)).unwrap_err(), name);
     }
 }
 
-/// A source that has a problem, and no tools.
-struct Absent;
+/// A source that has a problem, and only one of its tools.
+struct Ailing;
 
-impl ToolSource for Absent {
+impl ToolSource for Ailing {
     fn tools(&self) -> Vec<std::sync::Arc<Tool>> {
-        Vec::new()
+        vec![Tool::new("files.write", "", json!({})).into()]
     }
 
     fn call(&self, _: Permit) -> BoxFuture<'_, ToolResult> {
-        unreachable!("there is no tool")
+        unreachable!("no kind selects the tool")
     }
 
     fn problems(&self) -> Vec<String> {
@@ -194,10 +196,17 @@ impl ToolSource for Absent {
 }
 
 #[tokio::test]
-async fn while_a_source_of_tools_is_down_the_health_reports_an_unknown_name() {
-    let (place, rules) = (Place::new().await, lenient().deny_named(Action::Call, "files.remove"));
-    let builder = place.builder(obedient()).tools(Absent).policy(rules);
-    has(&start(builder, desk().tools("*")).await.0.health().problems["policy"], "files.remove");
+async fn while_a_source_has_a_problem_a_tool_may_be_missing_at_the_start_and_the_health_names_it() {
+    let (place, deny) = (Place::new().await, |it| lenient().deny_named(Action::Call, it));
+    let builder = |rules| place.builder(obedient()).tools(Ailing).policy(rules);
+    let (kind, wrong) = (desk().tools("files.read_*"), lenient().deny_named(Action::Recall, "x"));
+    has(builder(wrong).agent(kind.clone()).start().await.unwrap_err(), "no resource");
+    let (agents, _) = start(builder(deny("files.remove")), kind).await;
+    has(&agents.health().problems["tools"], "files.remove");
+    has(agents.reload_policy(Ok(deny("pya"))).unwrap_err(), "pya");
+    for known in ["files.remove", "files.write"] {
+        agents.reload_policy(Ok(deny(known))).unwrap();
+    }
 }
 
 #[tokio::test]
