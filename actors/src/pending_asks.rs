@@ -28,7 +28,7 @@ const CHECK_AFTER_CLOSE: Duration = Duration::from_millis(10);
 /// after it was answered. One task with one timer, the *expiry task*, serves all of them.
 ///
 /// With 64 callers on two cores, the list takes an eighth of an ask, because its entries change
-/// cores. A list for each worker of the runtime saves only 4 %, and doubles the memory.
+/// cores. A list for each worker saves only 4 to 6 % of an ask, and so does a queue that the actor empties.
 #[derive(Debug)]
 #[repr(C)]
 pub(crate) struct PendingAsks {
