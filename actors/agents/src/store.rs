@@ -173,8 +173,7 @@ impl FileLog {
             return Ok(self.journal.insert(journal));
         }
         let marker = self.storage.open(&path(&self.marker), OpenMode::Create).await?;
-        marker.write(0, self.agent.clone().into()).await?;
-        marker.sync().await?;
+        marker.write_and_sync(0, self.agent.clone().into()).await?;
         self.storage.sync_directory(&path(BUSY)).await?;
         let journal = Journal::open(&*self.storage, &path(&self.file), OPTIONS, |_| {}).await?;
         Ok(self.journal.insert(journal))

@@ -31,8 +31,7 @@ pub async fn replace(storage: &dyn Storage, name: &str, text: &str) -> Result<()
     let new = path(&format!("{name}.new"));
     remove(storage, new.as_str()).await?;
     let file = storage.open(&new, OpenMode::Create).await?;
-    file.write(0, text.into()).await?;
-    file.sync().await?;
+    file.write_and_sync(0, text.into()).await?;
     storage.rename(&new, &path(name)).await?;
     storage.sync_directory(&new.parent()).await
 }

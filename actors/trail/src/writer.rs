@@ -61,8 +61,7 @@ impl Writer {
         let file = storage.open(&files::path(&segment::name(segment)), OpenMode::Existing).await?;
         file.truncate(end as u64).await?;
         // After a failed sync, the last batch may be only in the cache of the operating system.
-        file.write(last_batch as u64, bytes[last_batch..end].to_vec()).await?;
-        file.sync().await?;
+        file.write_and_sync(last_batch as u64, bytes[last_batch..end].to_vec()).await?;
         let (file, end, segment_bytes) =
             (Some(file), end as u64, options.segment_bytes.min(64 << 20));
         Ok((Self { storage, key, segment_bytes, segment, file, end, chain, checkpoint }, reader))
