@@ -1,5 +1,6 @@
 //! The names in the restrictions of a policy. A misspelt one would switch its restriction off.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -32,7 +33,8 @@ pub(crate) fn check(
     kinds: &Kinds,
     is_excused: impl Fn(&Subject) -> bool,
 ) -> Result<(), PolicyError> {
-    let resources = resources(kinds);
+    // The health calls this once a second, and many policies restrict no exact name.
+    let resources = LazyCell::new(|| resources(kinds));
     for subject in policy.restricted().into_iter().filter(|it| !is_excused(it)) {
         let (noun, name, known): (_, _, BTreeSet<_>) = match subject {
             Subject::Kind(name) => ("agent kind".into(), name, kinds.keys().collect()),
