@@ -107,7 +107,7 @@ impl<M> Backlog<M> {
         // actor has ended meanwhile, all waiting messages are lost with it, and only the first one
         // is returned.
         let behind = behind.min(state.waiting.len());
-        batch.push_back(Envelope { message, admission, charge: None, rare: None });
+        batch.push_back(Envelope { message, admission, rare: None });
         batch.extend(state.waiting.drain(..behind));
     }
 
@@ -196,7 +196,7 @@ impl<'a, M> Batch<'a, M> {
         if let Err(message) = send_head(next) {
             let mut state = self.backlog.state.lock();
             state.closed = true;
-            state.left.push_front(Envelope { message, admission, charge: None, rare: None });
+            state.left.push_front(Envelope { message, admission, rare: None });
         }
     }
 }
@@ -217,7 +217,7 @@ mod tests {
     use crate::envelope::Admission;
 
     fn envelope(message: u32) -> Envelope<u32> {
-        Envelope { message, admission: Admission::Permit, charge: None, rare: None }
+        Envelope { message, admission: Admission::Permit, rare: None }
     }
 
     /// A mock of ractor's mailbox that holds at most one message, the head.

@@ -19,14 +19,12 @@ use crate::trace::{TraceContext, Traces};
 pub(crate) struct Envelope<M> {
     pub(crate) message: M,
     pub(crate) admission: Admission,
-    pub(crate) charge: Option<Charge>,
     pub(crate) rare: Option<Box<RareMeta>>,
 }
 
 /// The metadata of a message that is not in its [`Envelope`] yet.
 pub(crate) struct EnvelopeMeta {
     pub(crate) admission: Admission,
-    pub(crate) charge: Option<Charge>,
     pub(crate) rare: Option<Box<RareMeta>>,
 }
 
@@ -48,6 +46,8 @@ pub(crate) enum Admission {
 #[derive(Default)]
 pub(crate) struct RareMeta {
     pub(crate) asks: Option<Asks>,
+    /// The credit of a link. The last message of a batch holds it for all of them.
+    pub(crate) charge: Option<Charge>,
     /// The trace that the handler continues.
     pub(crate) trace: Option<TraceContext>,
 }
@@ -179,8 +179,8 @@ impl ReceivedMeta {
 #[derive(Clone, Copy, Default)]
 struct OutgoingMeta {
     admission: Admission,
-    /// True if [`OUTGOING_CHARGE`] or [`OUTGOING_RARE`] is set.
-    has_more: bool,
+    /// True if [`OUTGOING_RARE`] is set.
+    has_rare: bool,
     /// True if the message goes into a [`SharedEnvelope`].
     is_shared: bool,
 }
@@ -189,10 +189,8 @@ thread_local! {
     /// The metadata of the message that this thread is putting into a mailbox. ractor's
     /// `box_message` has no parameter for it. No other code runs between `set` and `take`.
     static OUTGOING: Cell<OutgoingMeta> = const {
-        Cell::new(OutgoingMeta { admission: Admission::Raw, has_more: false, is_shared: false })
+        Cell::new(OutgoingMeta { admission: Admission::Raw, has_rare: false, is_shared: false })
     };
-    /// The charge of that message.
-    static OUTGOING_CHARGE: Cell<Option<Charge>> = const { Cell::new(None) };
     /// The rare metadata of that message.
     static OUTGOING_RARE: Cell<Option<Box<RareMeta>>> = const { Cell::new(None) };
     /// The [`SharedEnvelope`] into which that message was put, for its sender.
@@ -215,19 +213,17 @@ pub(crate) fn with_meta<R>(meta: EnvelopeMeta, send: impl FnOnce() -> R) -> R {
 
 #[inline]
 fn with_outgoing<R>(meta: EnvelopeMeta, is_shared: bool, send: impl FnOnce() -> R) -> R {
-    let EnvelopeMeta { admission, charge, rare } = meta;
-    // Access to a thread-local with a destructor costs more than everything else here, and most
-    // messages have neither a charge nor rare metadata.
-    let has_more = charge.is_some() || rare.is_some();
-    if has_more {
-        OUTGOING_CHARGE.set(charge);
+    let EnvelopeMeta { admission, rare } = meta;
+    // Access to a thread-local with a destructor costs more than everything else here.
+    let has_rare = rare.is_some();
+    if has_rare {
         OUTGOING_RARE.set(rare);
     }
-    OUTGOING.set(OutgoingMeta { admission, has_more, is_shared });
+    OUTGOING.set(OutgoingMeta { admission, has_rare, is_shared });
     let result = send();
     OUTGOING.set(OutgoingMeta::default());
-    if has_more {
-        drop((OUTGOING_CHARGE.take(), OUTGOING_RARE.take()));
+    if has_rare {
+        drop(OUTGOING_RARE.take());
     }
     result
 }
@@ -281,28 +277,27 @@ pub fn pack<M: Send + 'static>(
     if !to.is_local() {
         return Err(BoxedDowncastErr);
     }
-    if meta.has_more || meta.is_shared {
+    if meta.has_rare || meta.is_shared {
         return pack_more(message, meta, to);
     }
     let message = Contained::new(message);
-    let envelope = Envelope { message, admission: meta.admission, charge: None, rare: None };
+    let envelope = Envelope { message, admission: meta.admission, rare: None };
     ractor::Message::box_message(MailboxItem::Owned(envelope), to)
 }
 
 #[inline(never)]
 fn pack_more<M: Send + 'static>(
     message: M,
-    OutgoingMeta { admission, has_more, is_shared }: OutgoingMeta,
+    OutgoingMeta { admission, has_rare, is_shared }: OutgoingMeta,
     to: &ractor::ActorId,
 ) -> Result<BoxedMessage, BoxedDowncastErr> {
-    let (charge, rare) =
-        if has_more { (OUTGOING_CHARGE.take(), OUTGOING_RARE.take()) } else { (None, None) };
+    let rare = if has_rare { OUTGOING_RARE.take() } else { None };
     let item = if is_shared {
-        let envelope = SharedEnvelope::new(Envelope { message, admission, charge, rare });
+        let envelope = SharedEnvelope::new(Envelope { message, admission, rare });
         OUTGOING_SHARED.set(Some(envelope.clone()));
         MailboxItem::Shared(envelope)
     } else {
-        MailboxItem::Owned(Envelope { message: Contained::new(message), admission, charge, rare })
+        MailboxItem::Owned(Envelope { message: Contained::new(message), admission, rare })
     };
     ractor::Message::box_message(item, to)
 }
@@ -311,8 +306,8 @@ fn pack_more<M: Send + 'static>(
 #[doc(hidden)]
 pub fn unpack<M: Send + 'static>(boxed: BoxedMessage) -> Result<M, BoxedDowncastErr> {
     match <MailboxItem<M> as ractor::Message>::from_boxed(boxed)? {
-        MailboxItem::Owned(Envelope { message, admission, charge, rare }) => {
-            RECEIVED.set(receive(admission, charge, rare));
+        MailboxItem::Owned(Envelope { message, admission, rare }) => {
+            RECEIVED.set(receive(admission, rare));
             Ok(message.into_inner())
         }
         MailboxItem::Shared(envelope) => Ok(unpack_shared(&envelope)),
@@ -321,21 +316,16 @@ pub fn unpack<M: Send + 'static>(boxed: BoxedMessage) -> Result<M, BoxedDowncast
 
 #[inline(never)]
 fn unpack_shared<M>(envelope: &SharedEnvelope<M>) -> M {
-    let Envelope { message, admission, charge, rare } =
+    let Envelope { message, admission, rare } =
         envelope.take().expect("the next incarnation gets only what this one has not read");
-    RECEIVED.set(receive(admission, charge, rare));
+    RECEIVED.set(receive(admission, rare));
     message
 }
 
 /// Releases the charge of an envelope and returns its metadata. It does not take the whole envelope:
 /// between a mailbox and the actor, every move of a message costs measurable time.
 #[inline(always)]
-pub(crate) fn receive(
-    admission: Admission,
-    charge: Option<Charge>,
-    rare: Option<Box<RareMeta>>,
-) -> ReceivedMeta {
-    drop(charge);
+pub(crate) fn receive(admission: Admission, rare: Option<Box<RareMeta>>) -> ReceivedMeta {
     match rare {
         None => ReceivedMeta { admission, is_abandoned: false, has_trace: false },
         Some(rare) => receive_rare(admission, *rare),
@@ -343,7 +333,8 @@ pub(crate) fn receive(
 }
 
 #[inline(never)]
-fn receive_rare(admission: Admission, RareMeta { asks, trace }: RareMeta) -> ReceivedMeta {
+fn receive_rare(admission: Admission, RareMeta { asks, charge, trace }: RareMeta) -> ReceivedMeta {
+    drop(charge);
     let is_abandoned = asks.is_some_and(|asks| asks.are_abandoned());
     let has_trace = trace.is_some();
     RECEIVED_TRACE.set(trace);

@@ -243,7 +243,7 @@ impl<A: Actor<Msg: Message>> Managed<A> {
             }
             let Some(next) = batch.next() else { return Ok(()) };
             message = next.message;
-            meta = envelope::receive(next.admission, next.charge, next.rare);
+            meta = envelope::receive(next.admission, next.rare);
             budget.get_or_insert_with(CoopBudget::begin);
         }
         batch.pause(|envelope| self.incarnation().send_head(envelope));

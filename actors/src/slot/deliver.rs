@@ -76,8 +76,8 @@ fn decode<M>(
     let message = decoded.map_err(|why| Unanswered::Undecodable(why.to_string()))?;
     let asks = (!asks.is_empty()).then(|| Asks::Remote(asks));
     let has_rare = asks.is_some() || trace.is_some();
-    let rare = has_rare.then(|| Box::new(RareMeta { asks, trace }));
-    Ok(Envelope { message, admission: Admission::Link, charge: None, rare })
+    let rare = has_rare.then(|| Box::new(RareMeta { asks, charge: None, trace }));
+    Ok(Envelope { message, admission: Admission::Link, rare })
 }
 
 /// Runs code of the user, a `Deserialize` or a `Drop`. The peer's data may make it panic, which
@@ -120,7 +120,7 @@ impl<M: Message> Deliver for Slot<M> {
         }
         let good = decoded.len();
         let Some(last) = decoded.back_mut() else { return undelivered };
-        last.charge = Some(charge);
+        last.rare.get_or_insert_default().charge = Some(charge);
         // The link's credit limits these messages. Waiting for room would stall the whole lane.
         if let Some(incarnation) = self.current.load().get() {
             incarnation.push_batch_from_link(&mut decoded);

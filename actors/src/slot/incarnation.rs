@@ -69,13 +69,13 @@ impl<M: Message> Incarnation<M> {
     pub(crate) fn new(actor: ActorRef<M>, mailbox: &Mailbox, slot: &Slot<M>) -> Arc<Self> {
         let gate = Gate::new(mailbox.capacity);
         let retained = slot.retained.as_ref().map(|retained| {
-            let send = |Envelope { message, admission, charge, rare }| {
+            let send = |Envelope { message, admission, rare }| {
                 gate.readmit(admission);
-                let meta = EnvelopeMeta { admission, charge, rare };
+                let meta = EnvelopeMeta { admission, rare };
                 let mut message = Outgoing::new(message);
                 with_meta_shared(meta, || cast(&actor, &mut message)).map_err(|_| {
                     gate.leave_as(admission);
-                    Envelope { message: message.back(), admission, charge: None, rare: None }
+                    Envelope { message: message.back(), admission, rare: None }
                 })
             };
             (retained.clone(), retained.start_incarnation(send))
@@ -138,11 +138,11 @@ impl<M: Message> Incarnation<M> {
         if !self.gate.enter_from_link(1) {
             return Err(envelope);
         }
-        let Envelope { message, admission, charge, rare } = envelope;
+        let Envelope { message, admission, rare } = envelope;
         let mut message = Outgoing::new(message);
-        self.send(EnvelopeMeta { admission, charge, rare }, None, &mut message).map_err(|_| {
+        self.send(EnvelopeMeta { admission, rare }, None, &mut message).map_err(|_| {
             self.gate.leave_from_link(1);
-            Envelope { message: message.back(), admission, charge: None, rare: None }
+            Envelope { message: message.back(), admission, rare: None }
         })
     }
 
@@ -170,8 +170,8 @@ impl<M: Message> Incarnation<M> {
     #[inline]
     pub(crate) fn meta(&self, admission: Admission) -> EnvelopeMeta {
         let trace = self.traces.as_ref().and_then(|traces| current_trace(&**traces));
-        let rare = trace.map(|trace| Box::new(RareMeta { asks: None, trace: Some(trace) }));
-        EnvelopeMeta { admission, charge: None, rare }
+        let rare = trace.map(|it| Box::new(RareMeta { trace: Some(it), ..RareMeta::default() }));
+        EnvelopeMeta { admission, rare }
     }
 
     /// Puts a message into the mailbox. `ask` is kept with it if the mailbox is retained.
@@ -197,8 +197,8 @@ impl<M: Message> Incarnation<M> {
         meta: EnvelopeMeta,
         message: &mut Outgoing<M>,
     ) -> Result<(), Refused> {
-        let EnvelopeMeta { admission, charge, rare } = meta;
-        let envelope = Envelope { message: message.take(), admission, charge, rare };
+        let EnvelopeMeta { admission, rare } = meta;
+        let envelope = Envelope { message: message.take(), admission, rare };
         backlog.push(envelope, |envelope| self.send_head(envelope)).map_err(|back| {
             *message = Outgoing::new(back);
             Refused
@@ -207,9 +207,9 @@ impl<M: Message> Incarnation<M> {
 
     /// Puts the head of the backlog into ractor's mailbox.
     pub(crate) fn send_head(&self, envelope: Envelope<M>) -> Result<(), M> {
-        let Envelope { message, admission, charge, rare } = envelope;
+        let Envelope { message, admission, rare } = envelope;
         let mut message = Outgoing::new(message);
-        with_meta(EnvelopeMeta { admission, charge, rare }, || cast(&self.actor, &mut message))
+        with_meta(EnvelopeMeta { admission, rare }, || cast(&self.actor, &mut message))
             .map_err(|_| message.back())
     }
 
