@@ -3,7 +3,6 @@
 mod ask;
 mod owned;
 
-use std::cell::Cell;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
@@ -16,6 +15,7 @@ use tokio::runtime::Handle;
 
 use self::ask::Ask;
 use self::owned::Turn;
+use crate::coop_budget::tell_takes_budget;
 use crate::envelope::Refused;
 use crate::error::{AskError, TellError};
 use crate::hooks;
@@ -89,7 +89,7 @@ impl<M: Message> Address<M> {
     pub async fn tell(&self, message: M) -> Result<(), TellError<M>> {
         // Take part in tokio's cooperative scheduling, as `mpsc::Sender::send` does. A task that
         // sends in a loop would otherwise starve a receiver on the same worker thread.
-        if !self.takes_no_budget() {
+        if tell_takes_budget() {
             tokio::task::coop::consume_budget().await;
         }
         if hooks::is_fenced() {
@@ -114,27 +114,6 @@ impl<M: Message> Address<M> {
             Target::Remote(remote) => remote.tell(message).await,
             // Boxed, so that the futures of other tells stay small.
             Target::Owned(owned) => Box::pin(owned.send(message, &Tell, Turn::Tell)).await,
-        }
-    }
-
-    /// Returns whether this tell consumes no unit of the task's cooperative budget. That is the
-    /// case for two of three tells to other nodes.
-    ///
-    /// The link's task writes the messages when the sender has used its budget of 128 units. So it
-    /// writes 384 messages at once if a task only sends. With 128, unnecessary system calls and
-    /// wake-ups take a sixth of the throughput.
-    #[inline]
-    fn takes_no_budget(&self) -> bool {
-        const TELLS_PER_UNIT: u8 = 3;
-        thread_local! {
-            // One counter for each thread is enough: a task that does not yield has its thread to
-            // itself.
-            static SENT: Cell<u8> = const { Cell::new(0) };
-        }
-        !matches!(self.target, Target::Local(_)) && {
-            let sent = (SENT.get() + 1) % TELLS_PER_UNIT;
-            SENT.set(sent);
-            sent != 0
         }
     }
 

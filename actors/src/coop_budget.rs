@@ -1,5 +1,6 @@
-//! The points at which a batch of messages lets other tasks run.
+//! The points at which a sender or a batch of messages lets other tasks run.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
@@ -43,6 +44,22 @@ impl CoopBudget {
         let messages = std::mem::take(&mut self.messages);
         (1 + took.as_nanos() / Self::BRIEF.as_nanos()).min(messages as u128) as usize
     }
+}
+
+/// Returns whether this tell consumes a unit of its task's cooperative budget. One of three does.
+///
+/// A task that only sends yields when it has used its budget of 128 units. Each yield wakes another worker, or makes
+/// a link write. After 128 tells, that would take a sixth of the throughput.
+#[inline]
+pub(crate) fn tell_takes_budget() -> bool {
+    const TELLS_PER_UNIT: u8 = 3;
+    thread_local! {
+        // One counter for each thread is enough: a task that does not yield has its thread to itself.
+        static SENT: Cell<u8> = const { Cell::new(0) };
+    }
+    let sent = (SENT.get() + 1) % TELLS_PER_UNIT;
+    SENT.set(sent);
+    sent == 0
 }
 
 /// The number of local callers whose requests a batch has handled since it last let them run.

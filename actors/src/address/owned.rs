@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::ask::time_out;
 use super::{Address, Target};
+use crate::coop_budget::tell_takes_budget;
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::error::TellError;
 use crate::hooks;
@@ -63,7 +64,7 @@ impl<M: Message> Address<M> {
     #[doc(hidden)]
     pub async fn tell_owned(&self, message: M) -> Result<(), TellError<M>> {
         let Target::Owned(whereabouts) = &self.target else { return self.tell(message).await };
-        if !self.takes_no_budget() {
+        if tell_takes_budget() {
             tokio::task::coop::consume_budget().await;
         }
         if hooks::is_fenced() {
