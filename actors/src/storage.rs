@@ -209,6 +209,23 @@ pub trait StorageFile: fmt::Debug + Send + Sync + 'static {
             sync.await
         })
     }
+
+    /// Does a [`write_and_sync`](Self::write_and_sync) of `data` and, if that succeeds, a [`write`](Self::write) of
+    /// `mark`. Both are an offset and the bytes for it. Returns whether the mark was written.
+    ///
+    /// # Errors
+    /// Returns the error of `write_and_sync`.
+    fn write_sync_and_mark(
+        &self,
+        data: (u64, Vec<u8>),
+        mark: (u64, Vec<u8>),
+    ) -> BoxFuture<'static, Result<bool, StorageError>> {
+        let (synced, marked) = (self.write_and_sync(data.0, data.1), self.write(mark.0, mark.1));
+        Box::pin(async {
+            synced.await?;
+            Ok(marked.await.is_ok())
+        })
+    }
 }
 
 /// The treatment of existing and missing files by [`Storage::open`].

@@ -107,6 +107,9 @@ async fn written_data_reads_back(storage: Arc<dyn Storage>) {
     assert_eq!(file.length().await.expect("measured"), 11);
     file.write_and_sync(6, b"again!".to_vec()).await.expect("written and synced");
     assert_eq!(read(&*storage, "a").await, b"hello again!");
+    let marked = file.write_sync_and_mark((12, b"!".to_vec()), (0, b"H".to_vec())).await;
+    assert!(marked.expect("written and synced"));
+    assert_eq!(read(&*storage, "a").await, b"Hello again!!");
 }
 
 async fn a_gap_reads_as_zeros(storage: Arc<dyn Storage>) {

@@ -216,11 +216,12 @@ impl Journal {
         records: &[impl AsRef<[u8]> + Sync],
     ) -> Result<(), JournalError> {
         let (bytes, end, chain) = self.frame(records)?;
-        let written = self.file.write_and_sync(self.end, bytes).await;
-        self.broken = matches!(written, Err(StorageError::SyncFailed { .. }));
-        written?;
+        let marked = self.file.write_sync_and_mark((self.end, bytes), self.mark.at(end)).await;
+        self.broken = matches!(marked, Err(StorageError::SyncFailed { .. }));
+        if marked? {
+            self.mark = self.mark.next();
+        }
         (self.end, self.chain, self.synced) = (end, chain, end);
-        self.note_synced().await;
         Ok(())
     }
 

@@ -109,6 +109,18 @@ impl StorageFile for DirFile {
             open.sync(path)
         })
     }
+
+    fn write_sync_and_mark(
+        &self,
+        data: (u64, Vec<u8>),
+        mark: (u64, Vec<u8>),
+    ) -> BoxFuture<'static, Result<bool, StorageError>> {
+        self.run("written", move |open, path| {
+            write(&open.file, path.clone(), data.0, &data.1)?;
+            open.sync(path.clone())?;
+            Ok(write(&open.file, path, mark.0, &mark.1).is_ok())
+        })
+    }
 }
 
 impl Open {
