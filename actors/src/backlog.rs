@@ -1,12 +1,13 @@
 //! Messages that wait behind the one in ractor's mailbox.
 
 use std::collections::VecDeque;
-use std::mem;
 use std::num::NonZeroUsize;
+use std::{iter, mem};
 
 use crate::brief_lock::{BriefGuard, BriefLock};
-use crate::envelope::Envelope;
+use crate::envelope::{Admission, Envelope, EnvelopeMeta, Refused};
 use crate::gap::Gap;
+use crate::outgoing::Outgoing;
 
 /// Maximum size of each of the two buffers that an idle actor keeps. Without them, the senders of
 /// each batch would grow a new buffer several times while they hold the lock.
@@ -26,14 +27,17 @@ pub(crate) struct Backlog<M> {
     batch_max: NonZeroUsize,
 }
 
-/// The fields that senders use come first, so that they are next to the lock.
+/// The fields that senders use come first, so that they share a cache line with the lock and the
+/// permits of the gate.
 #[repr(C)]
 struct State<M> {
     /// True while there is a head: a message in ractor's mailbox, or a batch that is being handled.
     has_head: bool,
     /// True if ractor refuses messages.
     closed: bool,
-    waiting: VecDeque<Envelope<M>>,
+    /// Number of local asks so far.
+    asks: u64,
+    waiting: Vec<Envelope<M>>,
     /// The buffer of the last batch, with the messages that it left. They come before `waiting`.
     left: VecDeque<Envelope<M>>,
 }
@@ -42,7 +46,8 @@ impl<M> Backlog<M> {
     /// Creates a backlog for batches of at most `batch_max` messages, or `None` if that is one.
     pub(crate) fn new(batch_max: NonZeroUsize) -> Option<Self> {
         let state = State {
-            waiting: VecDeque::new(),
+            asks: 0,
+            waiting: Vec::new(),
             left: VecDeque::new(),
             has_head: false,
             closed: false,
@@ -57,7 +62,7 @@ impl<M> Backlog<M> {
     }
 
     /// Adds a message. If there is no head, passes it to `send_head`, which puts it into ractor's
-    /// mailbox. Returns the message if the actor has ended or is ending.
+    /// mailbox. Returns the number of earlier asks, or an error if the actor has ended or is ending.
     ///
     /// `send_head` is called without the lock. Messages that arrive meanwhile queue behind it, so
     /// the order is kept. The actor may wake up before `send_head` returns, and then finds the lock
@@ -65,21 +70,26 @@ impl<M> Backlog<M> {
     #[inline(always)]
     pub(crate) fn push(
         &self,
-        envelope: Envelope<M>,
-        send_head: impl FnOnce(Envelope<M>) -> Result<(), M>,
-    ) -> Result<(), M> {
+        EnvelopeMeta { admission, rare }: EnvelopeMeta,
+        message: &mut Outgoing<M>,
+        send_head: impl FnOnce(EnvelopeMeta, &mut Outgoing<M>) -> Result<(), Refused>,
+    ) -> Result<u64, Refused> {
         let mut state = self.state.lock();
         if state.closed {
-            drop(state);
-            return Err(envelope.message);
+            return Err(Refused);
         }
+        let asks = state.asks;
+        state.asks += u64::from(admission == Admission::Ask);
         if state.has_head {
-            state.waiting.push_back(envelope);
-            return Ok(());
+            // This writes the envelope in its place. `push` would build it on the stack and copy it.
+            let envelope = || Envelope { message: message.take(), admission, rare };
+            state.waiting.extend(iter::once_with(envelope));
+            return Ok(asks);
         }
         state.has_head = true;
         drop(state);
-        send_head(envelope).inspect_err(|_| self.state.lock().closed = true)
+        let sent = send_head(EnvelopeMeta { admission, rare }, message);
+        sent.map(|()| asks).inspect_err(|_| self.state.lock().closed = true)
     }
 
     /// Adds a batch of messages, as [`Self::push`] does. If the actor has ended, the messages that
@@ -96,7 +106,7 @@ impl<M> Backlog<M> {
         let first = if state.has_head { None } else { batch.pop_front() };
         state.has_head |= first.is_some();
         let behind = batch.len();
-        state.waiting.append(batch);
+        state.waiting.extend(batch.drain(..));
         drop(state);
         let Some(first) = first else { return };
         let admission = first.admission;
@@ -127,14 +137,18 @@ impl<M> State<M> {
     #[inline]
     fn refill(&mut self) -> bool {
         if self.left.is_empty() {
-            mem::swap(&mut self.left, &mut self.waiting);
+            // Neither conversion copies a message.
+            let empty = mem::take(&mut self.left).into();
+            self.left = mem::replace(&mut self.waiting, empty).into();
         }
         self.has_head = !self.left.is_empty();
         if !self.has_head {
-            for buffer in [&mut self.left, &mut self.waiting] {
-                if buffer.capacity() * size_of::<Envelope<M>>() > IDLE_BUFFER_BYTES_MAX {
-                    *buffer = VecDeque::new();
-                }
+            let is_large = |capacity| capacity * size_of::<Envelope<M>>() > IDLE_BUFFER_BYTES_MAX;
+            if is_large(self.left.capacity()) {
+                self.left = VecDeque::new();
+            }
+            if is_large(self.waiting.capacity()) {
+                self.waiting = Vec::new();
             }
         }
         self.has_head
@@ -214,7 +228,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::envelope::Admission;
 
     fn envelope(message: u32) -> Envelope<u32> {
         Envelope { message, admission: Admission::Permit, rare: None }
@@ -231,6 +244,34 @@ mod tests {
         }
     }
 
+    /// Pushes a tell. Returns it if it was not accepted.
+    fn push(
+        backlog: &Backlog<u32>,
+        message: u32,
+        send_head: impl FnOnce(Envelope<u32>) -> Result<(), u32>,
+    ) -> Result<(), u32> {
+        let meta = EnvelopeMeta { admission: Admission::Permit, rare: None };
+        let mut message = Outgoing::new(message);
+        let pushed = backlog.push(meta, &mut message, |_, head| {
+            send_head(envelope(head.take())).map_err(|back| {
+                *head = Outgoing::new(back);
+                Refused
+            })
+        });
+        pushed.map(drop).map_err(|Refused| message.back())
+    }
+
+    #[test]
+    fn asks_are_numbered_in_their_order_and_other_messages_are_not() {
+        use Admission::{Ask, Link, Permit};
+        let backlog = Backlog::new(NonZeroUsize::MAX).unwrap();
+        let earlier = [Ask, Permit, Ask, Link, Ask].map(|admission| {
+            let meta = EnvelopeMeta { admission, rare: None };
+            backlog.push(meta, &mut Outgoing::new(()), |_, _| Ok(())).unwrap()
+        });
+        assert_eq!(earlier, [0, 1, 1, 2, 2]);
+    }
+
     #[test]
     fn an_actor_that_handles_one_message_at_a_time_has_no_backlog() {
         assert!(Backlog::<u32>::new(NonZeroUsize::MIN).is_none());
@@ -241,11 +282,11 @@ mod tests {
         let backlog = Backlog::new(NonZeroUsize::new(4).unwrap()).unwrap();
         let mut mailbox = Mailbox::default();
         for message in 1..=3 {
-            backlog.push(envelope(message), |head| mailbox.put_head(head)).unwrap();
+            push(&backlog, message, |head| mailbox.put_head(head)).unwrap();
         }
         let left: Vec<_> = backlog.close().into_iter().map(|it| it.message).collect();
         assert_eq!(left, [2, 3]);
-        assert_eq!(backlog.push(envelope(4), |_| unreachable!()), Err(4));
+        assert_eq!(push(&backlog, 4, |_| unreachable!()), Err(4));
         assert_eq!(push_and_return_rest(&backlog, 5..7, |_| unreachable!()), [5, 6]);
     }
 
@@ -264,14 +305,14 @@ mod tests {
     fn a_message_that_ractor_refuses_is_returned_and_later_ones_are_not_accepted() {
         let four = NonZeroUsize::new(4).unwrap();
         let backlog = Backlog::new(four).unwrap();
-        assert_eq!(backlog.push(envelope(1), |head| Err(head.message)), Err(1));
-        assert_eq!(backlog.push(envelope(2), |_| unreachable!()), Err(2));
+        assert_eq!(push(&backlog, 1, |head| Err(head.message)), Err(1));
+        assert_eq!(push(&backlog, 2, |_| unreachable!()), Err(2));
 
         let backlog = Backlog::new(four).unwrap();
         // Another sender's message that arrives before the refusal is accepted, and lost with the
         // mailbox.
         let refuse = |head: Envelope<u32>| {
-            backlog.push(envelope(9), |_| unreachable!()).unwrap();
+            push(&backlog, 9, |_| unreachable!()).unwrap();
             Err(head.message)
         };
         assert_eq!(push_and_return_rest(&backlog, 1..4, refuse), [1, 2, 3]);
@@ -285,10 +326,10 @@ mod tests {
         let backlog = Backlog::new(NonZeroUsize::new(4).unwrap()).unwrap();
         let mut mailbox = Mailbox::default();
         for message in 1..=2 {
-            backlog.push(envelope(message), |head| mailbox.put_head(head)).unwrap();
+            push(&backlog, message, |head| mailbox.put_head(head)).unwrap();
         }
         Batch::new(&backlog).pause(|head| Err(head.message));
-        assert_eq!(backlog.push(envelope(3), |_| unreachable!()), Err(3));
+        assert_eq!(push(&backlog, 3, |_| unreachable!()), Err(3));
         let left: Vec<_> = backlog.close().into_iter().map(|it| it.message).collect();
         assert_eq!(left, [2]);
     }
@@ -348,7 +389,7 @@ mod tests {
             for act in acts {
                 match act {
                     Act::Push => {
-                        let pushed_now = backlog.push(envelope(pushed), |head| mailbox.put_head(head));
+                        let pushed_now = push(&backlog, pushed, |head| mailbox.put_head(head));
                         prop_assert_eq!(pushed_now.is_err(), ended);
                         pushed += u32::from(!ended);
                     }

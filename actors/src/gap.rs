@@ -3,7 +3,4 @@
 use std::mem::MaybeUninit;
 
 /// Unused memory in a `#[repr(C)]` struct. The words before and after it never share a cache line of 64 bytes.
-///
-/// It replaces an alignment. Aligned memory takes the allocator several times as long, which every start of an actor
-/// would pay.
 pub(crate) type Gap = MaybeUninit<[u64; 7]>;

@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tokio::sync::Notify;
 
 use crate::envelope::Admission;
-use crate::gap::Gap;
 
 const CLOSED: u64 = 1 << 63;
 
@@ -25,13 +24,18 @@ const CLOSED: u64 = 1 << 63;
 #[derive(Debug)]
 #[repr(C)]
 pub(crate) struct Gate {
+    // The first cache line is the actor's. See `Incarnation` for the layout.
     exits: Exits,
-    after_exits: Gap,
     /// The number of waiting senders.
     waiting: AtomicUsize,
-    capacity: u64,
     room: Notify,
-    before_entries: Gap,
+    // The second one belongs to links.
+    capacity: u64,
+    /// Number of messages that entered without a permit. A link's credit limits them, and they must
+    /// not block senders that wait for a permit.
+    from_links: AtomicU64,
+    rest_of_line: [u64; 6],
+    // The third one belongs to local senders.
     entries: Entries,
 }
 
@@ -44,9 +48,6 @@ struct Entries {
     /// The last value of [`Exits::released`] that a sender has read, never more than the current
     /// one. While it shows that there is room, senders do not read the actor's cache line.
     released_seen: AtomicU64,
-    /// Number of messages that entered without a permit. A link's credit limits them, and they must
-    /// not block senders that wait for a permit.
-    from_links: AtomicU64,
 }
 
 /// The counters that the actor writes. A sender writes them, too, if ractor refuses its message.
@@ -70,14 +71,10 @@ pub(crate) enum EnterError {
 impl Gate {
     pub(crate) fn new(capacity: usize) -> Self {
         Self {
-            entries: Entries {
-                taken: AtomicU64::new(0),
-                released_seen: AtomicU64::new(0),
-                from_links: AtomicU64::new(0),
-            },
+            entries: Entries { taken: AtomicU64::new(0), released_seen: AtomicU64::new(0) },
+            from_links: AtomicU64::new(0),
             exits: Exits { released: AtomicU64::new(0), from_links: AtomicU64::new(0) },
-            after_exits: Gap::uninit(),
-            before_entries: Gap::uninit(),
+            rest_of_line: [0; 6],
             waiting: AtomicUsize::new(0),
             capacity: capacity.max(1) as u64,
             room: Notify::new(),
@@ -121,7 +118,7 @@ impl Gate {
     pub(crate) fn enter_from_link(&self, messages: usize) -> bool {
         // `SeqCst`, as in `close`, `is_closed` and `depth`. Either this call sees that the gate is
         // closed, or the code that closed it and counts the lost messages counts these, too.
-        self.entries.from_links.fetch_add(messages as u64, Ordering::SeqCst);
+        self.from_links.fetch_add(messages as u64, Ordering::SeqCst);
         if self.is_closed() {
             self.leave_from_link(messages);
             return false;
@@ -143,7 +140,7 @@ impl Gate {
                 self.entries.taken.fetch_add(1, Ordering::AcqRel);
             }
             Admission::Link => {
-                self.entries.from_links.fetch_add(1, Ordering::AcqRel);
+                self.from_links.fetch_add(1, Ordering::AcqRel);
             }
         }
     }
@@ -238,7 +235,7 @@ impl Gate {
     pub(crate) fn depth(&self) -> u64 {
         // Read the counter of the exits first: read later, it could exceed that of the entries.
         let released = self.exits.from_links.load(Ordering::Acquire);
-        self.in_use() + (self.entries.from_links.load(Ordering::SeqCst) - released)
+        self.in_use() + (self.from_links.load(Ordering::SeqCst) - released)
     }
 
     /// Returns the number of permits in use.
@@ -277,9 +274,18 @@ impl Drop for Waiting<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::mem::offset_of;
     use std::sync::Arc;
 
     use super::*;
+    use crate::progress::Progress;
+
+    #[test]
+    #[cfg(target_pointer_width = "64")]
+    fn behind_the_progress_the_actor_links_and_senders_each_have_a_cache_line() {
+        let starts = [offset_of!(Gate, capacity), offset_of!(Gate, entries)];
+        assert_eq!(starts.map(|start| size_of::<Progress>() + start), [64, 128]);
+    }
 
     #[tokio::test]
     async fn after_the_last_permit_the_next_sender_waits() {

@@ -52,7 +52,7 @@ impl Sender for Tell {
         message: &mut Outgoing<M>,
     ) -> Result<(), Refused> {
         if let Some(backlog) = &to.backlog {
-            to.send_behind(backlog, to.meta(Admission::Permit), message)
+            to.send_behind(backlog, to.meta(Admission::Permit), message).map(drop)
         } else {
             to.send(to.meta(Admission::Permit), None, message)
         }
@@ -69,7 +69,7 @@ impl<A: PendingAsk + 'static> Sender for Arc<A> {
     ) -> Result<(), Refused> {
         let (asks, meta) = (to.pending_asks().ok_or(Refused)?, to.meta(Admission::Ask));
         if let Some(backlog) = &to.backlog {
-            asks.add(self, || to.send_behind(backlog, meta, message))
+            asks.add_numbered(self, || to.send_behind(backlog, meta, message))
         } else {
             asks.add(self, || to.send(meta, Some(self.clone()), message))
         }

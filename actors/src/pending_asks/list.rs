@@ -107,6 +107,7 @@ impl AskList {
     }
 
     /// Returns the number of entries, settled ones included.
+    #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }

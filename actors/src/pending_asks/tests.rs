@@ -58,7 +58,7 @@ fn add(pending: &Arc<PendingAsks>, ask: &Arc<TestAsk>) {
 }
 
 fn listed(pending: &PendingAsks) -> usize {
-    pending.state.lock().asks.len()
+    pending.stripes.iter().map(|stripe| stripe.state.lock().asks.len()).sum()
 }
 
 /// Gives the expiry task time to do everything that is due.
@@ -101,6 +101,30 @@ async fn closing_fails_only_the_asks_whose_request_was_not_taken() {
     advance(Duration::from_millis(100)).await;
     run_expiry_task().await;
     assert_eq!(asks[0].outcome(), EXPIRED, "and is looked after to its deadline");
+}
+
+#[tokio::test(start_paused = true)]
+async fn asks_in_the_lists_of_all_workers_are_skipped_expired_and_closed() {
+    let pending = PendingAsks::new(Handle::current());
+    // Each list gets an ask that is abandoned, one that expires, one that is taken, and one that is not.
+    let asks = [60_000, 100, 60_000, 60_000].map(|ms| [ms; STRIPES].map(TestAsk::within));
+    for (number, ask) in asks.as_flattened().iter().enumerate() {
+        pending.add_to(number % STRIPES, ask, |_| Ok::<_, Infallible>(number as u64)).unwrap();
+    }
+    let take = || [(); STRIPES].map(|()| pending.take());
+    asks[0].iter().for_each(|ask| ask.finish(ANSWERED));
+    pending.mark_abandoned();
+    assert_eq!(take(), [false; STRIPES]);
+    advance(Duration::from_millis(100)).await;
+    run_expiry_task().await;
+    assert_eq!([take(), take()], [[false; STRIPES], [true; STRIPES]]);
+    pending.close();
+    let outcomes = asks.each_ref().map(|row| row.each_ref().map(|ask| ask.outcome()));
+    assert_eq!(outcomes, [ANSWERED, EXPIRED, WAITS, CLOSED].map(|it| [it; STRIPES]));
+    asks[2].iter().for_each(|ask| ask.finish(ANSWERED));
+    while Arc::strong_count(&pending) > 1 {
+        run_expiry_task().await;
+    }
 }
 
 #[tokio::test]

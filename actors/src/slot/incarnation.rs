@@ -32,11 +32,11 @@ use crate::watch::{Exit, Watch};
 /// Its size matters: in fresh memory, more than half of a start is spent in the kernel. ractor
 /// allocates 11 KB for an actor, and this crate 1 KB more.
 ///
-/// The order of the fields matters, too. For each message, the actor writes `progress` and the start of `gate`, and a
-/// sender writes the end of `gate` and the start of `backlog`. Both only read the fields after that.
-#[repr(C)]
+/// Its layout matters, too. For each message, the actor writes `progress` and the start of `gate`, which are one cache
+/// line. A sender writes the end of `gate` and the start of `backlog`, which are another. Both only read the fields after
+/// that. Without the alignment, a sender would mostly need two lines, which takes 5 % of an ask with 64 callers.
+#[repr(C, align(64))]
 pub(crate) struct Incarnation<M: Message> {
-    ending: Mutex<Ending>,
     pub(crate) progress: Progress,
     pub(crate) gate: Gate,
     /// The messages behind the head, if the actor handles messages in batches.
@@ -54,6 +54,7 @@ pub(crate) struct Incarnation<M: Message> {
     stop_requested: AtomicBool,
     /// The functions of the slot to call when this incarnation closes.
     listeners: Listeners,
+    ending: Mutex<Ending>,
 }
 
 #[derive(Default)]
@@ -184,25 +185,21 @@ impl<M: Message> Incarnation<M> {
         match (&self.retained, &self.backlog) {
             (Some((retained, number)), _) => retained
                 .send(*number, ask, || with_meta_shared(meta, || cast(&self.actor, message))),
-            (None, Some(backlog)) => self.send_behind(backlog, meta, message),
+            (None, Some(backlog)) => self.send_behind(backlog, meta, message).map(drop),
             (None, None) => with_meta(meta, || cast(&self.actor, message)),
         }
     }
 
-    /// Puts a message into the backlog, or into ractor's mailbox if it is the head.
+    /// Puts a message into the backlog, or into ractor's mailbox if it is the head. Returns the
+    /// number of earlier asks.
     #[inline(always)]
     pub(crate) fn send_behind(
         &self,
         backlog: &Backlog<M>,
         meta: EnvelopeMeta,
         message: &mut Outgoing<M>,
-    ) -> Result<(), Refused> {
-        let EnvelopeMeta { admission, rare } = meta;
-        let envelope = Envelope { message: message.take(), admission, rare };
-        backlog.push(envelope, |envelope| self.send_head(envelope)).map_err(|back| {
-            *message = Outgoing::new(back);
-            Refused
-        })
+    ) -> Result<u64, Refused> {
+        backlog.push(meta, message, |meta, message| with_meta(meta, || cast(&self.actor, message)))
     }
 
     /// Puts the head of the backlog into ractor's mailbox.
@@ -290,18 +287,13 @@ mod tests {
 
     use super::*;
 
-    /// Checks the order for any message type. Each `Gap` inside the fields keeps the distance.
-    fn check_order<M: Message>() {
-        let gate = offset_of!(Incarnation<M>, gate);
-        assert_eq!(offset_of!(Incarnation<M>, progress) + size_of::<Progress>(), gate);
-        assert_eq!(gate + size_of::<Gate>(), offset_of!(Incarnation<M>, backlog));
-        assert!(offset_of!(Incarnation<M>, backlog) < offset_of!(Incarnation<M>, actor));
-    }
-
     #[test]
-    fn the_fields_that_one_side_writes_for_each_message_are_neighbours() {
+    fn the_progress_and_the_gate_and_the_backlog_follow_each_other_from_the_start_of_a_line() {
         #[derive(crate::Message)]
         struct Ping;
-        check_order::<Ping>();
+        assert_eq!(align_of::<Incarnation<Ping>>(), 64);
+        let gate = offset_of!(Incarnation<Ping>, gate);
+        assert_eq!(gate, size_of::<Progress>());
+        assert_eq!(gate + size_of::<Gate>(), offset_of!(Incarnation<Ping>, backlog));
     }
 }
