@@ -211,7 +211,9 @@ pub trait StorageFile: fmt::Debug + Send + Sync + 'static {
     }
 
     /// Does a [`write_and_sync`](Self::write_and_sync) of `data` and, if that succeeds, a [`write`](Self::write) of
-    /// `mark`. Both are an offset and the bytes for it. Returns whether the mark was written.
+    /// `mark`. Each argument is a pair of an offset and bytes. Returns whether the mark was written.
+    ///
+    /// The mark is not synced. It may be written even after the future was dropped.
     ///
     /// # Errors
     /// Returns the error of `write_and_sync`.

@@ -76,6 +76,8 @@ pub struct Journal {
     synced: u64,
     /// The place for the next stored position.
     mark: Mark,
+    /// True if that place may hold a position beyond `end`, because `append_and_sync` was dropped.
+    is_mark_ahead: bool,
     replayed: Replayed,
     /// Set when a sync has failed.
     broken: bool,
@@ -162,6 +164,7 @@ impl Journal {
             chain: found.chain,
             synced,
             mark,
+            is_mark_ahead: false,
             replayed: Replayed { records: found.records, torn_bytes: length - found.end },
             broken: false,
         };
@@ -200,6 +203,7 @@ impl Journal {
         records: &[impl AsRef<[u8]> + Sync],
     ) -> Result<(), JournalError> {
         let (bytes, end, chain) = self.frame(records)?;
+        self.retract_mark().await?;
         // Written at an offset and not at the end of the file, where parts of a failed record may
         // be.
         self.file.write(self.end, bytes).await?;
@@ -216,12 +220,28 @@ impl Journal {
         records: &[impl AsRef<[u8]> + Sync],
     ) -> Result<(), JournalError> {
         let (bytes, end, chain) = self.frame(records)?;
+        self.retract_mark().await?;
+        self.is_mark_ahead = true;
         let marked = self.file.write_sync_and_mark((self.end, bytes), self.mark.at(end)).await;
+        self.is_mark_ahead = false;
         self.broken = matches!(marked, Err(StorageError::SyncFailed { .. }));
         if marked? {
             self.mark = self.mark.next();
         }
         (self.end, self.chain, self.synced) = (end, chain, end);
+        Ok(())
+    }
+
+    /// Replaces a stored position that may be beyond the end. Otherwise the next record, which
+    /// overwrites synced bytes, would look like damage.
+    async fn retract_mark(&mut self) -> Result<(), JournalError> {
+        if self.is_mark_ahead {
+            let (at, bytes) = self.mark.at(self.synced);
+            let written = self.file.write_and_sync(at, bytes).await;
+            self.broken = matches!(written, Err(StorageError::SyncFailed { .. }));
+            written?;
+            self.is_mark_ahead = false;
+        }
         Ok(())
     }
 

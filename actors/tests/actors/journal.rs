@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use proptest::prelude::*;
 use tempfile::TempDir;
 use umbel_actors::storage::{
@@ -92,6 +93,22 @@ async fn records_that_are_appended_together_equal_records_that_are_appended_one_
     let synced = Place::new().await;
     synced.open().await.unwrap().0.append_and_sync(&records).await.unwrap();
     assert!(fs::read(synced.file()).unwrap() == fs::read(apart.file()).unwrap());
+}
+
+#[tokio::test]
+async fn after_a_dropped_append_and_sync_a_shorter_record_leaves_a_journal_that_opens() {
+    let place = Place::new().await;
+    let (mut journal, _) = place.open().await.unwrap();
+    let mut expected = Vec::new();
+    // The thread of the storage finishes a call that was polled once.
+    while let Some(done) = journal.append_and_sync(&[[7; 1000]]).now_or_never() {
+        done.unwrap();
+        expected.push(vec![7; 1000]);
+    }
+    journal.append(b"short").await.unwrap();
+    expected.push(b"short".to_vec());
+    drop(journal);
+    assert_eq!(place.open().await.unwrap().1, expected);
 }
 
 #[tokio::test]
