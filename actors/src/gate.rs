@@ -45,9 +45,9 @@ pub(crate) struct Gate {
 struct Entries {
     /// Number of permits taken so far, and the flag [`CLOSED`].
     taken: AtomicU64,
-    /// The last value of [`Exits::released`] that a sender has read, never more than the current
-    /// one. While it shows that there is room, senders do not read the actor's cache line.
-    released_seen: AtomicU64,
+    /// The capacity plus the last value of [`Exits::released`] that a sender has read. While `taken` is
+    /// below it, there is room, and senders read no other cache line.
+    limit_seen: AtomicU64,
 }
 
 /// The counters that the actor writes. A sender writes them, too, if ractor refuses its message.
@@ -70,13 +70,14 @@ pub(crate) enum EnterError {
 
 impl Gate {
     pub(crate) fn new(capacity: usize) -> Self {
+        let capacity = capacity.max(1) as u64;
         Self {
-            entries: Entries { taken: AtomicU64::new(0), released_seen: AtomicU64::new(0) },
+            entries: Entries { taken: AtomicU64::new(0), limit_seen: AtomicU64::new(capacity) },
             from_links: AtomicU64::new(0),
             exits: Exits { released: AtomicU64::new(0), from_links: AtomicU64::new(0) },
             rest_of_line: [0; 6],
             waiting: AtomicUsize::new(0),
-            capacity: capacity.max(1) as u64,
+            capacity,
             room: Notify::new(),
         }
     }
@@ -89,14 +90,11 @@ impl Gate {
             if taken & CLOSED != 0 {
                 return Err(EnterError::Closed);
             }
-            // If more permits were released since `taken` was read, the subtraction saturates and
-            // the exchange fails.
-            if taken.saturating_sub(self.entries.released_seen.load(Ordering::Relaxed))
-                >= self.capacity
-            {
+            if taken >= self.entries.limit_seen.load(Ordering::Relaxed) {
                 let released = self.exits.released.load(Ordering::SeqCst);
-                self.entries.released_seen.store(released, Ordering::Relaxed);
-                if taken.saturating_sub(released) >= self.capacity {
+                let limit = released.saturating_add(self.capacity);
+                self.entries.limit_seen.store(limit, Ordering::Relaxed);
+                if taken >= limit {
                     return Err(EnterError::Full);
                 }
             }
@@ -274,17 +272,17 @@ impl Drop for Waiting<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::mem::offset_of;
     use std::sync::Arc;
 
     use super::*;
-    use crate::progress::Progress;
 
     #[test]
-    #[cfg(target_pointer_width = "64")]
-    fn behind_the_progress_the_actor_links_and_senders_each_have_a_cache_line() {
+    #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+    fn the_counters_of_links_and_those_of_senders_each_begin_a_cache_line() {
+        use std::mem::offset_of;
         let starts = [offset_of!(Gate, capacity), offset_of!(Gate, entries)];
-        assert_eq!(starts.map(|start| size_of::<Progress>() + start), [64, 128]);
+        let before_gate = size_of::<crate::progress::Progress>();
+        assert_eq!(starts.map(|start| before_gate + start), [64, 128]);
     }
 
     #[tokio::test]
