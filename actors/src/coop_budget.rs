@@ -49,7 +49,7 @@ impl CoopBudget {
 /// Returns whether this tell consumes a unit of its task's cooperative budget. One of three does.
 ///
 /// A task that only sends yields when it has used its budget of 128 units. Each yield wakes another worker, or makes
-/// a link write. After 128 tells, that would take a sixth of the throughput.
+/// a link write. A yield after every 128 tells would cost a sixth of the throughput.
 #[inline]
 pub(crate) fn tell_takes_budget() -> bool {
     const TELLS_PER_UNIT: u8 = 3;

@@ -39,8 +39,8 @@ pub(crate) struct PendingAsks {
 
 /// The list of one worker, with its lock.
 ///
-/// With one list for all workers, the lock, the entries and the replaced asks change cores for each ask. That takes
-/// 6 % of an ask with 64 callers, and these lists take another 6 %. Prefetching their entries gains nothing.
+/// With one list for all workers, the lock, the entries and the replaced asks change cores for each ask. With 64
+/// callers, a single list takes 12 % of an ask, and these lists take 6 %. Prefetching their entries gains nothing.
 #[repr(C)]
 struct Stripe {
     state: BriefLock<State>,
@@ -63,7 +63,7 @@ struct Reader {
 
 #[derive(Default)]
 struct State {
-    /// The number after that of the last request of this list.
+    /// One more than the number of this list's last request.
     added: u64,
     asks: AskList,
     /// The time at which the expiry task runs next, or `None` if there is no such task.
@@ -84,7 +84,7 @@ impl PendingAsks {
 
     /// Puts a request into the mailbox by calling `send`, and lists its ask if that succeeds.
     ///
-    /// All these asks share one lock, which numbers them in the order of the mailbox.
+    /// This method uses the first list only, whose lock numbers the asks in the order of the mailbox.
     pub(crate) fn add<A: PendingAsk + 'static, E>(
         self: &Arc<Self>,
         ask: &Arc<A>,

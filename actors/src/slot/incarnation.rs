@@ -33,8 +33,8 @@ use crate::watch::{Exit, Watch};
 /// allocates 11 KB for an actor, and this crate 1 KB more.
 ///
 /// Its layout matters, too. For each message, the actor writes `progress` and the start of `gate`, which are one cache
-/// line. A sender writes the end of `gate` and the start of `backlog`, which are another. Both only read the fields after
-/// that. Without the alignment, a sender would mostly need two lines, which takes 5 % of an ask with 64 callers.
+/// line. A sender writes the end of `gate` and the start of `backlog`, which are another. The later fields are only
+/// read. Without the alignment, a sender would mostly need two lines, which takes 5 % of an ask with 64 callers.
 #[repr(C, align(64))]
 pub(crate) struct Incarnation<M: Message> {
     pub(crate) progress: Progress,
