@@ -93,6 +93,21 @@ where
         outcome
     }
 
+    /// Returns the outcome of an ask that did not have to wait. It takes a unit of the task's cooperative
+    /// budget, so that a loop of asks that fail at once cannot block its thread.
+    #[cold]
+    fn after_budget(
+        &mut self,
+        outcome: Result<T, AskError>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<T, AskError>> {
+        let rest = async {
+            tokio::task::coop::consume_budget().await;
+            outcome
+        };
+        self.go_on(Box::pin(rest), cx)
+    }
+
     /// Checks whether the answer has arrived.
     #[inline(always)]
     fn look(&mut self, cx: &mut Context<'_>) -> Poll<Result<T, AskError>> {
@@ -125,7 +140,8 @@ where
     #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         if let Some(request) = self.request.take() {
-            self.put(request, cx)
+            let outcome = ready!(self.put(request, cx));
+            self.after_budget(outcome, cx)
         } else if let Some(rest) = self.rest.take() {
             self.go_on(rest, cx)
         } else {

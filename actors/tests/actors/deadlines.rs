@@ -261,3 +261,15 @@ fn requests_that_are_not_handled_are_counted() {
     });
     assert_eq!(skipped, Some(3));
 }
+
+#[tokio::test]
+async fn a_loop_of_asks_that_fail_at_once_lets_other_tasks_run() {
+    let system = System::new("test");
+    let address = system.spawn(Worker::new(), ()).await.unwrap();
+    system.shutdown(Duration::from_secs(5)).await;
+    let other = tokio::spawn(async {});
+    for _ in 0..1000 {
+        assert_eq!(address.ask(Work::Asked).await, Err(AskError::Closed));
+    }
+    assert!(other.is_finished());
+}
