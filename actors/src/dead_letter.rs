@@ -15,7 +15,7 @@ pub struct DeadLetter {
     pub to: Arc<str>,
     /// The type of the messages.
     pub message: Arc<str>,
-    /// The number of messages.
+    /// The number of messages. It may include one for each send that failed while the actor was ending.
     pub count: u64,
     /// The reason.
     pub why: DeadLetterReason,

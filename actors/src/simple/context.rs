@@ -47,6 +47,8 @@ impl<A: Actor> Context<A> {
     }
 
     /// Stops the actor when the current hook has returned. It handles no further message.
+    ///
+    /// A supervisor restarts a permanent child after this, and counts the restart.
     pub fn stop(&self) {
         self.address.stop();
     }

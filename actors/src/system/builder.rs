@@ -60,7 +60,8 @@ impl SystemBuilder {
     }
 
     /// Sets the number of messages that an actor handles in one batch, if its own
-    /// [`SpawnOptions::throughput`](crate::SpawnOptions::throughput) is not set. Default: one.
+    /// [`SpawnOptions::throughput`](crate::SpawnOptions::throughput) is not set. Default: 64 for a
+    /// [simple actor](crate::simple), and one for an actor with ractor's trait.
     pub fn throughput(mut self, messages: NonZeroUsize) -> Self {
         self.throughput = Some(messages);
         self

@@ -10,7 +10,7 @@ pub struct SpawnOptions {
     /// A name that is unique in the system. [`System::whereis`](crate::System::whereis) finds the
     /// actor by it.
     pub name: Option<String>,
-    /// The capacity of the mailbox, in messages. Default: the system's.
+    /// The capacity of the mailbox, in messages. Zero counts as one. Default: the system's.
     pub mailbox_capacity: Option<usize>,
     /// The number of messages that the actor handles in one batch. Default: the system's. The name
     /// is Akka's.
@@ -35,7 +35,7 @@ pub struct SpawnOptions {
 /// Options for an actor that is started by a supervisor.
 #[derive(Clone, Debug, Default)]
 pub struct ChildOptions {
-    /// The capacity of the mailbox, in messages. Default: the system's.
+    /// The capacity of the mailbox, in messages. Zero counts as one. Default: the system's.
     pub mailbox_capacity: Option<usize>,
     /// True if messages that are unread when the actor ends are kept for its next incarnation, in
     /// the order in which they were sent.

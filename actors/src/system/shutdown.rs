@@ -83,7 +83,8 @@ impl System {
     /// Each actor has [`SHUTDOWN_PER_ACTOR`] to stop, and a supervision tree has all the remaining
     /// time. Actors that are still running then are killed. Actors are stopped one after the other,
     /// those under a supervisor in its order. If several may hang, choose a deadline of more than
-    /// [`SHUTDOWN_PER_ACTOR`] for each.
+    /// [`SHUTDOWN_PER_ACTOR`] for each. Each killed actor that blocks its thread can delay the return
+    /// by 200 ms.
     ///
     /// The shutdown continues if the wait is cancelled.
     ///
