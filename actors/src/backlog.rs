@@ -27,8 +27,7 @@ pub(crate) struct Backlog<M> {
     batch_max: NonZeroUsize,
 }
 
-/// The fields that senders use come first, so that they share a cache line with the lock and the
-/// permits of the gate.
+/// The fields that senders use come first, so that they are next to the lock.
 #[repr(C)]
 struct State<M> {
     /// True while there is a head: a message in ractor's mailbox, or a batch that is being handled.

@@ -24,25 +24,24 @@ const CLOSED: u64 = 1 << 63;
 #[derive(Debug)]
 #[repr(C)]
 pub(crate) struct Gate {
-    // The first cache line is the actor's. See `Incarnation` for the layout.
     exits: Exits,
     /// The number of waiting senders.
     waiting: AtomicUsize,
+    // These three are rarely used, and keep the fields before them a cache line away from `entries`.
     room: Notify,
-    // The second one belongs to links.
     capacity: u64,
-    /// Number of messages that entered without a permit. A link's credit limits them, and they must
-    /// not block senders that wait for a permit.
-    from_links: AtomicU64,
-    rest_of_line: [u64; 6],
-    // The third one belongs to local senders.
+    rest_of_line: [u64; 2],
     entries: Entries,
 }
 
 /// The counters that senders write. They are on another cache line than those of the actor: sharing
 /// one would cost more than everything else here.
 #[derive(Debug)]
+#[repr(C)]
 struct Entries {
+    /// Number of messages that entered without a permit. A link's credit limits them, and they must
+    /// not block senders that wait for a permit.
+    from_links: AtomicU64,
     /// Number of permits taken so far, and the flag [`CLOSED`].
     taken: AtomicU64,
     /// The capacity plus the last value of [`Exits::released`] that a sender has read. While `taken` is
@@ -72,10 +71,13 @@ impl Gate {
     pub(crate) fn new(capacity: usize) -> Self {
         let capacity = capacity.max(1) as u64;
         Self {
-            entries: Entries { taken: AtomicU64::new(0), limit_seen: AtomicU64::new(capacity) },
-            from_links: AtomicU64::new(0),
+            entries: Entries {
+                from_links: AtomicU64::new(0),
+                taken: AtomicU64::new(0),
+                limit_seen: AtomicU64::new(capacity),
+            },
             exits: Exits { released: AtomicU64::new(0), from_links: AtomicU64::new(0) },
-            rest_of_line: [0; 6],
+            rest_of_line: [0; 2],
             waiting: AtomicUsize::new(0),
             capacity,
             room: Notify::new(),
@@ -116,7 +118,7 @@ impl Gate {
     pub(crate) fn enter_from_link(&self, messages: usize) -> bool {
         // `SeqCst`, as in `close`, `is_closed` and `depth`. Either this call sees that the gate is
         // closed, or the code that closed it and counts the lost messages counts these, too.
-        self.from_links.fetch_add(messages as u64, Ordering::SeqCst);
+        self.entries.from_links.fetch_add(messages as u64, Ordering::SeqCst);
         if self.is_closed() {
             self.leave_from_link(messages);
             return false;
@@ -138,7 +140,7 @@ impl Gate {
                 self.entries.taken.fetch_add(1, Ordering::AcqRel);
             }
             Admission::Link => {
-                self.from_links.fetch_add(1, Ordering::AcqRel);
+                self.entries.from_links.fetch_add(1, Ordering::AcqRel);
             }
         }
     }
@@ -233,7 +235,7 @@ impl Gate {
     pub(crate) fn depth(&self) -> u64 {
         // Read the counter of the exits first: read later, it could exceed that of the entries.
         let released = self.exits.from_links.load(Ordering::Acquire);
-        self.in_use() + (self.from_links.load(Ordering::SeqCst) - released)
+        self.in_use() + (self.entries.from_links.load(Ordering::SeqCst) - released)
     }
 
     /// Returns the number of permits in use.
@@ -277,12 +279,10 @@ mod tests {
     use super::*;
 
     #[test]
-    #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
-    fn the_counters_of_links_and_those_of_senders_each_begin_a_cache_line() {
+    #[cfg(target_pointer_width = "64")]
+    fn the_actor_and_the_senders_never_share_a_cache_line() {
         use std::mem::offset_of;
-        let starts = [offset_of!(Gate, capacity), offset_of!(Gate, entries)];
-        let before_gate = size_of::<crate::progress::Progress>();
-        assert_eq!(starts.map(|start| before_gate + start), [64, 128]);
+        assert!(offset_of!(Gate, entries) - offset_of!(Gate, waiting) >= 64);
     }
 
     #[tokio::test]

@@ -32,10 +32,9 @@ use crate::watch::{Exit, Watch};
 /// Its size matters: in fresh memory, more than half of a start is spent in the kernel. ractor
 /// allocates 11 KB for an actor, and this crate 1 KB more.
 ///
-/// Its layout matters, too. For each message, the actor writes `progress` and the start of `gate`, which are one cache
-/// line. A sender writes the end of `gate` and the start of `backlog`, which are another. The later fields are only
-/// read. Without the alignment, a sender would mostly need two lines, which takes 5 % of an ask with 64 callers.
-#[repr(C, align(64))]
+/// The order of the fields matters, too. For each message, the actor writes `progress` and the start of `gate`, and a
+/// sender writes the end of `gate` and the start of `backlog`. The fields after that are only read.
+#[repr(C)]
 pub(crate) struct Incarnation<M: Message> {
     pub(crate) progress: Progress,
     pub(crate) gate: Gate,
@@ -288,10 +287,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_progress_and_the_gate_and_the_backlog_follow_each_other_from_the_start_of_a_line() {
+    fn the_fields_that_one_side_writes_for_each_message_are_neighbours() {
         #[derive(crate::Message)]
         struct Ping;
-        assert_eq!(align_of::<Incarnation<Ping>>(), 64);
         let gate = offset_of!(Incarnation<Ping>, gate);
         assert_eq!(gate, size_of::<Progress>());
         assert_eq!(gate + size_of::<Gate>(), offset_of!(Incarnation<Ping>, backlog));
