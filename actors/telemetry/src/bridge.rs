@@ -72,8 +72,13 @@ fn to_otel(context: &TraceContext) -> SpanContext {
     // OpenTelemetry refuses a whole `tracestate` for one key such as `a@b@c`, which W3C allows for
     // tolerance. Only the members that it refuses are omitted.
     let is_accepted = |member: &&str| member.parse::<TraceState>().is_ok();
-    let members: Vec<_> = context.state().split(',').filter(is_accepted).collect();
-    let state = members.join(",").parse().unwrap_or(TraceState::NONE);
+    let state = match context.state() {
+        "" => TraceState::NONE,
+        state => {
+            let members: Vec<_> = state.split(',').filter(is_accepted).collect();
+            members.join(",").parse().unwrap_or(TraceState::NONE)
+        }
+    };
     SpanContext::new(
         TraceId::from_bytes(context.trace().to_be_bytes()),
         SpanId::from_bytes(context.span().to_be_bytes()),

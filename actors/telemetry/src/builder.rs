@@ -9,8 +9,9 @@ use opentelemetry::KeyValue;
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::resource::TelemetryResourceDetector;
 use opentelemetry_sdk::trace::{Sampler, SdkTracerProvider};
+use tracing::Metadata;
 use tracing::level_filters::LevelFilter;
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{FilterExt, Targets, filter_fn};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::{Layer, Registry};
 
@@ -170,16 +171,20 @@ impl TelemetryBuilder {
 
     /// [Starts](Self::start) telemetry and installs the global `tracing` subscriber of the process.
     /// The subscriber exports spans, and writes log entries to standard error, filtered by
-    /// `RUST_LOG` (default: level info and above), as [`log_filter`] reads it.
+    /// `RUST_LOG` (default: level info and above), as [`log_filter`] reads it. The entries do not
+    /// show ractor's span of their actor.
     ///
     /// # Errors
     /// Returns a [`TelemetryError`], also if the process already has a global subscriber.
     pub fn init(self) -> Result<Telemetry, TelemetryError> {
         let telemetry = self.start()?;
+        // ractor's span of an actor is entered at each poll, and shows only an id that Umbel does not use.
+        let is_wanted = |it: &Metadata<'_>| !(it.is_span() && it.target().starts_with("ractor::"));
+        let is_wanted = filter_fn(is_wanted).with_max_level_hint(LevelFilter::TRACE);
         let log = tracing_subscriber::fmt::layer()
             .with_ansi(std::io::stderr().is_terminal())
             .with_writer(std::io::stderr)
-            .with_filter(log_filter(LevelFilter::INFO));
+            .with_filter(is_wanted.and(log_filter(LevelFilter::INFO)));
         let subscriber = Registry::default().with(telemetry.layer()).with(log);
         tracing::subscriber::set_global_default(subscriber)
             .map_err(|_| TelemetryError::Subscriber)?;

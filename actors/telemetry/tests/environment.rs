@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use tracing_subscriber::Registry;
 use tracing_subscriber::layer::SubscriberExt;
+use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::{Message, Reply, System};
 use umbel_telemetry::Telemetry;
 use umbel_testkit::receiver::{Received, Receiver, TIMEOUT};
 
@@ -21,6 +23,23 @@ async fn logging_program() {
         let _telemetry = Telemetry::builder("code").init().unwrap();
         tracing::info!("an info entry");
         tracing::warn!("a warn entry");
+        let speaker = System::new("logs").start(Speaker).await.unwrap();
+        speaker.ask(Speak).await.unwrap();
+    }
+}
+
+struct Speaker;
+
+#[derive(Message)]
+struct Speak(Reply<()>);
+
+impl Actor for Speaker {
+    type Message = Speak;
+
+    async fn handle(&mut self, Speak(reply): Speak, _: &mut Context<Self>) -> ActorResult {
+        tracing::info_span!("own").in_scope(|| tracing::info!("an actor speaks"));
+        reply.send(());
+        Ok(())
     }
 }
 
@@ -34,6 +53,12 @@ async fn log_with(directives: &str) -> String {
     let log = String::from_utf8(stderr).unwrap();
     assert!(status.success(), "{directives}: {log}");
     log
+}
+
+#[tokio::test]
+async fn an_entry_of_an_actor_shows_its_own_span_and_not_that_of_ractor() {
+    let log = log_with("info").await;
+    assert!(log.contains("INFO own: environment: an actor speaks"), "{log}");
 }
 
 #[tokio::test]
