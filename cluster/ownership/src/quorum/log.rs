@@ -91,8 +91,7 @@ impl Log {
             (Some(why), _) => return Err(why),
             (None, Some(owner)) if (Owner { voter: new.voter, ..owner.clone() }) == new => owner,
             (None, None) if number == 0 => {
-                journal.append(&encode(&Record::Owner(new.clone()))).await?;
-                journal.sync().await?;
+                journal.append_and_sync(&[encode(&Record::Owner(new.clone()))]).await?;
                 new
             }
             (None, owner) => {
@@ -151,8 +150,7 @@ impl Log {
         let mut journal = Journal::open(&**storage, &new, options(), |_| {}).await?;
         let owner = Record::Owner(owner.clone());
         let records: Vec<_> = [owner].iter().chain(&records).map(encode).collect();
-        journal.append_all(&records).await?;
-        journal.sync().await?;
+        journal.append_and_sync(&records).await?;
         storage.rename(&new, path).await?;
         storage.sync_directory(&path.parent()).await?;
         self.0.kept.lock().base = Some(base.clone());
@@ -164,8 +162,7 @@ impl Log {
     async fn write(&self, records: Vec<Record>) -> Result<(), LogError> {
         let mut place = self.0.journal.lock().await;
         let mut journal = place.take().ok_or(LogError::Closed)?;
-        journal.append_all(&records.iter().map(encode).collect::<Vec<_>>()).await?;
-        journal.sync().await?;
+        journal.append_and_sync(&records.iter().map(encode).collect::<Vec<_>>()).await?;
         records.into_iter().for_each(|record| self.0.kept.lock().add(record));
         self.put_back(&mut place, journal);
         Ok(())
