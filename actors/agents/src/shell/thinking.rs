@@ -161,8 +161,10 @@ impl Work {
                 Err(ModelError::Cut { after_bytes }) => estimate(*after_bytes),
                 Err(ModelError::Unreadable(_)) => estimate(0),
             };
-            span.record("gen_ai.usage.input_tokens", usage.input)
-                .record("gen_ai.usage.output_tokens", usage.output);
+            // An unsigned number would be exported as text.
+            let number = |tokens| i64::try_from(tokens).unwrap_or(i64::MAX);
+            span.record("gen_ai.usage.input_tokens", number(usage.input))
+                .record("gen_ai.usage.output_tokens", number(usage.output));
             Done::Model(Thought { answer, usage, purpose })
         });
     }

@@ -1,7 +1,12 @@
 //! Configuration, passivation, HTTP, sandboxes, the operator's view, and the demo.
 
+use std::sync::Arc;
+
 use axum::Router;
 use serde_json::{Value, json};
+use tracing::field::{Field, Visit};
+use tracing::span;
+use tracing_subscriber::layer::{self, Layer, SubscriberExt};
 use umbel_agents::*;
 use umbel_http::Bearer;
 use umbel_sandboxes::{Sandboxes, SandboxesOptions, Template};
@@ -198,15 +203,44 @@ async fn an_approval_id_that_no_agent_can_have_starts_no_agent() {
     assert_eq!((decided, agents.health().active), (Err(AgentError::NoSuchApproval), 0));
 }
 
+/// The fields of all spans, as text. Of a signed number, only the type is kept.
+#[derive(Clone, Default)]
+struct Fields(Arc<parking_lot::Mutex<Vec<String>>>);
+
+impl Visit for Fields {
+    fn record_i64(&mut self, field: &Field, _: i64) {
+        self.0.lock().push(format!("{field}=i64"));
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
+        self.0.lock().push(format!("{field}={value:?}"));
+    }
+}
+
+impl<S: tracing::Subscriber> Layer<S> for Fields {
+    fn on_new_span(&self, span: &span::Attributes<'_>, _: &span::Id, _: layer::Context<'_, S>) {
+        span.record(&mut self.clone());
+    }
+
+    fn on_record(&self, _: &span::Id, values: &span::Record<'_>, _: layer::Context<'_, S>) {
+        values.record(&mut self.clone());
+    }
+}
+
 #[tokio::test]
-async fn a_model_call_begins_in_the_span_chat() {
+async fn a_model_call_begins_in_the_span_chat_which_has_its_tokens_as_numbers_and_no_prompt() {
     // A process of its own, because tracing caches for all threads whether a span is wanted.
     if std::env::var_os("TEST_CHILD").is_none() {
         return assert!(child("".as_ref()).status().await.unwrap().success());
     }
-    tracing::subscriber::set_global_default(tracing_subscriber::registry()).unwrap();
+    let fields = Fields::default();
+    let subscriber = tracing_subscriber::registry().with(fields.clone());
+    tracing::subscriber::set_global_default(subscriber).unwrap();
     let span = || tracing::Span::current().metadata().map_or("none", |it| it.name());
     let (place, model) =
         (Place::new().await, Script::new().then(move |_| Ok(Answer::text(span()))));
-    assert_eq!(say(&start(place.builder(model), desk()).await.1, "go").await, "chat");
+    assert_eq!(say(&start(place.builder(model), desk()).await.1, "secret").await, "chat");
+    let fields = fields.0.lock().join(" ");
+    has(&fields, "gen_ai.usage.input_tokens=i64 gen_ai.usage.output_tokens=i64");
+    assert!(!fields.contains("secret"), "{fields}");
 }
