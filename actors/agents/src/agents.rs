@@ -102,7 +102,7 @@ impl Agents {
     pub async fn decide(&self, id: &str, verdict: Verdict) -> Result<(), AgentError> {
         let agent = id
             .rsplit_once('/')
-            .filter(|_| id.len() < 512 && !id.contains(char::is_control))
+            .filter(|_| id.len() < 512)
             .and_then(|(agent, _)| self.named(agent).ok());
         agent
             .ok_or(AgentError::NoSuchApproval)?
@@ -122,7 +122,7 @@ impl Agents {
     ) -> Result<(), PolicyError> {
         let replaced = loaded.and_then(|it| {
             // A tool that the current policy restricts may be missing for now.
-            let current = self.0.gate.policy().restricted();
+            let current = crate::subject::restricted(&*self.0.gate.policy()).unwrap_or_default();
             crate::subject::check(&it, &self.0.kinds, |it| current.contains(it))?;
             self.0.gate.replace(Arc::new(it)).map_err(|why| PolicyError(why.to_string()))
         });
@@ -167,7 +167,9 @@ impl Agents {
     /// Returns an agent or a delegate by `kind/key`.
     #[doc(hidden)]
     pub fn named(&self, name: &str) -> Result<AgentRef, AgentError> {
-        let (kind, _) = name.rsplit_once('/').ok_or(AgentError::BadKey)?;
+        // PostgreSQL cannot store a NUL.
+        let parts = name.rsplit_once('/').filter(|_| !name.contains(char::is_control));
+        let (kind, _) = parts.ok_or(AgentError::BadKey)?;
         let unknown = || AgentError::NoSuchKind {
             kind: kind.into(),
             known: self.0.kinds.keys().cloned().collect(),

@@ -2,6 +2,7 @@
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use crate::agent::Kind;
@@ -35,24 +36,34 @@ pub(crate) fn check(
 ) -> Result<(), PolicyError> {
     // The health calls this once a second, and many policies restrict no exact name.
     let resources = LazyCell::new(|| resources(kinds));
-    for subject in policy.restricted().into_iter().filter(|it| !is_excused(it)) {
+    for subject in restricted(policy)?.into_iter().filter(|it| !is_excused(it)) {
         let (noun, name, known): (_, _, BTreeSet<_>) = match subject {
+            Subject::Kind(name) if kinds.contains_key(&name) => continue,
             Subject::Kind(name) => ("agent kind".into(), name, kinds.keys().collect()),
+            Subject::Resource(actions, name)
+                if actions.iter().any(|it| resources.contains(&(*it, name.clone()))) =>
+            {
+                continue;
+            }
             Subject::Resource(actions, name) => (
                 format!("resource of {:?}", Vec::from_iter(actions.iter().map(|it| it.name()))),
                 name,
                 resources.iter().filter(|it| actions.contains(&it.0)).map(|it| &it.1).collect(),
             ),
         };
-        if !known.contains(&name) {
-            let some = Vec::from_iter(known.iter().take(20));
-            return Err(PolicyError(format!(
-                "the policy restricts {name:?}, which is no {noun}; there are {some:?}; \
-                 correct the name, or use a pattern for one that does not exist yet"
-            )));
-        }
+        let some = Vec::from_iter(known.iter().take(20));
+        return Err(PolicyError(format!(
+            "the policy restricts {name:?}, which is no {noun}; there are {some:?}; \
+             correct the name, or use a pattern for one that does not exist yet"
+        )));
     }
     Ok(())
+}
+
+/// Returns the names that a policy restricts, or an error if it panics.
+pub(crate) fn restricted(policy: &dyn Policy) -> Result<Vec<Subject>, PolicyError> {
+    catch_unwind(AssertUnwindSafe(|| policy.restricted()))
+        .map_err(|_| PolicyError("the policy has panicked while it listed its restrictions".into()))
 }
 
 /// Returns the resources with their actions, including tools that no kind has selected.

@@ -178,6 +178,32 @@ async fn a_restriction_with_a_misspelt_name_is_refused_at_the_start_and_at_a_rel
     }
 }
 
+/// A policy that cannot list its restrictions.
+struct Secretive;
+
+impl Policy for Secretive {
+    fn decide(&self, _: &PolicyRequest<'_>) -> Result<Decision, PolicyError> {
+        Ok(Decision::Allow)
+    }
+
+    fn version(&self) -> String {
+        "1".into()
+    }
+
+    fn restricted(&self) -> Vec<Subject> {
+        panic!("a test")
+    }
+}
+
+#[tokio::test]
+async fn a_policy_that_panics_while_it_lists_its_restrictions_is_refused() {
+    let place = Place::new().await;
+    let builder = place.builder(obedient()).policy(Secretive).agent(desk());
+    has(builder.start().await.unwrap_err(), "has panicked");
+    let (agents, _) = start(place.builder(obedient()), desk()).await;
+    has(agents.reload_policy(Ok(Secretive)).unwrap_err(), "has panicked");
+}
+
 /// A source that has a problem, and only one of its tools.
 struct Ailing;
 
