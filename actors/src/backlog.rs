@@ -8,6 +8,7 @@ use crate::brief_lock::{BriefGuard, BriefLock};
 use crate::envelope::{Admission, Envelope, EnvelopeMeta, Refused};
 use crate::gap::Gap;
 use crate::outgoing::Outgoing;
+use crate::prefetch::Prefetch;
 
 /// Maximum size of each of the two buffers that an idle actor keeps. Without them, the senders of
 /// each batch would grow a new buffer several times while they hold the lock.
@@ -36,9 +37,21 @@ struct State<M> {
     closed: bool,
     /// Number of local asks so far.
     asks: u64,
-    waiting: Vec<Envelope<M>>,
+    waiting: Vec<Waiting<M>>,
     /// The buffer of the last batch, with the messages that it left. They come before `waiting`.
-    left: VecDeque<Envelope<M>>,
+    left: VecDeque<Waiting<M>>,
+}
+
+/// A message in a backlog.
+pub(crate) struct Waiting<M> {
+    pub(crate) envelope: Envelope<M>,
+    prefetch: Prefetch,
+}
+
+impl<M> From<Envelope<M>> for Waiting<M> {
+    fn from(envelope: Envelope<M>) -> Self {
+        Self { envelope, prefetch: Prefetch::default() }
+    }
 }
 
 impl<M> Backlog<M> {
@@ -70,6 +83,7 @@ impl<M> Backlog<M> {
     pub(crate) fn push(
         &self,
         EnvelopeMeta { admission, rare }: EnvelopeMeta,
+        prefetch: Prefetch,
         message: &mut Outgoing<M>,
         send_head: impl FnOnce(EnvelopeMeta, &mut Outgoing<M>) -> Result<(), Refused>,
     ) -> Result<u64, Refused> {
@@ -81,8 +95,10 @@ impl<M> Backlog<M> {
         state.asks += u64::from(admission == Admission::Ask);
         if state.has_head {
             // This writes the envelope in its place. `push` would build it on the stack and copy it.
-            let envelope = || Envelope { message: message.take(), admission, rare };
-            state.waiting.extend(iter::once_with(envelope));
+            state.waiting.extend(iter::once_with(|| Waiting {
+                envelope: Envelope { message: message.take(), admission, rare },
+                prefetch,
+            }));
             return Ok(asks);
         }
         state.has_head = true;
@@ -105,7 +121,7 @@ impl<M> Backlog<M> {
         let first = if state.has_head { None } else { batch.pop_front() };
         state.has_head |= first.is_some();
         let behind = batch.len();
-        state.waiting.extend(batch.drain(..));
+        state.waiting.extend(batch.drain(..).map(Waiting::from));
         drop(state);
         let Some(first) = first else { return };
         let admission = first.admission;
@@ -117,16 +133,16 @@ impl<M> Backlog<M> {
         // is returned.
         let behind = behind.min(state.waiting.len());
         batch.push_back(Envelope { message, admission, rare: None });
-        batch.extend(state.waiting.drain(..behind));
+        batch.extend(state.waiting.drain(..behind).map(|it| it.envelope));
     }
 
     /// Closes the backlog of an actor that has ended, and returns the waiting messages.
-    pub(crate) fn close(&self) -> VecDeque<Envelope<M>> {
+    pub(crate) fn close(&self) -> Vec<Envelope<M>> {
         let mut state = self.state.lock();
         state.closed = true;
-        let mut unread = mem::take(&mut state.left);
-        unread.extend(mem::take(&mut state.waiting));
-        unread
+        let unread = mem::take(&mut state.left).into_iter().chain(mem::take(&mut state.waiting));
+        drop(state);
+        unread.map(|it| it.envelope).collect()
     }
 }
 
@@ -142,7 +158,7 @@ impl<M> State<M> {
         }
         self.has_head = !self.left.is_empty();
         if !self.has_head {
-            let is_large = |capacity| capacity * size_of::<Envelope<M>>() > IDLE_BUFFER_BYTES_MAX;
+            let is_large = |capacity| capacity * size_of::<Waiting<M>>() > IDLE_BUFFER_BYTES_MAX;
             if is_large(self.left.capacity()) {
                 self.left = VecDeque::new();
             }
@@ -157,7 +173,7 @@ impl<M> State<M> {
 /// The messages behind a head that is being handled. Unhandled ones are put back on drop.
 pub(crate) struct Batch<'a, M> {
     backlog: &'a Backlog<M>,
-    taken: VecDeque<Envelope<M>>,
+    taken: VecDeque<Waiting<M>>,
 }
 
 impl<'a, M> Batch<'a, M> {
@@ -167,9 +183,12 @@ impl<'a, M> Batch<'a, M> {
 
     /// Returns the next message, if there is one.
     #[inline]
-    pub(crate) fn next(&mut self) -> Option<Envelope<M>> {
+    pub(crate) fn next(&mut self) -> Option<Waiting<M>> {
         if self.taken.is_empty() {
             self.take_more();
+        }
+        if let Some(ahead) = self.taken.get(Prefetch::AHEAD) {
+            ahead.prefetch.start();
         }
         self.taken.pop_front()
     }
@@ -201,7 +220,7 @@ impl<'a, M> Batch<'a, M> {
     pub(crate) fn pause(mut self, send_head: impl FnOnce(Envelope<M>) -> Result<(), M>) {
         let mut state = self.give_back();
         state.refill();
-        let Some(next) = state.left.pop_front() else { return };
+        let Some(Waiting { envelope: next, .. }) = state.left.pop_front() else { return };
         drop(state);
         let admission = next.admission;
         // If ractor refuses the message, the actor is ending. The message stays unread, like those
@@ -209,7 +228,7 @@ impl<'a, M> Batch<'a, M> {
         if let Err(message) = send_head(next) {
             let mut state = self.backlog.state.lock();
             state.closed = true;
-            state.left.push_front(Envelope { message, admission, rare: None });
+            state.left.push_front(Envelope { message, admission, rare: None }.into());
         }
     }
 }
@@ -251,7 +270,7 @@ mod tests {
     ) -> Result<(), u32> {
         let meta = EnvelopeMeta { admission: Admission::Permit, rare: None };
         let mut message = Outgoing::new(message);
-        let pushed = backlog.push(meta, &mut message, |_, head| {
+        let pushed = backlog.push(meta, Prefetch::default(), &mut message, |_, head| {
             send_head(envelope(head.take())).map_err(|back| {
                 *head = Outgoing::new(back);
                 Refused
@@ -266,7 +285,7 @@ mod tests {
         let backlog = Backlog::new(NonZeroUsize::MAX).unwrap();
         let earlier = [Ask, Permit, Ask, Link, Ask].map(|admission| {
             let meta = EnvelopeMeta { admission, rare: None };
-            backlog.push(meta, &mut Outgoing::new(()), |_, _| Ok(())).unwrap()
+            backlog.push(meta, Prefetch::default(), &mut Outgoing::new(()), |_, _| Ok(())).unwrap()
         });
         assert_eq!(earlier, [0, 1, 1, 2, 2]);
     }
@@ -335,7 +354,7 @@ mod tests {
 
     #[test]
     fn an_idle_actor_keeps_a_small_buffer_and_frees_a_large_one() {
-        let most = IDLE_BUFFER_BYTES_MAX / size_of::<Envelope<u32>>();
+        let most = IDLE_BUFFER_BYTES_MAX / size_of::<Waiting<u32>>();
         for (behind, kept) in [(most, most), (most + 1, 0)] {
             let backlog = Backlog::new(NonZeroUsize::MAX).unwrap();
             push_and_return_rest(&backlog, 0..behind as u32 + 1, |_| Ok(()));
@@ -407,7 +426,7 @@ mod tests {
                                 ended = true;
                                 break;
                             }
-                            let Some(envelope) = batch.next() else { break };
+                            let Some(Waiting { envelope, .. }) = batch.next() else { break };
                             handled.push(envelope.message);
                         }
                         if ended {

@@ -78,6 +78,11 @@ pub(crate) trait PendingAsk: Send + Sync {
     /// Returns the time at which the caller stops waiting.
     fn deadline(&self) -> Instant;
 
+    /// Returns the address of the caller's task, as a hint for a prefetch.
+    fn task(&self) -> usize {
+        0
+    }
+
     /// Fails the ask because its deadline has passed.
     fn expire(&self);
 

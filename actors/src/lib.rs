@@ -73,6 +73,7 @@ mod outgoing;
 #[doc(hidden)]
 pub mod owned;
 mod pending_asks;
+mod prefetch;
 mod progress;
 #[doc(hidden)]
 pub mod rendezvous;

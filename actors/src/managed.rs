@@ -13,7 +13,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent}
 use tracing::Span;
 use umbel_supervision::contained::{self, Contained};
 
-use crate::backlog::{Backlog, Batch};
+use crate::backlog::{Backlog, Batch, Waiting};
 use crate::coop_budget::{CoopBudget, WokenCallers};
 use crate::envelope::{self, Admission, ReceivedMeta};
 use crate::hooks::{self, HookContext, OwnTimers};
@@ -241,7 +241,7 @@ impl<A: Actor<Msg: Message>> Managed<A> {
             if left == 0 || self.is_stop_requested() {
                 break;
             }
-            let Some(next) = batch.next() else { return Ok(()) };
+            let Some(Waiting { envelope: next, .. }) = batch.next() else { return Ok(()) };
             message = next.message;
             meta = envelope::receive(next.admission, next.rare);
             budget.get_or_insert_with(CoopBudget::begin);

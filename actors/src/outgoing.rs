@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::envelope::{Admission, PendingAsk, Refused};
 use crate::message::Message;
+use crate::prefetch::Prefetch;
 use crate::slot::Incarnation;
 
 /// A message that is being sent. The mailbox takes it out when it admits it. Otherwise it stays
@@ -52,7 +53,8 @@ impl Sender for Tell {
         message: &mut Outgoing<M>,
     ) -> Result<(), Refused> {
         if let Some(backlog) = &to.backlog {
-            to.send_behind(backlog, to.meta(Admission::Permit), message).map(drop)
+            to.send_behind(backlog, to.meta(Admission::Permit), Prefetch::default(), message)
+                .map(drop)
         } else {
             to.send(to.meta(Admission::Permit), None, message)
         }
@@ -69,7 +71,10 @@ impl<A: PendingAsk + 'static> Sender for Arc<A> {
     ) -> Result<(), Refused> {
         let (asks, meta) = (to.pending_asks().ok_or(Refused)?, to.meta(Admission::Ask));
         if let Some(backlog) = &to.backlog {
-            asks.add_numbered(self, || to.send_behind(backlog, meta, message))
+            // The counters of an `Arc` are the two words before its value.
+            let cell = Arc::as_ptr(self).addr() - 2 * size_of::<usize>();
+            let prefetch = Prefetch { cell, task: self.task() };
+            asks.add_numbered(self, || to.send_behind(backlog, meta, prefetch, message))
         } else {
             asks.add(self, || to.send(meta, Some(self.clone()), message))
         }

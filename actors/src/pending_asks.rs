@@ -40,7 +40,7 @@ pub(crate) struct PendingAsks {
 /// The list of one worker, with its lock.
 ///
 /// With one list for all workers, the lock, the entries and the replaced asks change cores for each ask. With 64
-/// callers, a single list takes 12 % of an ask, and these lists take 6 %. Prefetching their entries gains nothing.
+/// callers, a single list takes 12 % of an ask, and these lists take 6 %.
 #[repr(C)]
 struct Stripe {
     state: BriefLock<State>,

@@ -29,6 +29,8 @@ pub(crate) struct ReplyCell<T> {
     state: BriefLock<State<T>>,
     until: Instant,
     within: Duration,
+    /// The address of the caller's task, for a prefetch.
+    task: usize,
 }
 
 struct State<T> {
@@ -46,6 +48,7 @@ impl<T> ReplyCell<T> {
         let waker = Some(cx.waker().clone());
         Arc::new(Self {
             within,
+            task: cx.waker().data().addr(),
             until: now.checked_add(within).unwrap_or_else(|| now + FAR_OFF),
             settled: AtomicBool::new(false),
             abandoned: AtomicBool::new(false),
@@ -181,6 +184,10 @@ impl<T: Send> PendingAsk for ReplyCell<T> {
 
     fn deadline(&self) -> Instant {
         self.until
+    }
+
+    fn task(&self) -> usize {
+        self.task
     }
 
     fn expire(&self) {

@@ -22,6 +22,7 @@ use crate::managed::Mailbox;
 use crate::message::Message;
 use crate::outgoing::{Outgoing, Sender};
 use crate::pending_asks::PendingAsks;
+use crate::prefetch::Prefetch;
 use crate::progress::Progress;
 use crate::retained_mailbox::RetainedMailbox;
 use crate::trace::Traces;
@@ -184,7 +185,9 @@ impl<M: Message> Incarnation<M> {
         match (&self.retained, &self.backlog) {
             (Some((retained, number)), _) => retained
                 .send(*number, ask, || with_meta_shared(meta, || cast(&self.actor, message))),
-            (None, Some(backlog)) => self.send_behind(backlog, meta, message).map(drop),
+            (None, Some(backlog)) => {
+                self.send_behind(backlog, meta, Prefetch::default(), message).map(drop)
+            }
             (None, None) => with_meta(meta, || cast(&self.actor, message)),
         }
     }
@@ -196,9 +199,12 @@ impl<M: Message> Incarnation<M> {
         &self,
         backlog: &Backlog<M>,
         meta: EnvelopeMeta,
+        prefetch: Prefetch,
         message: &mut Outgoing<M>,
     ) -> Result<u64, Refused> {
-        backlog.push(meta, message, |meta, message| with_meta(meta, || cast(&self.actor, message)))
+        backlog.push(meta, prefetch, message, |meta, message| {
+            with_meta(meta, || cast(&self.actor, message))
+        })
     }
 
     /// Puts the head of the backlog into ractor's mailbox.
