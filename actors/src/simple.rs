@@ -58,7 +58,7 @@
 //!
 //! # Batches
 //! An actor of this kind handles up to [`BATCH_MAX`] waiting messages before ractor's loop runs again, which is
-//! two to three times as fast. This changes nothing else. After [`Context::stop`],
+//! two to five times as fast. This changes nothing else. After [`Context::stop`],
 //! [`Address::stop`], a stop by the supervisor, a shutdown of the system or ractor's `drain`, the actor
 //! handles no message but the current one. A kill takes effect at the next `await`.
 
