@@ -102,7 +102,7 @@ impl Agents {
     pub async fn decide(&self, id: &str, verdict: Verdict) -> Result<(), AgentError> {
         let agent = id
             .rsplit_once('/')
-            .filter(|_| id.len() < 512)
+            .filter(|_| id.len() < 512 && !id.contains(char::is_control))
             .and_then(|(agent, _)| self.named(agent).ok());
         agent
             .ok_or(AgentError::NoSuchApproval)?

@@ -199,8 +199,10 @@ async fn the_rules_and_the_configuration_of_the_manual_are_valid() {
 async fn an_approval_id_that_no_agent_can_have_starts_no_agent() {
     let place = Place::new().await;
     let (agents, _) = start(place.builder(obedient()), desk()).await;
-    let decided = agents.decide("desk/\0/1", Verdict::Grant("eve".into())).await;
-    assert_eq!((decided, agents.health().active), (Err(AgentError::NoSuchApproval), 0));
+    for id in ["desk/\0/1", "desk/x/\0"] {
+        let decided = agents.decide(id, Verdict::Grant("eve".into())).await;
+        assert_eq!((decided, agents.health().active), (Err(AgentError::NoSuchApproval), 0));
+    }
 }
 
 /// The fields of all spans, as text. Of a signed number, only the type is kept.
