@@ -219,6 +219,9 @@ impl Journal {
         &mut self,
         records: &[impl AsRef<[u8]> + Sync],
     ) -> Result<(), JournalError> {
+        if records.is_empty() {
+            return self.sync().await;
+        }
         let (bytes, end, chain) = self.frame(records)?;
         self.retract_mark().await?;
         self.is_mark_ahead = true;

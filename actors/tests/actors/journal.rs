@@ -91,7 +91,9 @@ async fn records_that_are_appended_together_equal_records_that_are_appended_one_
     journal.sync().await.unwrap();
     assert!(fs::read(together.file()).unwrap() == fs::read(apart.file()).unwrap());
     let synced = Place::new().await;
-    synced.open().await.unwrap().0.append_and_sync(&records).await.unwrap();
+    let (mut journal, _) = synced.open().await.unwrap();
+    journal.append_and_sync(&records).await.unwrap();
+    journal.append_and_sync(&[[0; 0]; 0]).await.unwrap();
     assert!(fs::read(synced.file()).unwrap() == fs::read(apart.file()).unwrap());
 }
 
