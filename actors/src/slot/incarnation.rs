@@ -299,5 +299,6 @@ mod tests {
         let gate = offset_of!(Incarnation<Ping>, gate);
         assert_eq!(gate, size_of::<Progress>());
         assert_eq!(gate + size_of::<Gate>(), offset_of!(Incarnation<Ping>, backlog));
+        assert!(offset_of!(Incarnation<Ping>, backlog) < offset_of!(Incarnation<Ping>, actor));
     }
 }
