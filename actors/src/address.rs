@@ -15,14 +15,14 @@ use tokio::runtime::Handle;
 
 use self::ask::Ask;
 use self::owned::Turn;
-use crate::coop_budget::tell_takes_budget;
-use crate::envelope::Refused;
+use crate::ask::reply::Reply;
 use crate::error::{AskError, TellError};
 use crate::hooks;
+use crate::mailbox::coop_budget::tell_takes_budget;
+use crate::mailbox::envelope::Refused;
+use crate::mailbox::outgoing::{Outgoing, Tell};
 use crate::message::{Message, RemoteMessage};
-use crate::outgoing::{Outgoing, Tell};
 use crate::owned::{Location, Whereabouts};
-use crate::reply::Reply;
 use crate::slot::{Offer, Slot};
 use crate::watch::Watch;
 use crate::wire::{self, ActorPath, Deliver, Imported, Route, RouteError};

@@ -13,14 +13,14 @@ use ractor::{Actor, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent}
 use tracing::Span;
 use umbel_supervision::contained::{self, Contained};
 
-use crate::backlog::{Backlog, Batch, Waiting};
-use crate::coop_budget::{CoopBudget, WokenCallers};
-use crate::envelope::{self, Admission, ReceivedMeta};
+use crate::ask::reply;
 use crate::hooks::{self, HookContext, OwnTimers};
 use crate::kind::{is_adapter, kind_of};
+use crate::mailbox::backlog::{Backlog, Batch, Waiting};
+use crate::mailbox::coop_budget::{CoopBudget, WokenCallers};
+use crate::mailbox::envelope::{self, Admission, ReceivedMeta};
 use crate::message::Message;
 use crate::owned::LEASE_LOST;
-use crate::reply;
 use crate::slot::{Incarnation, Slot, SlotOwner};
 use crate::system::System;
 use crate::trace::TraceContext;

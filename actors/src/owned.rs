@@ -7,7 +7,7 @@ mod whereabouts;
 
 pub use self::grant::{Grant, Lease, Stamp};
 pub use self::whereabouts::{Location, Residence, Whereabouts};
-use crate::reply;
+use crate::ask::reply;
 use crate::wire::Unanswered;
 
 /// The reason with which an actor fails when its grant has ended.

@@ -14,8 +14,8 @@ use umbel_supervision::contained;
 
 use self::queue::{Pushed, Queue};
 use crate::address::Address;
-use crate::envelope::Charge;
 use crate::inspect::{AnyTopic, TopicReading};
+use crate::mailbox::envelope::Charge;
 use crate::message::Message;
 
 /// The default capacity of a subscription, in messages.

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use umbel_derive::DebugAsDisplay;
 
 use crate::codec::{EncodeError, Limits};
-pub use crate::envelope::{Charge, Credit, current_trace, published};
+pub use crate::mailbox::envelope::{Charge, Credit, current_trace, published};
 use crate::owned::Whereabouts;
 use crate::trace::TraceContext;
 use crate::watch::Watch;

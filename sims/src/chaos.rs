@@ -39,7 +39,7 @@ pub use self::node::{NODE_COMMAND, NodeArgs};
 use self::ordeal::{Ordeal, Plan};
 use self::screen::Screen;
 use self::tally::Tally;
-use crate::owners::VOTERS;
+use crate::scenarios::ownership::VOTERS;
 
 /// The name of the run in reports.
 const NAME: &str = "chaos";

@@ -47,28 +47,19 @@
 
 mod admission;
 mod ambient;
-mod cast;
 mod chance;
 #[cfg(all(unix, feature = "command"))]
 pub mod chaos;
 pub mod decisions;
-#[cfg(feature = "command")]
-mod desks;
 mod disk;
 mod fault;
 mod host;
 mod invariants;
 mod judge;
-#[cfg(feature = "command")]
-mod leases;
 mod machine;
 mod mutant;
 mod network;
-#[cfg(feature = "command")]
-mod office;
 mod outcome;
-#[cfg(feature = "command")]
-mod owners;
 mod progress;
 mod record;
 mod run;
@@ -87,8 +78,6 @@ pub mod guide {}
 
 pub use admission::NotAdmitted;
 pub use ambient::{NotInForce, in_force};
-#[doc(hidden)]
-pub use cast::Recorder;
 pub use disk::{DISK_BYTES, Disk, FailedSync, Losses, SimStorage};
 pub use fault::{Fault, Faults, NotFaults, Planned};
 pub use host::Host;
@@ -98,6 +87,8 @@ pub use outcome::{Outcome, Violation};
 #[doc(hidden)]
 pub use record::Recorded;
 pub use record::{Conclusion, Record, Step};
+#[doc(hidden)]
+pub use scenarios::actors::Recorder;
 pub use scenarios::{Options, Scenario, scenarios};
 pub use snapshot::Snapshot;
 pub use standing::Standing;

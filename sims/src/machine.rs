@@ -21,12 +21,12 @@ use umbel_cluster::Node;
 
 pub(crate) use self::clock::MachineClock;
 use crate::ambient::{Runtimes, set_now};
-use crate::cast::Recorder;
 use crate::disk::{DISK_BYTES, Disk, FailedSync};
 use crate::host::Host;
 use crate::mutant::Mutant;
 use crate::network::Place;
 use crate::record::Record;
+use crate::scenarios::actors::Recorder;
 use crate::shared::Shared;
 use crate::standing::Standing;
 use crate::tap::tap;

@@ -1,8 +1,15 @@
 //! The scenarios of `umbel-sim`.
 
+pub(crate) mod actors;
+#[cfg(feature = "command")]
+mod agents;
 mod attention;
 #[cfg(feature = "command")]
-mod services;
+mod leases;
+#[cfg(feature = "command")]
+pub(crate) mod ownership;
+#[cfg(feature = "command")]
+pub(crate) mod services;
 mod standard;
 
 use std::fmt;
@@ -16,8 +23,6 @@ use crate::mutant::Mutant;
 use crate::outcome::Outcome;
 use crate::twice;
 use crate::world::World;
-#[cfg(feature = "command")]
-use crate::{desks, leases, owners};
 
 /// A scenario, which is run with many seeds.
 #[derive(Clone, Copy, Debug)]
@@ -66,15 +71,15 @@ pub fn scenarios() -> Vec<Scenario> {
         },
         #[cfg(feature = "command")]
         Scenario {
-            name: services::NAME,
+            name: services::worlds::NAME,
             about: "three whole nodes for ten seconds, services that are killed, calls of them; four faults",
-            kind: Kind::of(services::world, &Mutant::OF_SERVICES),
+            kind: Kind::of(services::worlds::world, &Mutant::OF_SERVICES),
         },
         #[cfg(feature = "command")]
         Scenario {
-            name: services::RELOAD,
+            name: services::worlds::RELOAD,
             about: "three whole nodes for ten seconds, modules that are replaced, calls of them; four faults",
-            kind: Kind::of(services::reload, &Mutant::OF_RELOAD),
+            kind: Kind::of(services::worlds::reload, &Mutant::OF_RELOAD),
         },
         Scenario {
             name: attention::NAME,
@@ -88,15 +93,15 @@ pub fn scenarios() -> Vec<Scenario> {
         },
         #[cfg(feature = "command")]
         Scenario {
-            name: owners::OWNERSHIP,
+            name: ownership::OWNERSHIP,
             about: "three whole nodes for ten seconds, a singleton, a unique name, entities; five faults",
-            kind: Kind::of(owners::ownership, &Mutant::OF_OWNERSHIP),
+            kind: Kind::of(ownership::ownership, &Mutant::OF_OWNERSHIP),
         },
         #[cfg(feature = "command")]
         Scenario {
-            name: owners::SHARDING,
+            name: ownership::SHARDING,
             about: "the same application while nodes leave and return; no message may be lost",
-            kind: Kind::of(owners::sharding, &Mutant::OF_SHARDING),
+            kind: Kind::of(ownership::sharding, &Mutant::OF_SHARDING),
         },
         #[cfg(feature = "command")]
         Scenario {
@@ -106,9 +111,9 @@ pub fn scenarios() -> Vec<Scenario> {
         },
         #[cfg(feature = "command")]
         Scenario {
-            name: desks::NAME,
+            name: agents::NAME,
             about: "agents that pay, wait for approval, delegate and loop; four crashes or disk faults",
-            kind: Kind::of(desks::world, &Mutant::OF_AGENTS),
+            kind: Kind::of(agents::world, &Mutant::OF_AGENTS),
         },
     ]
 }

@@ -3,9 +3,9 @@
 use umbel_cluster::{MemberChange, Node};
 use umbel_protocol::MemberState;
 
-use crate::cast::Recorder;
 use crate::mutant::Mutant;
 use crate::record::Record;
+use crate::scenarios::actors::Recorder;
 
 /// Records each membership change that `node` reports, while this future is polled.
 pub(crate) async fn tap(node: Node, recorder: Recorder, mutant: Option<Mutant>) {

@@ -9,13 +9,13 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use super::{Address, RemoteActor, Target, Turn};
-use crate::envelope::Refused;
+use crate::ask::reply::{Reply, ReplyCell};
 use crate::error::{AskError, TellError};
 use crate::hooks;
+use crate::mailbox::envelope::Refused;
+use crate::mailbox::outgoing::Outgoing;
 use crate::message::Message;
-use crate::outgoing::Outgoing;
 use crate::owned::Whereabouts;
-use crate::reply::{Reply, ReplyCell};
 use crate::slot::{Offer, Slot};
 
 /// The future of an ask. It sends the request at the first poll, and then waits for the answer.

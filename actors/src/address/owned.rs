@@ -10,12 +10,12 @@ use tokio::time::{Instant, timeout_at};
 
 use super::ask::time_out;
 use super::{Address, Target};
-use crate::coop_budget::tell_takes_budget;
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::error::TellError;
 use crate::hooks;
+use crate::mailbox::coop_budget::tell_takes_budget;
+use crate::mailbox::outgoing::{Outgoing, Sender, Tell};
 use crate::message::{Message, RemoteMessage};
-use crate::outgoing::{Outgoing, Sender, Tell};
 use crate::owned::{Grant, Location, Whereabouts};
 use crate::slot::Offer;
 use crate::watch::{Exit, Watch};

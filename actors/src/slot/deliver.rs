@@ -12,11 +12,11 @@ use std::sync::atomic::Ordering;
 use futures_util::future::BoxFuture;
 
 use super::Slot;
+use crate::ask::reply;
 use crate::codec::Limits;
-use crate::envelope::{Admission, Asks, Charge, Envelope, RareMeta};
+use crate::mailbox::envelope::{Admission, Asks, Charge, Envelope, RareMeta};
+use crate::mailbox::restart_buffer::{Blocked, Rejected};
 use crate::message::{Codec, Message};
-use crate::reply;
-use crate::restart_buffer::{Blocked, Rejected};
 use crate::trace::TraceContext;
 use crate::watch::{Exit, Watch};
 use crate::wire::{Deliver, Unanswered};

@@ -12,19 +12,19 @@ use umbel_supervision::contained;
 
 use super::Slot;
 use super::listeners::Listeners;
-use crate::backlog::Backlog;
-use crate::envelope::{
+use crate::ask::pending_asks::PendingAsks;
+use crate::mailbox::backlog::Backlog;
+use crate::mailbox::envelope::{
     Admission, Envelope, EnvelopeMeta, PendingAsk, RareMeta, Refused, current_trace, with_meta,
     with_meta_shared,
 };
-use crate::gate::Gate;
+use crate::mailbox::gate::Gate;
+use crate::mailbox::outgoing::{Outgoing, Sender};
+use crate::mailbox::progress::Progress;
+use crate::mailbox::retained_mailbox::RetainedMailbox;
 use crate::managed::Mailbox;
 use crate::message::Message;
-use crate::outgoing::{Outgoing, Sender};
-use crate::pending_asks::PendingAsks;
 use crate::prefetch::Prefetch;
-use crate::progress::Progress;
-use crate::retained_mailbox::RetainedMailbox;
 use crate::trace::Traces;
 use crate::watch::{Exit, Watch};
 

@@ -11,7 +11,7 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::time::sleep;
 
 use super::Overflow;
-use crate::envelope::Charge;
+use crate::mailbox::envelope::Charge;
 
 /// Maximum time that a subscriber with [`Overflow::Wait`] may read nothing while it holds credit of
 /// a link. It is shorter than [`ASK_DEADLINE`](crate::ASK_DEADLINE), so that asks over the same

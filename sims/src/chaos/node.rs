@@ -25,8 +25,8 @@ use super::bounds::{GOODBYE, TASKS_GONE_WITHIN, TELLS_EVERY, TICK};
 use super::doors::Doors;
 use super::owned::Owned;
 use super::told::{Order, Told, line};
-use crate::cast::{self, Calm, CastError, Recorder, Staging};
 use crate::record::Record;
+use crate::scenarios::actors::{self, Calm, CastError, Recorder, Staging};
 use crate::scenarios::all_answer;
 use crate::standing::Standing;
 use crate::tap::tap;
@@ -209,7 +209,7 @@ async fn be(plan: NodePlan) -> Result<(), NodeError> {
     let calm = Calm::default();
     calm.set(plan.calm);
     let staging = Staging { calm: calm.clone(), ..Staging::default() };
-    let node = cast::start(builder, recorder.clone(), staging).await?;
+    let node = actors::start(builder, recorder.clone(), staging).await?;
     recorder.record(Record::Started { node: node.id() });
     let mut tasks = JoinSet::new();
     tasks.spawn(tap(node.clone(), recorder.clone(), None));

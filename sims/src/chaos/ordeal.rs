@@ -18,12 +18,12 @@ use super::proxies::Proxies;
 use super::screen::Screen;
 use super::tally::Tally;
 use super::told::{Order, Told};
-use crate::cast::{self, PLAYERS};
 use crate::chance::Chance;
 use crate::fault::Fault;
 use crate::invariants::{Limits, disagreement};
 use crate::judge::Judge;
 use crate::record::{Record, Recorded};
+use crate::scenarios::actors::{self, PLAYERS};
 use crate::standing::Standing;
 
 /// The parameters of a run.
@@ -83,7 +83,7 @@ impl Ordeal {
         let proxies = Proxies::open(plan.nodes).await?;
         let owned = if plan.owned { Some(Listener::open(crew.directory()).await?) } else { None };
         // The owned actors send to one more registered actor.
-        let entries_per_life = cast::LIMITS.entries_per_life + u64::from(plan.owned);
+        let entries_per_life = actors::LIMITS.entries_per_life + u64::from(plan.owned);
         let (seed, nodes) = (plan.seed, plan.nodes);
         Ok(Self {
             plan,
@@ -98,7 +98,7 @@ impl Ordeal {
             phase: Phase::Peace(Peace::new(plan.nodes, Duration::ZERO, plan.settles_within, 0)),
             orders: 0,
             trouble_told_at: Duration::ZERO,
-            judge: Judge::new(&[], Limits { entries_per_life, ..cast::LIMITS }).slack(SLACK),
+            judge: Judge::new(&[], Limits { entries_per_life, ..actors::LIMITS }).slack(SLACK),
             owned,
             tally: Tally { scenario: super::NAME, seed, nodes, ..Tally::default() },
             screen,

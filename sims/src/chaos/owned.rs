@@ -17,7 +17,7 @@ use umbel_cluster::Node;
 use umbel_grants::Command as Decision;
 
 use super::told::line;
-use crate::owners::{Application, Event, History, Process, Stage};
+use crate::scenarios::ownership::{Application, Event, History, Process, Stage};
 
 /// The name of the pipe in the directory of a run.
 const PIPE: &str = "events";

@@ -35,7 +35,7 @@ pub(super) enum Order {
         /// The expected number of actors.
         players: usize,
     },
-    /// Start or end a quiet period: see [`Calm`](crate::cast::Calm).
+    /// Start or end a quiet period: see [`Calm`](crate::scenarios::actors::Calm).
     Calm(bool),
     /// Leave the cluster and end.
     Leave,

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use umbel_cluster::Node;
 
-use crate::cast::{self, PLAYER, PLAYERS, Part, Recorder, Staging};
 use crate::fault::Faults;
 use crate::host::Host;
+use crate::scenarios::actors::{self, PLAYER, PLAYERS, Part, Recorder, Staging};
 use crate::world::World;
 
 pub(super) const NAME: &str = "standard";
@@ -37,13 +37,13 @@ pub(super) fn stage(seed: u64, nodes: usize) -> World {
     World::new(seed)
         .nodes(nodes, |host| async move {
             let staging = Staging { mutant: host.mutant(), ..Staging::default() };
-            cast::start(host.node(), recorder(&host), staging).await
+            actors::start(host.node(), recorder(&host), staging).await
         })
         .workload(move |host, node| async move {
             host.wait_for_end_of_faults().await;
             all_answer(&node, nodes * PLAYERS).await
         })
-        .limits(cast::LIMITS)
+        .limits(actors::LIMITS)
 }
 
 /// Returns the recorder of a simulated machine.

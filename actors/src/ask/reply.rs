@@ -1,0 +1,350 @@
+//! The reply handle in a request.
+
+mod cell;
+
+use std::cell::{Cell, RefCell};
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use serde::de::{DeserializeOwned, Error as _};
+use serde::ser::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use tokio::time::Instant;
+
+pub(crate) use self::cell::ReplyCell;
+use crate::codec::{self, Limits};
+use crate::error::AskError;
+use crate::mailbox::envelope::RemoteAsk;
+use crate::wire::{self, Answers, Encode, Pending, Unanswered};
+
+/// A handle that answers an [`ask`](crate::Address::ask), once.
+///
+/// It is an ordinary field of a message, and can be sent to other nodes. There, it is encoded as a
+/// correlation id, and the answer comes back over the same link. If it is dropped without an
+/// answer, the caller gets an error at once.
+///
+/// ```
+/// # use umbel_actors::{Message, Reply};
+/// #[derive(Message)]
+/// enum Greet { Hello(String, Reply<String>) }
+/// # fn handle(Greet::Hello(name, reply): Greet) {
+/// reply.send(format!("hello {name}"));
+/// # }
+/// ```
+pub struct Reply<T> {
+    // Two words only, because messages are moved many times. `Serialize` has only `&self` but moves
+    // the reply to the link. The flag for this is behind the pointer, which answering reads anyway,
+    // so that no lock is needed here.
+    right: Right<T>,
+}
+
+enum Right<T> {
+    Local(Arc<ReplyCell<T>>),
+    /// Behind an `Arc` to keep messages small: they are moved many times, and most replies are
+    /// local. Shared with the mailbox, which checks whether the caller still waits.
+    Remote(Arc<RemoteRight<T>>),
+}
+
+struct RemoteRight<T> {
+    answers: Arc<dyn Answers>,
+    correlation: u64,
+    until: Option<Instant>,
+    /// Set when the reply was used or sent over a link.
+    spent: AtomicBool,
+    encode: fn(&T, &mut Vec<u8>, usize) -> Result<(), codec::EncodeError>,
+}
+
+impl<T> RemoteAsk for RemoteRight<T> {
+    fn is_abandoned(&self) -> bool {
+        self.until.is_some_and(|until| until <= Instant::now())
+            || self.answers.is_cancelled(self.correlation)
+    }
+}
+
+thread_local! {
+    /// Number of remote asks in the message that this thread is decoding, or `None` if it is not
+    /// decoding one. Accessing [`REMOTE_ASKS`], which has a destructor, costs more, and most
+    /// messages have no asks.
+    static REMOTE_ASK_COUNT: Cell<Option<usize>> = const { Cell::new(None) };
+    /// The remote asks in that message.
+    static REMOTE_ASKS: RefCell<Vec<Arc<dyn RemoteAsk>>> = const { RefCell::new(Vec::new()) };
+    /// The reason that callers get for replies that this thread drops now. `None` stands for
+    /// [`Unanswered::Dropped`].
+    static DROP_REASON: Cell<Option<&'static Unanswered>> = const { Cell::new(None) };
+}
+
+/// Decodes a message by calling `decode`. Also returns the remote asks in it.
+#[inline]
+pub(crate) fn collect_asks<R>(decode: impl FnOnce() -> R) -> (R, Vec<Arc<dyn RemoteAsk>>) {
+    struct ClearOnDrop;
+    impl Drop for ClearOnDrop {
+        fn drop(&mut self) {
+            // If the decoding panicked, there may be asks left.
+            if REMOTE_ASK_COUNT.take().is_some_and(|found| found > 0) {
+                drop(REMOTE_ASKS.take());
+            }
+        }
+    }
+    REMOTE_ASK_COUNT.set(Some(0));
+    let _clear = ClearOnDrop;
+    let decoded = decode();
+    let found = if REMOTE_ASK_COUNT.get() == Some(0) { Vec::new() } else { REMOTE_ASKS.take() };
+    (decoded, found)
+}
+
+/// Drops a value that contains replies. Their callers get `why` as the reason.
+pub(crate) fn drop_with_reason<T>(why: &'static Unanswered, holding: T) {
+    struct Until(Option<&'static Unanswered>);
+    impl Drop for Until {
+        fn drop(&mut self) {
+            DROP_REASON.set(self.0);
+        }
+    }
+    let _until = Until(DROP_REASON.replace(Some(why)));
+    drop(holding);
+}
+
+impl<T> Reply<T> {
+    pub(crate) fn local(cell: Arc<ReplyCell<T>>) -> Self {
+        Self { right: Right::Local(cell) }
+    }
+
+    /// Sends the answer. If the caller no longer waits, the answer is dropped. If it cannot be
+    /// encoded or is too large for the link, the caller gets an error with the reason.
+    #[inline]
+    pub fn send(self, answer: T) {
+        match &self.right {
+            Right::Local(cell) => cell.send(answer),
+            Right::Remote(_) if self.is_spent() => {}
+            Right::Remote(right) => {
+                right.spent.store(true, Ordering::Release);
+                let mut encode: Encode<'_> =
+                    &mut |buffer, max| (right.encode)(&answer, buffer, max);
+                right.answers.answer(right.correlation, &mut encode);
+            }
+        }
+    }
+
+    /// Returns whether the reply was used or sent over a link.
+    fn is_spent(&self) -> bool {
+        self.right.spent().load(Ordering::Acquire)
+    }
+
+    /// Returns whether the caller is known to have stopped waiting. A long computation can then be
+    /// aborted.
+    #[must_use]
+    pub fn is_cancelled(&self) -> bool {
+        match &self.right {
+            _ if self.is_spent() => true,
+            Right::Local(cell) => cell.is_abandoned(),
+            Right::Remote(right) => right.answers.is_cancelled(right.correlation),
+        }
+    }
+
+    /// Returns the time at which the caller stops waiting: the deadline of its
+    /// [`ask`](crate::Address::ask). Returns `None` if it is unknown, because the caller's node did
+    /// not send it or the reply was sent on to another node.
+    ///
+    /// For a caller on another node, the request carries the remaining time. It is measured after
+    /// any wait for credit, and this node counts it from when it reads the request. Time in buffers
+    /// and on the network is not included, so the caller stops waiting first.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        match &self.right {
+            _ if self.is_spent() => None,
+            Right::Local(cell) => Some(cell.until()),
+            Right::Remote(right) => right.until,
+        }
+    }
+
+    /// Returns the time until the [deadline](Self::deadline), or zero if it has passed. Use it to
+    /// limit requests that are made on the caller's behalf. Returns `None` if the deadline is
+    /// unknown.
+    ///
+    /// ```
+    /// # use umbel_actors::{ASK_DEADLINE, Address, AskError, Message, Reply};
+    /// # #[derive(Message)]
+    /// # enum Stock { Count(Reply<u64>) }
+    /// # async fn handle(stock: Address<Stock>, reply: Reply<u64>) -> Result<(), AskError> {
+    /// let within = reply.remaining().unwrap_or(ASK_DEADLINE);
+    /// reply.send(stock.ask_within(within, Stock::Count).await?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn remaining(&self) -> Option<Duration> {
+        self.deadline().map(|deadline| deadline.saturating_duration_since(Instant::now()))
+    }
+}
+
+impl<T> Right<T> {
+    /// Returns the flag that is set when the reply is sent over a link.
+    fn spent(&self) -> &AtomicBool {
+        match self {
+            Self::Local(cell) => cell.spent(),
+            Self::Remote(right) => &right.spent,
+        }
+    }
+
+    /// Notifies the caller that there will be no answer.
+    #[cold]
+    fn fail(&self) {
+        let why = DROP_REASON.get().unwrap_or(&Unanswered::Dropped).clone();
+        match self {
+            Self::Local(cell) => cell.resolve(|| Err(AskError::unanswered(why, cell.within()))),
+            Self::Remote(right) => right.answers.refuse(right.correlation, why),
+        }
+    }
+}
+
+impl<T> Drop for Reply<T> {
+    #[inline]
+    fn drop(&mut self) {
+        let is_answered = matches!(&self.right, Right::Local(cell) if cell.is_settled());
+        if !is_answered && !self.is_spent() {
+            self.right.fail();
+        }
+    }
+}
+
+impl<T> fmt::Debug for Reply<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = match &self.right {
+            _ if self.is_spent() => "spent",
+            Right::Local(_) => "local",
+            Right::Remote(_) => "remote",
+        };
+        f.debug_tuple("Reply").field(&state).finish()
+    }
+}
+
+impl<T: DeserializeOwned + Send + 'static> Serialize for Reply<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        wire::with(|wire| {
+            if self.right.spent().swap(true, Ordering::AcqRel) {
+                return Err(S::Error::custom("this reply was already sent elsewhere"));
+            }
+            let pending: Arc<dyn Pending> = match &self.right {
+                Right::Local(cell) => cell.clone(),
+                // The caller is on another node. This node relays the answer without decoding it.
+                Right::Remote(right) => Arc::new(Relay::new(right)),
+            };
+            let correlation = wire.expect_answer(pending).map_err(S::Error::custom)?;
+            serializer.serialize_u64(correlation)
+        })
+        .unwrap_or_else(|| {
+            Err(S::Error::custom("a reply can travel only in a message to an actor"))
+        })
+    }
+}
+
+impl<'de, T: Serialize + Send + 'static> Deserialize<'de> for Reply<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let correlation = <u64 as Deserialize>::deserialize(deserializer)?;
+        wire::with(|wire| {
+            let answers = wire.answers(correlation).map_err(D::Error::custom)?;
+            let until = answers.until(correlation);
+            let (spent, encode) = (AtomicBool::new(false), codec::encode::<T>);
+            let right = RemoteRight { answers, correlation, until, spent, encode };
+            let right = Arc::new(right);
+            if let Some(found) = REMOTE_ASK_COUNT.get() {
+                REMOTE_ASK_COUNT.set(Some(found + 1));
+                REMOTE_ASKS.with_borrow_mut(|found| found.push(right.clone()));
+            }
+            Ok(Self { right: Right::Remote(right) })
+        })
+        .unwrap_or_else(|| {
+            Err(D::Error::custom("a reply can travel only in a message to an actor"))
+        })
+    }
+}
+
+/// A relay that passes an answer on to another node without decoding it.
+struct Relay {
+    answers: Arc<dyn Answers>,
+    correlation: u64,
+    until: Option<Instant>,
+    done: AtomicBool,
+}
+
+impl Relay {
+    fn new<T>(right: &RemoteRight<T>) -> Self {
+        let RemoteRight { answers, correlation, until, .. } = right;
+        Self {
+            answers: answers.clone(),
+            correlation: *correlation,
+            until: *until,
+            done: AtomicBool::new(false),
+        }
+    }
+}
+
+impl Pending for Relay {
+    fn answer(&self, bytes: &[u8], _: Limits) {
+        if !self.done.swap(true, Ordering::AcqRel) {
+            let mut encode: Encode<'_> = &mut |buffer, max| {
+                if bytes.len() > max {
+                    return Err(codec::EncodeError::TooLarge { bytes_max: max });
+                }
+                buffer.extend_from_slice(bytes);
+                Ok(())
+            };
+            self.answers.answer(self.correlation, &mut encode);
+        }
+    }
+
+    fn fail(&self, why: Unanswered) {
+        // The actor that passed the reply on was fenced, not the caller.
+        let why = if why == Unanswered::Fenced { Unanswered::Dropped } else { why };
+        if !self.done.swap(true, Ordering::AcqRel) {
+            self.answers.refuse(self.correlation, why);
+        }
+    }
+
+    fn on_cancel(&self, cancel: Box<dyn FnOnce() + Send>) {
+        self.answers.on_cancel(self.correlation, cancel);
+    }
+
+    fn until(&self) -> Option<Instant> {
+        self.until
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        if !*self.done.get_mut() {
+            self.answers.refuse(self.correlation, Unanswered::Dropped);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::{Context, Waker};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reply_that_was_sent_on_does_not_fail_the_ask_when_it_is_dropped() {
+        for is_handed_over in [false, true] {
+            let cell =
+                ReplyCell::<u8>::new(Duration::from_secs(1), &Context::from_waker(Waker::noop()));
+            let reply = Reply::local(cell.clone());
+            cell.spent().store(is_handed_over, Ordering::Release);
+            assert_eq!(reply.deadline().is_none(), is_handed_over);
+            drop(reply);
+            assert_eq!(cell.is_settled(), !is_handed_over);
+        }
+    }
+
+    #[tokio::test]
+    async fn an_answer_is_kept_though_its_reply_is_dropped_after_it() {
+        let cx = Context::from_waker(Waker::noop());
+        let cell = ReplyCell::new(Duration::from_secs(1), &cx);
+        Reply::local(cell.clone()).send(7);
+        let outcome = cell.poll(&cx);
+        assert!(matches!(outcome, std::task::Poll::Ready(Ok(7))), "{outcome:?}");
+    }
+}

@@ -1,0 +1,412 @@
+//! The bound of a mailbox.
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+
+use tokio::sync::Notify;
+
+use crate::mailbox::envelope::Admission;
+
+const CLOSED: u64 = 1 << 63;
+
+/// The limit on the number of messages in the mailbox of one incarnation. Senders wait here for
+/// room.
+///
+/// ractor's own mailbox is unbounded, so the limit is in front of it: a sender takes a permit, and
+/// the actor releases it when it takes the message. The permit belongs to the *message* and travels
+/// in its [envelope](crate::mailbox::envelope). Raw casts take no permit and release none.
+///
+/// Waiting senders are woken in FIFO order, and only when half of the permits are free; each then
+/// wakes the next while there is room. So a burst costs one wake-up. Other senders may overtake
+/// them. If they could not, all senders would have to wait again for each of their messages.
+///
+/// The methods that run for each message are `#[inline]`, because the generic code that calls them
+/// is compiled in the user's crate.
+#[derive(Debug)]
+#[repr(C)]
+pub(crate) struct Gate {
+    exits: Exits,
+    /// The number of waiting senders.
+    waiting: AtomicUsize,
+    // These three are rarely used, and keep the fields before them a cache line away from `entries`.
+    room: Notify,
+    capacity: u64,
+    rest_of_line: [u64; 2],
+    entries: Entries,
+}
+
+/// The counters that senders write. They are on another cache line than those of the actor: sharing
+/// one would cost more than everything else here.
+#[derive(Debug)]
+#[repr(C)]
+struct Entries {
+    /// Number of messages that entered without a permit. A link's credit limits them, and they must
+    /// not block senders that wait for a permit.
+    from_links: AtomicU64,
+    /// Number of permits taken so far, and the flag [`CLOSED`].
+    taken: AtomicU64,
+    /// The capacity plus the last value of [`Exits::released`] that a sender has read. While `taken` is
+    /// below it, there is room, and senders read no other cache line.
+    limit_seen: AtomicU64,
+}
+
+/// The counters that the actor writes. A sender writes them, too, if ractor refuses its message.
+#[derive(Debug)]
+struct Exits {
+    /// Number of permits released so far.
+    released: AtomicU64,
+    /// Number of messages without a permit that have left.
+    from_links: AtomicU64,
+}
+
+/// The reason why a message was not admitted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum EnterError {
+    /// There is no free permit.
+    Full,
+    /// The actor has ended or is ending.
+    Closed,
+}
+
+impl Gate {
+    pub(crate) fn new(capacity: usize) -> Self {
+        let capacity = capacity.max(1) as u64;
+        Self {
+            entries: Entries {
+                from_links: AtomicU64::new(0),
+                taken: AtomicU64::new(0),
+                limit_seen: AtomicU64::new(capacity),
+            },
+            exits: Exits { released: AtomicU64::new(0), from_links: AtomicU64::new(0) },
+            rest_of_line: [0; 2],
+            waiting: AtomicUsize::new(0),
+            capacity,
+            room: Notify::new(),
+        }
+    }
+
+    /// Takes a permit if there is a free one.
+    #[inline]
+    pub(crate) fn try_enter(&self) -> Result<(), EnterError> {
+        let mut taken = self.entries.taken.load(Ordering::Relaxed);
+        loop {
+            if taken & CLOSED != 0 {
+                return Err(EnterError::Closed);
+            }
+            if taken >= self.entries.limit_seen.load(Ordering::Relaxed) {
+                let released = self.exits.released.load(Ordering::SeqCst);
+                let limit = released.saturating_add(self.capacity);
+                self.entries.limit_seen.store(limit, Ordering::Relaxed);
+                if taken >= limit {
+                    return Err(EnterError::Full);
+                }
+            }
+            match self.entries.taken.compare_exchange_weak(
+                taken,
+                taken + 1,
+                Ordering::AcqRel,
+                Ordering::Relaxed,
+            ) {
+                Ok(_) => return Ok(()),
+                Err(seen) => taken = seen,
+            }
+        }
+    }
+
+    /// Admits messages from a link, whose credit limits them, without permits. Returns `false` if
+    /// the gate is closed.
+    #[inline]
+    pub(crate) fn enter_from_link(&self, messages: usize) -> bool {
+        // `SeqCst`, as in `close`, `is_closed` and `depth`. Either this call sees that the gate is
+        // closed, or the code that closed it and counts the lost messages counts these, too.
+        self.entries.from_links.fetch_add(messages as u64, Ordering::SeqCst);
+        if self.is_closed() {
+            self.leave_from_link(messages);
+            return false;
+        }
+        true
+    }
+
+    /// Records that messages from a link were taken out, or refused by ractor.
+    #[inline]
+    pub(crate) fn leave_from_link(&self, messages: usize) {
+        self.exits.from_links.fetch_add(messages as u64, Ordering::AcqRel);
+    }
+
+    /// Admits a message that an earlier incarnation had admitted, regardless of the capacity.
+    pub(crate) fn readmit(&self, admission: Admission) {
+        match admission {
+            Admission::Raw => {}
+            Admission::Permit | Admission::Ask => {
+                self.entries.taken.fetch_add(1, Ordering::AcqRel);
+            }
+            Admission::Link => {
+                self.entries.from_links.fetch_add(1, Ordering::AcqRel);
+            }
+        }
+    }
+
+    /// Records that a message was taken out or refused by ractor, and releases its permit if it has
+    /// one.
+    #[inline]
+    pub(crate) fn leave_as(&self, admission: Admission) {
+        match admission {
+            Admission::Raw => {}
+            Admission::Permit | Admission::Ask => self.leave(),
+            Admission::Link => self.leave_from_link(1),
+        }
+    }
+
+    /// Waits for a permit. Returns `false` if the gate is closed.
+    pub(crate) async fn enter(&self) -> bool {
+        match self.try_enter() {
+            Ok(()) => return true,
+            Err(EnterError::Closed) => return false,
+            Err(EnterError::Full) => {}
+        }
+        let _waiting = Waiting::new(&self.waiting);
+        loop {
+            let mut room = std::pin::pin!(self.room.notified());
+            room.as_mut().enable();
+            // Permits released before this registration have woken no sender, so wake the first one
+            // now.
+            self.wake_sender();
+            if self.is_closed() {
+                return false;
+            }
+            room.await;
+            match self.try_enter() {
+                Ok(()) => {
+                    self.wake_next_sender();
+                    return true;
+                }
+                Err(EnterError::Closed) => return false,
+                Err(EnterError::Full) => {}
+            }
+        }
+    }
+
+    /// Releases a permit.
+    #[inline]
+    pub(crate) fn leave(&self) {
+        // `SeqCst` here and where a sender starts to wait: each side writes one word and then reads
+        // the other's. With a weaker ordering both could miss the other's write.
+        let released = self.exits.released.fetch_add(1, Ordering::SeqCst) + 1;
+        if self.waiting.load(Ordering::SeqCst) > 0 {
+            let half_empty = self.taken() - released <= self.capacity / 2;
+            // Senders that overtake may keep the mailbox more than half full for ever.
+            if half_empty || released.is_multiple_of(4 * self.capacity) {
+                self.room.notify_one();
+            }
+        }
+    }
+
+    /// Wakes a waiting sender if there is any room. Called when a handler suspends, because it may
+    /// be waiting for a message of that sender.
+    pub(crate) fn wake_sender(&self) {
+        if self.waiting.load(Ordering::SeqCst) > 0 && self.in_use() < self.capacity {
+            self.room.notify_one();
+        }
+    }
+
+    /// Closes the gate and wakes all waiting senders. Returns whether it was open.
+    pub(crate) fn close(&self) -> bool {
+        let was_open = self.entries.taken.fetch_or(CLOSED, Ordering::SeqCst) & CLOSED == 0;
+        if was_open {
+            self.room.notify_waiters();
+        }
+        was_open
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.entries.taken.load(Ordering::SeqCst) & CLOSED != 0
+    }
+
+    /// Returns the capacity of the mailbox, in messages.
+    pub(crate) fn capacity(&self) -> u64 {
+        self.capacity
+    }
+
+    /// Returns the number of senders that wait for a permit.
+    pub(crate) fn senders_waiting(&self) -> u64 {
+        self.waiting.load(Ordering::Relaxed) as u64
+    }
+
+    /// Returns the number of messages in the mailbox, including those without a permit.
+    pub(crate) fn depth(&self) -> u64 {
+        // Read the counter of the exits first: read later, it could exceed that of the entries.
+        let released = self.exits.from_links.load(Ordering::Acquire);
+        self.in_use() + (self.entries.from_links.load(Ordering::SeqCst) - released)
+    }
+
+    /// Returns the number of permits in use.
+    fn in_use(&self) -> u64 {
+        let released = self.exits.released.load(Ordering::SeqCst);
+        self.taken() - released
+    }
+
+    /// Returns the number of permits taken so far.
+    fn taken(&self) -> u64 {
+        self.entries.taken.load(Ordering::SeqCst) & !CLOSED
+    }
+
+    fn wake_next_sender(&self) {
+        // The caller still counts as waiting.
+        if self.waiting.load(Ordering::Acquire) > 1 && self.in_use() < self.capacity {
+            self.room.notify_one();
+        }
+    }
+}
+
+struct Waiting<'a>(&'a AtomicUsize);
+
+impl<'a> Waiting<'a> {
+    fn new(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Ordering::SeqCst);
+        Self(count)
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::AcqRel);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+
+    #[test]
+    #[cfg(target_pointer_width = "64")]
+    fn the_actor_and_the_senders_never_share_a_cache_line() {
+        use std::mem::offset_of;
+        assert!(offset_of!(Gate, entries) - offset_of!(Gate, waiting) >= 64);
+    }
+
+    #[tokio::test]
+    async fn after_the_last_permit_the_next_sender_waits() {
+        let gate = Gate::new(2);
+        assert_eq!(gate.try_enter(), Ok(()));
+        assert_eq!(gate.try_enter(), Ok(()));
+        assert_eq!(gate.try_enter(), Err(EnterError::Full));
+        gate.leave();
+        assert_eq!(gate.try_enter(), Ok(()));
+    }
+
+    #[tokio::test]
+    async fn closing_wakes_all_waiting_senders() {
+        let gate = Arc::new(Gate::new(1));
+        assert!(gate.enter().await);
+        let waiters: Vec<_> = (0..10)
+            .map(|_| {
+                let gate = gate.clone();
+                tokio::spawn(async move { gate.enter().await })
+            })
+            .collect();
+        tokio::task::yield_now().await;
+        gate.close();
+        for waiter in waiters {
+            assert!(!waiter.await.unwrap());
+        }
+        assert_eq!(gate.try_enter(), Err(EnterError::Closed));
+        assert!(!gate.enter_from_link(1));
+    }
+
+    #[tokio::test]
+    async fn a_cancelled_wait_neither_keeps_a_permit_nor_loses_a_wake_up() {
+        let gate = Arc::new(Gate::new(1));
+        assert!(gate.enter().await);
+        let cancelled = {
+            let gate = gate.clone();
+            tokio::spawn(async move { gate.enter().await })
+        };
+        let waiting_sender = {
+            let gate = gate.clone();
+            tokio::spawn(async move { gate.enter().await })
+        };
+        tokio::task::yield_now().await;
+        gate.leave();
+        cancelled.abort();
+        let _ = cancelled.await;
+        // The aborted task may or may not have been woken. Its permit was released or never taken.
+        if gate.depth() == 1 && !waiting_sender.is_finished() {
+            tokio::task::yield_now().await;
+            if !waiting_sender.is_finished() {
+                gate.leave();
+            }
+        }
+        assert!(waiting_sender.await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn a_waiting_sender_is_admitted_though_others_keep_the_mailbox_more_than_half_full() {
+        let gate = Arc::new(Gate::new(8));
+        for _ in 0..8 {
+            assert_eq!(gate.try_enter(), Ok(()));
+        }
+        let waiting_sender = {
+            let gate = gate.clone();
+            tokio::spawn(async move { gate.enter().await })
+        };
+        tokio::task::yield_now().await;
+        gate.leave();
+        let mut turns = 0;
+        while !waiting_sender.is_finished() {
+            gate.leave();
+            tokio::task::yield_now().await;
+            assert_eq!(gate.try_enter(), Ok(()), "there is room for one who passes");
+            turns += 1;
+            assert!(turns <= 4 * 8, "others pass for ever");
+        }
+        assert!(waiting_sender.await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn messages_from_links_do_not_block_senders() {
+        let gate = Gate::new(2);
+        assert!(gate.enter_from_link(100));
+        assert_eq!(gate.try_enter(), Ok(()));
+        assert_eq!(gate.depth(), 101);
+        gate.leave_from_link(1);
+        gate.leave_from_link(99);
+        assert_eq!(gate.depth(), 1);
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn under_contention_the_depth_never_exceeds_the_capacity_and_ends_at_zero() {
+        let gate = Arc::new(Gate::new(8));
+        let (sent, mut received) = tokio::sync::mpsc::unbounded_channel();
+        let producers: Vec<_> = (0..8)
+            .map(|_| {
+                let (gate, sent) = (gate.clone(), sent.clone());
+                tokio::spawn(async move {
+                    for turn in 0..5_000u32 {
+                        if turn % 7 == 0 {
+                            // A sender that stops waiting.
+                            let waiting =
+                                tokio::time::timeout(std::time::Duration::ZERO, gate.enter());
+                            if let Ok(entered) = waiting.await {
+                                assert!(entered);
+                                sent.send(()).unwrap();
+                            }
+                        } else {
+                            assert!(gate.enter().await);
+                            sent.send(()).unwrap();
+                        }
+                    }
+                })
+            })
+            .collect();
+        drop(sent);
+        while received.recv().await.is_some() {
+            assert!(gate.depth() <= 8);
+            gate.leave();
+        }
+        for producer in producers {
+            producer.await.unwrap();
+        }
+        assert_eq!(gate.depth(), 0);
+    }
+}

@@ -1,0 +1,30 @@
+//! The scenarios of the application of services: three nodes, ten seconds, four faults.
+
+use super::{CLERK, LEDGER, ORDERS};
+use crate::fault::Faults;
+use crate::world::World;
+
+pub(crate) const NAME: &str = "services";
+pub(crate) const RELOAD: &str = "reload";
+
+const NODES: usize = 3;
+
+/// Services are killed during calls.
+pub(crate) fn world(seed: u64) -> World {
+    World::new(seed)
+        .named(NAME)
+        .nodes(NODES, super::with_clerk)
+        .workload(|host, node| super::close(host, node, NODES, &[CLERK]))
+        .faults(Faults::Random(4))
+        .limits(super::LIMITS)
+}
+
+/// Modules are replaced during use.
+pub(crate) fn reload(seed: u64) -> World {
+    World::new(seed)
+        .named(RELOAD)
+        .nodes(NODES, super::with_departments)
+        .workload(|host, node| super::close(host, node, NODES, &[LEDGER, ORDERS]))
+        .faults(Faults::Random(4))
+        .limits(super::LIMITS)
+}
