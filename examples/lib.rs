@@ -24,12 +24,12 @@ pub mod readme {}
 
 /// Compiles the code of the pages under `docs`.
 #[cfg(doctest)]
-#[doc = include_str!("../docs/actors.md")]
-#[doc = include_str!("../docs/changing-messages.md")]
-#[cfg_attr(target_os = "linux", doc = include_str!("../docs/code.md"))]
-#[doc = include_str!("../docs/kubernetes.md")]
-#[doc = include_str!("../docs/operations.md")]
-#[doc = include_str!("../docs/ownership.md")]
-#[doc = include_str!("../docs/ractor.md")]
-#[cfg_attr(target_os = "linux", doc = include_str!("../docs/sandboxes.md"))]
+#[doc = include_str!("../docs/guides/actors.md")]
+#[doc = include_str!("../docs/guides/changing-messages.md")]
+#[cfg_attr(target_os = "linux", doc = include_str!("../docs/guides/code.md"))]
+#[doc = include_str!("../docs/operations/kubernetes.md")]
+#[doc = include_str!("../docs/operations/troubleshooting.md")]
+#[doc = include_str!("../docs/guides/ownership.md")]
+#[doc = include_str!("../docs/guides/from-ractor.md")]
+#[cfg_attr(target_os = "linux", doc = include_str!("../docs/guides/sandboxes.md"))]
 pub mod pages {}

@@ -37,7 +37,7 @@ use crate::node::Node;
 /// were lost later, when a link failed.
 ///
 /// Two nodes exchange messages only if both have the same definition of the type.
-/// `docs/changing-messages.md` explains how to change it in a running cluster.
+/// `docs/guides/changing-messages.md` explains how to change it in a running cluster.
 ///
 /// The node forgets a topic when its last handle, subscription and forwarding on this node have
 /// been dropped. The name can then be used for another message type.

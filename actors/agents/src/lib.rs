@@ -1,7 +1,7 @@
 //! Agents: actors with a model, tools, memory, a budget, a policy and an audit trail.
 //!
 //! A turn continues after a crash, and no tool runs without the policy's consent. The manual is
-//! `docs/agents.md` in the repository; it begins with a whole program.
+//! `docs/guides/agents/first-agent.md` in the repository; it begins with a whole program.
 //!
 //! | start here | for |
 //! |---|---|

@@ -134,7 +134,7 @@
 //! # ractor
 //! Every actor is one of [ractor]'s inside. Programs that know ractor, or that need full control, implement its trait
 //! [`ractor::Actor`] and start such actors by [`System::spawn`]. Their messages derive [`Message`], too: Umbel switches
-//! on ractor's feature `cluster`, without which ractor would take any type as a message. The page `docs/ractor.md` in
+//! on ractor's feature `cluster`, without which ractor would take any type as a message. The page `docs/guides/from-ractor.md` in
 //! the repository has an example, and compares the two traits.
 //!
 //! # The crates behind this one

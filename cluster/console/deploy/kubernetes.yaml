@@ -1,4 +1,4 @@
-# Three nodes of `umbel node`. docs/kubernetes.md says how to make the image and the secret.
+# Three nodes of `umbel node`. docs/operations/kubernetes.md says how to make the image and the secret.
 apiVersion: v1
 kind: Service
 metadata:

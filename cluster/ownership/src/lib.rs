@@ -43,7 +43,7 @@
 //!
 //! A few voters decide by Raft which node holds what. Every node has a copy of their table, so messages
 //! go directly to the holder. A node that reaches no majority stops its owned actors before they start
-//! elsewhere. The page `docs/ownership.md` of the repository has the guarantees and the failures.
+//! elsewhere. The page `docs/guides/ownership.md` of the repository has the guarantees and the failures.
 
 mod builder;
 mod entities;

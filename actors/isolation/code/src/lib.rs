@@ -27,7 +27,7 @@
 //! | `Code::serve`, with the feature `http` | offering it over HTTP |
 //! | [`enter`] | programs that want no code before `main` |
 //!
-//! The manual is `docs/code.md` in the repository.
+//! The manual is `docs/guides/code.md` in the repository.
 
 #![cfg(target_os = "linux")]
 

@@ -30,7 +30,7 @@
 //! | [`Sandboxes::audit`] | the audit log |
 //! | `Sandboxes::mount`, with the feature `http` | the REST API |
 //!
-//! The manual is `docs/sandboxes.md` in the repository. On other systems than Linux this crate is empty.
+//! The manual is `docs/guides/sandboxes.md` in the repository. On other systems than Linux this crate is empty.
 
 #![cfg(target_os = "linux")]
 

@@ -1,4 +1,4 @@
-//! Compares the keys in `docs/configuration.md` with those that the program accepts.
+//! Compares the keys in `docs/reference/configuration.md` with those that the program accepts.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use umbel_modules::{ConfigFormat, RuntimeConfig};
 
 /// Returns the rows of the table that follows the comment `<!-- keys: NAME -->`, split into cells.
 fn table(name: &str) -> Vec<Vec<String>> {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
     let page = std::fs::read_to_string(page).unwrap();
     let (_, after) = page.split_once(&format!("<!-- keys: {name} -->\n")).expect(name);
     let rows = after.lines().skip(2).take_while(|line| line.starts_with('|'));

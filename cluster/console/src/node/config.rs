@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn the_page_on_configurations_has_all_keys_and_no_others() {
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/configuration.md");
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
         let page = std::fs::read_to_string(page).unwrap();
         let quoted = |text: &str| -> BTreeSet<String> {
             text.split('`').skip(1).step_by(2).map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! The figures of `docs/agents.md`.
+//! The figures of `docs/guides/agents/first-agent.md`.
 //!
 //! ```sh
 //! cargo bench -p desk                # all parts

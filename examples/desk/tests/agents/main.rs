@@ -36,7 +36,7 @@ mod first {
     #[test]
     fn the_manual_shows_this_program_and_it_has_at_most_60_lines() {
         let (_compiled, program) = (main, include_str!("first.rs"));
-        assert!(include_str!("../../../../docs/agents.md").contains(program));
+        assert!(include_str!("../../../../docs/guides/agents/first-agent.md").contains(program));
         assert!(program.lines().count() <= 60);
     }
 }

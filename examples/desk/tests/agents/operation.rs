@@ -189,7 +189,7 @@ async fn the_service_for_untrusted_code_is_a_tool() {
 
 #[tokio::test]
 async fn the_rules_and_the_configuration_of_the_manual_are_valid() {
-    let manual = include_str!("../../../../docs/agents.md");
+    let manual = include_str!("../../../../docs/guides/agents/first-agent.md");
     let block = |first: &str| manual.split_once(first).unwrap().1.split_once("```").unwrap().0;
     assert!(Rules::from_toml(&format!("[[rule]]{}", block("[[rule]]"))).is_ok());
     assert!(config(&Place::new().await, block("[agents]")).unwrap().trail_keep.is_some());
