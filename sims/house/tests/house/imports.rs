@@ -22,6 +22,9 @@ struct Member {
     others: Option<&'static [&'static str]>,
 }
 
+/// The package that programs depend on. The examples in the rustdoc of every crate import it.
+const FRONT_DOOR: &str = "umbel";
+
 /// The fields that every member inherits from the workspace.
 const INHERITED: &[&str] = &["version", "edition", "rust-version", "license"];
 
@@ -138,6 +141,8 @@ fn check_dependency(
     }
     let allowed = if name == TESTKIT {
         in_tests
+    } else if name == FRONT_DOOR && in_tests {
+        true
     } else if ALL.contains(&name) {
         member.ours.contains(&name) || (in_tests && member.ours_in_tests.contains(&name))
     } else {
