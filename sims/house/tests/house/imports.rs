@@ -28,9 +28,6 @@ const FRONT_DOOR: &str = "umbel";
 /// The fields that every member inherits from the workspace.
 const INHERITED: &[&str] = &["version", "edition", "rust-version", "license"];
 
-/// Pinned to one version, for the reasons in `deny.toml` and the root manifest.
-const PINNED: &[&str] = &["ractor", "ractor_cluster", "bincode", "openraft"];
-
 /// The root manifest, and those of the members by folder.
 struct Manifests {
     root: Table,
@@ -91,9 +88,11 @@ impl Manifests {
                 violations.push(format!("[workspace.dependencies] {name} comes from git"));
             }
             let version = dependency.get("version").or(Some(dependency)).and_then(Value::as_str);
-            let pinned = version.is_some_and(|version| version.starts_with('='));
-            if PINNED.contains(&name.as_str()) && !pinned {
-                violations.push(format!("[workspace.dependencies] {name} is not pinned by `=`"));
+            if version.is_some_and(|version| version.contains(['=', '~', '<', '*'])) {
+                violations.push(format!(
+                    "[workspace.dependencies] {name} excludes versions that a program may need: \
+                     use a caret requirement, and pin in Cargo.lock"
+                ));
             }
         }
     }

@@ -70,6 +70,17 @@ fn a_dependency_past_the_workspace_is_found() {
 }
 
 #[test]
+fn a_requirement_that_is_narrower_than_a_caret_is_found() {
+    for narrow in ["version = \"=1.0.200\"", "version = \"~1.0\"", "version = \"1, <1.1\""] {
+        let found = doctored("", |manifest| {
+            let workspace = manifest["workspace"].as_table_mut().expect("it is a table");
+            add("dependencies", "serde", narrow)(workspace);
+        });
+        assert!(found[0].contains("serde excludes versions"), "{found:?}");
+    }
+}
+
+#[test]
 fn what_a_member_does_not_inherit_is_found() {
     let found = doctored("cluster", |manifest| {
         manifest.remove("lints");
