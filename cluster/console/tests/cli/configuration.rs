@@ -82,7 +82,7 @@ fn a_level_that_does_not_exist_is_refused() {
 fn a_node_ignores_the_documented_variables_of_sandboxes_and_code_execution() {
     let directory = tempfile::tempdir().unwrap();
     let mut command = node(directory.path(), "a.toml", DEV);
-    for page in ["../../docs/guides/code.md", "../../docs/guides/sandboxes.md"] {
+    for page in ["../../docs/reference/code.md", "../../docs/reference/sandboxes.md"] {
         let page = std::fs::read_to_string(page).unwrap();
         let words = page.split(|letter: char| !letter.is_ascii_uppercase() && letter != '_');
         let variables = words.filter(|word| word.starts_with("UMBEL_"));
