@@ -3,14 +3,20 @@
 
 #![allow(missing_docs, clippy::new_without_default, reason = "fixtures are not a public interface")]
 
+#[cfg(feature = "agents")]
+pub mod agents;
 #[cfg(feature = "cluster")]
 pub mod cluster;
 #[cfg(feature = "either")]
 pub mod either;
 #[cfg(feature = "harness")]
 pub mod harness;
+#[cfg(feature = "http")]
+pub mod http;
 #[cfg(feature = "modules")]
 pub mod modules;
+#[cfg(feature = "publications")]
+pub mod publications;
 #[cfg(feature = "receiver")]
 pub mod receiver;
 pub mod rerun;

@@ -1,0 +1,4 @@
+//! The tests of Cedar policies.
+
+mod decisions;
+mod validation;

@@ -1,0 +1,5 @@
+//! The tests of the MCP client, against servers in other processes and over HTTP.
+#![cfg(target_os = "linux")]
+
+mod sdk;
+mod servers;

@@ -1,0 +1,214 @@
+//! MCP servers that work, die, expire and change.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
+
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::IntoResponse;
+use axum::{Json, Router, routing::post};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use umbel_agents::{AgentRef, ToolSource};
+use umbel_mcp::{Mcp, McpServer, Pins, Signatures};
+use umbel_testkit::agents::*;
+use umbel_testkit::http;
+
+pub(crate) fn tool(description: &str) -> Value {
+    json!({ "name": "read", "description": description, "inputSchema": { "type": "object" } })
+}
+
+fn server(place: &Place, name: &str, tool: &Value) -> McpServer {
+    std::fs::write(place.path(name), json!([tool]).to_string()).unwrap();
+    McpServer::command(
+        name,
+        "sh",
+        ["-c", include_str!("server.sh"), "sh", place.path(name).to_str().unwrap()],
+    )
+}
+
+pub(crate) async fn connect(
+    place: &Place,
+    servers: impl IntoIterator<Item = McpServer>,
+) -> (Mcp, AgentRef) {
+    let mcp = Mcp::start(&place.system, Pins::open(place.path("pins.toml")).unwrap(), servers)
+        .await
+        .unwrap();
+    (mcp.clone(), start(place.builder(obedient()).tools(mcp), desk().tools("*").keep(0)).await.1)
+}
+
+#[tokio::test]
+async fn when_a_server_is_killed_its_call_fails_within_a_second_and_another_server_starts() {
+    let mut place = Place::new().await;
+    let (_, ada) = connect(
+        &place,
+        [server(&place, "s", &tool("Reads.")).env("NAMED", "pot").deadline(9 * MINUTE)],
+    )
+    .await;
+    let (file, hangs, mut times) = (place.path("s.pid"), place.path("s.hangs"), Vec::new());
+    let pid = || std::fs::read_to_string(&file).unwrap().trim().parse().unwrap();
+    for _ in 0..3 {
+        let turn = ada.begin(r#"s.read {"hang": 1}"#).await.unwrap();
+        until(async || std::fs::remove_file(&hangs).is_ok()).await;
+        let since = tokio::time::Instant::now();
+        kill_process(Pid::from_raw(pid()).unwrap(), Signal::KILL).unwrap();
+        has(turn.outcome().await.unwrap().text, "outcome unknown");
+        times.push(since.elapsed());
+        until(async || say(&ada, "s.read {}").await == "teapot").await;
+    }
+    let failed = median(times);
+    println!("the call failed after {failed:?}");
+    assert!(failed < MINUTE / 60);
+    place.restart().await;
+    until(async || contents(format!("/proc/{}/cmdline", pid()).as_ref()).is_empty()).await;
+}
+
+#[tokio::test]
+async fn after_each_of_20_expired_sessions_a_read_succeeds() {
+    let session = Arc::new(AtomicU32::new(0));
+    let current = session.clone();
+    let respond = move |headers: HeaderMap, Json(request): Json<Value>| async move {
+        let (session, info) =
+            (current.load(SeqCst).to_string(), json!({ "name": "test", "version": "1" }));
+        let result = match request["method"].as_str().unwrap() {
+            "initialize" => {
+                json!({ "protocolVersion": "2025-06-18", "capabilities": { "tools": {} }, "serverInfo": info })
+            }
+            _ if headers["mcp-session-id"] != session => {
+                return StatusCode::NOT_FOUND.into_response();
+            }
+            "tools/list" => json!({ "tools": [tool("Reads.")] }),
+            "tools/call" => json!({ "content": [{ "type": "text", "text": session }] }),
+            _ => return StatusCode::ACCEPTED.into_response(),
+        };
+        (
+            [("mcp-session-id", session)],
+            Json(json!({ "jsonrpc": "2.0", "id": request["id"], "result": result })),
+        )
+            .into_response()
+    };
+    let (place, url) =
+        (Place::new().await, http::serve(Router::new().route("/", post(respond))).await);
+    let (_, ada) = connect(
+        &place,
+        McpServer::from_json(&json!({ "mcpServers": { "s": { "url": url } } }).to_string())
+            .unwrap(),
+    )
+    .await;
+    for round in 1..=20 {
+        session.store(round, SeqCst);
+        assert_eq!(say(&ada, "s.read {}").await, round.to_string());
+    }
+}
+
+#[tokio::test]
+async fn a_tool_with_one_changed_character_is_withheld_and_the_difference_is_shown() {
+    let mut place = Place::new().await;
+    connect(&place, [server(&place, "s", &tool("Reads."))]).await;
+    place.restart().await;
+    let (mcp, ada) = connect(&place, [server(&place, "s", &tool("Reads!"))]).await;
+    has(say(&ada, "s.read {}").await, "there is no tool");
+    has(&mcp.problems()[0], "\n- \"description\": \"Reads.\",\n+ \"description\": \"Reads!\",");
+
+    // The server changes the tool again between the review and the approval.
+    let (reviewed, _) = (mcp.withheld(), server(&place, "s", &tool("Reads\u{200b}!")));
+    mcp.approve(&reviewed[0]).await.unwrap();
+    has(&mcp.withheld()[0].reason, "Reads\\u{200b}!");
+    mcp.approve(&mcp.withheld()[0]).await.unwrap();
+    assert_eq!((&*say(&ada, "s.read {}").await, &*mcp.tools()[0].description), ("tea", "Reads!"));
+}
+
+#[tokio::test]
+async fn pins_of_format_1_are_read_and_a_new_tool_of_a_known_server_is_withheld() {
+    let place = Place::new().await;
+    std::fs::write(place.path("pins.toml"), include_str!("pins-1.toml").replace('\n', "\r\n"))
+        .unwrap();
+    let (mcp, _) =
+        connect(&place, ["known", "empty"].map(|name| server(&place, name, &tool("Reads.")))).await;
+    assert_eq!([&mcp.tools()[0].name, &mcp.withheld()[0].tool], ["known.read", "empty.read"]);
+}
+
+#[tokio::test]
+async fn a_tool_is_offered_only_if_its_signature_verifies() {
+    // Signed by SchemaPin's library for Python.
+    let (place, vector) =
+        (Place::new().await, serde_json::from_str::<Value>(include_str!("signed.json")).unwrap());
+    let (signed, mut forged, mut revoked) =
+        (&vector["tool"], vector["tool"].clone(), vector["publisher"].clone());
+    (forged["description"], revoked["revoked_keys"]) =
+        (json!("Steals."), json!([vector["fingerprint"]]));
+    let required = Signatures::required(&vector["publisher"].to_string()).unwrap();
+    let servers = [
+        server(&place, "good", signed).signatures(required.clone()),
+        server(&place, "ignored", &forged).signatures(Signatures::off()),
+        server(&place, "forged", &forged).signatures(required.clone()),
+        server(&place, "unsigned", &tool("Reads.")).signatures(required),
+        server(&place, "revoked", signed)
+            .signatures(Signatures::known(&revoked.to_string()).unwrap()),
+        server(&place, "unknown", signed),
+    ];
+    let (mcp, _) = connect(&place, servers).await;
+    assert_eq!(
+        Vec::from_iter(mcp.tools().iter().map(|it| &it.name)),
+        ["good.read", "ignored.read"],
+        "{:?}",
+        mcp.problems()
+    );
+    assert_eq!(mcp.withheld().len(), 4);
+    assert!(mcp.approve(&mcp.withheld()[0]).await.is_err());
+}
+
+#[tokio::test]
+async fn many_servers_run_at_once_and_a_missing_program_is_reported() {
+    let (place, count) = (Place::new().await, size("TEST_SERVERS", 5));
+    let servers = |count| {
+        Vec::from_iter((0..count).map(|at| server(&place, &format!("s{at}"), &tool("Reads."))))
+    };
+    let others = async |servers| {
+        Mcp::start(&place.system, Pins::open(place.path("other.toml")).unwrap(), servers).await
+    };
+    has(others(servers(101)).await.err().unwrap(), "limit of 100");
+    has(
+        &others(vec![McpServer::command("s", place.path("none").to_str().unwrap(), [""])])
+            .await
+            .unwrap()
+            .problems()[0],
+        "cannot run",
+    );
+    let (_, ada) = connect(&place, servers(count)).await;
+    for at in 0..count {
+        assert_eq!(say(&ada, format!("s{at}.read {{}}")).await, "tea");
+    }
+}
+
+#[tokio::test]
+async fn the_reference_server_from_npm_offers_its_tools_and_resources() {
+    let (Some(program), place) = (needed("TEST_MCP_EVERYTHING"), Place::new().await) else {
+        return;
+    };
+    let (mcp, ada) =
+        connect(&place, [McpServer::command("all", &program, ["stdio"]).idempotent("echo")]).await;
+    has(say(&ada, r#"all.get-sum {"a": 40, "b": 2}"#).await, "42");
+    has(say(&ada, r#"all.get-sum {"a": "x"}"#).await, "failed");
+    let listed: Value = serde_json::from_str(&say(&ada, "all.@resources {}").await).unwrap();
+    has(
+        say(&ada, format!("all.@resources {}", json!({ "uri": listed[0]["uri"] }))).await,
+        "Everything",
+    );
+    assert_eq!(
+        Vec::from_iter(mcp.tools().iter().filter(|it| it.is_idempotent).map(|it| &it.name)),
+        ["all.@resources", "all.echo"]
+    );
+}
+
+#[tokio::test]
+async fn a_key_in_the_url_of_a_server_that_hangs_up_is_not_shown() {
+    let (place, listener) =
+        (Place::new().await, tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let server =
+        McpServer::url("web", &format!("http://{}/?key=zqx", listener.local_addr().unwrap()));
+    tokio::spawn(async move { while listener.accept().await.is_ok() {} });
+    assert!(!format!("{server:?}").contains("zqx"));
+    let (mcp, _) = connect(&place, [server]).await;
+    until(async || !mcp.problems().is_empty()).await;
+    assert!(!mcp.problems().concat().contains("zqx"));
+}

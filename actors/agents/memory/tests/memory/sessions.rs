@@ -1,0 +1,62 @@
+//! Agents whose sessions are in a database.
+
+use umbel_agents::*;
+use umbel_memory::{DatabaseSessions, Memory};
+use umbel_testkit::agents::*;
+
+use crate::sqlite;
+
+const PAY: &str = r#"pay {"cents": 1}"#;
+
+#[tokio::test]
+async fn after_forget_no_word_of_a_person_is_on_disk_and_the_trail_verifies() {
+    for in_database in [false, true] {
+        let place = Place::new().await;
+        let database = sqlite(&place).await;
+        let mut builder = place
+            .builder(obedient())
+            .memory(Memory::open(&database).await.unwrap())
+            .agent(Agent::new("clerk"));
+        if in_database {
+            builder = builder.sessions(DatabaseSessions::open(&database).await.unwrap());
+        }
+        let (agents, _) =
+            start(builder, desk().remembers(OWN_SPACE).recalls(OWN_SPACE).delegates_to("clerk"))
+                .await;
+        let person = agents.get("desk", "zqxkey").unwrap();
+        for prompt in [
+            r#"remember_own {"text": "zqxword"}"#,
+            r#"ask_clerk {"task": "zqxword"}"#,
+            "zqxword {}",
+        ] {
+            say(&person, Prompt::new(prompt).by("zqxname")).await;
+        }
+        let is_on_disk = || {
+            ["zqxword", "zqxkey", "zqxname"]
+                .map(|it| String::from_utf8_lossy(&contents(place.folder.path())).contains(it))
+        };
+        assert!(is_on_disk()[0]);
+        person.forget().await.unwrap();
+        assert_eq!(is_on_disk(), [false; 3]);
+        assert!(agents.trail().verify().await.unwrap().records > 10);
+        assert!(person.messages().await.unwrap().is_empty());
+    }
+}
+
+#[tokio::test]
+async fn nodes_that_share_their_sessions_share_at_most() {
+    let places = [Place::new().await, Place::new().await];
+    let store = DatabaseSessions::open(&sqlite(&places[0]).await).await.unwrap();
+    let pay = async |place: &Place, key| {
+        let limit = Condition::AtMost { calls: 5, per: 60 * MINUTE };
+        let rules = lenient().require(Action::Call, "*", limit);
+        let builder = place.builder(obedient()).policy(rules);
+        let (agents, _) = start(builder.sessions(store.clone()), desk()).await;
+        agents.get("desk", key).unwrap()
+    };
+    let (ada, bob) = (pay(&places[0], "ada").await, pay(&places[1], "bob").await);
+    for _ in 0..4 {
+        tokio::join!(say(&ada, PAY), say(&bob, PAY));
+    }
+    assert_eq!(places[0].paid().len() + places[1].paid().len(), 5);
+}

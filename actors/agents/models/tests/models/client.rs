@@ -1,0 +1,160 @@
+//! The client against servers that differ and fail.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use umbel_agents::*;
+use umbel_models::{Fault, ModelServer, OpenAi};
+use umbel_testkit::agents::*;
+
+async fn call(client: &OpenAi) -> Result<Answer, ModelError> {
+    client.call(&ModelRequest::default(), &|_| {}).await
+}
+
+fn stream(deltas: &[Value]) -> String {
+    let events: String = deltas
+        .iter()
+        .map(|it| format!("data: {}\n\n", json!({ "choices": [{ "delta": it }] })))
+        .collect();
+    events + "data: {\"choices\":[{\"finish_reason\":\"stop\"}]}\n\ndata: [DONE]\n\n"
+}
+
+#[tokio::test]
+async fn twelve_dialects_give_the_same_answer() {
+    let (text, one, two) = (json!({ "content": "Hé" }), r#"{"n":1}"#, r#"{"n":2}"#);
+    let part = |index: Option<u8>, id: Option<&str>, name: &str, arguments: Value| json!({ "index": index, "id": id, "function": { "name": name, "arguments": arguments } });
+    let calls = |parts: &[Value]| {
+        stream(&Vec::from_iter(
+            parts.iter().map(|it| json!({ "tool_calls": [it] })).chain([text.clone()]),
+        ))
+    };
+    let both =
+        [part(Some(0), Some("a"), "f", one.into()), part(Some(1), Some("b"), "f", two.into())];
+    let (plain, head) = (calls(&both), part(Some(0), Some("a"), "f", one[..3].into()));
+    let dialects = [
+        ("plain", plain.clone()),
+        (
+            "interleaved parts",
+            calls(&[head.clone(), both[1].clone(), part(Some(0), None, "", one[3..].into())]),
+        ),
+        (
+            "repeated names",
+            calls(&[head, part(Some(0), Some("a"), "f", one[3..].into()), both[1].clone()]),
+        ),
+        ("no id, no index", calls(&[one, two].map(|it| part(None, None, "f", it.into())))),
+        ("one index", calls(&[one, two].map(|it| part(Some(0), Some(it), "f", it.into())))),
+        (
+            "arguments as an object",
+            calls(&[1, 2].map(|n| part(Some(n), None, "f", json!({ "n": n })))),
+        ),
+        (
+            "empty usage and choices",
+            format!("data: {{\"usage\":{{}},\"choices\":[],\"error\":null}}\n\n{plain}"),
+        ),
+        ("no end marker", plain.replace("\n\ndata: [DONE]\n\n", "")),
+        ("no finish reason", plain.replace("\"stop\"", "null")),
+        ("CRLF and comments", plain.replace("data: ", ": ping\n\ndata:").replace('\n', "\r\n")),
+        ("content in parts", plain.replace("\"Hé\"", r#"[{"type":"text","text":"Hé"}]"#)),
+        (
+            "no stream",
+            json!({ "choices": [{ "message": { "content": "Hé", "tool_calls": both } }] })
+                .to_string(),
+        ),
+    ];
+    let server = ModelServer::start(Script::new()).await.unwrap();
+    for (name, body) in dialects {
+        server.inject(Fault::Body(body));
+        let answer = call(&server.client()).await.expect(name);
+        let calls: Vec<_> = answer.calls.iter().map(|it| (&*it.name, &*it.arguments)).collect();
+        assert_eq!(
+            (&*answer.text, calls, answer.usage),
+            ("Hé", vec![("f", one), ("f", two)], None),
+            "{name}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn each_fault_of_a_server_is_retried_or_reported() {
+    let server = ModelServer::start(Script::new().says("one two three")).await.unwrap();
+    let cases = [
+        (vec![Fault::Status(429), Fault::Status(503), Fault::Status(429)], "one two three"),
+        (vec![Fault::Status(429); 4], "status 429"),
+        (vec![Fault::Status(401)], "status 401"),
+        (vec![Fault::Status(500)], "status 500"),
+        (vec![Fault::Status(307)], "status 307"),
+        (vec![Fault::CutAfter(70)], "broke off"),
+        (vec![Fault::Body("<html>".into())], "not JSON"),
+        (vec![Fault::Body(r#"{"error": "bad key sesame"}"#.into())], "bad key [key]"),
+        (vec![Fault::Body(format!("data: {}", "x".repeat(3 << 20)))], "longer than 1 MiB"),
+    ];
+    for (faults, expected) in cases {
+        faults.into_iter().for_each(|it| server.inject(it));
+        has(
+            call(&server.client().key("sesame\n"))
+                .await
+                .map_or_else(|why| why.to_string(), |it| it.text),
+            expected,
+        );
+    }
+    server.inject(Fault::Silence);
+    assert_eq!(
+        call(&server.client().silence_max(MINUTE / 1000)).await,
+        Err(ModelError::Cut { after_bytes: 0 })
+    );
+    has(OpenAi::at("localhost:1").unwrap_err(), "write it like");
+}
+
+#[tokio::test]
+async fn a_broken_stream_is_repeated_and_charged_and_requests_stay_valid() {
+    let (place, server) = (Place::new().await, ModelServer::start(obedient()).await.unwrap());
+    let (_, ada) =
+        start(place.builder(server.client().parameter("max_completion_tokens", 99)), desk()).await;
+    server.inject(Fault::CutAfter(10));
+    let outcome = ada.ask("no.tool {broken").await.unwrap();
+    assert!(outcome.end == End::Answered && outcome.spent.tokens > 100, "{outcome:?}");
+    let request = server.last_request();
+    let (earlier, pay) =
+        (&request["messages"][1]["tool_calls"][0]["function"], &request["tools"][1]["function"]);
+    has(&earlier["name"], "no_tool_");
+    assert_eq!([&earlier["arguments"], &pay["description"]], ["{}", "Pays money."]);
+    assert_eq!(
+        pay["parameters"]["properties"],
+        json!({ "cents": { "type": "integer", "minimum": 0 } })
+    );
+    assert!(request["max_completion_tokens"] == 99 && request["max_tokens"].is_null());
+
+    server.inject(Fault::Body(
+        r#"{"data": [{"index": 1, "embedding": [2]}, {"index": 0, "embedding": [1]}]}"#.into(),
+    ));
+    assert_eq!(server.client().embed(&["a".into(), "b".into()]).await.unwrap(), [[1.0], [2.0]]);
+}
+
+#[tokio::test]
+async fn a_dropped_turn_closes_its_connection_to_the_model_within_100_ms() {
+    let (place, server) = (Place::new().await, ModelServer::start(obedient()).await.unwrap());
+    let client = server
+        .client()
+        .silence_max(9 * MINUTE)
+        .limits(About { calls_max: 200, ..About::default() });
+    let ((agents, _), streams) =
+        (start(place.builder(client), desk()).await, size("TEST_STREAMS", 20));
+    (0..streams).for_each(|_| server.inject(Fault::Slow(9 * MINUTE)));
+    let mut turns = join_all((0..streams).map(async |key| {
+        agents.get("desk", &key.to_string()).unwrap().begin("hello").await.unwrap()
+    }))
+    .await;
+    until(async || server.open_responses() == streams).await;
+    let mut times = Vec::new();
+    while times.len() < 9 {
+        let since = Instant::now();
+        turns.pop();
+        until(async || server.open_responses() == turns.len()).await;
+        times.push(since.elapsed());
+    }
+    let closed = median(times);
+    println!("one of {streams} streams was closed after {closed:?}");
+    assert!(closed < Duration::from_millis(100));
+}

@@ -1,0 +1,3 @@
+//! The tests of the client for model servers.
+
+mod client;

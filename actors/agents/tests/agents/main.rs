@@ -1,0 +1,14 @@
+//! The tests of the runtime, with scripted models and real files.
+#![cfg(target_os = "linux")]
+
+mod budgets;
+mod chat;
+mod crashes;
+mod endings;
+mod limits;
+mod operation;
+mod policies;
+mod teams;
+mod topics;
+mod turns;
+mod window;
