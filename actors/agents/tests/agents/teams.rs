@@ -23,7 +23,7 @@ async fn team(place: &Place, clerk: Script) -> (Agents, AgentRef) {
 
 const TASK: &str = r#"ask_clerk {"task": "work"}"#;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_a_tool_panics_and_a_model_fails_the_caller_learns_of_each() {
     let (place, clerk) = (
         Place::new().await,
