@@ -22,14 +22,58 @@
 #[doc = include_str!("../README.md")]
 pub mod readme {}
 
-/// Compiles the code of the pages under `docs`.
+/// Compiles the code of the pages under `docs`, and runs their programs that end by themselves.
 #[cfg(doctest)]
-#[doc = include_str!("../docs/guides/actors.md")]
-#[doc = include_str!("../docs/guides/changing-messages.md")]
-#[cfg_attr(target_os = "linux", doc = include_str!("../docs/guides/code.md"))]
-#[doc = include_str!("../docs/operations/kubernetes.md")]
-#[doc = include_str!("../docs/operations/troubleshooting.md")]
-#[doc = include_str!("../docs/guides/ownership.md")]
-#[doc = include_str!("../docs/guides/from-ractor.md")]
-#[cfg_attr(target_os = "linux", doc = include_str!("../docs/guides/sandboxes.md"))]
-pub mod pages {}
+pub mod pages {
+    #[doc = include_str!("../docs/guides/actors.md")]
+    pub mod actors {}
+    #[doc = include_str!("../docs/guides/agents/audit.md")]
+    pub mod agents_audit {}
+    #[doc = include_str!("../docs/guides/agents/crashes.md")]
+    pub mod agents_crashes {}
+    #[doc = include_str!("../docs/guides/agents/first-agent.md")]
+    pub mod agents_first_agent {}
+    #[doc = include_str!("../docs/guides/agents/policies.md")]
+    pub mod agents_policies {}
+    #[doc = include_str!("../docs/guides/agents/serving.md")]
+    pub mod agents_serving {}
+    #[doc = include_str!("../docs/guides/agents/teams.md")]
+    pub mod agents_teams {}
+    #[cfg(target_os = "linux")]
+    #[doc = include_str!("../docs/guides/agents/tools-and-memory.md")]
+    pub mod agents_tools_and_memory {}
+    #[doc = include_str!("../docs/guides/changing-messages.md")]
+    pub mod changing_messages {}
+    #[doc = include_str!("../docs/guides/clusters.md")]
+    pub mod clusters {}
+    #[cfg(target_os = "linux")]
+    #[doc = include_str!("../docs/guides/code.md")]
+    pub mod code {}
+    #[doc = include_str!("../docs/guides/from-ractor.md")]
+    pub mod from_ractor {}
+    #[doc = include_str!("../docs/guides/http-and-databases.md")]
+    pub mod http_and_databases {}
+    #[doc = include_str!("../docs/guides/modules.md")]
+    pub mod modules {}
+    #[doc = include_str!("../docs/guides/ownership.md")]
+    pub mod ownership {}
+    #[cfg(target_os = "linux")]
+    #[doc = include_str!("../docs/guides/sandboxes.md")]
+    pub mod sandboxes {}
+    #[doc = include_str!("../docs/guides/services.md")]
+    pub mod services {}
+    #[doc = include_str!("../docs/guides/supervision.md")]
+    pub mod supervision {}
+    #[doc = include_str!("../docs/guides/topics.md")]
+    pub mod topics {}
+    #[doc = include_str!("../docs/operations/certificates.md")]
+    pub mod certificates {}
+    #[doc = include_str!("../docs/operations/deploy.md")]
+    pub mod deploy {}
+    #[doc = include_str!("../docs/operations/kubernetes.md")]
+    pub mod kubernetes {}
+    #[doc = include_str!("../docs/operations/monitoring.md")]
+    pub mod monitoring {}
+    #[doc = include_str!("../docs/operations/voters.md")]
+    pub mod voters {}
+}
