@@ -149,7 +149,7 @@ impl<M: Message> Address<M> {
     /// Panics in the same cases as [`Address::ask_within`].
     ///
     /// ```
-    /// # use umbel_actors::{Address, AskError, Message, Reply};
+    /// # use umbel::{Address, AskError, Message, Reply};
     /// # #[derive(Message)]
     /// # enum Counter { Total(Reply<u64>) }
     /// # async fn total(counter: Address<Counter>) -> Result<u64, AskError> {

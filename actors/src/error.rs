@@ -18,11 +18,11 @@ use crate::wire::Unanswered;
 /// the error into text:
 ///
 /// ```
-/// # use umbel_actors::{ActorProcessingErr, Address, Message};
+/// # use umbel::{ActorResult, Address, Message};
 /// #[derive(Message)]
 /// struct Job(Box<dyn FnOnce() + Send>);
 ///
-/// # async fn handle(worker: Address<Job>) -> Result<(), ActorProcessingErr> {
+/// # async fn handle(worker: Address<Job>) -> ActorResult {
 /// let job = Job(Box::new(|| println!("done")));
 /// worker.tell(job).await.map_err(|why| why.to_string())?;
 /// # Ok(())
@@ -205,7 +205,7 @@ impl AskError {
     /// attempt would fail in the same way.
     ///
     /// ```
-    /// # use umbel_actors::{Address, AskError, Message, Reply};
+    /// # use umbel::{Address, AskError, Message, Reply};
     /// # #[derive(Message)]
     /// # enum Till { Pay(u64, Reply<()>) }
     /// # async fn pay(till: Address<Till>) -> Result<(), AskError> {

@@ -172,7 +172,9 @@ pub(crate) fn own_timers_of_all_hooks() {
 /// itself resolves, or keep its `AbortHandle` in the state and abort it on drop.
 ///
 /// ```
-/// use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Myself};
+/// use umbel::actors::Myself;
+/// use umbel::ractor::{Actor, ActorProcessingErr, ActorRef};
+/// use umbel::{Address, Message};
 ///
 /// #[derive(Message)]
 /// struct Tick;

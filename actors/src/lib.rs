@@ -2,8 +2,7 @@
 //! asks with deadlines.
 //!
 //! ```
-//! use umbel_actors::simple::{Actor, ActorResult, Context};
-//! use umbel_actors::{Message, Reply, System};
+//! use umbel::{Actor, ActorResult, Context, Message, Reply, System};
 //!
 //! #[derive(Message)]
 //! struct Hello(String, Reply<String>);
@@ -20,6 +19,7 @@
 //!     }
 //! }
 //!
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let greeter = System::new("hello").start(Greeter(0)).await?;

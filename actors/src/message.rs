@@ -11,7 +11,7 @@ use crate::codec::{self, DecodeError, EncodeError, Limits};
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
-/// use umbel_actors::{Message, Reply};
+/// use umbel::{Message, Reply};
 ///
 /// #[derive(Message, Serialize, Deserialize)]
 /// #[message(remote)]
@@ -24,7 +24,7 @@ use crate::codec::{self, DecodeError, EncodeError, Limits};
 /// Without serde's derives it does not compile:
 ///
 /// ```compile_fail,E0277
-/// # use umbel_actors::Message;
+/// # use umbel::Message;
 /// #[derive(Message)] // also derive `Serialize` and `Deserialize`
 /// #[message(remote)]
 /// enum Counter {
@@ -38,8 +38,9 @@ use crate::codec::{self, DecodeError, EncodeError, Limits};
 /// its fields, which the derive cannot see, they fail when the message is sent or received.
 ///
 /// ```compile_fail
-/// # use serde::{Deserialize, Serialize};
-/// # use umbel_actors::Message;
+/// use serde::{Deserialize, Serialize};
+/// use umbel::Message;
+///
 /// #[derive(Message, Serialize, Deserialize)]
 /// #[message(remote)]
 /// #[serde(untagged)] // `untagged` cannot cross nodes: its bytes do not tell which variant they are

@@ -1,8 +1,7 @@
 //! The simplest way to write an actor: its state is `self`.
 //!
 //! ```
-//! use umbel_actors::simple::{Actor, ActorResult, Context};
-//! use umbel_actors::{Message, Reply, System};
+//! use umbel::{Actor, ActorResult, Context, Message, Reply, System};
 //!
 //! #[derive(Message)]
 //! struct Hello(String, Reply<String>);
@@ -19,6 +18,7 @@
 //!     }
 //! }
 //!
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let greeter = System::new("hello").start(Greeter(0)).await?;
@@ -29,22 +29,22 @@
 //! ```
 //!
 //! Such an actor is a ractor actor inside. It has the same addresses, supervisors, traces and simulation as
-//! one that implements [`umbel_actors::Actor`](crate::Actor), and both kinds can be mixed. Use ractor's trait for
+//! one that implements [`ractor::Actor`], and both kinds can be mixed. Use ractor's trait for
 //! full control, for example to handle ractor's supervision events or raw casts.
 //!
 //! # Restarts
 //! A supervisor needs a closure that makes the actor anew: declare it by [`System::supervised`].
 //!
 //! ```
-//! # use umbel_actors::simple::{Actor, ActorResult, Context};
-//! # use umbel_actors::{Message, System};
-//! use umbel_actors::{Strategy, Supervisor};
+//! # use umbel::{Actor, ActorResult, Context, Message, System};
+//! use umbel::{Strategy, Supervisor};
 //! # #[derive(Message)] struct Tick;
 //! # #[derive(Default)] struct Clock;
 //! # impl Actor for Clock {
 //! #     type Message = Tick;
 //! #     async fn handle(&mut self, _: Tick, _: &mut Context<Self>) -> ActorResult { Ok(()) }
 //! # }
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let system = System::new("shop");

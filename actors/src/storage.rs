@@ -7,7 +7,7 @@
 //!
 //! ```
 //! use std::sync::Arc;
-//! use umbel_actors::storage::{DirStorage, OpenMode, Storage, StorageError, StoragePath};
+//! use umbel::actors::storage::{DirStorage, OpenMode, Storage, StorageError, StoragePath};
 //!
 //! /// Replaces a small file atomically, even if the machine fails meanwhile.
 //! async fn replace(storage: &dyn Storage, path: &StoragePath, content: &[u8])
@@ -22,15 +22,18 @@
 //!     storage.sync_directory(&path.parent()).await       // then the name
 //! }
 //!
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let directory = tempfile::tempdir()?;
-//! let storage: Arc<dyn Storage> = Arc::new(DirStorage::open(directory.path()).await?);
+//! # let directory = std::env::temp_dir().join(format!("snapshots-{}", std::process::id()));
+//! # std::fs::create_dir(&directory)?;
+//! let storage: Arc<dyn Storage> = Arc::new(DirStorage::open(&directory).await?);
 //! let path: StoragePath = "snapshot".parse()?;
 //! replace(&*storage, &path, b"one").await?;
 //! replace(&*storage, &path, b"two").await?;
 //! let file = storage.open(&path, OpenMode::Existing).await?;
 //! assert_eq!(file.read(0, 100).await?, b"two");
+//! # std::fs::remove_dir_all(directory)?;
 //! # Ok(())
 //! # }
 //! ```

@@ -26,12 +26,12 @@ const SAMPLED: u8 = 0b01;
 /// and `tracestate` of [W3C Trace Context](https://www.w3.org/TR/trace-context-2/).
 ///
 /// ```
-/// # use umbel_actors::TraceContext;
+/// # use umbel::actors::TraceContext;
 /// let parent = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 /// let context: TraceContext = parent.parse()?;
 /// assert!(context.is_sampled());
 /// assert_eq!(context.to_string(), parent);
-/// # Ok::<(), umbel_actors::TraceContextError>(())
+/// # Ok::<(), umbel::actors::TraceContextError>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TraceContext {

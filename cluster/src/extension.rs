@@ -28,9 +28,9 @@ pub(crate) type ExtensionName = Text<63>;
 /// ```
 /// use std::sync::Arc;
 ///
-/// use tokio::sync::mpsc;
-/// use umbel_cluster::{Extension, Node};
-/// use umbel_protocol::NodeId;
+/// use umbel::cluster::{Extension, NodeId};
+/// use umbel::tokio::sync::mpsc;
+/// use umbel::Node;
 ///
 /// enum Event {
 ///     Up(NodeId),

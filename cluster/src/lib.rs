@@ -3,9 +3,8 @@
 //!
 //! ```
 //! use serde::{Deserialize, Serialize};
-//! use umbel_actors::simple::{Actor, ActorResult, Context};
-//! use umbel_actors::{Message, Reply};
-//! use umbel_cluster::{Authority, IssueOptions, Node};
+//! use umbel::cluster::{Authority, IssueOptions};
+//! use umbel::{Actor, ActorResult, Context, Message, Node, Reply};
 //!
 //! #[derive(Message, Serialize, Deserialize)]
 //! #[message(remote)]
@@ -22,6 +21,7 @@
 //!     }
 //! }
 //!
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let authority = Authority::create("shop".parse()?)?;

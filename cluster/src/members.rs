@@ -99,8 +99,8 @@ impl Node {
     /// Returns a watch that reports the current members first, and then each change.
     ///
     /// ```no_run
-    /// # async fn follow(node: umbel_cluster::Node) {
-    /// use umbel_cluster::MemberChange;
+    /// # async fn follow(node: umbel::Node) {
+    /// use umbel::cluster::MemberChange;
     ///
     /// let mut members = node.watch_members();
     /// loop {

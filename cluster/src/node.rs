@@ -29,14 +29,13 @@ use crate::transport::Transport;
 /// Cheap to clone. Stop it with [`Node::leave`]. Dropping the last handle does not stop it.
 ///
 /// ```no_run
-/// # use umbel_actors::simple::Actor;
-/// # use umbel_actors::{Message, Reply};
 /// # use serde::{Deserialize, Serialize};
+/// # use umbel::{Actor, Message, Reply};
 /// # #[derive(Message, Serialize, Deserialize)]
 /// # #[message(remote)]
 /// # struct Hello(String, Reply<String>);
 /// # async fn two(greeter: impl Actor<Message = Hello>) -> Result<(), Box<dyn std::error::Error>> {
-/// use umbel_cluster::Node;
+/// use umbel::Node;
 ///
 /// let node = Node::dev("a").listen("127.0.0.1:7401").start().await?;         // one process
 /// let greeter = node.system().start(greeter).await?;
@@ -235,8 +234,8 @@ impl Node {
     /// lost.
     ///
     /// ```no_run
-    /// # async fn renew(node: umbel_cluster::Node) -> Result<(), umbel_cluster::CertsError> {
-    /// use umbel_cluster::Credentials;
+    /// # async fn renew(node: umbel::Node) -> Result<(), umbel::cluster::CertsError> {
+    /// use umbel::cluster::Credentials;
     ///
     /// node.rotate(Credentials::load("a.pem", "a-key.pem", "ca.pem")?).await?;
     /// # Ok(())

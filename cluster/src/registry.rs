@@ -41,7 +41,7 @@ const SLOW_PEER_WAIT_MAX: Duration = Duration::from_secs(5);
 /// Tags, metadata and health checks of an actor to register.
 ///
 /// ```
-/// use umbel_cluster::{HealthCheck, Offer};
+/// use umbel::cluster::{HealthCheck, Offer};
 ///
 /// let offer = Offer::new().tag("eu").metadata("zone", "b").check(HealthCheck::None);
 /// # assert!(offer.tags.contains("eu") && offer.metadata["zone"] == "b");

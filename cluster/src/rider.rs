@@ -26,11 +26,10 @@ use crate::transport::ByteStream;
 /// data that it receives:
 ///
 /// ```
-/// use futures_util::FutureExt;
-/// use futures_util::future::BoxFuture;
-/// use umbel_actors::System;
-/// use umbel_cluster::{Ride, Rider, RiderError};
-/// use umbel_protocol::Identity;
+/// use umbel::actors::futures_util::future::BoxFuture;
+/// use umbel::actors::futures_util::FutureExt;
+/// use umbel::cluster::{Identity, Ride, Rider, RiderError};
+/// use umbel::{System, tokio};
 ///
 /// struct Echo;
 ///

@@ -32,7 +32,7 @@ pub const DISK_BYTES: u64 = 1 << 30;
 ///
 /// ```
 /// use rand::SeedableRng;
-/// use umbel_actors::storage::{OpenMode, Storage, StoragePath};
+/// use umbel::actors::storage::{OpenMode, Storage, StoragePath};
 /// use umbel_sims::Disk;
 ///
 /// # #[tokio::main(flavor = "current_thread")]

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 ///
 /// ```
 /// use std::time::Duration;
-/// use umbel_supervision::Backoff;
+/// use umbel::Backoff;
 ///
 /// // at most 0.1 s, 0.2 s, 0.4 s ... up to 10 s; starts over after a minute without a failure
 /// let backoff = Backoff::exponential(Duration::from_millis(100), Duration::from_secs(10))

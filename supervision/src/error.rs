@@ -172,9 +172,11 @@ impl StartError {
     /// that failed to start, and its error.
     ///
     /// ```
-    /// use ractor::SpawnErr;
-    /// use umbel_supervision::{ChildSpec, StartError, Strategy, Supervisor};
+    /// use umbel::ractor::SpawnErr;
+    /// use umbel::supervision::StartError;
+    /// use umbel::{ChildSpec, Strategy, Supervisor};
     ///
+    /// # use umbel::tokio;
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() {
     /// let sub = || {

@@ -6,8 +6,8 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use ractor::{Actor, ActorProcessingErr, ActorRef};
-//! use umbel_supervision::{Backoff, ChildSpec, Restart, Strategy, Supervisor};
+//! use umbel::ractor::{Actor, ActorProcessingErr, ActorRef};
+//! use umbel::{Backoff, ChildSpec, Restart, Strategy, Supervisor};
 //!
 //! struct Store;
 //!
@@ -21,6 +21,7 @@
 //!     }
 //! }
 //!
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let backoff = Backoff::exponential(Duration::from_millis(100), Duration::from_secs(10));

@@ -260,14 +260,14 @@ impl<H> ChildSpec<H> {
     ///
     /// ```
     /// use std::time::Duration;
-    /// use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
-    /// use umbel_supervision::{ChildSpec, Probe};
+    /// use umbel::ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort};
+    /// use umbel::{ChildSpec, Probe};
     ///
     /// enum Order {
     ///     Ship(u64),
     ///     Ping(RpcReplyPort<()>),
     /// }
-    /// # impl ractor::Message for Order {}
+    /// # impl umbel::ractor::Message for Order {}
     ///
     /// struct Shop;
     ///

@@ -130,14 +130,16 @@ impl Supervisor {
     /// reader learns how many events it missed, see [`events_kept`](Self::events_kept).
     ///
     /// ```
-    /// use umbel_supervision::{ChildSpec, Observed, Strategy, Supervisor};
-    /// # use ractor::{Actor, ActorProcessingErr, ActorRef};
+    /// use umbel::supervision::Observed;
+    /// use umbel::{ChildSpec, Strategy, Supervisor};
+    /// # use umbel::ractor::{Actor, ActorProcessingErr, ActorRef};
     /// # struct Store;
     /// # impl Actor for Store {
     /// #     type Msg = String; type State = (); type Arguments = ();
     /// #     async fn pre_start(&self, _: ActorRef<String>, _: ()) -> Result<(), ActorProcessingErr> { Ok(()) }
     /// # }
     ///
+    /// # use umbel::tokio;
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
     /// let shop = Supervisor::new("shop", Strategy::OneForOne)

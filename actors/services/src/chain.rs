@@ -28,7 +28,7 @@ pub(crate) trait Link: Send + Sync {
 ///
 /// ```
 /// use std::time::Duration;
-/// use umbel_services::{Bulkhead, Chain, Logging, RateLimit};
+/// use umbel::services::{Bulkhead, Chain, Logging, RateLimit, tower};
 ///
 /// let chain = Chain::new()
 ///     .with(Logging::new())

@@ -24,7 +24,7 @@ pub const ENVIRONMENT_PREFIX: &str = "UMBEL_SERVICES_";
 /// values are errors that contain the file, the line and the expected value.
 ///
 /// ```
-/// use umbel_services::{ConfigFormat, ServicesConfig};
+/// use umbel::services::{ConfigFormat, ServicesConfig};
 ///
 /// let config = r#"
 ///     [default]                        # every service
@@ -53,7 +53,7 @@ pub const ENVIRONMENT_PREFIX: &str = "UMBEL_SERVICES_";
 ///      \"30s\", with ms, s, m or h, longer than zero; also \"1.5s\" and \"1m30s\" (key \
 ///      `default.deadline`)",
 /// );
-/// # Ok::<(), umbel_services::ConfigError>(())
+/// # Ok::<(), umbel::services::ConfigError>(())
 /// ```
 ///
 /// YAML files have the same structure. The environment variable for the catalog's retries is

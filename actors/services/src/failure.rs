@@ -28,7 +28,7 @@ const UNEXPECTED: &str = "unexpected error: ";
 /// the other service's breaker.
 ///
 /// ```
-/// use umbel_services::Failure;
+/// use umbel::services::Failure;
 ///
 /// fn quantity(text: &str) -> Result<u32, Failure> {
 ///     let quantity: u32 = text.parse()?;

@@ -46,7 +46,7 @@ const THROUGHPUT: NonZeroUsize = NonZeroUsize::new(64).expect("not zero");
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};
-/// # use umbel_services::{Context, Failure, Handle, Method, Methods, Service};
+/// # use umbel::services::{CallContext, Failure, Handle, Method, Methods, Service};
 /// # #[derive(Clone, Serialize, Deserialize)]
 /// # struct Price { item: String }
 /// # impl Method for Price { const NAME: &'static str = "price"; type Answer = u64; }
@@ -55,12 +55,13 @@ const THROUGHPUT: NonZeroUsize = NonZeroUsize::new(64).expect("not zero");
 /// #     fn methods(methods: Methods<Self>) -> Methods<Self> { methods.on::<Price>() }
 /// # }
 /// # impl Handle<Price> for Catalog {
-/// #     async fn handle(&self, _: Price, _: &Context) -> Result<u64, Failure> { Ok(1) }
+/// #     async fn handle(&self, _: Price, _: &CallContext) -> Result<u64, Failure> { Ok(1) }
 /// # }
+/// # use umbel::tokio;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use umbel_actors::System;
-/// use umbel_services::{HostOptions, ServiceHost};
+/// use umbel::services::{HostOptions, ServiceHost};
+/// use umbel::System;
 ///
 /// let system = System::new("shop");
 /// let catalog = ServiceHost::new("catalog", || Catalog)

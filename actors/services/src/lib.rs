@@ -3,11 +3,9 @@
 //!
 //! ```
 //! use serde::{Deserialize, Serialize};
-//! use serde_json::json;
-//! use umbel_actors::System;
-//! use umbel_services::{
-//!     Context, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager,
-//! };
+//! use umbel::services::serde_json::json;
+//! use umbel::services::{CallContext, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager};
+//! use umbel::System;
 //!
 //! /// Asks for the price of an item, in cents.
 //! #[derive(Clone, Serialize, Deserialize)]
@@ -30,7 +28,7 @@
 //! }
 //!
 //! impl Handle<Price> for Catalog {
-//!     async fn handle(&self, Price { item }: Price, _: &Context) -> Result<u64, Failure> {
+//!     async fn handle(&self, Price { item }: Price, _: &CallContext) -> Result<u64, Failure> {
 //!         match item.as_str() {
 //!             "tea" => Ok(250),
 //!             item => Err(Failure::new(format!("there is no {item}"))),
@@ -38,6 +36,7 @@
 //!     }
 //! }
 //!
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let services = ServiceManager::new(&System::new("shop"));

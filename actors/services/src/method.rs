@@ -7,7 +7,7 @@ use serde::de::DeserializeOwned;
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
-/// use umbel_services::Method;
+/// use umbel::services::Method;
 ///
 /// /// Asks for the price of an item, in cents.
 /// #[derive(Clone, Serialize, Deserialize)]

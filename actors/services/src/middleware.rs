@@ -36,7 +36,7 @@ pub enum Flow {
 /// middleware runs for that call. If the caller drops a call, none of them runs any more.
 ///
 /// ```
-/// use umbel_services::{Call, CallError, Flow, Middleware};
+/// use umbel::services::{Call, CallError, Flow, Middleware};
 ///
 /// /// Accepts only calls with a token.
 /// struct Door;

@@ -59,7 +59,7 @@ pub const HANDLES_IDLE: Duration = Duration::from_secs(300);
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};
-/// # use umbel_services::{Context, Failure, Handle, Method, Methods, Service};
+/// # use umbel::services::{CallContext, Failure, Handle, Method, Methods, Service};
 /// # #[derive(Clone, Serialize, Deserialize)]
 /// # struct Price { item: String }
 /// # impl Method for Price { const NAME: &'static str = "price"; type Answer = u64; }
@@ -68,13 +68,14 @@ pub const HANDLES_IDLE: Duration = Duration::from_secs(300);
 /// #     fn methods(methods: Methods<Self>) -> Methods<Self> { methods.on::<Price>() }
 /// # }
 /// # impl Handle<Price> for Catalog {
-/// #     async fn handle(&self, _: Price, _: &Context) -> Result<u64, Failure> { Ok(250) }
+/// #     async fn handle(&self, _: Price, _: &CallContext) -> Result<u64, Failure> { Ok(250) }
 /// # }
+/// # use umbel::tokio;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// use serde_json::json;
-/// use umbel_actors::System;
-/// use umbel_services::{ServiceHost, ServiceManager};
+/// use umbel::services::serde_json::json;
+/// use umbel::services::{ServiceHost, ServiceManager};
+/// use umbel::System;
 ///
 /// let services = ServiceManager::new(&System::new("shop"));
 /// services.start(ServiceHost::new("catalog", || Catalog)).await?;

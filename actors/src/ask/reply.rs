@@ -26,7 +26,7 @@ use crate::wire::{self, Answers, Encode, Pending, Unanswered};
 /// answer, the caller gets an error at once.
 ///
 /// ```
-/// # use umbel_actors::{Message, Reply};
+/// # use umbel::{Message, Reply};
 /// #[derive(Message)]
 /// enum Greet { Hello(String, Reply<String>) }
 /// # fn handle(Greet::Hello(name, reply): Greet) {
@@ -164,7 +164,8 @@ impl<T> Reply<T> {
     /// unknown.
     ///
     /// ```
-    /// # use umbel_actors::{ASK_DEADLINE, Address, AskError, Message, Reply};
+    /// # use umbel::actors::ASK_DEADLINE;
+    /// # use umbel::{Address, AskError, Message, Reply};
     /// # #[derive(Message)]
     /// # enum Stock { Count(Reply<u64>) }
     /// # async fn handle(stock: Address<Stock>, reply: Reply<u64>) -> Result<(), AskError> {

@@ -43,12 +43,14 @@ pub const JOURNAL_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 ///
 /// ```
 /// use std::sync::Arc;
-/// use umbel_actors::storage::{DirStorage, Journal, JournalOptions, Storage, StoragePath};
+/// use umbel::actors::storage::{DirStorage, Journal, JournalOptions, Storage, StoragePath};
 ///
+/// # use umbel::tokio;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # let directory = tempfile::tempdir()?;
-/// let storage: Arc<dyn Storage> = Arc::new(DirStorage::open(directory.path()).await?);
+/// # let directory = std::env::temp_dir().join(format!("orders-{}", std::process::id()));
+/// # std::fs::create_dir(&directory)?;
+/// let storage: Arc<dyn Storage> = Arc::new(DirStorage::open(&directory).await?);
 /// let path: StoragePath = "orders.log".parse()?;
 ///
 /// let mut log = Journal::open(&*storage, &path, JournalOptions::default(), |_| {}).await?;
@@ -61,6 +63,7 @@ pub const JOURNAL_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 /// let keep = |record: &[u8]| orders.push(record.to_vec());
 /// Journal::open(&*storage, &path, JournalOptions::default(), keep).await?;
 /// assert_eq!(orders, [b"two apples".to_vec(), b"a pear".to_vec()]);
+/// # std::fs::remove_dir_all(directory)?;
 /// # Ok(())
 /// # }
 /// ```

@@ -24,12 +24,12 @@ const PATH_BYTES_MAX: usize = 1024;
 /// Some file systems do not distinguish upper and lower case, so use only one of them.
 ///
 /// ```
-/// use umbel_actors::storage::StoragePath;
+/// use umbel::actors::storage::StoragePath;
 ///
 /// let memory: StoragePath = "agents/7/memory".parse()?;
 /// assert_eq!(memory.parent(), StoragePath::root().join("agents")?.join("7")?);
 /// assert!("../secrets".parse::<StoragePath>().is_err());
-/// # Ok::<_, umbel_actors::storage::StoragePathError>(())
+/// # Ok::<_, umbel::actors::storage::StoragePathError>(())
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StoragePath(Arc<str>);

@@ -116,7 +116,7 @@ impl System {
     /// ```no_run
     /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
     /// use std::time::Duration;
-    /// use umbel_actors::System;
+    /// use umbel::System;
     ///
     /// let system = System::new("orders");
     /// // ... start what there is to run ...

@@ -59,6 +59,11 @@
 //! | `mcp`, `memory`, `cedar` | for agents: tools of MCP servers; notes and sessions in a database; Cedar policies |
 //! | `cluster-agents` | agents that live once in a cluster |
 //!
+//! The examples in this documentation need `umbel` with the features of the modules that they name. A program that
+//! derives `Serialize`, `Deserialize` or `JsonSchema` also depends on `serde` or `schemars`, because those derives
+//! refer to their own crates. Other crates whose types Umbel takes or returns are exported in the versions that it
+//! uses, for example [`tokio`], `http::axum`, `services::serde_json` and `database::sqlx`.
+//!
 //! The package `umbel-sims` runs the same program in a deterministic simulation. It is a dependency of tests only,
 //! since it replaces the clock and the random numbers of the programs that link it.
 //!
@@ -136,11 +141,6 @@
 //! [`ractor::Actor`] and start such actors by [`System::spawn`]. Their messages derive [`Message`], too: Umbel switches
 //! on ractor's feature `cluster`, without which ractor would take any type as a message. The page `docs/guides/from-ractor.md` in
 //! the repository has an example, and compares the two traits.
-//!
-//! # The crates behind this one
-//! Examples in the modules below name the crate that an item comes from. Write `umbel::cluster` where they say
-//! `umbel_cluster`, and so on. There is one exception: `umbel_actors::Actor` is [`ractor::Actor`], while
-//! `umbel::actors::Actor` is the simple one.
 
 pub use self::actors::{
     Actor, ActorResult, Address, AskError, Backoff, ChildSpec, Context, Exit, Message, Probe,

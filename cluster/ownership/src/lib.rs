@@ -1,11 +1,10 @@
 //! Actors that a cluster owns: each runs on one node at a time, and starts on another when that dies.
 //!
 //! ```no_run
-//! # use serde::{Deserialize, Serialize};
-//! # use umbel_actors::simple::{Actor, ActorResult, Context};
-//! # use umbel_actors::{Message, Reply};
-//! # use umbel_cluster::Node;
-//! # use umbel_ownership::Ownership;
+//! use serde::{Deserialize, Serialize};
+//! use umbel::ownership::Ownership;
+//! use umbel::{Actor, ActorResult, Context, Message, Node, Reply};
+//!
 //! #[derive(Message, Serialize, Deserialize)]
 //! #[message(remote)]
 //! struct Next(Reply<u64>);

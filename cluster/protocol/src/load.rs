@@ -18,7 +18,7 @@ impl Load {
     /// Returns the load of an actor with this number of messages in its mailbox.
     ///
     /// ```
-    /// use umbel_protocol::Load;
+    /// use umbel::cluster::Load;
     ///
     /// assert_eq!(Load::of(5), Load::of(7));
     /// assert!(Load::of(7) < Load::of(8));

@@ -12,7 +12,7 @@ use umbel_derive::DebugAsDisplay;
 /// from a peer can be stored and printed without further checks.
 ///
 /// ```
-/// use umbel_protocol::Text;
+/// use umbel::cluster::Text;
 ///
 /// assert!(Text::<5>::new("abcde").is_ok());
 /// assert!(Text::<5>::new("abcdef").is_err());

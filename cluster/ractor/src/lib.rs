@@ -7,51 +7,46 @@
 //! `client_connect`, or its own code to reconnect.
 //!
 //! ```no_run
-//! use ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, call};
-//! use ractor_cluster::RactorClusterMessage;
-//! use umbel_cluster::Node;
-//! use umbel_ractor_cluster::RactorCluster;
+//! use umbel::Node;
+//! use umbel::ractor::{Actor, ActorProcessingErr, ActorRef, pg};
+//! use umbel::ractor_cluster::RactorCluster;
 //!
-//! #[derive(RactorClusterMessage)]
-//! enum Clock {
-//!     #[rpc]
-//!     Time(RpcReplyPort<u64>),
-//! }
+//! struct Printer;
 //!
-//! struct Watch;
-//!
-//! impl Actor for Watch {
-//!     type Msg = Clock;
-//!     type State = u64;
+//! impl Actor for Printer {
+//!     type Msg = String;
+//!     type State = ();
 //!     type Arguments = ();
-//!     async fn pre_start(&self, _: ActorRef<Clock>, _: ()) -> Result<u64, ActorProcessingErr> {
-//!         Ok(0)
+//!     async fn pre_start(&self, _: ActorRef<String>, _: ()) -> Result<(), ActorProcessingErr> {
+//!         Ok(())
 //!     }
-//!     async fn handle(&self, _: ActorRef<Clock>, Clock::Time(reply): Clock, time: &mut u64)
+//!     async fn handle(&self, _: ActorRef<String>, line: String, _: &mut ())
 //!         -> Result<(), ActorProcessingErr>
 //!     {
-//!         *time += 1;
-//!         Ok(reply.send(*time)?)
+//!         println!("{line}");
+//!         Ok(())
 //!     }
 //! }
 //!
 //! # async fn two() -> Result<(), Box<dyn std::error::Error>> {
 //! // One process:
 //! let node = Node::dev("a").listen("127.0.0.1:7401").rider(RactorCluster::new()).start().await?;
-//! let (watch, _) = Actor::spawn(None, Watch, ()).await?;
-//! ractor::pg::join("clocks".into(), vec![watch.get_cell()]);
+//! let (printer, _) = Actor::spawn(None, Printer, ()).await?;
+//! pg::join("printers".into(), vec![printer.get_cell()]);
 //!
 //! // Another:
 //! let lane = RactorCluster::new();
 //! let node = Node::dev("b").join(["127.0.0.1:7401"]).rider(lane.clone()).start().await?;
 //! lane.ready_changed(&[]).await;
-//! let clock: ActorRef<Clock> = ractor::pg::get_members(&"clocks".into()).remove(0).into();
-//! println!("{}", call!(clock, Clock::Time)?);
+//! let printer: ActorRef<String> = pg::get_members(&"printers".into()).remove(0).into();
+//! printer.cast("hello".to_owned())?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! `examples/ractor_cluster.rs` is a complete program, with a peer that is killed and restarted.
+//! The derive `RactorClusterMessage` refers to the crate `ractor` by name, so a program that uses it
+//! keeps `ractor` among its dependencies. `examples/ractor_cluster.rs` is such a program, with calls,
+//! and with a peer that is killed and restarted.
 //!
 //! # Advantages
 //! | | ractor_cluster alone | on Umbel |
@@ -103,3 +98,5 @@ mod sessions;
 pub use error::LaneError;
 pub use introduction::IntroductionError;
 pub use lane::RactorCluster;
+/// The crate `ractor_cluster`, in the version that this lane runs.
+pub use ractor_cluster as upstream;

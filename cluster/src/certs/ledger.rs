@@ -24,14 +24,16 @@ const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 /// valid, as a Unix time.
 ///
 /// ```
-/// use umbel_cluster::{Authority, IssueOptions, Ledger};
+/// use umbel::cluster::{Authority, IssueOptions, Ledger};
 ///
-/// let directory = tempfile::tempdir()?;
+/// # let directory = std::env::temp_dir().join(format!("ledger-{}", std::process::id()));
+/// # std::fs::create_dir(&directory)?;
 /// let authority = Authority::create("shop".parse()?)?;
-/// let ledger = Ledger::in_directory(directory.path());
+/// let ledger = Ledger::in_directory(&directory);
 /// let credentials = authority.issue(&"a".parse()?, &IssueOptions::new())?;
 /// ledger.record(&credentials)?;
 /// assert_eq!(ledger.read()?[0].node.as_str(), "a");
+/// # std::fs::remove_dir_all(directory)?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]

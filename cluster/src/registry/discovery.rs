@@ -21,12 +21,12 @@ use crate::context::NodeContext;
 ///
 /// ```no_run
 /// # use serde::{Deserialize, Serialize};
-/// # use umbel_actors::{Message, Reply};
+/// # use umbel::{Message, Reply};
 /// # #[derive(Message, Serialize, Deserialize)]
 /// # #[message(remote)]
 /// # enum Order { Count(Reply<u64>) }
-/// # async fn shop(node: umbel_cluster::Node) -> Result<(), Box<dyn std::error::Error>> {
-/// use umbel_cluster::{ByKey, Query, RoundRobin};
+/// # async fn shop(node: umbel::Node) -> Result<(), Box<dyn std::error::Error>> {
+/// use umbel::cluster::{ByKey, Query, RoundRobin};
 ///
 /// let mut orders = node.discovery::<Order>(Query::name("orders").tag("eu"));
 /// let mut turns = RoundRobin::default();

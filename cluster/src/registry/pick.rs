@@ -6,7 +6,7 @@ use umbel_protocol::{Load, NodeId};
 /// A load-balancing policy for [`Discovery::pick`](super::Discovery::pick).
 ///
 /// ```
-/// use umbel_cluster::{Candidate, LocalFirst, Pick, Random};
+/// use umbel::cluster::{Candidate, LocalFirst, Pick, Random};
 ///
 /// /// Avoids one node unless it is the only one.
 /// struct Avoid<P>(String, P);

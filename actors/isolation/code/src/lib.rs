@@ -1,9 +1,10 @@
 //! Runs untrusted JavaScript, TypeScript and Python, with limits on memory, time and output.
 //!
 //! ```
-//! use umbel_actors::System;
-//! use umbel_code::{Code, CodeOptions, Ended, Run};
+//! use umbel::code::{Code, CodeOptions, Ended, Run};
+//! use umbel::System;
 //!
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let system = System::new("grader");

@@ -1,9 +1,10 @@
 //! Sandboxes for untrusted programs, with templates, warm pools, hibernation and an audit log.
 //!
 //! ```
-//! use umbel_actors::System;
-//! use umbel_sandboxes::{Create, Exit, Keep, Sandboxes, SandboxesOptions, Template};
+//! use umbel::sandboxes::{Create, Exit, Keep, Sandboxes, SandboxesOptions, Template};
+//! use umbel::System;
 //!
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let system = System::new("agents");

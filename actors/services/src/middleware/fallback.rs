@@ -10,7 +10,7 @@ use crate::payload::Payload;
 /// counter `umbel_service_fallbacks_total` counts these answers by `service`.
 ///
 /// ```
-/// use umbel_services::{Chain, Fallback, Payload};
+/// use umbel::services::{Chain, Fallback, Payload};
 ///
 /// let prices = Chain::new().with(Fallback::new(|context, why| {
 ///     (context.method == "price" && why.is_the_services()).then(|| Payload::new(999_u64))

@@ -13,7 +13,7 @@ use crate::method::Method;
 ///
 /// ```
 /// # use serde::{Deserialize, Serialize};
-/// # use umbel_services::{CallError, Method, ServiceManager};
+/// # use umbel::services::{CallError, Method, ServiceManager};
 /// # #[derive(Clone, Serialize, Deserialize)]
 /// # struct Price { item: String }
 /// # impl Method for Price { const NAME: &'static str = "price"; type Answer = u64; }

@@ -54,7 +54,7 @@ impl Default for ServiceOptions {
 ///
 /// ```
 /// use std::time::Duration;
-/// use umbel_services::CallOptions;
+/// use umbel::services::CallOptions;
 ///
 /// let options = CallOptions::new().deadline(Duration::from_secs(2)).retries(0).key("ada");
 /// # let _ = options;

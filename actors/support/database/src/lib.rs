@@ -2,13 +2,14 @@
 //! each module.
 //!
 //! ```
-//! use umbel_database::{Database, Migration, sqlx};
+//! use umbel::database::{Database, Migration, sqlx};
 //!
 //! const MIGRATIONS: &[Migration] = &[
 //!     Migration::new(1, "items", "CREATE TABLE item (name TEXT PRIMARY KEY, price BIGINT NOT NULL)"),
 //!     Migration::new(2, "tea", "INSERT INTO item (name, price) VALUES ('tea', 250)"),
 //! ];
 //!
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let database = Database::open("sqlite::memory:").await?; // or postgres://..., with the same code

@@ -9,7 +9,7 @@ use crate::url::DatabaseKind;
 /// A schema change of a module. It runs once on each database.
 ///
 /// ```
-/// use umbel_database::Migration;
+/// use umbel::database::Migration;
 ///
 /// const MIGRATIONS: &[Migration] = &[
 ///     Migration::new(1, "items", "CREATE TABLE item (name TEXT PRIMARY KEY, price BIGINT NOT NULL)"),
@@ -32,7 +32,7 @@ use crate::url::DatabaseKind;
 /// describes:
 ///
 /// ```
-/// # use umbel_database::Migration;
+/// # use umbel::database::Migration;
 /// const PRICE: Migration = Migration::new(
 ///     3,
 ///     "each item has a price",

@@ -10,7 +10,7 @@ use crate::url::{DatabaseKind, DatabaseUrl};
 /// millisecond.
 ///
 /// ```
-/// # use umbel_database::{DatabaseOptions, UrlError};
+/// # use umbel::database::{DatabaseOptions, UrlError};
 /// # fn main() -> Result<(), UrlError> {
 /// let mut options = DatabaseOptions::new("sqlite:shop.db".parse()?);
 /// options.connections_max = 4;

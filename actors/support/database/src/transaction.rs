@@ -12,7 +12,8 @@ use tokio::sync::OwnedSemaphorePermit;
 /// Queries run on `&mut *transaction`, as with sqlx's own transactions.
 ///
 /// ```
-/// # use umbel_database::{Database, sqlx};
+/// # use umbel::database::{Database, sqlx};
+/// # use umbel::tokio;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let database = Database::open("sqlite::memory:").await?;

@@ -87,12 +87,12 @@ impl fmt::Display for DatabaseKind {
 ///   in a [transaction](crate::Database::begin) with `.persistent(false)`.
 ///
 /// ```
-/// use umbel_database::{DatabaseKind, DatabaseUrl};
+/// use umbel::database::{DatabaseKind, DatabaseUrl};
 ///
 /// let url: DatabaseUrl = "postgres://shop:secret@db.example.org/shop".parse()?;
 /// assert_eq!(url.kind(), DatabaseKind::Postgres);
 /// assert_eq!(url.to_string(), "postgres://shop@db.example.org/shop");
-/// # Ok::<(), umbel_database::UrlError>(())
+/// # Ok::<(), umbel::database::UrlError>(())
 /// ```
 #[derive(Clone, PartialEq, Eq)]
 pub struct DatabaseUrl {

@@ -18,14 +18,15 @@ use crate::problem::Problem;
 /// which reveals only their length.
 ///
 /// ```
-/// use axum::{Router, routing::get};
-/// use umbel_http::{Bearer, Secret};
+/// use umbel::http::axum::routing::get;
+/// use umbel::http::axum::Router;
+/// use umbel::http::{Bearer, Secret};
 ///
 /// let admin = Router::new()
 ///     .route("/modules", get(|| async { "catalog" }))
 ///     .layer(Bearer::new(Secret::from("open-sesame"))?);
 /// # let _: Router = admin;
-/// # Ok::<(), umbel_http::BearerError>(())
+/// # Ok::<(), umbel::http::BearerError>(())
 /// ```
 #[derive(Clone, Debug)]
 pub struct Bearer {

@@ -3,9 +3,11 @@
 //! ```
 //! use std::time::Duration;
 //!
-//! use axum::{Router, routing::get};
-//! use umbel_http::{HttpServer, Readiness, Routes};
+//! use umbel::http::axum::routing::get;
+//! use umbel::http::axum::Router;
+//! use umbel::http::{HttpServer, Readiness, Routes};
 //!
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let routes = Routes::new();

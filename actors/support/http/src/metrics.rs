@@ -18,7 +18,7 @@ const SECONDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 
 /// The source of the metrics at `/metrics`.
 ///
 /// ```
-/// use umbel_http::{HttpServer, Metrics, Routes};
+/// use umbel::http::{HttpServer, Metrics, Routes};
 ///
 /// # async fn start() -> Result<HttpServer, Box<dyn std::error::Error>> {
 /// let metrics = Metrics::install()?;      // once in a process, at its beginning

@@ -13,8 +13,8 @@ const TEXT_BYTES_MAX: u64 = 4096;
 /// An error response in the format `application/problem+json` (RFC 9457).
 ///
 /// ```
-/// use axum::http::StatusCode;
-/// use umbel_http::Problem;
+/// use umbel::http::axum::http::StatusCode;
+/// use umbel::http::Problem;
 ///
 /// async fn order() -> Result<&'static str, Problem> {
 ///     Err(Problem::new(StatusCode::CONFLICT).detail("tea is sold out").with("item", "tea".into()))

@@ -13,7 +13,7 @@ use crate::problem::Problem;
 /// parts are.
 ///
 /// ```
-/// use umbel_http::Readiness;
+/// use umbel::http::Readiness;
 ///
 /// let readiness = Readiness::new()
 ///     .ready("catalog")

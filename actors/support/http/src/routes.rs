@@ -31,8 +31,9 @@ pub const RESERVED: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
 /// another router is mounted there.
 ///
 /// ```
-/// use axum::{Router, routing::get};
-/// use umbel_http::Routes;
+/// use umbel::http::axum::routing::get;
+/// use umbel::http::axum::Router;
+/// use umbel::http::Routes;
 ///
 /// let routes = Routes::new();
 /// let v1 = Router::new().route("/tea", get(|| async { "250" }));
@@ -44,7 +45,7 @@ pub const RESERVED: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
 /// assert!(retired.is_idle());
 /// catalog.unmount();
 /// assert_eq!(routes.prefixes().len(), 0);
-/// # Ok::<(), umbel_http::MountError>(())
+/// # Ok::<(), umbel::http::MountError>(())
 /// ```
 #[derive(Clone, Default)]
 pub struct Routes {

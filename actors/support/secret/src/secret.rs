@@ -14,7 +14,7 @@ use subtle::ConstantTimeEq;
 /// deserialization error never repeats the value.
 ///
 /// ```
-/// use umbel_secret::Secret;
+/// use umbel::http::Secret;
 ///
 /// let token = Secret::from("open sesame");
 /// assert_eq!(format!("{token} {token:?}"), "*** ***");

@@ -13,10 +13,11 @@ use umbel_actors::{TraceContext, Traces};
 /// `ractor`, whose spans last as long as their actors.
 ///
 /// ```
+/// # use umbel::tokio;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() {
-/// use umbel_actors::System;
-/// use umbel_telemetry::OpenTelemetryTraces;
+/// use umbel::telemetry::OpenTelemetryTraces;
+/// use umbel::System;
 ///
 /// let system = System::builder("shop").traces(OpenTelemetryTraces::new()).start();
 /// # }

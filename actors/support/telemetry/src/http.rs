@@ -33,7 +33,7 @@ const METHOD_BYTES_MAX: usize = 64;
 /// with status 500 and above are marked as errors. The span ends when the response begins.
 ///
 /// ```
-/// use umbel_telemetry::HttpTraces;
+/// use umbel::telemetry::HttpTraces;
 ///
 /// let layer = HttpTraces::new().except(["/healthz", "/readyz", "/metrics"]);
 /// ```
@@ -68,12 +68,12 @@ impl HttpTraces {
     /// available to layers of the router that defines the route:
     ///
     /// ```
-    /// use axum::extract::MatchedPath;
-    /// use umbel_telemetry::HttpTraces;
+    /// use umbel::http::axum::{Router, extract::MatchedPath};
+    /// use umbel::telemetry::HttpTraces;
     ///
     /// let layer = HttpTraces::new()
     ///     .route(|found| found.get::<MatchedPath>().map(|path| path.as_str().to_owned()));
-    /// let router: axum::Router = axum::Router::new().layer(layer);
+    /// let router: Router = Router::new().layer(layer);
     /// ```
     #[must_use]
     pub fn route(

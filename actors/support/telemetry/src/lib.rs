@@ -7,14 +7,16 @@
 //! ```no_run
 //! use std::time::Duration;
 //!
-//! use umbel_actors::System;
-//! use umbel_telemetry::{HttpTraces, Telemetry};
+//! use umbel::http::axum::Router;
+//! use umbel::telemetry::{HttpTraces, Telemetry};
+//! use umbel::System;
 //!
+//! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! let telemetry = Telemetry::builder("shop").attribute("umbel.node", "a").init()?;
 //! let system = System::builder("shop").traces(telemetry.traces()).start();
-//! let router: axum::Router = axum::Router::new().layer(HttpTraces::new());
+//! let router: Router = Router::new().layer(HttpTraces::new());
 //! // ... serve the router, call services from it ...
 //! # drop((router, system));
 //! telemetry.shutdown(Duration::from_secs(5)).await?;
@@ -76,3 +78,4 @@ pub use self::headers::{extract, inject, inject_current};
 pub use self::http::{HttpTraced, HttpTracedFuture, HttpTraces, PATH_BYTES_MAX};
 pub use self::log_filter::log_filter;
 pub use self::telemetry::Telemetry;
+pub use tracing_subscriber;

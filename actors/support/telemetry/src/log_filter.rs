@@ -17,12 +17,12 @@ const FOREIGN_LEVELS: [&str; 5] = ["all", "critical", "fatal", "notice", "verbos
 /// cannot read is reported on standard error, and the others apply.
 ///
 /// ```
-/// use tracing::level_filters::LevelFilter;
-/// use tracing_subscriber::Layer;
+/// use umbel::actors::tracing::level_filters::LevelFilter;
+/// use umbel::telemetry::tracing_subscriber::{self, Layer};
 ///
 /// let log = tracing_subscriber::fmt::layer()
 ///     .with_writer(std::io::stderr)
-///     .with_filter(umbel_telemetry::log_filter(LevelFilter::INFO));
+///     .with_filter(umbel::telemetry::log_filter(LevelFilter::INFO));
 /// # let _: Box<dyn Layer<tracing_subscriber::Registry> + Send + Sync> = log.boxed();
 /// ```
 #[must_use]

@@ -5,16 +5,16 @@
 //! use only nodes do not compile modules.
 //!
 //! ```no_run
-//! # use umbel_modules::Module;
+//! # use umbel::modules::Module;
 //! # struct Catalog;
 //! # impl Module for Catalog { fn name(&self) -> &str { "catalog" } }
 //! # struct Ordering;
 //! # impl Module for Ordering { fn name(&self) -> &str { "ordering" } }
 //! # async fn two() -> Result<(), Box<dyn std::error::Error>> {
 //! use std::time::Duration;
-//! use umbel_cluster::Node;
-//! use umbel_cluster_modules::OnNode;
-//! use umbel_modules::Runtime;
+//! use umbel::cluster::OnNode;
+//! use umbel::modules::Runtime;
+//! use umbel::Node;
 //!
 //! let node = Node::dev("a").listen("127.0.0.1:7401").start().await?;         // one process
 //! let runtime = Runtime::builder("shop").node(&node).module(|| Catalog).start().await?;

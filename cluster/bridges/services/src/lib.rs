@@ -6,7 +6,7 @@
 //!
 //! ```no_run
 //! # use serde::{Deserialize, Serialize};
-//! # use umbel_services::{Context, Failure, Handle, Method, Methods, Service};
+//! # use umbel::services::{CallContext, Failure, Handle, Method, Methods, Service};
 //! # #[derive(Clone, Serialize, Deserialize)]
 //! # struct Price { item: String }
 //! # impl Method for Price { const NAME: &'static str = "price"; type Answer = u64; }
@@ -15,12 +15,12 @@
 //! #     fn methods(methods: Methods<Self>) -> Methods<Self> { methods.on::<Price>() }
 //! # }
 //! # impl Handle<Price> for Catalog {
-//! #     async fn handle(&self, _: Price, _: &Context) -> Result<u64, Failure> { Ok(250) }
+//! #     async fn handle(&self, _: Price, _: &CallContext) -> Result<u64, Failure> { Ok(250) }
 //! # }
 //! # async fn two() -> Result<(), Box<dyn std::error::Error>> {
-//! use umbel_cluster::Node;
-//! use umbel_cluster_services::ClusterDirectory;
-//! use umbel_services::{ServiceHost, ServiceManager};
+//! use umbel::cluster::ClusterDirectory;
+//! use umbel::services::{ServiceHost, ServiceManager};
+//! use umbel::Node;
 //!
 //! let node = Node::dev("a").listen("127.0.0.1:7401").start().await?;         // one process
 //! let services = ServiceManager::builder(node.system())

@@ -24,11 +24,11 @@ pub struct Member {
 /// The information that a node sends about itself: its endpoint, its roles and its program version.
 ///
 /// ```
-/// use umbel_protocol::Profile;
+/// use umbel::cluster::Profile;
 ///
 /// let profile = Profile::default().role("intake")?.version("1.4.2")?;
 /// assert!(profile.has_role("intake"));
-/// # Ok::<(), umbel_protocol::ProfileError>(())
+/// # Ok::<(), umbel::cluster::ProfileError>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "RawProfile", into = "RawProfile")]

@@ -10,7 +10,7 @@ use super::{Entry, EntryName};
 /// It finds only healthy actors, unless [`Query::whatever_health`] is set.
 ///
 /// ```
-/// use umbel_protocol::Query;
+/// use umbel::cluster::Query;
 ///
 /// let by_name: Query = "orders".into();
 /// let fast = Query::name("orders").tag("fast");

@@ -29,7 +29,7 @@ impl HealthCheck {
     /// future is dropped.
     ///
     /// ```
-    /// use umbel_cluster::{HealthCheck, Offer};
+    /// use umbel::cluster::{HealthCheck, Offer};
     ///
     /// # async fn ping() -> std::io::Result<()> { Ok(()) }
     /// let check = HealthCheck::custom(|| async { ping().await.is_ok() });
