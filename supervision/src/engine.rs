@@ -36,7 +36,7 @@ pub use self::{
     child::{Child, ChildRules, State},
     command::{ChildId, Command, Ending, Input, Refusal, Ticket},
 };
-use crate::{AutoShutdown, Exit, Intensity, Restart, Strategy};
+use crate::{AutoShutdown, ChildExit, Intensity, Restart, Strategy};
 
 /// The configuration of an engine, which does not change after its creation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -77,7 +77,7 @@ pub struct Engine {
     rng: StdRng,
     next_id: u64,
     /// The exits of children during the first start. They are processed after it, as in OTP.
-    early_exits: VecDeque<(ChildId, Exit)>,
+    early_exits: VecDeque<(ChildId, ChildExit)>,
     out: Vec<Command>,
 }
 
@@ -240,7 +240,7 @@ impl Engine {
         }
     }
 
-    fn exited(&mut self, id: ChildId, exit: Exit, now: Duration) {
+    fn exited(&mut self, id: ChildId, exit: ChildExit, now: Duration) {
         // A child that is being stopped reports `Stopped` instead, and in all other states no
         // incarnation is running.
         if !self.is(id, |state| state == State::Up) {
@@ -255,7 +255,7 @@ impl Engine {
     }
 
     /// Decides what follows from the exit of a child.
-    fn decide(&mut self, id: ChildId, exit: &Exit, now: Duration) {
+    fn decide(&mut self, id: ChildId, exit: &ChildExit, now: Duration) {
         let child = self.children.get_mut(&id).expect("a child that ends is a known child");
         let rules = child.rules;
         if now.saturating_sub(child.since) >= rules.backoff.stable_after() {

@@ -7,7 +7,7 @@ use tokio::sync::{
     oneshot,
 };
 
-use crate::Exit;
+use crate::ChildExit;
 
 /// An event in a supervision tree.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub enum EventKind {
     /// another party.
     Ended {
         /// The way in which it ended.
-        exit: Exit,
+        exit: ChildExit,
     },
     /// A child did not answer a probe in time, and was killed. `Ended` follows as soon as it has
     /// ended; see [`ChildSpec::probe`](crate::ChildSpec::probe).

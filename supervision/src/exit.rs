@@ -5,9 +5,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::contained;
 
-/// The way in which an actor ended.
+/// The way in which a supervisor's child ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Exit {
+#[serde(rename = "Exit")]
+pub enum ChildExit {
     /// The actor stopped without a reason.
     Normal,
     /// The actor stopped with a reason: by `stop(Some(..))`, or because it was drained.
@@ -23,7 +24,7 @@ pub enum Exit {
     Cancelled,
 }
 
-impl Exit {
+impl ChildExit {
     /// Returns whether a transient child is restarted after this end. That is so after a failure, a
     /// kill or a cancelled task. A stop is normal, with or without a reason, like `normal` and
     /// `shutdown` in OTP.
@@ -53,7 +54,7 @@ impl Exit {
     }
 }
 
-impl fmt::Display for Exit {
+impl fmt::Display for ChildExit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Normal => f.write_str("stopped"),
@@ -92,12 +93,12 @@ mod tests {
 
     #[test]
     fn kills_and_cancelled_tasks_are_abnormal_but_stops_are_normal() {
-        assert!(Exit::Killed.is_abnormal());
-        assert!(Exit::Unresponsive(Duration::from_secs(1)).is_abnormal());
-        assert!(Exit::Cancelled.is_abnormal());
-        assert!(Exit::Failed("boom".into()).is_abnormal());
-        assert!(!Exit::Normal.is_abnormal());
-        assert!(!Exit::Stopped("drained".into()).is_abnormal());
+        assert!(ChildExit::Killed.is_abnormal());
+        assert!(ChildExit::Unresponsive(Duration::from_secs(1)).is_abnormal());
+        assert!(ChildExit::Cancelled.is_abnormal());
+        assert!(ChildExit::Failed("boom".into()).is_abnormal());
+        assert!(!ChildExit::Normal.is_abnormal());
+        assert!(!ChildExit::Stopped("drained".into()).is_abnormal());
     }
 
     #[test]

@@ -104,11 +104,14 @@ mod spec;
 mod supervisor;
 mod unfinished_tasks;
 
+/// The former name of [`ChildExit`].
+#[doc(no_inline)]
+pub use crate::exit::ChildExit as Exit;
 pub use crate::{
     backoff::Backoff,
     error::{ChildError, GaveUp, InvalidChildSpec, StartError, SupervisorGone},
     event::{Event, EventKind, EventStream, Observed},
-    exit::Exit,
+    exit::ChildExit,
     policy::{AutoShutdown, Intensity, Restart, Shutdown, Strategy},
     probe::Probe,
     reference::SupervisorRef,

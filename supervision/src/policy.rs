@@ -22,7 +22,7 @@ pub enum Restart {
     #[default]
     Permanent,
     /// The child is restarted only after an abnormal end, see
-    /// [`Exit::is_abnormal`](crate::Exit::is_abnormal). After a normal end it stays declared, and
+    /// [`ChildExit::is_abnormal`](crate::ChildExit::is_abnormal). After a normal end it stays declared, and
     /// `restart_child` can start it again.
     Transient,
     /// The child is never restarted, not even if the supervisor stopped it because of a sibling. It

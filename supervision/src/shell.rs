@@ -44,7 +44,7 @@ pub(crate) use self::{
     overdue::Overdue,
 };
 use crate::{
-    EventKind, Exit, GaveUp, StartError, Supervisor,
+    ChildExit, EventKind, GaveUp, StartError, Supervisor,
     contained::Contained,
     engine::{ChildId, Command, Config, Ending, Engine, Input, Ticket},
     spec::Spec,
@@ -82,7 +82,7 @@ pub(crate) struct Shell {
 
 /// The end of an actor.
 struct End {
-    exit: Exit,
+    exit: ChildExit,
     /// The task that drops the actor's state, if ractor passed the state to this supervisor.
     state: Option<JoinHandle<()>>,
 }
@@ -265,9 +265,9 @@ impl Shell {
         member.actor = None;
         member.probing = None;
         // An actor that ends during its stop counts as stopped, unless it failed.
-        let by_itself = member.operation.is_none() || matches!(exit, Exit::Failed(_));
-        if let (Some(found), false) = (member.unresponsive, matches!(exit, Exit::Failed(_))) {
-            exit = Exit::Unresponsive(found.within);
+        let by_itself = member.operation.is_none() || matches!(exit, ChildExit::Failed(_));
+        if let (Some(found), false) = (member.unresponsive, matches!(exit, ChildExit::Failed(_))) {
+            exit = ChildExit::Unresponsive(found.within);
         }
         if by_itself && exit.is_abnormal() {
             member.last_failure = Some(exit.to_string());

@@ -35,7 +35,7 @@ impl fmt::Display for RequestId {
 /// The metadata of a call.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct Context {
+pub struct CallContext {
     /// The name of the called service.
     pub service: Arc<str>,
     /// The name of the called method.
@@ -55,7 +55,7 @@ pub struct Context {
     pub headers: BTreeMap<String, String>,
 }
 
-impl Context {
+impl CallContext {
     /// Returns the time until the deadline.
     #[must_use]
     pub fn remaining(&self) -> Duration {
@@ -67,7 +67,7 @@ impl Context {
 #[derive(Debug)]
 pub struct Call {
     /// The call's metadata.
-    pub context: Context,
+    pub context: CallContext,
     /// The request.
     pub request: Payload,
     /// The batch that the request is executed in.
@@ -79,7 +79,7 @@ pub struct Call {
 }
 
 impl Call {
-    pub(crate) fn new(context: Context, request: Payload) -> Self {
+    pub(crate) fn new(context: CallContext, request: Payload) -> Self {
         Self { context, request, is_reentrant: false, batch: None, plan: None }
     }
 }

@@ -4,7 +4,9 @@
 //! ```
 //! use serde::{Deserialize, Serialize};
 //! use umbel::services::serde_json::json;
-//! use umbel::services::{CallContext, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager};
+//! use umbel::services::{
+//!     CallContext, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager,
+//! };
 //! use umbel::System;
 //!
 //! /// Asks for the price of an item, in cents.
@@ -119,7 +121,10 @@ mod spans;
 #[deprecated(note = "this module is empty")]
 pub mod comparison {}
 
-pub use call::{Call, Context, RequestId};
+/// The former name of [`CallContext`].
+#[doc(no_inline)]
+pub use call::CallContext as Context;
+pub use call::{Call, CallContext, RequestId};
 pub use chain::{Chain, Next};
 pub use config::{
     CONFIG_BYTES_MAX, ConfigError, ConfigFormat, ConfigReader, ENVIRONMENT_PREFIX, ServicesConfig,

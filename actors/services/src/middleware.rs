@@ -8,7 +8,7 @@ mod logging;
 mod metering;
 mod rate_limit;
 
-use crate::call::{Call, Context};
+use crate::call::{Call, CallContext};
 use crate::error::CallError;
 use crate::payload::Payload;
 
@@ -68,7 +68,7 @@ pub trait Middleware: Send + Sync + 'static {
     /// An error replaces the answer.
     fn after(
         &self,
-        context: &Context,
+        context: &CallContext,
         answer: Payload,
     ) -> impl Future<Output = Result<Payload, CallError>> + Send {
         let _ = context;
@@ -81,7 +81,7 @@ pub trait Middleware: Send + Sync + 'static {
     /// Returns the same error, or another one that replaces it.
     fn on_error(
         &self,
-        context: &Context,
+        context: &CallContext,
         why: CallError,
     ) -> impl Future<Output = Result<Payload, CallError>> + Send {
         let _ = context;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use crate::call::Context;
+use crate::call::CallContext;
 use crate::error::CallError;
 use crate::failure::Failure;
 use crate::method::Method;
@@ -49,7 +49,7 @@ pub trait Handle<M: Method>: Service {
     fn handle(
         &self,
         request: M,
-        context: &Context,
+        context: &CallContext,
     ) -> impl Future<Output = Result<M::Answer, Failure>> + Send;
 }
 
@@ -82,7 +82,7 @@ pub(crate) type Outcome = Result<Payload, CallError>;
 type Outcomes<'a> = BoxFuture<'a, Vec<Outcome>>;
 
 pub(crate) enum Execute<S> {
-    One(fn(&S, Context, Payload) -> BoxFuture<'_, Outcome>),
+    One(fn(&S, CallContext, Payload) -> BoxFuture<'_, Outcome>),
     Batch { max: usize, execute: fn(Arc<S>, Vec<Payload>) -> Outcomes<'static> },
 }
 
@@ -149,7 +149,7 @@ impl<S> fmt::Debug for Methods<S> {
 
 fn execute_one<S: Handle<M>, M: Method>(
     service: &S,
-    context: Context,
+    context: CallContext,
     request: Payload,
 ) -> BoxFuture<'_, Outcome> {
     Box::pin(async move {

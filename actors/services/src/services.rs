@@ -30,7 +30,7 @@ use self::caller::{Caller, within_deadline};
 use self::handles::Handles;
 pub use self::hosted::Hosted;
 pub use self::options::{CallOptions, ServiceOptions};
-use crate::call::{Call, Context, RequestId};
+use crate::call::{Call, CallContext, RequestId};
 use crate::callers::OutgoingCall;
 use crate::chain::Link;
 use crate::config::ServicesConfig;
@@ -394,7 +394,7 @@ impl ServiceHandle {
             is_repeatable: call.id.is_some(),
             callers: outgoing_call.callers(),
         };
-        let context = Context {
+        let context = CallContext {
             service: self.service.clone(),
             method,
             id: call.id.unwrap_or_else(|| RequestId::new(&self.system)),

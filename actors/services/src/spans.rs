@@ -10,12 +10,12 @@ use parking_lot::Mutex;
 use tracing::field::{Empty, display};
 use tracing::{Span, debug_span};
 
-use crate::call::Context;
+use crate::call::CallContext;
 use crate::service::Outcome;
 
 /// Creates the span of a whole call at its caller. It covers the middleware and all attempts.
-pub(crate) fn call(context: &Context) -> Span {
-    let Context { service, method, id, .. } = context;
+pub(crate) fn call(context: &CallContext) -> Span {
+    let CallContext { service, method, id, .. } = context;
     debug_span!(
         target: "umbel::service",
         "call",
@@ -74,8 +74,8 @@ impl Drop for LastAttempt {
 ///
 /// A request that is refused before a worker takes it has no such span, and neither has a batch as
 /// a whole.
-pub(crate) fn execution(context: &Context, message: &Span) -> Span {
-    let Context { service, method, id, attempt, begun, .. } = context;
+pub(crate) fn execution(context: &CallContext, message: &Span) -> Span {
+    let CallContext { service, method, id, attempt, begun, .. } = context;
     let span = debug_span!(
         target: "umbel::service",
         parent: message,

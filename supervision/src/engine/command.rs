@@ -3,7 +3,7 @@ use std::{sync::Arc, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use super::ChildRules;
-use crate::Exit;
+use crate::ChildExit;
 
 /// The id of a child, for all its incarnations. Ids increase in start order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ pub enum Input {
     /// Reports that a start has failed.
     StartFailed(ChildId),
     /// Reports that a running child has ended.
-    Exited(ChildId, Exit),
+    Exited(ChildId, ChildExit),
     /// Reports that a stop is complete, and nothing of this incarnation is running.
     Stopped(ChildId),
     /// Stops a child. Answered when it has stopped.

@@ -7,7 +7,8 @@ use tokio::{sync::oneshot, task::JoinHandle, time::Instant};
 
 use super::{Ancestors, End, Shell, waiter::Reply};
 use crate::{
-    ChildError, ChildSnapshot, Exit, StartError, Supervisor, SupervisorRef, SupervisorSnapshot,
+    ChildError, ChildExit, ChildSnapshot, StartError, Supervisor, SupervisorRef,
+    SupervisorSnapshot,
     contained::{Contained, discard},
     engine::{ChildId, Ending, Input},
     inspect::Outline,
@@ -113,7 +114,7 @@ impl Actor for Hooks {
         event: SupervisionEvent,
         shell: &mut Shell,
     ) -> Result<(), ActorProcessingErr> {
-        let ended = event.actor_id().zip(Exit::from_event(&event));
+        let ended = event.actor_id().zip(ChildExit::from_event(&event));
         let state = drop_separately(event);
         if let Some((actor, exit)) = ended {
             shell.actor_ended(actor, End { exit, state }).await;

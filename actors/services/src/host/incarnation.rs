@@ -21,7 +21,7 @@ use super::job::Job;
 use super::queue::{Pushed, Queue, Taken, Ticket};
 use super::shared::{Shared, UnfinishedTasks};
 use super::wait_estimate::WaitEstimate;
-use crate::call::{Call, Context, RequestId};
+use crate::call::{Call, CallContext, RequestId};
 use crate::callers::Callers;
 use crate::chain::Link;
 use crate::error::CallError;
@@ -112,7 +112,7 @@ impl<S: Service> Incarnation<S> {
         }
         let bytes = headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
         let bytes = bytes + payload.encoded_bytes();
-        let context = Context {
+        let context = CallContext {
             service: self.shared.name.clone(),
             method: self.methods.entry(index).name.into(),
             id,

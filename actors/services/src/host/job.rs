@@ -8,7 +8,7 @@ use tracing::Span;
 use umbel_actors::Reply;
 
 use super::shared::Shared;
-use crate::call::{Call, Context, RequestId};
+use crate::call::{Call, CallContext, RequestId};
 use crate::callers::Callers;
 use crate::error::CallError;
 use crate::payload::Payload;
@@ -17,7 +17,7 @@ use crate::service::Outcome;
 /// A request that a service has accepted. It is answered and counted exactly once, however it ends.
 pub(crate) struct Job {
     /// The call; `None` once the execution has started.
-    call: Option<(Context, Payload)>,
+    call: Option<(CallContext, Payload)>,
     id: RequestId,
     reply: Option<Reply<Outcome>>,
     /// The services that wait for this request.
@@ -35,7 +35,7 @@ pub(crate) struct Job {
 
 impl Job {
     pub(crate) fn new(
-        (context, payload, callers): (Context, Payload, Callers),
+        (context, payload, callers): (CallContext, Payload, Callers),
         reply: Reply<Outcome>,
         is_repeatable: bool,
         shared: Arc<Shared>,

@@ -2,7 +2,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::Middleware;
-use crate::call::Context;
+use crate::call::CallContext;
 use crate::error::CallError;
 use crate::payload::Payload;
 
@@ -20,13 +20,13 @@ use crate::payload::Payload;
 #[derive(Clone)]
 pub struct Fallback(Arc<Answering>);
 
-type Answering = dyn Fn(&Context, &CallError) -> Option<Payload> + Send + Sync;
+type Answering = dyn Fn(&CallContext, &CallError) -> Option<Payload> + Send + Sync;
 
 impl Fallback {
     /// Creates a fallback from a function that returns an answer for an error, or `None` to keep
     /// the error.
     pub fn new(
-        answer: impl Fn(&Context, &CallError) -> Option<Payload> + Send + Sync + 'static,
+        answer: impl Fn(&CallContext, &CallError) -> Option<Payload> + Send + Sync + 'static,
     ) -> Self {
         Self(Arc::new(answer))
     }
@@ -44,7 +44,7 @@ impl Fallback {
 }
 
 impl Middleware for Fallback {
-    async fn on_error(&self, context: &Context, why: CallError) -> Result<Payload, CallError> {
+    async fn on_error(&self, context: &CallContext, why: CallError) -> Result<Payload, CallError> {
         let answer = (self.0)(context, &why).ok_or(why)?;
         let service = context.service.to_string();
         metrics::counter!("umbel_service_fallbacks_total", "service" => service).increment(1);

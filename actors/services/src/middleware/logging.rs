@@ -1,5 +1,5 @@
 use super::Middleware;
-use crate::call::Context;
+use crate::call::CallContext;
 use crate::error::CallError;
 use crate::payload::Payload;
 
@@ -17,14 +17,14 @@ impl Logging {
 }
 
 impl Middleware for Logging {
-    async fn after(&self, context: &Context, answer: Payload) -> Result<Payload, CallError> {
-        let (Context { service, method, id, .. }, took) = (context, context.begun.elapsed());
+    async fn after(&self, context: &CallContext, answer: Payload) -> Result<Payload, CallError> {
+        let (CallContext { service, method, id, .. }, took) = (context, context.begun.elapsed());
         tracing::debug!(target: "umbel::service", %service, %method, %id, ?took, "answered");
         Ok(answer)
     }
 
-    async fn on_error(&self, context: &Context, why: CallError) -> Result<Payload, CallError> {
-        let (Context { service, method, id, .. }, took) = (context, context.begun.elapsed());
+    async fn on_error(&self, context: &CallContext, why: CallError) -> Result<Payload, CallError> {
+        let (CallContext { service, method, id, .. }, took) = (context, context.begun.elapsed());
         tracing::warn!(target: "umbel::service", %service, %method, %id, ?took, %why, "failed");
         Err(why)
     }

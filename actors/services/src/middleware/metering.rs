@@ -6,7 +6,7 @@ use metrics::SharedString;
 use parking_lot::Mutex;
 
 use super::Middleware;
-use crate::call::Context;
+use crate::call::CallContext;
 use crate::error::CallError;
 use crate::payload::Payload;
 
@@ -32,7 +32,7 @@ impl Metering {
         Self::default()
     }
 
-    fn count(&self, context: &Context, outcome: &'static str) {
+    fn count(&self, context: &CallContext, outcome: &'static str) {
         let service = SharedString::from_shared(context.service.clone());
         let method = match outcome {
             "no_such_method" => SharedString::const_str(OTHER),
@@ -74,12 +74,12 @@ impl Metering {
 const OTHER: &str = "other";
 
 impl Middleware for Metering {
-    async fn after(&self, context: &Context, answer: Payload) -> Result<Payload, CallError> {
+    async fn after(&self, context: &CallContext, answer: Payload) -> Result<Payload, CallError> {
         self.count(context, "answered");
         Ok(answer)
     }
 
-    async fn on_error(&self, context: &Context, why: CallError) -> Result<Payload, CallError> {
+    async fn on_error(&self, context: &CallContext, why: CallError) -> Result<Payload, CallError> {
         self.count(context, why.kind());
         Err(why)
     }

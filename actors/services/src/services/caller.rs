@@ -10,7 +10,7 @@ use umbel_actors::{Address, AskError, System};
 
 use super::handles::{Handles, PickCriteria, Picked};
 use super::options::ServiceOptions;
-use crate::call::{Call, Context};
+use crate::call::{Call, CallContext};
 use crate::callers::Callers;
 use crate::chain::Link;
 use crate::error::{CallError, Executed};
@@ -27,7 +27,7 @@ pub(super) struct Caller {
     pub(super) handles: Arc<Handles>,
 }
 
-/// How the caller retries, hedges and routes a call: the part of its options that [`Context`] does
+/// How the caller retries, hedges and routes a call: the part of its options that [`CallContext`] does
 /// not have.
 #[derive(Clone, Debug)]
 pub(crate) struct CallPlan {
@@ -85,7 +85,7 @@ impl Caller {
             if is_last || !why.may_be_tried_again(context.is_idempotent) {
                 return Err(combined_error(before, why));
             }
-            let Context { service, method, attempt, .. } = &context;
+            let CallContext { service, method, attempt, .. } = &context;
             tracing::debug!(
                 target: "umbel::service", %service, %method, attempt, %why, "an attempt failed"
             );
@@ -112,7 +112,7 @@ impl Caller {
 
     async fn attempt(
         &self,
-        (context, recorder): (&mut Context, &AttemptRecorder),
+        (context, recorder): (&mut CallContext, &AttemptRecorder),
         mut now: Instant,
         plan: &CallPlan,
         payload: Payload,
@@ -139,7 +139,7 @@ impl Caller {
     async fn hedged(
         &self,
         picked: Picked,
-        (context, recorder): (&mut Context, &AttemptRecorder),
+        (context, recorder): (&mut CallContext, &AttemptRecorder),
         after: Duration,
         plan: &CallPlan,
         payload: Payload,
@@ -190,7 +190,7 @@ impl Caller {
     /// Waits for an instance while none is available.
     async fn wait(
         &self,
-        context: &Context,
+        context: &CallContext,
         plan: &CallPlan,
         avoid: &[Address<ServiceMessage>],
     ) -> Result<Picked, CallError> {
@@ -215,7 +215,7 @@ impl Caller {
     async fn ask(
         &self,
         picked: &Picked,
-        (context, recorder): (&Context, &AttemptRecorder),
+        (context, recorder): (&CallContext, &AttemptRecorder),
         now: Instant,
         plan: &CallPlan,
         payload: Payload,
@@ -253,7 +253,7 @@ impl Caller {
         }
     }
 
-    fn ask_error(&self, why: AskError, context: &Context, within: Duration) -> CallError {
+    fn ask_error(&self, why: AskError, context: &CallContext, within: Duration) -> CallError {
         let service = self.service.to_string();
         match why {
             AskError::Closed | AskError::NoSuchActor | AskError::Restarting => {
