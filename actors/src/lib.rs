@@ -89,6 +89,7 @@ pub use buggify::Buggify;
 pub use clock::{Clock, WallClock};
 pub use dead_letter::{DeadLetter, DeadLetterReason};
 pub use error::{AskError, TellError};
+pub use futures_util;
 pub use hooks::Myself;
 #[doc(hidden)]
 pub use hooks::own_all_timers;
@@ -102,6 +103,7 @@ pub use system::{
 pub use timer::Timer;
 pub use topic::{Forwarding, Overflow, SUBSCRIPTION_CAPACITY, Subscription, Topic, TopicTypeError};
 pub use trace::{TRACE_STATE_BYTES_MAX, TraceContext, TraceContextError, Traces};
+pub use tracing;
 pub use umbel_derive::Message;
 pub use umbel_supervision::{
     self as supervision, Backoff, ChildSpec, Probe, Restart, Shutdown, Strategy, Supervisor,

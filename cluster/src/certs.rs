@@ -34,6 +34,7 @@ pub use files::Overwrite;
 use files::{PemFile, Secrecy};
 pub use ledger::{IssuedCertificate, Ledger};
 pub use revocation::ListDates;
+pub use rustls;
 pub use view::{CertificateView, RevocationListView};
 
 /// Name of the file with the certificates of the trusted authorities.

@@ -55,6 +55,9 @@
 //! | [`Rider`] | running another library's protocol over the links, as `umbel-ractor-cluster` does |
 //! | [`Transport`] | the network: TCP with TLS, memory, or a simulation |
 //!
+//! The modules [`certs`], [`registry`], [`topics`] and [`transport`] group the names by subject. They
+//! also have the less common types of their subjects.
+//!
 //! The decisions of a node are made in [`umbel_protocol`], which has no clock and no sockets. This
 //! crate carries them out.
 //!
@@ -62,11 +65,11 @@
 //! Messages from one actor to another arrive in the order in which they were sent, each at most
 //! once, for as long as the link between their nodes stays up. An ask returns an answer, or an
 //! error with the cause, at its deadline at the latest. A node that was restarted is a new
-//! [incarnation](umbel_protocol::Incarnation), and addresses of actors on the old one stay invalid.
+//! [incarnation](Incarnation), and addresses of actors on the old one stay invalid.
 
 mod acceptor;
 mod builder;
-mod certs;
+pub mod certs;
 mod config;
 mod context;
 mod coordinator;
@@ -85,13 +88,13 @@ mod observe;
 mod owner;
 mod peer;
 mod refusals;
-mod registry;
+pub mod registry;
 mod rider;
 mod seeds;
 mod task;
 mod tls;
-mod topics;
-mod transport;
+pub mod topics;
+pub mod transport;
 
 pub use builder::{NodeBuilder, StartError};
 pub use config::NodeConfig;
@@ -111,8 +114,14 @@ pub use seeds::{Dns, RESOLVE_INTERVAL, SeedSource};
 pub use topics::{
     ClusterForwarding, ClusterSubscription, ClusterTopic, PublishError, Published, TopicError,
 };
+pub use umbel_observe::schema::Severity;
 pub use umbel_observe::{Observe, Observer, Permission};
-pub use umbel_protocol::{Health, HealthConfig, HealthConfigError, Load, Query};
+pub use umbel_protocol::{
+    ClusterName, Health, HealthConfig, HealthConfigError, Identity, IdentityError, Incarnation,
+    LinkId, Load, Member, MemberEvent, MemberState, MemberView, NodeId, NodeName, PeerState,
+    PeerView, PeersConfig, PeersConfigError, PeersView, Profile, ProfileError, Query, Reason,
+    ReplicaError, SeedView, Text, TextError,
+};
 
 pub use certs::{
     Authority, CertificateView, CertsError, Credentials, IssueOptions, IssuedCertificate, Ledger,

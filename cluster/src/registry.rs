@@ -14,10 +14,7 @@ use std::time::Duration;
 use thiserror::Error;
 use umbel_actors::{Address, Message, RemoteMessage};
 use umbel_derive::DebugAsDisplay;
-use umbel_protocol::{
-    Entry, EntryError, EntryName, HealthConfig, HealthConfigError, Query, ReplicaError, SchemaName,
-    TextError,
-};
+use umbel_protocol::{ReplicaError, TextError};
 
 use self::health::Registration;
 use crate::lane::LaneHost;
@@ -29,6 +26,10 @@ pub use self::health::HealthCheck;
 pub(crate) use self::health::{CheckedActors, run_health_checks};
 pub use self::instance::Instance;
 pub use self::pick::{ByKey, Candidate, LeastLoaded, LocalFirst, Pick, Random, RoundRobin};
+pub use umbel_protocol::{
+    Bounded, Detail, Entry, EntryError, EntryName, Health, HealthConfig, HealthConfigError, Load,
+    Query, RegisteredView, RegistryView, SchemaName, Tag,
+};
 
 /// Time that [`Node::resolve`] waits for an actor to be registered: the same as the default
 /// deadline of an ask.

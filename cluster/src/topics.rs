@@ -14,7 +14,8 @@ use umbel_actors::codec::EncodeError;
 use umbel_actors::wire::{self, RouteError};
 use umbel_actors::{Address, Message, Overflow, RemoteMessage, SUBSCRIPTION_CAPACITY};
 use umbel_derive::DebugAsDisplay;
-use umbel_protocol::{ReplicaError, TextError, Topic as TopicName};
+pub use umbel_protocol::{InterestView, Topic as TopicName, TopicView};
+use umbel_protocol::{ReplicaError, TextError};
 
 use self::losses::Loss;
 pub(crate) use self::losses::Losses;

@@ -24,6 +24,7 @@ pub use memory::{MemoryNetwork, MemoryTransport};
 pub use proof::Proof;
 pub(crate) use renewable::{Renewable, Renewal};
 pub use tcp::TcpTransport;
+pub use umbel_protocol::{Endpoint, EndpointError};
 
 /// The network layer of a node: dials other nodes, accepts connections, and authenticates peers.
 ///

@@ -93,7 +93,8 @@ impl Backoff {
         }
     }
 
-    /// Draws the delay after `failures` consecutive failures (at least 1).
+    /// Draws the delay after `failures` consecutive failures (at least 1). The crate of the
+    /// generator is exported as [`engine::rand`](crate::engine::rand).
     pub fn wait(&self, failures: u32, rng: &mut impl Rng) -> Duration {
         let ceiling = self.ceiling(failures);
         match self.curve {

@@ -29,6 +29,7 @@ use std::{
     time::Duration,
 };
 
+pub use rand;
 use rand::{SeedableRng, rngs::StdRng};
 
 use self::{child::AfterStop, group_restart::GroupRestart, window::Window};

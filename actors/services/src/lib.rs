@@ -147,3 +147,5 @@ pub use services::{
     BlockingHandle, BlockingServices, CallOptions, HANDLES_IDLE, HANDLES_MAX, Hosted,
     ServiceHandle, ServiceManager, ServiceManagerBuilder, ServiceOptions, StartServiceError,
 };
+pub use umbel_config::{Problem as ConfigProblem, Source as ConfigSource, Tree as ConfigTree};
+pub use {serde_json, tower};

@@ -53,5 +53,6 @@ pub use language::Language;
 pub use options::{CODE_BYTES_MAX, CodeOptions, Limits};
 pub use run::{Done, Ended, Output, Run, Streams};
 pub use service::{RunCode, ValidateCode};
-pub use umbel_confine::{HostOptions, Isolation, IsolationLayers};
+pub use umbel_confine::{HostOptions, Isolation, IsolationLayers, StartError as IsolationError};
+pub use umbel_secret::Secret;
 pub use worker::enter;

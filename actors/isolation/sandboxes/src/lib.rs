@@ -66,5 +66,5 @@ pub use sandbox::{Keep, SandboxRef, State};
 pub use sandboxes::Sandboxes;
 pub use schedule::Schedule;
 pub use template::{Resources, Template, Templates};
-pub use umbel_confine::{HostOptions, Isolation, IsolationLayers};
+pub use umbel_confine::{HostOptions, Isolation, IsolationLayers, StartError as IsolationError};
 pub use view::SandboxView;
