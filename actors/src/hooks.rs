@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ractor::{ActorCell, ActorRef};
 use tokio::sync::watch;
-use umbel_supervision::contained;
+use umbel_supervision::__private::contained;
 
 use crate::address::Address;
 use crate::message::Message;

@@ -11,7 +11,7 @@ use metrics::Counter;
 use pin_project_lite::pin_project;
 use ractor::{Actor, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent};
 use tracing::Span;
-use umbel_supervision::contained::{self, Contained};
+use umbel_supervision::__private::contained::{self, Contained};
 
 use crate::ask::reply;
 use crate::hooks::{self, HookContext, OwnTimers};

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use ractor::ActorId;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
-use umbel_supervision::contained::{self, Contained};
+use umbel_supervision::__private::contained::{self, Contained};
 
 use self::current::Current;
 pub(crate) use self::incarnation::Incarnation;

@@ -15,7 +15,7 @@ use ractor::{Actor, ActorCell, ActorRuntime, SpawnErr};
 use rand::RngCore;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
-use umbel_supervision::contained;
+use umbel_supervision::__private::contained;
 use umbel_supervision::{ChildSpec, StartError, Supervisor, SupervisorRef};
 
 use crate::address::Address;

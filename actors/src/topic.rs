@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
-use umbel_supervision::contained;
+use umbel_supervision::__private::contained;
 
 use self::queue::{Pushed, Queue};
 use crate::address::Address;

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, Exit, Message, Myself, Reply, Timer,
 };
-use umbel_observe::Peering;
+use umbel_observe::__private::Peering;
 use umbel_protocol::{
     Control, Endpoint, Held, Hello, InterestInput, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers,
     PeersInput, PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, ReplicaError,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use umbel_actors::owned::Stamp;
+use umbel_actors::__private::owned::Stamp;
 
 /// Maximum number of names in each of the two generations.
 const NAMES_MAX: usize = 1 << 16;

@@ -77,8 +77,7 @@ mod extension;
 mod fences;
 #[cfg(test)]
 mod frozen;
-#[doc(hidden)]
-pub mod fuzzing;
+mod fuzzing;
 mod greeting;
 mod lane;
 mod log_throttle;
@@ -103,8 +102,6 @@ pub use lane::{OpenAsks, Unsent};
 pub use members::{MemberChange, MemberWatch};
 pub use node::Node;
 pub use observe::run_directories;
-#[doc(hidden)]
-pub use owner::Owner;
 pub use registry::{
     ByKey, Candidate, Change, Changes, Discovery, HealthCheck, Instance, LeastLoaded, LocalFirst,
     Offer, Pick, RESOLVE_DEADLINE, Random, RegisterError, ResolveError, RoundRobin,
@@ -133,3 +130,13 @@ pub use transport::{
     AddressError, ByteStream, CertificateFault, Connection, Incoming, Listener, MemoryNetwork,
     MemoryTransport, Proof, TcpTransport, Transport, TransportError,
 };
+
+/// Items for Umbel's own crates. They can change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::owner::Owner;
+
+    pub mod fuzzing {
+        pub use crate::fuzzing::*;
+    }
+}

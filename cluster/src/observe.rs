@@ -5,9 +5,10 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use umbel_actors::__private::inspect::TopicReading;
 use umbel_actors::Address;
-use umbel_actors::inspect::TopicReading;
-use umbel_observe::{NodeFacts, Observe, ObservedNode, Observer, Peering};
+use umbel_observe::__private::{NodeFacts, ObservedNode, Peering};
+use umbel_observe::{Observe, Observer};
 use umbel_protocol::{NodeId, Registry};
 
 use crate::certs::state_directory;
@@ -30,7 +31,7 @@ struct Observed {
 /// Returns the directories in which this user's nodes have their sockets, the preferred one first.
 #[must_use]
 pub fn run_directories() -> Vec<PathBuf> {
-    umbel_observe::run_directories(state_directory().ok())
+    umbel_observe::__private::run_directories(state_directory().ok())
 }
 
 /// Starts the observer, unless it is switched off. It ends with the coordinator.

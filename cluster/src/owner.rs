@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
-use umbel_actors::owned::{Stamp, Whereabouts};
+use umbel_actors::__private::owned::{Stamp, Whereabouts};
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_protocol::{ClusterName, NodeId, Profile};
 

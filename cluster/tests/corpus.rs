@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use umbel_actors::codec::{self, DecodeError, Limits};
-use umbel_cluster::fuzzing::{DOORS, Door};
+use umbel_cluster::__private::fuzzing::{DOORS, Door};
 
 /// An allocator that counts the memory of the current thread. Each entry point does all its work on
 /// the thread that calls it.

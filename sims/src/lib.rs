@@ -81,15 +81,17 @@ pub use ambient::{NotInForce, in_force};
 pub use disk::{DISK_BYTES, Disk, FailedSync, Losses, SimStorage};
 pub use fault::{Fault, Faults, NotFaults, Planned};
 pub use host::Host;
-#[doc(hidden)]
-pub use mutant::Mutant;
 pub use outcome::{Outcome, Violation};
-#[doc(hidden)]
-pub use record::Recorded;
 pub use record::{Conclusion, Record, Step};
-#[doc(hidden)]
-pub use scenarios::actors::Recorder;
 pub use scenarios::{Options, Scenario, scenarios};
 pub use snapshot::Snapshot;
 pub use standing::Standing;
 pub use world::{MACHINES_MAX, World};
+
+/// Items for Umbel's own crates. They can change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::mutant::Mutant;
+    pub use crate::record::Recorded;
+    pub use crate::scenarios::actors::Recorder;
+}

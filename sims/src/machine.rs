@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use tokio::runtime::Runtime;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
-use umbel_actors::supervision::contained;
+use umbel_actors::supervision::__private::contained;
 use umbel_cluster::Node;
 
 pub(crate) use self::clock::MachineClock;

@@ -86,14 +86,12 @@
 
 mod backoff;
 pub mod comparison;
-#[doc(hidden)]
-pub mod contained;
+mod contained;
 pub mod engine;
 mod error;
 mod event;
 mod exit;
-#[doc(hidden)]
-pub mod inspect;
+mod inspect;
 mod policy;
 mod probe;
 mod reference;
@@ -124,3 +122,14 @@ pub use crate::{
 /// `use umbel_supervision::Happening::Started`.
 #[doc(hidden)]
 pub use crate::{error::InvalidChildSpec as Senseless, event::EventKind as Happening};
+
+/// Items for Umbel's own crates. They can change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub mod contained {
+        pub use crate::contained::*;
+    }
+    pub mod inspect {
+        pub use crate::inspect::*;
+    }
+}

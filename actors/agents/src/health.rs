@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use umbel_actors::inspect::{Trouble, View, ViewRow};
+use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 
 use crate::agents::Shared;
 use crate::{Agents, ApprovalRequest, State};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use umbel_actors::supervision::contained;
+use umbel_actors::supervision::__private::contained;
 use umbel_services::Failure;
 
 use crate::context::ModuleContext;

@@ -1,7 +1,7 @@
 //! Choosing one of several instances for a call.
 
 use serde::Deserialize;
-use umbel_actors::rendezvous;
+use umbel_actors::__private::rendezvous;
 
 /// The policy by which calls are distributed over the instances of a service.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]

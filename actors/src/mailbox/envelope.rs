@@ -9,7 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use ractor::message::{BoxedDowncastErr, BoxedMessage};
 use tokio::time::Instant;
-use umbel_supervision::contained::Contained;
+use umbel_supervision::__private::contained::Contained;
 
 use crate::trace::{TraceContext, Traces};
 

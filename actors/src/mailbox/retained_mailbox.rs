@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use umbel_supervision::contained::discard;
+use umbel_supervision::__private::contained::discard;
 
 use crate::mailbox::envelope::{Admission, Asks, Envelope, PendingAsk, Refused, SharedEnvelope};
 use crate::watch::Exit;

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use ractor::{ActorRef, MessagingErr};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use umbel_supervision::contained;
+use umbel_supervision::__private::contained;
 
 use super::Slot;
 use super::listeners::Listeners;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::sync::{Mutex, oneshot};
-use umbel_supervision::contained;
+use umbel_supervision::__private::contained;
 
 /// Maximum number of ended actors whose events the root has not processed. Above it, the next spawn
 /// waits.

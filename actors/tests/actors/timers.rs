@@ -50,7 +50,7 @@ impl Actor for Clockwork {
 
     async fn pre_start(&self, myself: ActorRef<Clock>, (): ()) -> Result<(), ActorProcessingErr> {
         if self.1.own_all {
-            umbel_actors::own_all_timers();
+            umbel_actors::__private::own_all_timers();
         }
         self.start_timers(&myself, self.1.in_pre_start);
         Ok(())

@@ -1,4 +1,4 @@
 //! The frames of a data lane.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|bytes: &[u8]| umbel_cluster::fuzzing::frames(bytes));
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| umbel_cluster::__private::fuzzing::frames(bytes));

@@ -14,8 +14,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
+use umbel_actors::__private::rendezvous;
 use umbel_actors::codec::{self, EncodeError};
-use umbel_actors::{ASK_DEADLINE, Address, AskError, Reply, TellError, rendezvous};
+use umbel_actors::{ASK_DEADLINE, Address, AskError, Reply, TellError};
 use umbel_grants::{Key, Name};
 
 pub use self::entity::{Entity, EntityContext};

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use umbel_actors::owned::Lease;
+use umbel_actors::__private::owned::Lease;
 use umbel_grants::{Command, Ending, Key, Move, Row, SessionId};
 
 use crate::inbox;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use umbel_actors::owned::{Lease, Residence};
+use umbel_actors::__private::owned::{Lease, Residence};
 use umbel_grants::{Grant, Grants, Key, Purpose, SessionId};
 use umbel_protocol::NodeName;
 

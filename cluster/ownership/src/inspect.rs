@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use umbel_actors::inspect::{Trouble, View, ViewRow};
+use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 use umbel_grants::{Grants, Purpose, Row};
 
 use crate::shared::Shared;

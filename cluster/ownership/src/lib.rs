@@ -58,10 +58,8 @@ mod links;
 mod ownership;
 mod packet;
 mod placed;
-#[doc(hidden)]
-pub mod probe;
-#[doc(hidden)]
-pub mod quorum;
+mod probe;
+mod quorum;
 mod replicated;
 mod requests;
 mod root;
@@ -79,3 +77,14 @@ pub use entities::{
 pub use error::{OwnershipError, StartError};
 pub use ownership::{Holder, Ownership};
 pub use placed::{Kind, Ownable, Placed};
+
+/// Items for Umbel's own crates. They can change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub mod probe {
+        pub use crate::probe::*;
+    }
+    pub mod quorum {
+        pub use crate::quorum::*;
+    }
+}

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use umbel_actors::owned::{Location, Residence, Whereabouts};
+use umbel_actors::__private::owned::{Location, Residence, Whereabouts};
 use umbel_actors::wire::ActorPath;
 use umbel_grants::{Grant, Grants, Key, Name};
 

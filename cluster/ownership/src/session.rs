@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until};
-use umbel_actors::owned::Lease;
+use umbel_actors::__private::owned::Lease;
 use umbel_grants::{Changed, Command, Enrolment, SessionId, Tenure};
 use umbel_protocol::NodeId;
 

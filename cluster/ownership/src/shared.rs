@@ -9,9 +9,10 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
-use umbel_actors::owned::Whereabouts;
+use umbel_actors::__private::owned::Whereabouts;
 use umbel_actors::wire::ActorPath;
-use umbel_cluster::{Node, Owner};
+use umbel_cluster::__private::Owner;
+use umbel_cluster::Node;
 use umbel_grants::{Changed, Grants, Key, Kind, SessionId};
 use umbel_protocol::NodeName;
 

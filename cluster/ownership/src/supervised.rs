@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout_at};
-use umbel_actors::owned::Grant;
+use umbel_actors::__private::owned::Grant;
 use umbel_actors::supervision::{EventKind, EventStream, Observed};
 use umbel_actors::{
     Address, Backoff, ChildSpec, RemoteMessage, Restart, Strategy, Supervisor, SupervisorRef,

@@ -10,7 +10,7 @@ use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use umbel_actors::wire::Deliver;
 use umbel_actors::{Address, Exit};
-use umbel_observe::LinkReading;
+use umbel_observe::__private::LinkReading;
 use umbel_protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
 
 use super::Coordinate;

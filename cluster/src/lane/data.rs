@@ -6,8 +6,8 @@ use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
+use umbel_actors::__private::owned::{Stamp, Whereabouts};
 use umbel_actors::codec::{self, EncodeError, Limits};
-use umbel_actors::owned::{Stamp, Whereabouts};
 use umbel_actors::wire::{
     self, ActorPath, Answers, Deliver, Encode, Imported, Pending, RouteError, Unanswered, Wire,
     WireError,

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use umbel_actors::__private::owned::Stamp;
 use umbel_actors::codec;
-use umbel_actors::owned::Stamp;
 use umbel_actors::wire::{self, Charge, Deliver, Unanswered};
 use umbel_actors::{DeadLetter, DeadLetterReason, TraceContext};
 

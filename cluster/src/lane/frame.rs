@@ -32,7 +32,7 @@
 mod header;
 
 use thiserror::Error;
-use umbel_actors::owned::Stamp;
+use umbel_actors::__private::owned::Stamp;
 
 pub(crate) use self::header::{
     Ask, Asks, Header, Place, next_field, put_deadlines, put_stamp, put_trace, skip_field,

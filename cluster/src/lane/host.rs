@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use umbel_actors::__private::owned::Whereabouts;
 use umbel_actors::codec::Limits;
-use umbel_actors::owned::Whereabouts;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
 use umbel_actors::{DeadLetter, Traces};
 

@@ -1,6 +1,6 @@
 //! Load-balancing policies.
 
-use umbel_actors::rendezvous::{self, best, one_of};
+use umbel_actors::__private::rendezvous::{self, best, one_of};
 use umbel_protocol::{Load, NodeId};
 
 /// A load-balancing policy for [`Discovery::pick`](super::Discovery::pick).

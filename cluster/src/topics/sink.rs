@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use umbel_actors::inspect::{AnyTopic, TopicReading};
-use umbel_actors::owned::Whereabouts;
+use umbel_actors::__private::inspect::{AnyTopic, TopicReading};
+use umbel_actors::__private::owned::Whereabouts;
 use umbel_actors::wire::{
     self, ActorPath, Answers, Charge, Deliver, Imported, Pending, Wire, WireError,
 };
@@ -113,7 +113,7 @@ impl<T: RemoteMessage + Clone> Sink for TypedSink<T> {
             Ok(Ok(message)) => {
                 // Cloning and dropping the message runs code of the user, too.
                 let publish = || self.here.publish_charged(message, charge);
-                if let Err(why) = umbel_actors::supervision::contained::run(publish) {
+                if let Err(why) = umbel_actors::supervision::__private::contained::run(publish) {
                     tracing::warn!(target: "umbel", topic = self.here.name(), "a publication panicked: {why}");
                 }
             }

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
-use umbel_actors::supervision::contained;
+use umbel_actors::supervision::__private::contained;
 use umbel_sims::{Options, Outcome, Scenario, Violation};
 
 use crate::command::interrupt::{Interrupt, Received};

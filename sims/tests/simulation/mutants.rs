@@ -43,7 +43,7 @@ fn every_mutant_is_caught_by_its_invariant() {
 }
 
 /// Returns the first seed in which a mutant of whole nodes is caught by its invariant.
-fn caught(scenario: &str, mutant: umbel_sims::Mutant) -> Option<u64> {
+fn caught(scenario: &str, mutant: umbel_sims::__private::Mutant) -> Option<u64> {
     let mut seeds = if scenario == "ownership" { OWNERSHIP_SEEDS } else { WORLD_SEEDS };
     let scenario = Scenario::named(scenario).expect("it is in the list");
     let scenario = scenario.mutant(&format!("{mutant:?}")).expect("it has it");
@@ -53,7 +53,7 @@ fn caught(scenario: &str, mutant: umbel_sims::Mutant) -> Option<u64> {
     })
 }
 
-fn all_are_caught(scenario: &str, mutants: &[umbel_sims::Mutant]) {
+fn all_are_caught(scenario: &str, mutants: &[umbel_sims::__private::Mutant]) {
     for mutant in mutants {
         let (name, seed) = (mutant.caught_by(), caught(scenario, *mutant));
         let seed = seed.unwrap_or_else(|| panic!("{mutant:?} is never caught by {name}"));
@@ -63,27 +63,27 @@ fn all_are_caught(scenario: &str, mutants: &[umbel_sims::Mutant]) {
 
 #[test]
 fn every_mutant_of_a_world_is_caught_by_its_invariant() {
-    all_are_caught("standard", &umbel_sims::Mutant::OF_CAST);
+    all_are_caught("standard", &umbel_sims::__private::Mutant::OF_CAST);
 }
 
 #[cfg(feature = "command")]
 #[test]
 fn every_mutant_of_services_and_modules_is_caught_by_its_invariant() {
-    all_are_caught("services", &umbel_sims::Mutant::OF_SERVICES);
-    all_are_caught("reload", &umbel_sims::Mutant::OF_RELOAD);
+    all_are_caught("services", &umbel_sims::__private::Mutant::OF_SERVICES);
+    all_are_caught("reload", &umbel_sims::__private::Mutant::OF_RELOAD);
 }
 
 #[cfg(feature = "command")]
 #[test]
 fn every_mutant_of_agents_is_caught_by_its_invariant() {
-    all_are_caught("agents", &umbel_sims::Mutant::OF_AGENTS);
+    all_are_caught("agents", &umbel_sims::__private::Mutant::OF_AGENTS);
 }
 
 #[cfg(feature = "command")]
 #[test]
 fn every_mutant_of_owned_actors_is_caught_by_its_invariant() {
-    all_are_caught("ownership", &umbel_sims::Mutant::OF_OWNERSHIP);
-    all_are_caught("sharding", &umbel_sims::Mutant::OF_SHARDING);
+    all_are_caught("ownership", &umbel_sims::__private::Mutant::OF_OWNERSHIP);
+    all_are_caught("sharding", &umbel_sims::__private::Mutant::OF_SHARDING);
 }
 
 #[cfg(feature = "command")]

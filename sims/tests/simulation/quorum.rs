@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use umbel::{Node, Reply};
-use umbel_ownership::quorum::Table;
+use umbel_ownership::__private::quorum::Table;
 use umbel_sims::{Faults, Host, World};
 
 use voter::{Copy, Leaders, Mail};

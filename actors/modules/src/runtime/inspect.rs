@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use umbel_actors::inspect::{View, ViewRow};
+use umbel_actors::__private::inspect::{View, ViewRow};
 
 use super::{Runtime, Shared};
 

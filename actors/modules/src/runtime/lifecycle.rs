@@ -136,7 +136,7 @@ impl Actor for Lifecycle {
         *self.status.start.lock() = Start::Hook;
         // `on_startup` runs again after a restart and starts its timers again, so stop them with
         // this actor.
-        umbel_actors::own_all_timers();
+        umbel_actors::__private::own_all_timers();
         // The start of the module as a whole has a time limit where it is loaded. This limit is for
         // restarts.
         let within = self.context.runtime().options.startup;

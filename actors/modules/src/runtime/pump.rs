@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use umbel_actors::supervision::contained;
+use umbel_actors::supervision::__private::contained;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, ChildSpec, Message, Myself, Reply,
     Shutdown,

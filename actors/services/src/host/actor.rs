@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 use thiserror::Error;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use umbel_actors::supervision::contained::panic_text;
+use umbel_actors::supervision::__private::contained::panic_text;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Myself};
 
 use super::incarnation::Incarnation;

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 use umbel_actors::Reply;
-use umbel_actors::supervision::contained::panic_text;
+use umbel_actors::supervision::__private::contained::panic_text;
 
 use super::batch::Batch;
 use super::deduplicator::{Admitted, Deduplicator};

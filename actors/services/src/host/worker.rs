@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use futures_util::future::{BoxFuture, FusedFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use umbel_actors::supervision::contained::panic_text;
+use umbel_actors::supervision::__private::contained::panic_text;
 
 use super::incarnation::Incarnation;
 use super::job::Job;

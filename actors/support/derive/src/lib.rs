@@ -130,33 +130,33 @@ fn expand(input: &DeriveInput, actors: &Tokens) -> syn::Result<Tokens> {
     let codec = if options.remote {
         // Use the span of the type's name, so that the compiler reports missing serde derives
         // there.
-        quote_spanned! {ident.span()=> #actors::__derive::codec::<#ident>() }
+        quote_spanned! {ident.span()=> #actors::__private::derive::codec::<#ident>() }
     } else {
         quote! { ::core::option::Option::None }
     };
     let remote = options.remote.then(|| {
-        quote! { impl #actors::__derive::CrossesNodes for #ident {} }
+        quote! { impl #actors::__private::derive::CrossesNodes for #ident {} }
     });
     Ok(quote! {
         #[automatically_derived]
-        impl #of #actors::__derive::ractor::Message for #ident #with #such {
+        impl #of #actors::__private::derive::ractor::Message for #ident #with #such {
             fn from_boxed(
-                boxed: #actors::__derive::ractor::message::BoxedMessage,
+                boxed: #actors::__private::derive::ractor::message::BoxedMessage,
             ) -> ::core::result::Result<
                 Self,
-                #actors::__derive::ractor::message::BoxedDowncastErr,
+                #actors::__private::derive::ractor::message::BoxedDowncastErr,
             > {
-                #actors::__derive::unpack(boxed)
+                #actors::__private::derive::unpack(boxed)
             }
 
             fn box_message(
                 self,
-                to: &#actors::__derive::ractor::ActorId,
+                to: &#actors::__private::derive::ractor::ActorId,
             ) -> ::core::result::Result<
-                #actors::__derive::ractor::message::BoxedMessage,
-                #actors::__derive::ractor::message::BoxedDowncastErr,
+                #actors::__private::derive::ractor::message::BoxedMessage,
+                #actors::__private::derive::ractor::message::BoxedDowncastErr,
             > {
-                #actors::__derive::pack(self, to)
+                #actors::__private::derive::pack(self, to)
             }
         }
 
@@ -164,7 +164,7 @@ fn expand(input: &DeriveInput, actors: &Tokens) -> syn::Result<Tokens> {
         impl #of #actors::Message for #ident #with #such {
             const NAME: &'static str = #name;
             const FINGERPRINT: u32 = #fingerprint;
-            const CODEC: ::core::option::Option<#actors::__derive::Codec<Self>> = #codec;
+            const CODEC: ::core::option::Option<#actors::__private::derive::Codec<Self>> = #codec;
         }
 
         #remote

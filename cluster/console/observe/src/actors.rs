@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_actors::inspect::{ActorReading, Census};
+use umbel_actors::__private::inspect::{ActorReading, Census};
 
 use crate::members::RATES_MAX;
 use crate::observer::Observer;

@@ -33,9 +33,11 @@ mod trees;
 
 pub use observer::Observer;
 pub use options::{Observe, Permission};
+
+/// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
-pub use {
-    change::Director,
-    observed::{LinkReading, NodeFacts, ObservedNode, Peering},
-    options::run_directories,
-};
+pub mod __private {
+    pub use crate::change::Director;
+    pub use crate::observed::{LinkReading, NodeFacts, ObservedNode, Peering};
+    pub use crate::options::run_directories;
+}

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
-use umbel_actors::inspect::TopicReading;
+use umbel_actors::__private::inspect::TopicReading;
 use umbel_actors::{System, Watch};
 use umbel_protocol::{Identity, NodeId, PeersConfig, PeersView, Profile, Registry};
 

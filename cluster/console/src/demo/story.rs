@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use umbel_observe::Director;
+use umbel_observe::__private::Director;
 use umbel_observe::text::{count, number, span};
 use umbel_protocol::NodeName;
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
-use umbel_actors::inspect::{View, ViewRow};
+use umbel_actors::__private::inspect::{View, ViewRow};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{ChildSpec, DeadLetter, DeadLetterReason, Message, Strategy, Supervisor};
 use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Observe, Offer, Permission};

@@ -2,7 +2,7 @@
 
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use umbel_actors::__derive::{self, Codec, CrossesNodes};
+use umbel_actors::__private::derive::{self, Codec, CrossesNodes};
 use umbel_actors::ractor::message::{BoxedDowncastErr, BoxedMessage};
 use umbel_actors::{Message, TellError, ractor};
 
@@ -41,7 +41,7 @@ impl<E: Entity> Mail<E> {
 impl<E: Entity> Message for Mail<E> {
     const NAME: &'static str = E::Message::NAME;
     const FINGERPRINT: u32 = !E::Message::FINGERPRINT;
-    const CODEC: Option<Codec<Self>> = __derive::codec();
+    const CODEC: Option<Codec<Self>> = derive::codec();
 
     fn set_epoch(&mut self, current: u64) {
         if let Self::Message { epoch, .. } = self {
@@ -54,11 +54,11 @@ impl<E: Entity> CrossesNodes for Mail<E> {}
 
 impl<E: Entity> ractor::Message for Mail<E> {
     fn from_boxed(boxed: BoxedMessage) -> Result<Self, BoxedDowncastErr> {
-        __derive::unpack(boxed)
+        derive::unpack(boxed)
     }
 
     fn box_message(self, to: &ractor::ActorId) -> Result<BoxedMessage, BoxedDowncastErr> {
-        __derive::pack(self, to)
+        derive::pack(self, to)
     }
 }
 

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
-use umbel_actors::supervision::contained;
+use umbel_actors::supervision::__private::contained;
 
 use super::shard::{Map, Seed};
 

@@ -10,9 +10,9 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep};
+use umbel_actors::__private::owned::Grant;
 use umbel_actors::Restart;
-use umbel_actors::owned::Grant;
-use umbel_actors::supervision::contained;
+use umbel_actors::supervision::__private::contained;
 use umbel_grants::SessionId;
 
 use super::mail::Mail;

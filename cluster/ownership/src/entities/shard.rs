@@ -5,7 +5,7 @@ use std::hash::{BuildHasher, DefaultHasher, Hasher};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use umbel_actors::supervision::contained;
+use umbel_actors::supervision::__private::contained;
 
 use super::entity::{Continuation, Entity, EntityContext};
 use super::remembered::Unsaved;

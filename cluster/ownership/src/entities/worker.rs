@@ -14,7 +14,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-use umbel_actors::owned::{self, Lease};
+use umbel_actors::__private::owned::{self, Lease};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::wire::Unanswered;
 use umbel_actors::{Address, DeadLetter, DeadLetterReason, Message, System};

@@ -5,10 +5,11 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
+use umbel_actors::__private::owned::{Grant, Stamp};
+use umbel_actors::__private::rendezvous;
 use umbel_actors::codec::{self, DecodeError, Limits};
-use umbel_actors::owned::{Grant, Stamp};
-use umbel_actors::supervision::contained;
-use umbel_actors::{Address, ChildSpec, RemoteMessage, Restart, System, rendezvous};
+use umbel_actors::supervision::__private::contained;
+use umbel_actors::{Address, ChildSpec, RemoteMessage, Restart, System};
 use umbel_grants::{self as grants, Purpose};
 
 use super::Ownable;

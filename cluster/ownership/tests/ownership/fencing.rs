@@ -5,7 +5,7 @@ use std::sync::Arc;
 use futures_util::future::join;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use umbel_actors::owned::{Grant, Lease, Stamp};
+use umbel_actors::__private::owned::{Grant, Lease, Stamp};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, AskError, Exit, Message, Reply, Restart, Strategy, Supervisor};
 use umbel_cluster::Node;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use umbel_actors::__private::owned::Stamp;
 use umbel_actors::TraceContext;
-use umbel_actors::owned::Stamp;
 
 use super::{ASKS_PER_MESSAGE_MAX, FrameError, array, byte, put_var, take, var};
 

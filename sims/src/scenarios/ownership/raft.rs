@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use umbel_grants::Command;
-use umbel_ownership::quorum::Progress;
+use umbel_ownership::__private::quorum::Progress;
 
 /// Everything that the voters and the copies of the table have shown.
 #[derive(Default)]

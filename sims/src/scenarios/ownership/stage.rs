@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use umbel_grants::{Command, Grants};
-use umbel_ownership::probe::{Probe, Safeguard};
-use umbel_ownership::quorum::Progress;
+use umbel_ownership::__private::probe::{Probe, Safeguard};
+use umbel_ownership::__private::quorum::Progress;
 
 use super::{History, bugs};
 use crate::host::Host;

@@ -66,5 +66,5 @@ impl Actor for Child {
 impl umbel_actors::Message for TestMessage {
     const NAME: &'static str = "TestMessage";
     const FINGERPRINT: u32 = 0;
-    const CODEC: Option<umbel_actors::__derive::Codec<Self>> = None;
+    const CODEC: Option<umbel_actors::__private::derive::Codec<Self>> = None;
 }

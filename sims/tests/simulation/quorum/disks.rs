@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use umbel::System;
-use umbel_ownership::quorum::{
+use umbel_ownership::__private::quorum::{
     COMMAND_BYTES_MAX, ChangeError, FormError, NotLeader, PACKET_BYTES_MAX, Quorum, StartError,
     Undecided, Voter, VoterOptions, Wire,
 };

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use umbel::{Actor, ActorResult, Context, Message, Node, Reply};
-use umbel_ownership::quorum::{Quorum, StartError, Voter, VoterOptions, Wire};
+use umbel_ownership::__private::quorum::{Quorum, StartError, Voter, VoterOptions, Wire};
 use umbel_sims::Host;
 
 use super::{Numbers, copy};

@@ -1,6 +1,6 @@
 //! The rules that a node applies to itself.
 
-use umbel_actors::inspect::Trouble;
+use umbel_actors::__private::inspect::Trouble;
 use umbel_protocol::SeedView;
 
 use crate::schema::{Actor, Child, Finding, Letter, Link, Time};
