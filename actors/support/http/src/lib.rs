@@ -103,4 +103,4 @@ pub use readiness::Readiness;
 pub use routes::{MountError, Mounted, PREFIX_BYTES_MAX, RESERVED, ROUTES_MAX, Retired, Routes};
 pub use server::{HttpServer, HttpServerBuilder, StartError};
 pub use umbel_secret::Secret;
-pub use {axum, serde_json};
+pub use {axum, metrics_exporter_prometheus, serde_json};
