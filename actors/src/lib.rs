@@ -41,7 +41,7 @@
 //! - [`Myself`] gives an actor of ractor's trait its own address and system in its hooks.
 //! - [`TraceContext`] and [`Traces`] connect messages with a trace that spans actors and nodes.
 //! - [`Topic`] is publish and subscribe. A [`DeadLetter`] is a message that no actor handled.
-//! - Supervision trees come from [`umbel_supervision`]: declare actors with
+//! - Supervision trees come from [`supervision`]: declare actors with
 //!   [`System::supervised`], or [`System::child`] for ractor's trait, and start the tree with
 //!   [`System::supervise`].
 //! - [`storage`] is the interface to files for durable data, and includes a journal.

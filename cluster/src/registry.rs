@@ -192,7 +192,7 @@ impl Node {
     /// when the actor stops for good, or when the node stops.
     ///
     /// While the actor is between two incarnations, for example during its supervisor's back-off,
-    /// its health is [`Starting`](umbel_protocol::Health::Starting) and it is not offered. This
+    /// its health is [`Starting`](Health::Starting) and it is not offered. This
     /// node knows that at once, other nodes after the message has reached them. [`Node::resolve`]
     /// waits for the next incarnation.
     ///
@@ -283,7 +283,7 @@ impl Node {
     /// Stops offering an actor under `name`. The actor itself keeps running.
     ///
     /// Other nodes no longer find it, its health checks stop, and its health becomes
-    /// [`Draining`](umbel_protocol::Health::Draining). Messages that were already sent are still
+    /// [`Draining`](Health::Draining). Messages that were already sent are still
     /// delivered. Call [`Node::register`] to offer it again.
     ///
     /// Returns `false` if the actor is not registered under `name`.

@@ -17,7 +17,7 @@ use crate::transport::ByteStream;
 /// most one ride per peer at a time. It uses mutual TLS, and the side that dialled the link opens
 /// it. A ride ends with its link, for example if the link is lost, is replaced, or the peer
 /// restarts. If a ride ends while its link is up, a new one starts after a back-off, which
-/// [`PeersConfig`](umbel_protocol::PeersConfig) configures for dials. A rider therefore needs no
+/// [`PeersConfig`](crate::PeersConfig) configures for dials. A rider therefore needs no
 /// addresses, certificates, failure detector or reconnect logic.
 ///
 /// Errors of a rider do not affect the link or the node.

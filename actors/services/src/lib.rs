@@ -64,7 +64,7 @@
 //! | [`Chain`], [`Middleware`] | middleware around calls, including any [`tower::Layer`] |
 //! | [`CircuitBreaker`], [`Bulkhead`], [`RateLimit`], [`Cache`], [`Fallback`], [`Metering`], [`Logging`] | ready-made middleware |
 //! | [`ServicesConfig`] | configuring services by a file and environment variables |
-//! | [`Directory`] | finding services: [`LocalDirectory`], or a cluster's registry through `umbel-cluster-services` |
+//! | [`Directory`] | finding services: [`LocalDirectory`], or a cluster's registry through `umbel::cluster::ClusterDirectory` |
 //!
 //! # Guarantees
 //! Every call ends by its deadline, with an answer or with an error that reports whether the

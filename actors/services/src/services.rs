@@ -364,7 +364,7 @@ impl ServiceHandle {
     }
 
     /// Asks all instances of the service, on all nodes, for their statistics. Waits for each for at
-    /// most [`umbel_actors::ASK_DEADLINE`].
+    /// most [`ASK_DEADLINE`](umbel_actors::ASK_DEADLINE).
     pub async fn figures(&self) -> Vec<(Instance, Result<Figures, AskError>)> {
         let instances = self.handles.of(&self.service).instances();
         let figures = instances.into_iter().map(|instance| async move {

@@ -24,7 +24,7 @@ pub struct ServiceOptions {
     /// method is idempotent. The first answer counts. Default: never.
     pub hedge_after: Option<Duration>,
     /// Maximum time to wait for an available instance. Default: 5 s, the same as
-    /// [`umbel_actors::ASK_DEADLINE`].
+    /// [`ASK_DEADLINE`](umbel_actors::ASK_DEADLINE).
     pub resolve_within: Duration,
     /// Policy by which an instance is chosen. Default: the instances take turns.
     pub policy: Policy,
