@@ -18,8 +18,7 @@ use crate::problem::Problem;
 /// which reveals only their length.
 ///
 /// ```
-/// use umbel::http::axum::routing::get;
-/// use umbel::http::axum::Router;
+/// use umbel::http::axum::{Router, routing::get};
 /// use umbel::http::{Bearer, Secret};
 ///
 /// let admin = Router::new()

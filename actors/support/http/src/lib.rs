@@ -3,8 +3,7 @@
 //! ```
 //! use std::time::Duration;
 //!
-//! use umbel::http::axum::routing::get;
-//! use umbel::http::axum::Router;
+//! use umbel::http::axum::{Router, routing::get};
 //! use umbel::http::{HttpServer, Readiness, Routes};
 //!
 //! # use umbel::tokio;

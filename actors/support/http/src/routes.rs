@@ -31,8 +31,7 @@ pub const RESERVED: [&str; 3] = ["/healthz", "/readyz", "/metrics"];
 /// another router is mounted there.
 ///
 /// ```
-/// use umbel::http::axum::routing::get;
-/// use umbel::http::axum::Router;
+/// use umbel::http::axum::{Router, routing::get};
 /// use umbel::http::Routes;
 ///
 /// let routes = Routes::new();
