@@ -5,7 +5,8 @@ mod value;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use crate::tree::{Place, Table, Tree, Value};
+use crate::place::Place;
+use crate::tree::{Table, Tree, Value};
 use crate::yaml::DEPTH_MAX;
 
 /// The variables that belong to one configuration, by their paths.

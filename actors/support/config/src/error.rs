@@ -3,7 +3,7 @@ use std::io;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
-use crate::tree::Place;
+use crate::place::Place;
 
 /// The reason why a configuration was rejected. No part of it is used.
 #[derive(DebugAsDisplay, Error)]

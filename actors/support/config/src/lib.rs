@@ -30,6 +30,7 @@
 mod duration;
 mod environment;
 mod error;
+mod place;
 mod reader;
 mod sage;
 mod text;
@@ -39,7 +40,7 @@ mod yaml;
 
 pub use duration::{duration, duration_or_zero, optional_duration, optional_duration_or_zero};
 pub use error::{ConfigError, Problem};
-pub use reader::{CONFIG_BYTES_MAX, ConfigFormat, ConfigReader, Source, environment};
+pub use reader::{ConfigFormat, ConfigReader, Source, environment};
 pub use sage::translate_sage;
-pub use text::read as read_text;
+pub use text::{CONFIG_BYTES_MAX, read as read_text};
 pub use tree::Tree;

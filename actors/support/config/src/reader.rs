@@ -7,11 +7,9 @@ use serde::de::DeserializeOwned;
 
 use crate::environment::Variables;
 use crate::error::{ConfigError, Problem};
+use crate::place::Place;
 use crate::text;
-use crate::tree::{Place, Tree, Value};
-
-/// The maximum size of a configuration file in bytes.
-pub const CONFIG_BYTES_MAX: u64 = 1 << 20;
+use crate::tree::{Tree, Value};
 
 /// The syntax of a configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,8 +73,8 @@ impl<'a> ConfigReader<'a> {
         Self { adapt, ..self }
     }
 
-    /// Reads a file with the extension `.toml`, `.yaml` or `.yml` and at most [`CONFIG_BYTES_MAX`]
-    /// bytes.
+    /// Reads a file with the extension `.toml`, `.yaml` or `.yml` and at most
+    /// [`CONFIG_BYTES_MAX`](crate::CONFIG_BYTES_MAX) bytes.
     ///
     /// # Errors
     /// Returns a [`ConfigError`] with the place and the reason.

@@ -3,7 +3,8 @@
 use std::io::{self, Read};
 use std::path::Path;
 
-use crate::reader::CONFIG_BYTES_MAX;
+/// The maximum size of a configuration file in bytes.
+pub const CONFIG_BYTES_MAX: u64 = 1 << 20;
 
 /// Reads a text file with at most [`CONFIG_BYTES_MAX`] bytes, in UTF-8 or, with a byte-order mark,
 /// in UTF-16.

@@ -8,8 +8,9 @@ use toml::de::{DeTable, DeValue};
 use umbel_secret::without_value;
 
 use crate::error::ConfigError;
+use crate::place::Place;
 use crate::text::cause;
-use crate::tree::{Place, Table, Tree, Value};
+use crate::tree::{Table, Tree, Value};
 
 /// Parses a text. `file` is its name in errors.
 pub(crate) fn parse(file: &Arc<str>, text: &str) -> Result<Tree, ConfigError> {

@@ -10,15 +10,7 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 
 use crate::error::Problem;
-
-/// The place of a value. The values of one file share the file's name.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Place {
-    /// A line of a file, starting from 1.
-    Line(Arc<str>, usize),
-    /// An environment variable, which may not be set.
-    Variable(Arc<str>),
-}
+use crate::place::Place;
 
 /// A configuration value as it was written, with all values below it.
 ///
@@ -168,15 +160,6 @@ impl Tree {
                 self
             }
             (_, value) => Self { value, ..over },
-        }
-    }
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Line(file, line) => write!(f, "{file}, line {line}"),
-            Self::Variable(name) => write!(f, "variable {name}"),
         }
     }
 }

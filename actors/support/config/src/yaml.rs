@@ -10,8 +10,9 @@ use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag,
 use umbel_secret::without_value;
 
 use crate::error::ConfigError;
+use crate::place::Place;
 use crate::text::cause;
-use crate::tree::{Place, Table, Tree, Value};
+use crate::tree::{Table, Tree, Value};
 
 /// The maximum nesting depth of values.
 pub(crate) const DEPTH_MAX: usize = 64;

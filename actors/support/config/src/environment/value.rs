@@ -2,7 +2,8 @@
 
 use toml::de::DeValue;
 
-use crate::tree::{Place, Table, Tree, Value};
+use crate::place::Place;
+use crate::tree::{Table, Tree, Value};
 use crate::yaml::DEPTH_MAX;
 
 /// Parses a value. A text that is not a list or a table and has no quotes is taken literally.

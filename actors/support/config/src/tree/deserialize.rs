@@ -11,8 +11,9 @@ use serde::de::{
 use umbel_secret::{SECRET, without_value};
 
 use super::scalar::{self, Guess};
-use super::{Place, Tree, Value};
+use super::{Tree, Value};
 use crate::error::Problem;
+use crate::place::Place;
 
 /// The names that the `toml` crates use to request a date.
 const DATE: (&str, &str) = ("$__toml_private_Datetime", "$__toml_private_datetime");
