@@ -6,7 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use umbel_actors::{Address, System};
+use umbel_actors::{Address, Backoff, System};
 use umbel_protocol::Endpoint;
 
 use crate::coordinator::Coordinate;
@@ -137,8 +137,8 @@ pub(crate) fn follow(
                 }
             }
             let interval = source.interval().max(PAUSE);
-            let sooner = PAUSE.saturating_mul(1_u32.checked_shl(failures).unwrap_or(u32::MAX));
-            let wait = if failures > 0 { sooner.min(interval) } else { interval };
+            let backoff = Backoff::exponential(2 * PAUSE, interval);
+            let wait = if failures > 0 { backoff.ceiling(failures) } else { interval };
             tokio::time::sleep(wait).await;
         }
     });

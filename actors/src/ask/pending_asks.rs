@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::runtime::{Handle, worker_index};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
+use umbel_supervision::Backoff;
 
 use self::list::AskList;
 use crate::brief_lock::BriefLock;
@@ -17,7 +18,7 @@ use crate::mailbox::envelope::PendingAsk;
 
 /// The delay after which the expiry task of a closed actor checks whether the remaining asks are
 /// answered. It doubles each time. Most asks are answered when the actor's state is dropped.
-const CHECK_AFTER_CLOSE: Duration = Duration::from_millis(10);
+const CHECK_AFTER_CLOSE: Backoff = Backoff::exponential(Duration::from_millis(10), Duration::MAX);
 
 /// Number of lists. Workers of the runtime share one if there are more of them.
 const STRIPES: usize = 4;
@@ -195,12 +196,12 @@ impl PendingAsks {
     /// Runs the expiry task of a list. It ends when the list is empty.
     async fn run_expiry(self: Arc<Self>, stripe: usize, first: Instant) {
         let stripe = &self.stripes[stripe];
-        let (mut next, mut pause) = (Some(first), CHECK_AFTER_CLOSE);
+        let (mut next, mut checks) = (Some(first), 0_u32);
         while let Some(then) = next {
             tokio::select! {
                 biased;
                 () = stripe.rescheduled.notified() => {
-                    pause = CHECK_AFTER_CLOSE;
+                    checks = 0;
                     let mut state = stripe.state.lock();
                     if state.asks.is_empty() {
                         state.next = None;
@@ -211,8 +212,9 @@ impl PendingAsks {
             }
             if stripe.state.lock().closed {
                 // Without these checks, the task would run until the last deadline.
-                next = next.map(|next| next.min(Instant::now() + pause));
-                pause = pause.saturating_mul(2);
+                checks = checks.saturating_add(1);
+                next =
+                    next.map(|next| next.min(Instant::now() + CHECK_AFTER_CLOSE.ceiling(checks)));
             }
         }
     }

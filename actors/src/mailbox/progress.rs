@@ -4,9 +4,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::sleep;
+use umbel_supervision::Backoff;
 
-/// The first interval between two checks, and the maximum to which it grows.
-const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(50));
+/// The intervals between two checks.
+const POLL: Backoff = Backoff::exponential(Duration::from_millis(1), Duration::from_millis(50));
 
 /// A counter of the started and finished hooks of one incarnation. It is odd while a hook runs.
 ///
@@ -37,10 +38,10 @@ impl Progress {
     /// Waits until the hook that is running now, if any, has returned.
     pub(crate) async fn wait(&self) {
         let now = self.0.load(Ordering::Relaxed);
-        let (mut pause, longest) = POLL_INTERVAL;
+        let mut checks = 0_u32;
         while now % 2 == 1 && self.0.load(Ordering::Relaxed) == now {
-            sleep(pause).await;
-            pause = longest.min(2 * pause);
+            checks = checks.saturating_add(1);
+            sleep(POLL.ceiling(checks)).await;
         }
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use thiserror::Error;
 use tokio::time::Instant;
+use umbel_actors::Backoff;
 use umbel_protocol::{Endpoint, Held, Hello, Lane, LinkId, NodeId, PeersConfig, Refusal};
 
 use crate::context::NodeContext;
@@ -151,8 +152,7 @@ impl Dialler {
 
 /// Returns the wait after `failures` in a row: a random time below a limit that doubles each time.
 fn wait(config: &PeersConfig, failures: u32, draw: u64) -> Duration {
-    let doublings = failures.saturating_sub(1).min(31);
-    let ceiling = config.backoff_min.saturating_mul(1 << doublings).min(config.backoff_max);
+    let ceiling = Backoff::exponential(config.backoff_min, config.backoff_max).ceiling(failures);
     let nanos = u64::try_from(ceiling.as_nanos()).unwrap_or(u64::MAX);
     Duration::from_nanos(draw % nanos.max(1))
 }

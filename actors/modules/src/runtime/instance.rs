@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_actors::supervision::Intensity;
-use umbel_actors::{ChildSpec, Restart, Supervisor};
+use umbel_actors::{Backoff, ChildSpec, Restart, Supervisor};
 use umbel_services::{Failure, ServiceView};
 
 use super::Shared;
@@ -22,11 +22,9 @@ use crate::module::SharedModule;
 use crate::offers::Offers;
 use crate::registration::Registration;
 
-/// Delay before the second health check of a new instance. It doubles with each further check.
-const HEALTH_RETRY_AFTER: Duration = Duration::from_millis(20);
-
-/// Maximum delay between two health checks of a new instance.
-const HEALTH_RETRY_AFTER_MAX: Duration = Duration::from_millis(500);
+/// The delays between the health checks of a new instance.
+const HEALTH_BACKOFF: Backoff =
+    Backoff::exponential(Duration::from_millis(20), Duration::from_millis(500));
 
 /// An instance of a module: the parts that its `on_register` declared, as a supervisor that can be
 /// started.
@@ -178,14 +176,15 @@ impl Instance {
     /// The result of the last health check.
     pub(super) async fn until_healthy(&self, within: Duration) -> Result<(), Failure> {
         let until = Instant::now() + within;
-        let mut pause = HEALTH_RETRY_AFTER;
+        let mut failures = 0_u32;
         loop {
             match self.health().await {
                 Ok(()) => return Ok(()),
                 Err(why) if Instant::now() >= until => return Err(why),
-                Err(_) => sleep(pause.min(until.saturating_duration_since(Instant::now()))).await,
+                Err(_) => failures = failures.saturating_add(1),
             }
-            pause = (2 * pause).min(HEALTH_RETRY_AFTER_MAX);
+            let left = until.saturating_duration_since(Instant::now());
+            sleep(HEALTH_BACKOFF.ceiling(failures).min(left)).await;
         }
     }
 

@@ -98,7 +98,8 @@ impl OpenError {
     }
 }
 
-/// The first and the longest pause between two attempts to connect.
+/// The first and the longest pause between two attempts to connect. This crate doubles the pause
+/// itself, because it may not import `umbel-supervision`, which has the usual `Backoff`.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 
 /// Waits until the database answers a query. Retries while the server may still be starting.

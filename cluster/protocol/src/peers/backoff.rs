@@ -1,4 +1,6 @@
 //! Backoff between dials, and the random numbers for it.
+//!
+//! This crate is pure, so it may not import `umbel-supervision`, which has the usual `Backoff`.
 
 use std::time::Duration;
 

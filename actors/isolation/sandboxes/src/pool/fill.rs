@@ -4,11 +4,15 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use umbel_actors::Backoff;
 
 use crate::{PoolView, SandboxError};
 
 /// The number of failed starts in a row from which on a pool waits between attempts.
 const FAILURES_MAX: u32 = 5;
+
+/// The delays between those attempts. The pool waits for the whole ceiling, without jitter.
+const BACKOFF: Backoff = Backoff::exponential(Duration::from_secs(1), Duration::from_secs(60));
 
 #[derive(Default)]
 pub(crate) struct Pool {
@@ -60,9 +64,7 @@ impl Pool {
     pub(super) fn fail(&mut self, now: Instant, why: SandboxError) -> Option<Duration> {
         self.starting -= 1;
         (self.failures, self.failure) = (self.failures.saturating_add(1), Some(why));
-        let delay = Duration::from_secs(
-            2_u64.saturating_pow(self.failures.checked_sub(FAILURES_MAX)?).min(60),
-        );
+        let delay = BACKOFF.ceiling(self.failures.checked_sub(FAILURES_MAX)? + 1);
         self.not_before = Some(now + delay);
         Some(delay)
     }
