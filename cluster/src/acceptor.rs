@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
+use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::Address;
 use umbel_protocol::{Lane, Refusal};
 
 use crate::context::NodeContext;
 use crate::coordinator::{Coordinate, Verdict, is_usual};
 use crate::greeting::{self, Admitted, Answer, GreetingError};
-use crate::task::OwnedTask;
+use crate::task::spawn_owned;
 use crate::transport::{ByteStream, Connection, Incoming, Listener, TransportError};
 
 /// The pause after the system failed to accept a connection, for example because of too many open
@@ -46,7 +47,7 @@ pub(crate) async fn run(
         }
         let host = host(incoming.from()).to_owned();
         let (context, coordinator) = (context.clone(), coordinator.clone());
-        let task = OwnedTask::spawn(async move {
+        let task = spawn_owned(async move {
             let from = incoming.from().to_owned();
             let deadline = context.config.handshake_deadline;
             let greeted = greet(incoming, &context, &coordinator);
@@ -78,7 +79,7 @@ fn host(address: &str) -> &str {
 
 /// A handshake that is aborted when it is dropped.
 struct Running {
-    task: OwnedTask,
+    task: AbortOnDropHandle<()>,
     host: String,
 }
 
@@ -171,7 +172,7 @@ mod tests {
     #[tokio::test]
     async fn a_host_that_floods_the_listener_displaces_only_its_own_handshakes() {
         let running = |host: &str| {
-            let task = OwnedTask::spawn(std::future::pending());
+            let task = spawn_owned(std::future::pending());
             Running { task, host: host.to_owned() }
         };
         let hosts = ["honest", "flood", "flood", "other", "flood"];

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, Exit, Message, Myself, Reply, Timer,
 };
@@ -39,7 +40,7 @@ use crate::lane::{BulkThread, ControlMessage, LaneHost};
 use crate::observe;
 use crate::registry::run_health_checks;
 use crate::rider::Rider;
-use crate::task::OwnedTask;
+use crate::task::spawn_owned;
 use crate::transport::Transport;
 
 /// Messages of the coordinator.
@@ -117,7 +118,7 @@ pub(crate) struct Links {
     extensions: Extensions,
     /// The thread that drives the bulk lanes.
     bulk_thread: Arc<BulkThread>,
-    dials: BTreeMap<LinkId, OwnedTask>,
+    dials: BTreeMap<LinkId, AbortOnDropHandle<()>>,
     /// The verdict of the current step, if its input was a hello.
     verdict: Option<Verdict>,
     timer: Option<(Duration, Timer)>,
@@ -125,10 +126,10 @@ pub(crate) struct Links {
     /// Timer for the next check of the links.
     check_timer: Option<Timer>,
     /// Tasks that close links gracefully.
-    farewells: Vec<OwnedTask>,
+    farewells: Vec<AbortOnDropHandle<()>>,
     link_errors: LinkErrorLog,
     /// Runs the health checks of registered actors.
-    _health: OwnedTask,
+    _health: AbortOnDropHandle<()>,
 }
 
 #[derive(Default)]
@@ -174,7 +175,7 @@ impl Actor for Coordinator {
             check_timer: None,
             farewells: Vec::new(),
             link_errors: LinkErrorLog::default(),
-            _health: OwnedTask::spawn(run_health_checks(self.context.clone())),
+            _health: spawn_owned(run_health_checks(self.context.clone())),
         })
     }
 
@@ -320,7 +321,7 @@ impl Turn<'_> {
             Coordinate::Leave(reply) => {
                 self.step(PeersInput::Leave);
                 let farewells = std::mem::take(&mut self.links.farewells);
-                self.links.farewells.push(OwnedTask::spawn(async move {
+                self.links.farewells.push(spawn_owned(async move {
                     futures_util::future::join_all(farewells).await;
                     reply.send(());
                 }));
@@ -522,7 +523,7 @@ impl Turn<'_> {
     fn dial(&mut self, link: LinkId, endpoint: Endpoint, expect: Option<NodeName>, held: Held) {
         let context = self.shell.context.clone();
         let (transport, own) = (self.shell.transport.clone(), self.own.clone());
-        let dial = OwnedTask::spawn(async move {
+        let dial = spawn_owned(async move {
             let expect = expect.as_ref();
             let dialled =
                 greeting::dial(&*transport, &context, link, &endpoint, expect, &held).await;

@@ -10,7 +10,7 @@ use umbel_actors::{Address, Backoff, System};
 use umbel_protocol::Endpoint;
 
 use crate::coordinator::Coordinate;
-use crate::task::OwnedTask;
+use crate::task::spawn_owned;
 
 /// Default interval between two queries of a [`SeedSource`].
 pub const RESOLVE_INTERVAL: Duration = Duration::from_secs(30);
@@ -116,7 +116,7 @@ pub(crate) fn follow(
     coordinator: Address<Coordinate>,
     system: System,
 ) {
-    let asking = OwnedTask::spawn(async move {
+    let asking = spawn_owned(async move {
         let mut failures = 0_u32;
         loop {
             match source.seeds().await {

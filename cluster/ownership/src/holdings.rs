@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::{Lease, Residence};
 use umbel_grants::{Grant, Grants, Key, Purpose, SessionId};
 use umbel_protocol::NodeName;
@@ -12,7 +13,6 @@ use umbel_protocol::NodeName;
 use crate::holding::{Holding, Order, States};
 use crate::inbox;
 use crate::shared::{Runners, Shared};
-use crate::task::Task;
 
 /// Maximum length of the states that wait for their shards to open.
 const ARRIVED_BYTES_MAX: usize = 1 << 30;
@@ -23,7 +23,7 @@ pub(crate) struct Holdings {
     lease: Arc<Lease>,
     held: BTreeMap<Key, Held>,
     /// The markers that this node sends for the moves in progress, with the epochs that they end.
-    markers: BTreeMap<Key, (u64, Task)>,
+    markers: BTreeMap<Key, (u64, AbortOnDropHandle<()>)>,
     arrived: BTreeMap<Key, Arrived>,
     is_closing: bool,
 }
@@ -33,7 +33,7 @@ struct Held {
     order: watch::Sender<Order>,
     /// The nodes that have sent their last message to this epoch.
     marked_by: BTreeSet<NodeName>,
-    _task: Task,
+    _task: AbortOnDropHandle<()>,
 }
 
 /// The states that the holder of an epoch has sent ahead.
@@ -89,7 +89,7 @@ impl Holdings {
                 lease: self.lease.clone(),
                 orders,
             };
-            let task = Task::spawn(holding.run(runner.cloned(), states));
+            let task = AbortOnDropHandle::new(tokio::spawn(holding.run(runner.cloned(), states)));
             Held { epoch: grant.epoch, order, marked_by: BTreeSet::new(), _task: task }
         });
         if let Some(moving) = grant.moving {
@@ -119,13 +119,13 @@ impl Holdings {
         }
         let holder = table.sessions()[&session].enrolment.clone();
         let (node, marked) = (shared.node.clone(), key.clone());
-        let task = Task::spawn(async move {
+        let task = AbortOnDropHandle::new(tokio::spawn(async move {
             if let Some(left) = left {
                 left.vacated().await;
             }
             node.flush_large_messages(&holder.node, actor).await;
             inbox::send_marker(&node, &holder, marked, epoch).await;
-        });
+        }));
         self.markers.insert(key.clone(), (epoch, task));
     }
 

@@ -10,10 +10,12 @@ use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use umbel_cluster::PacketError;
 use umbel_grants::{Command, Electorate, Leases, Plan, Refusal, Verdict, Voters};
 use umbel_protocol::NodeName;
 
+use crate::clean_up::on_drop;
 use crate::links::{Call, Links};
 use crate::packet::{Answer, Packet, Reign, Request};
 use crate::probe::Probe;
@@ -21,7 +23,6 @@ use crate::quorum::format::{decode, encode};
 use crate::quorum::{Quorum, Undecided, Voter};
 use crate::replicated::Replicated;
 use crate::shared::Shared;
-use crate::task::{Task, on_drop};
 
 /// Interval of the checks of leases and voters.
 const TICK: Duration = Duration::from_millis(100);
@@ -86,7 +87,7 @@ impl Leader<'_> {
 
     async fn serve(&self, mut calls: mpsc::Receiver<Call>) {
         let mut running = FuturesUnordered::new();
-        let mut feeds = BTreeMap::<_, Task>::new();
+        let mut feeds = BTreeMap::<_, AbortOnDropHandle<()>>::new();
         loop {
             let Call { from, id, request } = tokio::select! {
                 biased;
@@ -136,9 +137,9 @@ impl Leader<'_> {
     }
 
     /// Sends a node all updates of the table after an index, for as long as it is linked.
-    fn feed(&self, to: NodeName, mut after: u64) -> Task {
+    fn feed(&self, to: NodeName, mut after: u64) -> AbortOnDropHandle<()> {
         let (links, quorum, group) = (self.links.clone(), self.quorum.clone(), self.reign.group);
-        Task::spawn(async move {
+        AbortOnDropHandle::new(tokio::spawn(async move {
             let mut applied = quorum.read(|table| table.applied.subscribe());
             loop {
                 let updates;
@@ -157,7 +158,7 @@ impl Leader<'_> {
                     }
                 }
             }
-        })
+        }))
     }
 
     /// Expires sessions and carries out the plan.

@@ -45,6 +45,7 @@
 //! elsewhere. The page `docs/guides/ownership.md` of the repository has the guarantees and the failures.
 
 mod builder;
+mod clean_up;
 mod entities;
 mod error;
 mod follower;
@@ -67,7 +68,6 @@ mod routes;
 mod session;
 mod shared;
 mod supervised;
-mod task;
 mod voter;
 
 pub use builder::OwnershipBuilder;

@@ -15,13 +15,13 @@ use umbel_grants::{
 use umbel_protocol::NodeId;
 
 use crate::builder::OwnershipBuilder;
+use crate::clean_up::on_drop;
 use crate::entities::{Entities, Entity, EntityOptions, ShardRunner};
 use crate::error::{OwnershipError, StartError};
 use crate::holding::Runner;
 use crate::packet::{Answer, Request};
 use crate::placed::{ActorRunner, Kind, Ownable, Placed};
 use crate::shared::Shared;
-use crate::task::on_drop;
 
 /// A node's access to the actors that its cluster owns. See the [crate](crate) for an example.
 ///

@@ -9,10 +9,10 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use umbel_grants::{Command, Refusal};
 
+use crate::clean_up::on_drop;
 use crate::links::Links;
 use crate::packet::{Answer, Packet, Request};
 use crate::quorum::format::encode;
-use crate::task::on_drop;
 
 /// Time after which an answer counts as lost. The leader gives up earlier.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -10,9 +10,9 @@ use tokio::time::{Instant, sleep};
 use umbel_cluster::ExtensionHandle;
 use umbel_grants::Grants;
 
+use crate::clean_up::on_drop;
 use crate::packet::Status;
 use crate::shared::Shared;
-use crate::task::on_drop;
 use crate::voter::Voter;
 use crate::{follower, inbox, session, supervised};
 

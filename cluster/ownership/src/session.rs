@@ -10,10 +10,10 @@ use umbel_actors::__private::owned::Lease;
 use umbel_grants::{Changed, Command, Enrolment, SessionId, Tenure};
 use umbel_protocol::NodeId;
 
+use crate::clean_up::on_drop;
 use crate::holdings::Holdings;
 use crate::packet::{Answer, Request};
 use crate::shared::Shared;
-use crate::task::on_drop;
 
 /// Opens a session, and another one whenever it has lapsed, until the node leaves.
 pub(crate) async fn run(shared: &Arc<Shared>, inbox: u64) {

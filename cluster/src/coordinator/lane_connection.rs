@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::task::OwnedTask;
 use crate::transport::{ByteStream, Proof, Renewal};
 
 /// Minimum time between two attempts to replace a connection. A certificate that expires sooner is
@@ -24,7 +24,7 @@ pub(super) struct LaneConnection {
     pub(super) proof: Option<Proof>,
     pub(super) lifetime: Lifetime,
     /// The running dial for its replacement.
-    pub(super) dial: Option<OwnedTask>,
+    pub(super) dial: Option<AbortOnDropHandle<()>>,
     /// Deadline of a replacement that has begun.
     pub(super) replace_deadline: Option<Instant>,
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::wire::Deliver;
 use umbel_actors::{Address, Exit};
 use umbel_observe::__private::LinkReading;
@@ -21,7 +22,7 @@ use crate::lane::{
     Bulk, BulkThread, ControlEnd, ControlLane, ControlReader, ControlSender, DataLane, LaneEnd,
 };
 use crate::peer::{Peer, PeerLink, WATCHES_MAX};
-use crate::task::OwnedTask;
+use crate::task::{spawn_owned, spawn_owned_on};
 use crate::transport::{ByteStream, break_text};
 
 /// Maximum time for a link to deliver what was sent before it was closed, including large messages.
@@ -45,7 +46,7 @@ pub(super) struct Link {
     /// The endpoint that was dialled, if this node dialled the link.
     pub(super) dialled: Option<Endpoint>,
     /// Tasks that wait for watched actors to stop, by the peer's tokens.
-    watched: BTreeMap<u64, OwnedTask>,
+    watched: BTreeMap<u64, AbortOnDropHandle<()>>,
     /// The time of the last control message.
     pub(super) heard_at: Instant,
     /// The oldest ping without an answer.
@@ -63,11 +64,11 @@ pub(super) struct Streams {
 
 /// The tasks that drive the lanes of a link.
 struct Tasks {
-    data: OwnedTask,
-    control_reader: OwnedTask,
-    control_writer: OwnedTask,
+    data: AbortOnDropHandle<()>,
+    control_reader: AbortOnDropHandle<()>,
+    control_writer: AbortOnDropHandle<()>,
     /// Opens and then drives the bulk lane. `None` if the peer has to open it and has not done so.
-    bulk: Option<OwnedTask>,
+    bulk: Option<AbortOnDropHandle<()>>,
 }
 
 impl Link {
@@ -86,9 +87,9 @@ impl Link {
         let control = ControlSender::new(streams.protocol);
         let (reader, writer) = ControlLane::new(streams.control).split();
         let tasks = Tasks {
-            data: OwnedTask::spawn(drive(id, data.clone().run(streams.data), own.clone())),
-            control_reader: OwnedTask::spawn(read_control(id, reader, own.clone())),
-            control_writer: OwnedTask::spawn({
+            data: spawn_owned(drive(id, data.clone().run(streams.data), own.clone())),
+            control_reader: spawn_owned(read_control(id, reader, own.clone())),
+            control_writer: spawn_owned({
                 let (own, sender) = (own.clone(), control.clone());
                 let (context, to) = (context.clone(), peer.id.clone());
                 async move {
@@ -146,14 +147,14 @@ impl Link {
     /// Starts a task that opens the bulk lane on first use by either end, and then notifies `own`.
     pub(super) fn open_bulk_when_wanted(&mut self, dial: BulkDial, own: &Address<Coordinate>) {
         let (lane, thread, own) = (self.data.clone(), self.thread.clone(), own.clone());
-        self.tasks.bulk = Some(OwnedTask::spawn(async move {
+        self.tasks.bulk = Some(spawn_owned(async move {
             lane.bulk.until_wanted().await;
             // Dial on the runtime of the bulk thread, because that runtime will read from the
             // connection.
             let dialling = async move {
                 let _ = own.tell(dial.run().await).await;
             };
-            OwnedTask::spawn_on(thread.runtime().as_ref(), dialling).await;
+            let _ = spawn_owned_on(thread.runtime().as_ref(), dialling).await;
         }));
     }
 
@@ -169,7 +170,7 @@ impl Link {
         own: &Address<Coordinate>,
     ) {
         let running = drive(self.id, Bulk::run(self.data.clone(), stream, limit), own.clone());
-        self.tasks.bulk = Some(OwnedTask::spawn_on(self.thread.runtime().as_ref(), running));
+        self.tasks.bulk = Some(spawn_owned_on(self.thread.runtime().as_ref(), running));
     }
 
     pub(super) fn tear_down(self) {
@@ -180,7 +181,7 @@ impl Link {
 
     /// Closes the link and tells the peer the reason. Nothing more is read from the peer. The
     /// connections stay open until it has closed its side, or for [`CLOSE_TIMEOUT`].
-    pub(super) fn close_with_reason(self, why: Reason) -> OwnedTask {
+    pub(super) fn close_with_reason(self, why: Reason) -> AbortOnDropHandle<()> {
         self.control.send(&Control::Parting(why));
         self.control.close();
         self.data.close();
@@ -192,7 +193,7 @@ impl Link {
         }
         let Self { tasks, thread, .. } = self;
         let Tasks { data, control_reader, control_writer, bulk } = tasks;
-        OwnedTask::spawn(async move {
+        spawn_owned(async move {
             let closed = async { tokio::join!(control_reader, control_writer) };
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, closed).await;
             // Close these lanes last. Otherwise the peer would see them end before it has read the
@@ -206,19 +207,19 @@ impl Link {
     ///
     /// The peer answers by closing both lanes, or by a goodbye of its own. When its control lane
     /// has ended, this node closes the data lane.
-    pub(super) fn say_goodbye(self) -> OwnedTask {
+    pub(super) fn say_goodbye(self) -> AbortOnDropHandle<()> {
         self.control.send(&Control::Goodbye);
         self.control.close();
         self.data.close_after_peer();
         self.data.bulk.close_after_peer();
         let Self { data: lane, tasks, thread, .. } = self;
         let Tasks { data, control_reader, control_writer, bulk } = tasks;
-        OwnedTask::spawn(async move {
+        spawn_owned(async move {
             let done = async {
-                control_reader.await;
+                let _ = control_reader.await;
                 lane.close();
                 lane.bulk.close();
-                tokio::join!(data, control_writer, end_of_bulk(&lane, bulk));
+                let _ = tokio::join!(data, control_writer, end_of_bulk(&lane, bulk));
             };
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, done).await;
             // The bulk lane needs its thread until here.
@@ -227,13 +228,13 @@ impl Link {
     }
 
     /// Closes the link after the peer has said goodbye.
-    pub(super) fn answer_goodbye(self) -> OwnedTask {
+    pub(super) fn answer_goodbye(self) -> AbortOnDropHandle<()> {
         self.control.close();
         self.data.close();
         self.data.bulk.close();
         let Self { data: lane, tasks, thread, .. } = self;
         let Tasks { data, control_reader, control_writer, bulk } = tasks;
-        OwnedTask::spawn(async move {
+        spawn_owned(async move {
             let bulk = end_of_bulk(&lane, bulk);
             let done = async { tokio::join!(data, control_reader, control_writer, bulk) };
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, done).await;
@@ -254,7 +255,7 @@ impl Link {
             return refuse(Ended::TooManyWatches);
         }
         let (id, own, watch) = (self.id, own.clone(), actor.watch());
-        let watch = OwnedTask::spawn(async move {
+        let watch = spawn_owned(async move {
             let exit = watch.await;
             let _ = own.tell(Coordinate::WatchedEnded(id, token, exit)).await;
         });
@@ -293,11 +294,11 @@ async fn drive(
 }
 
 /// Waits until the bulk lane has ended, if it was ever opened.
-async fn end_of_bulk(lane: &DataLane, task: Option<OwnedTask>) {
+async fn end_of_bulk(lane: &DataLane, task: Option<AbortOnDropHandle<()>>) {
     if lane.bulk.is_open()
         && let Some(task) = task
     {
-        task.await;
+        let _ = task.await;
     }
 }
 

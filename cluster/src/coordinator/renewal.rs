@@ -10,7 +10,7 @@ use umbel_protocol::{Control, Held, Hello, Lane, LinkEnd, LinkId, PeersInput, Re
 use super::lane_connection::{LaneConnection, Lifetime, Side};
 use super::{Coordinate, Turn, Verdict};
 use crate::greeting::{self, Admitted, DialError};
-use crate::task::OwnedTask;
+use crate::task::spawn_owned;
 use crate::transport::{CertificateFault, Proof, Renewable};
 
 /// Time over which all connections are replaced after a change of the node's certificate. Spreading
@@ -136,7 +136,7 @@ impl Turn<'_> {
         }
         connection.replace_deadline = Some(now + 2 * context.config.handshake_deadline);
         let (own, peer) = (self.own.clone(), link.peer.id.clone());
-        connection.dial = Some(OwnedTask::spawn(async move {
+        connection.dial = Some(spawn_owned(async move {
             let (transport, held) = (&*transport, Held { lost: Some(id), over: None });
             let renewed =
                 greeting::dial_lane(transport, &context, lane, id, &endpoint, &peer, &held);

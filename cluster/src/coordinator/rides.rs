@@ -8,13 +8,14 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use thiserror::Error;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::Backoff;
 use umbel_protocol::{Endpoint, Held, Hello, Lane, LinkId, NodeId, PeersConfig, Refusal};
 
 use crate::context::NodeContext;
 use crate::greeting::{self, DialError};
 use crate::rider::{Ride, Rider, RiderError};
-use crate::task::OwnedTask;
+use crate::task::spawn_owned;
 use crate::transport::{ByteStream, Transport};
 
 /// The rider's lanes on the links that are up. A ride ends when its link is removed.
@@ -28,7 +29,7 @@ struct LinkRide {
     dialled_by_us: bool,
     /// On the node that dialled the link: the task that opens the lane again and again. On the
     /// other: the current ride.
-    task: Option<OwnedTask>,
+    task: Option<AbortOnDropHandle<()>>,
 }
 
 /// The error of a ride that panicked.
@@ -61,7 +62,7 @@ impl Rides {
                 context: context.clone(),
                 transport: transport.clone(),
             };
-            OwnedTask::spawn(dialler.run())
+            spawn_owned(dialler.run())
         });
         self.links.insert(link, LinkRide { peer, dialled_by_us, task });
     }
@@ -89,7 +90,7 @@ impl Rides {
         let (Some(rider), Some(state)) = (&self.rider, self.links.get_mut(&link)) else { return };
         let ride = Ride { stream, peer: state.peer.clone(), link, dialled_by_us: false };
         let (rider, context) = (rider.clone(), context.clone());
-        state.task = Some(OwnedTask::spawn(async move { run_ride(&*rider, ride, &context).await }));
+        state.task = Some(spawn_owned(async move { run_ride(&*rider, ride, &context).await }));
     }
 
     pub(super) fn link_down(&mut self, link: LinkId) {

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior};
+use tokio_util::task::AbortOnDrop;
 use umbel_actors::wire::Deliver;
 use umbel_protocol::{
     Checkup, CheckupInput, CheckupOutput, Entry, EntryName, Health, HealthConfig, RegistryInput,
@@ -68,16 +69,8 @@ struct CheckedActor {
     /// The last published health, if there are no health checks.
     unchecked: Health,
     wake: Option<Duration>,
-    running: Option<Running>,
-}
-
-/// A check in progress. Dropping it aborts the check.
-struct Running(AbortHandle);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
+    /// The check in progress.
+    running: Option<AbortOnDrop>,
 }
 
 /// A check that is due.
@@ -304,7 +297,7 @@ impl NodeContext {
 
     /// Stores the handle of a check that did not finish at once.
     fn check_started(&self, key: &EntryKey, registration: u64, handle: AbortHandle) {
-        let running = Running(handle);
+        let running = AbortOnDrop::new(handle);
         let mut state = self.checked_actors.state.lock();
         let checked =
             state.actors.get_mut(key).filter(|checked| checked.registration == registration);

@@ -2,11 +2,9 @@ use std::sync::Arc;
 
 use ractor::ActorCell;
 use tokio::sync::watch;
+use tokio_util::task::AbortOnDrop;
 
-use super::{
-    Descendants,
-    probing::{Probing, Unresponsive},
-};
+use super::{Descendants, probing::Unresponsive};
 use crate::{ChildKind, contained::Contained, spec::Spec};
 
 /// The shell's state of a child: its declaration and its current incarnation.
@@ -18,7 +16,7 @@ pub(super) struct Member {
     pub(super) operation: Option<Operation>,
     pub(super) starts: u64,
     pub(super) last_failure: Option<String>,
-    pub(super) probing: Option<Probing>,
+    pub(super) probing: Option<AbortOnDrop>,
     /// Set if the current incarnation did not answer a probe in time.
     pub(super) unresponsive: Option<Unresponsive>,
 }

@@ -5,9 +5,9 @@ use std::{future::Future, pin::pin, sync::Arc, time::Duration};
 use ractor::{ActorCell, ActorId, ActorStatus};
 use tokio::{
     sync::oneshot,
-    task::AbortHandle,
     time::{Instant, timeout_at},
 };
+use tokio_util::task::AbortOnDrop;
 
 use super::{Request, Shell};
 use crate::{
@@ -15,15 +15,6 @@ use crate::{
     engine::ChildId,
     spec::{Answer, Ping, Start},
 };
-
-/// The task that probes one incarnation repeatedly. Dropping this value aborts the task.
-pub(super) struct Probing(AbortHandle);
-
-impl Drop for Probing {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
 
 /// An incarnation that did not answer in time. It was killed, but may not have ended yet.
 #[derive(Clone, Copy)]
@@ -51,7 +42,7 @@ impl Shell {
             // A stopping supervisor refuses the message. It stops its children anyway.
             let _ = myself.send_message(Request::Unresponsive(child, actor.get_id()));
         });
-        member.probing = Some(Probing(task));
+        member.probing = Some(AbortOnDrop::new(task));
     }
 
     /// Kills an incarnation that did not answer in time.

@@ -6,8 +6,8 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::{Address, System};
 
 use super::options::ServiceOptions;
@@ -121,15 +121,7 @@ pub(crate) struct Handles {
     followed: Mutex<BTreeMap<Arc<str>, Arc<FollowedService>>>,
     max: usize,
     /// The task that drops idle services.
-    sweep: OnceLock<AbortHandle>,
-}
-
-impl Drop for Handles {
-    fn drop(&mut self) {
-        if let Some(sweep) = self.sweep.get() {
-            sweep.abort();
-        }
-    }
+    sweep: OnceLock<AbortOnDropHandle<()>>,
 }
 
 impl Handles {
@@ -144,7 +136,7 @@ impl Handles {
         let (followed, sweep) = (Mutex::default(), OnceLock::new());
         let handles = Arc::new(Self { directory, followed, max: max.max(1), sweep });
         let task = tokio::spawn(sweep_idle(Arc::downgrade(&handles), system.clone(), idle));
-        let _ = handles.sweep.set(task.abort_handle());
+        let _ = handles.sweep.set(AbortOnDropHandle::new(task));
         handles
     }
 

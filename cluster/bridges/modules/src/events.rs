@@ -7,7 +7,7 @@ use serde::de::Visitor;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
-use tokio::task::AbortHandle;
+use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::{Overflow, Subscription, Topic, codec};
 use umbel_cluster::{ClusterSubscription, ClusterTopic, Node, TopicError};
 use umbel_modules::{
@@ -76,9 +76,12 @@ impl EventBus for ClusterEvents {
         let subscribed = subscribe_all(&cluster).map_err(|why| topic_error(topic, &why))?;
         let queue = Topic::new(topic);
         let remote = queue.subscribe_with(options.capacity, Overflow::DropOldest);
-        let forwarding =
-            tokio::spawn(forward_from_other_nodes(cluster, subscribed, queue)).abort_handle();
-        Ok(Box::new(HandlerSource { local, remote, forwarding }))
+        let forwarding = tokio::spawn(forward_from_other_nodes(cluster, subscribed, queue));
+        Ok(Box::new(HandlerSource {
+            _forwarding: AbortOnDropHandle::new(forwarding),
+            local,
+            remote,
+        }))
     }
 }
 
@@ -174,9 +177,9 @@ impl EventSource for ClusterSource {
 /// The subscription of an event handler: events of this process, whose publishers wait for room,
 /// and events of other nodes.
 struct HandlerSource {
+    _forwarding: AbortOnDropHandle<()>,
     local: Box<dyn EventSource>,
     remote: Subscription<Occurrence>,
-    forwarding: AbortHandle,
 }
 
 impl EventSource for HandlerSource {
@@ -191,12 +194,6 @@ impl EventSource for HandlerSource {
 
     fn lost(&self) -> u64 {
         self.local.lost() + self.remote.lost()
-    }
-}
-
-impl Drop for HandlerSource {
-    fn drop(&mut self) {
-        self.forwarding.abort();
     }
 }
 

@@ -5,12 +5,12 @@ use std::hash::{BuildHasher, DefaultHasher, Hasher};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::supervision::__private::contained;
 
 use super::entity::{Continuation, Entity, EntityContext};
 use super::remembered::Unsaved;
 use super::worker::{Resumed, ShardHost};
-use crate::task::Task;
 
 /// A hash map whose order depends only on the system's seed, so that a simulation repeats it.
 pub(super) type Map<K, V> = HashMap<K, V, Seed>;
@@ -42,7 +42,7 @@ struct Waiting<E: Entity> {
     first: Option<E::Message>,
     queue: VecDeque<E::Message>,
     stops: bool,
-    _task: Task,
+    _task: AbortOnDropHandle<()>,
 }
 
 /// The wish of an entity after one of its calls.

@@ -14,6 +14,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::{self, Lease};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::wire::Unanswered;
@@ -24,7 +25,6 @@ use super::entity::Continuation;
 use super::mail::Mail;
 use super::shard::Shard;
 use super::{Entity, EntityOptions};
-use crate::task::Task;
 
 /// Number of waiting entities and of messages behind them at which the worker takes no more.
 const BACKLOG_MAX: usize = 4096;
@@ -233,18 +233,18 @@ impl<E: Entity> ShardHost<E> {
         shard: &Shard<E>,
         key: E::Key,
         work: Vec<BoxFuture<'static, Continuation<E>>>,
-    ) -> Task {
+    ) -> AbortOnDropHandle<()> {
         let (shard, epoch) = (shard.number, shard.epoch);
         let (lease, resumed) = (self.lease.clone(), self.resumed.clone());
         let worker = self.worker.clone().expect("a worker starts before its entities");
         let mut work = AssertUnwindSafe(join_all(work)).catch_unwind();
-        Task::spawn(async move {
+        AbortOnDropHandle::new(tokio::spawn(async move {
             let lapsed = || Poll::Ready(Err(Box::new(owned::LEASE_LOST) as _));
             let outcome =
                 poll_fn(|cx| if lease.is_valid() { work.poll_unpin(cx) } else { lapsed() }).await;
             // Both fail only if the worker has ended.
             let _ = resumed.send(Resumed { shard, epoch, key, outcome });
             let _ = worker.tell(Mail::call(Worker::resume_all)).await;
-        })
+        }))
     }
 }

@@ -13,10 +13,10 @@ use umbel_actors::{Address, ChildSpec, RemoteMessage, Restart, System};
 use umbel_grants::{self as grants, Purpose};
 
 use super::Ownable;
+use crate::clean_up::on_drop;
 use crate::holding::{Holding, Outcome, Runner, States};
 use crate::probe::Safeguard;
 use crate::supervised::Supervised;
-use crate::task::on_drop;
 
 /// A function that declares an actor, from its name and its encoded arguments.
 type Declare<M> =
