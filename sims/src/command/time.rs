@@ -2,26 +2,17 @@
 
 use std::time::{Duration, Instant};
 
-/// Parses a duration such as `90s`, `3m`, `1h` or `500ms`.
-pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    let unclear = || "a time is a number and its unit: 500ms, 90s, 3m, 1h".to_owned();
-    let unit = text.find(|letter: char| !letter.is_ascii_digit()).ok_or_else(unclear)?;
-    let number: u64 = text[..unit].parse().map_err(|_| unclear())?;
-    let millis = match &text[unit..] {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        _ => return Err(unclear()),
-    };
-    match number.checked_mul(millis) {
-        Some(0) => Err("no time is no time to run anything".to_owned()),
-        Some(millis) if millis <= LONGEST_MS => Ok(Duration::from_millis(millis)),
-        _ => Err("that is more than a year".to_owned()),
+const LONGEST: Duration = Duration::from_secs(366 * 24 * 3600);
+
+/// Parses a duration such as `500ms`, `90s` or `1m30s`, above zero and up to a year.
+pub(crate) fn parse(text: &str) -> Result<Duration, &'static str> {
+    match umbel_config::parse_duration(text) {
+        None => Err("a time is a number and its unit: 500ms, 90s, 3m, 1h"),
+        Some(Duration::ZERO) => Err("no time is no time to run anything"),
+        Some(time) if time > LONGEST => Err("that is more than a year"),
+        Some(time) => Ok(time),
     }
 }
-
-const LONGEST_MS: u64 = 366 * 24 * 3_600_000;
 
 /// Returns the real time of the process.
 #[allow(
@@ -46,10 +37,20 @@ mod tests {
     }
 
     #[test]
+    fn a_time_may_be_written_as_in_a_configuration() {
+        let read = |text| parse(text).map(|time| time.as_millis());
+        assert_eq!(["1m30s", "1.5s", "3 m"].map(read), [Ok(90_000), Ok(1_500), Ok(180_000)]);
+    }
+
+    #[test]
+    fn the_longest_time_is_a_year_in_every_unit() {
+        assert_eq!(["31622400000ms", "31622400s", "527040m", "8784h"].map(parse), [Ok(LONGEST); 4]);
+        assert_eq!(parse("31622400001ms"), Err("that is more than a year"));
+    }
+
+    #[test]
     fn invalid_durations_are_refused() {
-        for text in
-            ["", "3", "s", "3 m", "-1s", "1.5s", "3d", "0s", "99999999999999999h", "9999999h"]
-        {
+        for text in ["", "3", "s", "-1s", "3d", "0s", "99999999999999999h", "9999999h"] {
             assert!(parse(text).is_err(), "{text}");
         }
     }

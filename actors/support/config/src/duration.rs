@@ -10,6 +10,15 @@ use serde::de::{Error, Unexpected, Visitor};
 /// computed.
 const LONGEST: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
+/// Parses a duration such as `250ms`, `1.5s` or `1m30s`. The largest unit is the hour.
+///
+/// Returns `None` if the text is not a duration, or is a negative one. The caller checks its own
+/// bounds: this function accepts zero, and more than a hundred years.
+#[must_use]
+pub fn parse_duration(text: &str) -> Option<Duration> {
+    text.trim().parse::<jiff::SignedDuration>().ok()?.try_into().ok()
+}
+
 /// Deserializes a duration such as `250ms`, `1.5s` or `1m30s`, for serde's `deserialize_with`.
 ///
 /// # Errors
@@ -40,9 +49,7 @@ impl Visitor<'_> for Text {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Duration, E> {
-        let duration = text.trim().parse::<jiff::SignedDuration>().ok();
-        let duration = duration.and_then(|duration| Duration::try_from(duration).ok());
-        duration
+        parse_duration(text)
             .filter(|duration| (self.least..=LONGEST).contains(duration))
             .ok_or_else(|| E::invalid_value(Unexpected::Str(text), &self))
     }
@@ -90,5 +97,30 @@ impl<'de> Visitor<'de> for Optional {
 
     fn visit_some<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
         deserializer.deserialize_str(Text { least: self.least }).map(Some)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::de::value::{Error, StrDeserializer};
+
+    use super::*;
+
+    fn millis(text: &str) -> Option<u128> {
+        duration(StrDeserializer::<Error>::new(text)).ok().map(|duration| duration.as_millis())
+    }
+
+    #[test]
+    fn a_configured_duration_may_have_a_fraction_or_several_units() {
+        let read = ["250ms", "1.5s", "1m30s", " 2 h ", "876000h"].map(millis);
+        assert_eq!(read, [250, 1500, 90_000, 7_200_000, LONGEST.as_millis()].map(Some));
+    }
+
+    #[test]
+    fn a_configured_duration_without_a_unit_in_days_or_out_of_bounds_is_refused() {
+        for text in ["", "3", "s", "3d", "-1s", "0s", "876001h"] {
+            assert_eq!(millis(text), None, "{text}");
+        }
+        assert_eq!(duration_or_zero(StrDeserializer::<Error>::new("0s")), Ok(Duration::ZERO));
     }
 }

@@ -38,7 +38,9 @@ mod toml;
 mod tree;
 mod yaml;
 
-pub use duration::{duration, duration_or_zero, optional_duration, optional_duration_or_zero};
+pub use duration::{
+    duration, duration_or_zero, optional_duration, optional_duration_or_zero, parse_duration,
+};
 pub use error::{ConfigError, Problem};
 pub use reader::{ConfigFormat, ConfigReader, Source, environment};
 pub use sage::translate_sage;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use futures_util::future::LocalBoxFuture;
 use umbel_actors::{Signal, WallClock};
+use umbel_config::parse_duration;
 use umbel_observe::schema::{Answer, Request, Time};
 use umbel_observe::text::{clean, count, quoted};
 
@@ -129,14 +130,15 @@ pub struct Change {
     target: Target,
 }
 
+/// Parses a duration as in a configuration, or a whole number of days.
 fn milliseconds(text: &str) -> Result<u64, &'static str> {
-    let of = |(unit, seconds): (char, u64)| {
-        text.strip_suffix(unit)?.trim().parse::<u64>().ok()?.checked_mul(seconds * 1000)
+    let text = text.replace(char::is_whitespace, " ");
+    let days = text.strip_suffix('d').and_then(|days| days.trim().parse::<u64>().ok());
+    let millis = match days {
+        Some(days) => days.checked_mul(86_400_000),
+        None => parse_duration(&text).and_then(|time| time.as_millis().try_into().ok()),
     };
-    [('s', 1), ('m', 60), ('h', 3600), ('d', 86_400)]
-        .into_iter()
-        .find_map(of)
-        .ok_or("write a whole number with s, m, h or d")
+    millis.ok_or("write a whole number with s, m, h or d")
 }
 
 impl Tool {
@@ -345,6 +347,37 @@ impl Session {
             self.request
                 .after
                 .retain(|node, _| answer.data.members.iter().any(|member| member.node == *node));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::milliseconds;
+
+    #[test]
+    fn since_takes_any_whole_number_of_one_unit_that_fits_64_bits_of_milliseconds() {
+        for (unit, millis) in [('s', 1000), ('m', 60_000), ('h', 3_600_000), ('d', 86_400_000)] {
+            let most = u64::MAX / millis;
+            for number in [0, 7, 99_999_999, most] {
+                for (before, between) in [("", ""), ("+", ""), ("00", ""), (" ", " \u{a0}")] {
+                    let text = format!("{before}{number}{between}{unit}");
+                    assert_eq!(milliseconds(&text), Ok(number * millis), "{text}");
+                }
+            }
+            assert!(milliseconds(&format!("{}{unit}", most + 1)).is_err());
+        }
+    }
+
+    #[test]
+    fn since_takes_the_durations_of_a_configuration() {
+        assert_eq!(["1m30s", "1.5h", "250ms"].map(milliseconds), [90_000, 5_400_000, 250].map(Ok));
+    }
+
+    #[test]
+    fn since_refuses_a_negative_time_and_a_number_without_a_unit() {
+        for text in ["", "5", "d", "-5m", "-5d", "soon"] {
+            assert!(milliseconds(text).is_err(), "{text}");
         }
     }
 }

@@ -169,7 +169,7 @@ pub(super) const TABLE: &[Member] = &[
     Member {
         name: "umbel-screens",
         folder: "cluster/console/screens",
-        ours: &["umbel-observe", "umbel-actors"],
+        ours: &["umbel-observe", "umbel-actors", "umbel-config"],
         ours_in_tests: &[],
         others: None,
     },
