@@ -25,11 +25,11 @@ pub(super) struct Proxies {
     doors: BTreeMap<(usize, usize), String>,
     listening: Vec<watch::Sender<Option<SocketAddr>>>,
     connections: Arc<AtomicU64>,
-    keepers: JoinSet<()>,
+    serving: JoinSet<()>,
 }
 
-/// Runs one proxy.
-struct Keeper {
+/// The proxy from one node to another.
+struct Proxy {
     listener: TcpListener,
     there: watch::Receiver<Way>,
     back: watch::Receiver<Way>,
@@ -48,21 +48,21 @@ impl Proxies {
         for way in pairs(nodes) {
             ways.insert(way, watch::channel(Way::default()).0);
         }
-        let (mut doors, mut keepers) = (BTreeMap::new(), JoinSet::new());
+        let (mut doors, mut serving) = (BTreeMap::new(), JoinSet::new());
         let connections = Arc::new(AtomicU64::new(0));
         for (from, to) in pairs(nodes) {
             let listener = TcpListener::bind("127.0.0.1:0").await?;
             doors.insert((from, to), listener.local_addr()?.to_string());
-            let keeper = Keeper {
+            let proxy = Proxy {
                 listener,
                 there: ways[&(from, to)].subscribe(),
                 back: ways[&(to, from)].subscribe(),
                 target: listening[to].subscribe(),
                 connections: connections.clone(),
             };
-            keepers.spawn(keeper.keep());
+            serving.spawn(proxy.serve());
         }
-        Ok(Self { nodes, ways, doors, listening, connections, keepers })
+        Ok(Self { nodes, ways, doors, listening, connections, serving })
     }
 
     /// Returns the address that a node advertises: that of one of its proxies. Each other node
@@ -91,7 +91,7 @@ impl Proxies {
 
     /// Panics if one of the tasks has, which is a bug here.
     pub(super) fn check(&mut self) {
-        while let Some(ended) = self.keepers.try_join_next() {
+        while let Some(ended) = self.serving.try_join_next() {
             unpanic(ended);
         }
     }
@@ -165,8 +165,8 @@ impl Proxies {
     }
 }
 
-impl Keeper {
-    async fn keep(self) {
+impl Proxy {
+    async fn serve(self) {
         let mut carried = JoinSet::new();
         let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
