@@ -158,6 +158,88 @@ mod tests {
         assert_keeps(&written.parse().unwrap(), &golden.parse().unwrap());
     }
 
+    const TABLES: [&str; 12] = [
+        "attention",
+        "members",
+        "links",
+        "tree",
+        "actors",
+        "kinds",
+        "registry",
+        "topics",
+        "letters",
+        "items",
+        "events",
+        "history",
+    ];
+
+    fn with_data(data: &str) -> Result<Answer, String> {
+        Answer::parse(&format!(r#"{{"data":{data}}}"#))
+    }
+
+    #[test]
+    fn in_every_object_a_missing_field_has_its_default_and_an_unknown_one_is_skipped() {
+        let read = |object: &str| {
+            let tables = TABLES.map(|table| format!(r#""{table}":[{object}]"#)).join(",");
+            let member = format!(r#"{{"members":[{{"heard_by":[{object}],"figures":{object}}}]}}"#);
+            [
+                with_data(object),
+                with_data(&format!("{{{tables}}}")),
+                with_data(&member),
+                Answer::parse(&format!(r#"{{"missing":[{object}]}}"#)),
+            ]
+            .map(|answer| json(&answer.unwrap()))
+        };
+        assert_eq!(read(r#"{"later":{"rows":[1e999,null,"x"]}}"#), read("{}"));
+        assert_eq!(read("{}")[0], json(&Answer::<Data>::default()));
+        let links = with_data(r#"{"links":[{}]}"#).unwrap().data.links;
+        assert_eq!(json(&links), json(&[Link::default()]));
+    }
+
+    #[test]
+    fn an_unknown_severity_is_read_as_normal() {
+        let answer = with_data(r#"{"events":[{"severity":"later"},{"severity":"warning"}]}"#);
+        let read: Vec<_> = answer.unwrap().data.events.iter().map(|it| it.severity).collect();
+        assert_eq!(read, [Severity::Normal, Severity::Warning]);
+    }
+
+    #[test]
+    fn null_is_read_only_for_an_optional_field() {
+        let answer = with_data(r#"{"story":null,"links":[{"heard_ms":null,"error":null}]}"#);
+        assert_eq!(json(&answer.unwrap().data.links), json(&[Link::default()]));
+        for data in ["null", r#"{"summary":null}"#, r#"{"links":null}"#, r#"{"links":[null]}"#] {
+            assert!(with_data(data).is_err(), "{data}");
+        }
+    }
+
+    #[test]
+    fn a_number_must_fit_the_type_of_its_field() {
+        let link = |field| with_data(&format!(r#"{{"links":[{{{field}}}]}}"#));
+        assert_eq!(link(r#""round_trip_ms":2"#).unwrap().data.links[0].round_trip_ms, Some(2.0));
+        assert_eq!(
+            link(r#""for_ms":18446744073709551615"#).unwrap().data.links[0].for_ms,
+            u64::MAX
+        );
+        for field in [r#""for_ms":-1"#, r#""for_ms":1.0"#, r#""for_ms":"1""#] {
+            assert!(link(field).is_err(), "{field}");
+        }
+        assert!(with_data(r#"{"tree":[{"depth":256}]}"#).is_err());
+    }
+
+    #[test]
+    fn a_request_may_omit_repeat_and_add_fields() {
+        let line = br#"{"v":1,"get":"links","later":[{}],"get":"status","whole":true,"at":null}"#;
+        assert_eq!(Request::parse(line), Ok(Request::get("status")));
+    }
+
+    #[test]
+    fn a_request_that_is_no_object_is_refused() {
+        for line in [r#" [1,"status"]"#, r#""status""#, "null"] {
+            let why = Request::parse(line.as_bytes()).unwrap_err();
+            assert!(why.contains("expected an object"), "{why}");
+        }
+    }
+
     #[test]
     fn an_answer_over_the_limit_counts_the_rows_that_were_cut() {
         let mut answer = Answer::<Data>::default();
