@@ -47,8 +47,15 @@ pub struct Plan {
     modules: Vec<(String, SharedModule)>,
 }
 
+impl Runtime {
+    /// Returns a builder for a runtime of this name.
+    pub fn builder(name: impl Into<String>) -> RuntimeBuilder {
+        RuntimeBuilder::new(name)
+    }
+}
+
 impl RuntimeBuilder {
-    pub(crate) fn new(name: impl Into<String>) -> Self {
+    fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
             system: None,

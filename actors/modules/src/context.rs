@@ -13,13 +13,15 @@ use umbel_services::ServiceManager;
 use crate::config::RuntimeConfig;
 use crate::events::Events;
 use crate::offers::OfferError;
-use crate::runtime::{Phase, Phases, Shared};
+use crate::options::RuntimeOptions;
+use crate::phase::{Phase, Phases};
+use crate::resources::Resources;
 
 /// A module's access to its runtime: services, events, the offers of other modules, and its
 /// configuration. Cheap to clone.
 #[derive(Clone)]
 pub struct ModuleContext {
-    runtime: Arc<Shared>,
+    resources: Arc<Resources>,
     module: Arc<str>,
     requires: Arc<[String]>,
     #[cfg_attr(
@@ -73,15 +75,15 @@ pub struct NoDatabase {
 
 impl ModuleContext {
     pub(crate) fn new(
-        runtime: Arc<Shared>,
+        resources: Arc<Resources>,
         module: &str,
         requires: Vec<String>,
         needs_database: bool,
         generation: u64,
     ) -> Self {
         let (module, requires) = (module.into(), requires.into());
-        let (settings, phases) = (runtime.settings.latest(), Phases::new());
-        Self { runtime, module, requires, needs_database, generation, settings, phases }
+        let (settings, phases) = (resources.settings.latest(), Phases::new());
+        Self { resources, module, requires, needs_database, generation, settings, phases }
     }
 
     /// Returns the module's name.
@@ -105,7 +107,7 @@ impl ModuleContext {
 
     /// Waits until this instance should finish its work, because another instance replaces it, the
     /// module is unloaded, or the runtime shuts down. Work that is still running after
-    /// [`RuntimeOptions::drain`](crate::RuntimeOptions::drain) is cut off.
+    /// [`RuntimeOptions::drain`] is cut off.
     ///
     /// Use it to end work that does not end by itself, such as server-sent events, a WebSocket or a
     /// loop. Clients then connect to the new instance.
@@ -123,19 +125,19 @@ impl ModuleContext {
     /// Returns the system on which the runtime runs.
     #[must_use]
     pub fn system(&self) -> &System {
-        &self.runtime.system
+        &self.resources.system
     }
 
     /// Returns the manager that calls services of this and other modules, on this and other nodes.
     #[must_use]
     pub fn services(&self) -> &ServiceManager {
-        &self.runtime.services
+        &self.resources.services
     }
 
     /// Returns access to events, to publish them and to subscribe to them.
     #[must_use]
     pub fn events(&self) -> Events {
-        Events::new(self.runtime.bus.clone())
+        Events::new(self.resources.bus.clone())
     }
 
     /// Reads the module's section `modules.<name>` of the configuration. A missing section is read
@@ -175,10 +177,7 @@ impl ModuleContext {
             let (by, module) = (self.module.to_string(), module.to_owned());
             return Err(OfferError::NotRequired { by, module });
         }
-        let Some(loaded) = self.runtime.find(module) else {
-            return Err(OfferError::NotHere { module: module.to_owned() });
-        };
-        loaded.current().offers.get(module, key)
+        self.resources.offers.get(module, key)
     }
 
     /// Returns the runtime's database.
@@ -187,7 +186,7 @@ impl ModuleContext {
     /// Returns [`NoDatabase`] if the module does not declare that it [needs](crate::Needs) one.
     #[cfg(feature = "database")]
     pub fn database(&self) -> Result<&umbel_database::Database, NoDatabase> {
-        let database = self.runtime.database.get().filter(|_| self.needs_database);
+        let database = self.resources.database.get().filter(|_| self.needs_database);
         database.ok_or_else(|| NoDatabase { module: self.module.to_string() })
     }
 
@@ -202,8 +201,8 @@ impl ModuleContext {
         &self.phases
     }
 
-    pub(crate) fn runtime(&self) -> &Arc<Shared> {
-        &self.runtime
+    pub(crate) fn options(&self) -> &RuntimeOptions {
+        &self.resources.options
     }
 }
 

@@ -135,8 +135,11 @@ mod module;
 mod offers;
 mod options;
 mod order;
+mod phase;
 mod registration;
+mod resources;
 mod runtime;
+mod settings;
 mod view;
 
 /// Former documentation. It has no items.
@@ -159,10 +162,12 @@ pub use events::{
 };
 pub use module::{Module, Needs};
 pub use offers::OfferError;
-pub use options::RuntimeOptions;
+pub use options::{Dependents, RuntimeOptions};
 pub use order::OrderError;
 pub use registration::Registration;
-pub use runtime::{Dependents, Ended, Runtime};
+pub use runtime::Runtime;
 pub use umbel_secret::Secret;
 pub use umbel_services::{ConfigError, ConfigFormat, Failure, Payload};
-pub use view::{Change, MODULE_CHANGES, ModuleChange, ModuleHealth, ModuleState, ModuleView};
+pub use view::{
+    Change, Ended, MODULE_CHANGES, ModuleChange, ModuleHealth, ModuleState, ModuleView,
+};

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
@@ -77,11 +78,7 @@ impl Offers {
         self.0.insert(key, offer).is_none()
     }
 
-    pub(crate) fn get<T: Send + Sync + 'static>(
-        &self,
-        module: &str,
-        key: &str,
-    ) -> Result<Arc<T>, OfferError> {
+    fn get<T: Send + Sync + 'static>(&self, module: &str, key: &str) -> Result<Arc<T>, OfferError> {
         let (module, key) = (module.to_owned(), key.to_owned());
         let Some(offer) = self.0.get(&key) else {
             let offered = self.0.keys().cloned().collect();
@@ -97,5 +94,43 @@ impl fmt::Debug for Offers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let offers = self.0.iter().map(|(key, offer)| (key, offer.type_name));
         f.debug_map().entries(offers).finish()
+    }
+}
+
+/// The offers of the instances that serve, by the name of their module.
+#[derive(Default)]
+pub(crate) struct OfferTable(ArcSwap<BTreeMap<String, Arc<Offers>>>);
+
+impl OfferTable {
+    /// Sets the offers of a module, in place of those of its previous instance.
+    pub(crate) fn insert(&self, module: &str, offers: &Arc<Offers>) {
+        self.0.rcu(|table| {
+            let mut table = BTreeMap::clone(table);
+            table.insert(module.to_owned(), offers.clone());
+            table
+        });
+    }
+
+    pub(crate) fn remove(&self, module: &str) {
+        self.0.rcu(|table| {
+            let mut table = BTreeMap::clone(table);
+            table.remove(module);
+            table
+        });
+    }
+
+    pub(crate) fn clear(&self) {
+        self.0.store(Arc::default());
+    }
+
+    pub(crate) fn get<T: Send + Sync + 'static>(
+        &self,
+        module: &str,
+        key: &str,
+    ) -> Result<Arc<T>, OfferError> {
+        match self.0.load().get(module) {
+            Some(offers) => offers.get(module, key),
+            None => Err(OfferError::NotHere { module: module.to_owned() }),
+        }
     }
 }

@@ -60,3 +60,13 @@ impl RuntimeOptions {
             .fold(Duration::ZERO, Duration::saturating_add)
     }
 }
+
+/// The policy for modules that require the one to be unloaded.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Dependents {
+    /// Unload nothing if there are such modules.
+    #[default]
+    Refuse,
+    /// Unload them first, in reverse order of their start.
+    Cascade,
+}

@@ -34,7 +34,7 @@ pub(crate) type Handler =
 
 impl Registration {
     pub(crate) fn new(context: ModuleContext) -> Self {
-        let intensity = context.runtime().options.intensity;
+        let intensity = context.options().intensity;
         Self {
             context,
             children: Vec::new(),

@@ -1,6 +1,16 @@
 //! Running modules.
+//!
+//! Each layer imports only the ones before it:
+//! * `parts`, `requests`, `retiring` and `unloading` hold data;
+//! * `lifecycle` and `pump` are the actors in an `instance`, `http` mounts its routes, and `loaded`
+//!   switches from one instance to the next;
+//! * `table` lists the loaded modules, and `shared` is the whole state;
+//! * `change`, `sections`, `operation`, `unload` and `shutdown` change that state;
+//! * [`Runtime`] is the handle for programs, which `admin` and `inspect` offer to operators;
+//! * `serve` and `start` put everything together.
 
-mod caller;
+#[cfg(feature = "http")]
+mod admin;
 mod change;
 #[cfg(feature = "http")]
 mod http;
@@ -9,49 +19,40 @@ mod instance;
 mod lifecycle;
 mod loaded;
 mod operation;
-mod phase;
+mod parts;
 mod pump;
 mod requests;
 mod retiring;
-mod settings;
+mod sections;
+#[cfg(feature = "http")]
+mod serve;
 mod shared;
-mod start_guard;
+mod shutdown;
+mod start;
+mod table;
+mod unload;
 mod unloading;
 
 use std::fmt;
 use std::sync::Arc;
-#[cfg(feature = "database")]
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
-use parking_lot::Mutex;
-use tokio::sync::watch;
 use tokio::time::Instant;
-use umbel_actors::supervision::Intensity;
-use umbel_actors::{Signal, Strategy, Subscription, Supervisor, SupervisorRef, System};
+use umbel_actors::{Signal, Subscription, SupervisorRef, System};
 use umbel_services::ServiceManager;
 
-#[cfg(feature = "http")]
-use self::http::Http;
-#[cfg(feature = "http")]
-pub(crate) use self::http::HttpParts;
-pub(crate) use self::instance::Instance;
-pub(crate) use self::loaded::Loaded;
-pub(crate) use self::phase::{Phase, Phases};
-use self::settings::Settings;
 #[cfg(feature = "database")]
-pub(crate) use self::shared::DatabaseParts;
-pub(crate) use self::shared::{Parts, Shared};
-use self::start_guard::StartGuard;
-use self::unloading::Unloading;
-use crate::builder::RuntimeBuilder;
-use crate::config::{RuntimeConfig, unknown_services};
-use crate::error::{LoadError, ReplaceError, StartRuntimeError, UnloadError};
-use crate::events::{Events, LocalEvents};
-use crate::module::{Factory, Module, SharedModule};
-use crate::view::{MODULE_CHANGES, ModuleChange, ModuleHealth, ModuleState, ModuleView};
+pub(crate) use self::parts::DatabaseParts;
+#[cfg(feature = "http")]
+pub(crate) use self::parts::HttpParts;
+pub(crate) use self::parts::Parts;
+use self::shared::Shared;
+use crate::config::RuntimeConfig;
+use crate::error::{LoadError, ReplaceError, UnloadError};
+use crate::events::Events;
+use crate::module::{Factory, Module};
+use crate::options::Dependents;
+use crate::view::{Ended, MODULE_CHANGES, ModuleChange, ModuleHealth, ModuleState, ModuleView};
 
 /// A set of running modules, each with a supervisor of its own, started in dependency order. Cheap to clone.
 ///
@@ -67,116 +68,7 @@ pub struct Runtime {
     shared: Arc<Shared>,
 }
 
-/// The policy for modules that require the one to be unloaded.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Dependents {
-    /// Unload nothing if there are such modules.
-    #[default]
-    Refuse,
-    /// Unload them first, in reverse order of their start.
-    Cascade,
-}
-
-/// The way in which a runtime stopped.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ended {
-    /// The runtime was shut down.
-    ShutDown,
-    /// Its modules failed more often than [allowed](crate::RuntimeOptions::module_intensity), or its system was
-    /// shut down.
-    Failed,
-}
-
 impl Runtime {
-    /// Returns a builder for a runtime of this name.
-    pub fn builder(name: impl Into<String>) -> RuntimeBuilder {
-        RuntimeBuilder::new(name)
-    }
-
-    pub(crate) async fn start(
-        parts: Parts,
-        modules: Vec<SharedModule>,
-    ) -> Result<Self, StartRuntimeError> {
-        let owns_system = parts.system.is_none();
-        let system = parts.system.unwrap_or_else(|| System::new(parts.name.as_str()));
-        // With a directory or modules elsewhere, there may be services that are unknown here.
-        let is_on_a_node = parts.directory.is_some();
-        let knows_all = parts.directory.is_none() && parts.elsewhere.is_empty();
-        let mut services = ServiceManager::builder(&system).config(parts.config.services.clone());
-        if let Some(directory) = parts.directory {
-            services = services.directory(directory);
-        }
-        let Intensity { restarts, period } = parts.options.module_intensity;
-        let supervisor = Supervisor::new(format!("runtime/{}", parts.name), Strategy::RestForOne)
-            .intensity(restarts, period);
-        let supervisor = system.supervise(supervisor).await?;
-        let shared = Arc::new(Shared {
-            services: services.build(),
-            bus: parts.bus.unwrap_or_else(|| Arc::new(LocalEvents::new(&system))),
-            name: parts.name,
-            system,
-            settings: Settings::new(parts.config),
-            options: parts.options,
-            elsewhere: parts.elsewhere,
-            is_on_a_node,
-            known: Mutex::new(parts.factories),
-            generations: Mutex::default(),
-            table: ArcSwap::default(),
-            supervisor,
-            changing: tokio::sync::Mutex::default(),
-            unloading: Unloading::default(),
-            is_started: AtomicBool::new(false),
-            stopping: watch::Sender::new(None),
-            ended: watch::Sender::new(None),
-            owns_system,
-            #[cfg(feature = "database")]
-            database: OnceLock::new(),
-            #[cfg(feature = "database")]
-            owns_database: parts.database.open.is_none(),
-            #[cfg(feature = "http")]
-            http: Http::new(&parts.http),
-        });
-        shared.system.publish_view("modules", Arc::<Shared>::downgrade(&shared));
-        tokio::spawn(shared.clone().clean_up_when_stopped());
-        let mut starting = StartGuard::new(Self { shared: shared.clone() });
-        // Start the server before the modules, so that `/readyz` already answers "not ready". Start it before
-        // the database, because a port that is in use would otherwise leave a new database file behind.
-        #[cfg(feature = "http")]
-        if let Err(why) = shared.serve(parts.http).await {
-            starting.roll_back().await;
-            return Err(why);
-        }
-        #[cfg(feature = "database")]
-        match parts.database.open().await {
-            Ok(Some(database)) => {
-                shared.database.set(database).expect("the database is opened only once");
-            }
-            Ok(None) => {}
-            Err(why) => {
-                starting.roll_back().await;
-                return Err(why.into());
-            }
-        }
-        for module in modules {
-            let (runtime, loading) = (Self { shared: shared.clone() }, shared.clone());
-            let name = module.name().to_owned();
-            let loaded = runtime.change(&name, async move { loading.load(module).await }).await;
-            if let Err(why) = loaded.unwrap_or(Err(LoadError::Stopped)) {
-                starting.roll_back().await;
-                return Err(why.into());
-            }
-        }
-        if knows_all {
-            let table = shared.table.load();
-            let offered = table.iter().flat_map(|loaded| shared.view(loaded).services).collect();
-            for warning in unknown_services(&shared.settings.latest().services, &offered) {
-                tracing::warn!("{warning}");
-            }
-        }
-        shared.is_started.store(true, Ordering::Release);
-        Ok(starting.finish())
-    }
-
     /// Returns the runtime's name.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -186,19 +78,19 @@ impl Runtime {
     /// Returns the system on which the runtime runs.
     #[must_use]
     pub fn system(&self) -> &System {
-        &self.shared.system
+        &self.shared.resources.system
     }
 
     /// Returns the manager that calls the modules' services, on this and on other nodes.
     #[must_use]
     pub fn services(&self) -> &ServiceManager {
-        &self.shared.services
+        &self.shared.resources.services
     }
 
     /// Returns access to events, to publish them and to subscribe to them.
     #[must_use]
     pub fn events(&self) -> Events {
-        Events::new(self.shared.bus.clone())
+        Events::new(self.shared.resources.bus.clone())
     }
 
     /// Returns the supervisor of all modules, for access to its tree and its events.
@@ -212,11 +104,11 @@ impl Runtime {
     #[must_use]
     pub fn modules(&self) -> Vec<ModuleView> {
         let shared = &self.shared;
-        let table = shared.table.load_full();
-        let mut views: Vec<_> = table.iter().map(|loaded| shared.view(loaded)).collect();
+        let table = shared.table.all();
+        let mut views: Vec<_> = table.iter().map(|loaded| shared.table.view(loaded)).collect();
         let mut other = |name: &str, state| {
             if views.iter().all(|view| view.name != name) {
-                let (requires, dependents) = (Vec::new(), shared.dependents(name));
+                let (requires, dependents) = (Vec::new(), shared.table.dependents(name));
                 let (name, services) = (name.to_owned(), Vec::new());
                 views.push(ModuleView {
                     name,
@@ -244,21 +136,21 @@ impl Runtime {
     /// Panics if the system has a topic [`MODULE_CHANGES`] of another type.
     #[must_use]
     pub fn changes(&self) -> Subscription<ModuleChange> {
-        let topic = self.shared.system.topic(MODULE_CHANGES);
+        let topic = self.shared.resources.system.topic(MODULE_CHANGES);
         topic.expect("only the runtime uses its topic").subscribe()
     }
 
     /// Checks the health of all loaded modules. Each check takes at most
     /// [`RuntimeOptions::health`](crate::RuntimeOptions::health).
     pub async fn health(&self) -> Vec<ModuleHealth> {
-        self.shared.health().await
+        self.shared.table.health().await
     }
 
     /// Returns the modules' database, if there is one.
     #[cfg(feature = "database")]
     #[must_use]
     pub fn database(&self) -> Option<&umbel_database::Database> {
-        self.shared.database.get()
+        self.shared.resources.database.get()
     }
 
     /// Returns the addresses of the server for the modules' routes. Empty if there is no such server.
@@ -288,14 +180,15 @@ impl Runtime {
         let unnamed = |why| LoadError::Make { module: std::any::type_name::<M>().to_owned(), why };
         let module = factory.make().map_err(unnamed)?;
         let name = module.name().to_owned();
-        self.change(&name.clone(), async move {
-            shared.read_settings(&name).await?;
-            shared.load(module).await?;
-            shared.known.lock().insert(name, factory);
-            Ok(())
-        })
-        .await
-        .unwrap_or(Err(LoadError::Stopped))
+        self.shared
+            .change(&name.clone(), async move {
+                shared.read_settings(&name).await?;
+                shared.load(module).await?;
+                shared.known.lock().insert(name, factory);
+                Ok(())
+            })
+            .await
+            .unwrap_or(Err(LoadError::Stopped))
     }
 
     /// Loads a registered module that is not loaded, after all modules that are already loaded.
@@ -304,13 +197,14 @@ impl Runtime {
     /// Returns a [`LoadError`] if the module could not be loaded. Nothing of it is left running.
     pub async fn load_known(&self, module: &str) -> Result<(), LoadError> {
         let (shared, name) = (self.shared.clone(), module.to_owned());
-        self.change(module, async move {
-            shared.read_settings(&name).await?;
-            let made = shared.make(&name)?;
-            shared.load(made).await
-        })
-        .await
-        .unwrap_or(Err(LoadError::Stopped))
+        self.shared
+            .change(module, async move {
+                shared.read_settings(&name).await?;
+                let made = shared.make(&name)?;
+                shared.load(made).await
+            })
+            .await
+            .unwrap_or(Err(LoadError::Stopped))
     }
 
     /// Unloads a module. It takes no new work, and may take up to
@@ -328,7 +222,7 @@ impl Runtime {
     ) -> Result<Vec<String>, UnloadError> {
         self.shared.refuse_own_caller(module, dependents)?;
         let (shared, module) = (self.shared.clone(), module.to_owned());
-        let unloaded = self.complete(async move { shared.unload(module, dependents).await });
+        let unloaded = self.shared.complete(async move { shared.unload(module, dependents).await });
         unloaded.await.unwrap_or(Err(UnloadError::Stopped))
     }
 
@@ -361,13 +255,14 @@ impl Runtime {
     /// Returns a [`ReplaceError`] if the module was not replaced. The old instance keeps serving.
     pub async fn reload(&self, module: &str) -> Result<(), ReplaceError> {
         let (shared, name) = (self.shared.clone(), module.to_owned());
-        self.change(module, async move {
-            shared.read_settings(&name).await?;
-            let made = shared.make(&name)?;
-            shared.replace(&name, made).await
-        })
-        .await
-        .unwrap_or_else(|| Err(LoadError::Stopped.into()))
+        self.shared
+            .change(module, async move {
+                shared.read_settings(&name).await?;
+                let made = shared.make(&name)?;
+                shared.replace(&name, made).await
+            })
+            .await
+            .unwrap_or_else(|| Err(LoadError::Stopped.into()))
     }
 
     /// Replaces a module like [`Runtime::reload`], but with another factory, which later reloads use as well.
@@ -380,16 +275,17 @@ impl Runtime {
         make: impl Fn() -> M + Send + Sync + 'static,
     ) -> Result<(), ReplaceError> {
         let (shared, name, factory) = (self.shared.clone(), module.to_owned(), Factory::new(make));
-        self.change(module, async move {
-            shared.read_settings(&name).await?;
-            let failed = |why| LoadError::Make { module: name.clone(), why };
-            let made = factory.make().map_err(failed)?;
-            shared.replace(&name, made).await?;
-            shared.known.lock().insert(name, factory);
-            Ok(())
-        })
-        .await
-        .unwrap_or_else(|| Err(LoadError::Stopped.into()))
+        self.shared
+            .change(module, async move {
+                shared.read_settings(&name).await?;
+                let failed = |why| LoadError::Make { module: name.clone(), why };
+                let made = factory.make().map_err(failed)?;
+                shared.replace(&name, made).await?;
+                shared.known.lock().insert(name, factory);
+                Ok(())
+            })
+            .await
+            .unwrap_or_else(|| Err(LoadError::Stopped.into()))
     }
 
     /// Shuts the runtime down: it accepts no new requests, finishes the current ones, and unloads all modules
@@ -412,7 +308,7 @@ impl Runtime {
                 let _guard = shared.changing.lock().await;
                 shared.shut_down().await
             };
-            let system = shared.system.clone();
+            let system = shared.resources.system.clone();
             // `shut_down` stops the runtime's own system at its end, so do not wait for that here.
             let system_stopped = async {
                 if shared.owns_system {
@@ -466,9 +362,6 @@ impl Runtime {
         how.unwrap_or(Ended::Failed)
     }
 }
-
-/// Maximum time for the last steps of a shutdown, when all modules have been stopped.
-const FINAL_STOP_WITHIN: Duration = Duration::from_secs(5);
 
 impl fmt::Debug for Runtime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

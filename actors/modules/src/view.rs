@@ -84,6 +84,16 @@ pub enum Change {
     Unloaded,
 }
 
+/// The way in which a runtime stopped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ended {
+    /// The runtime was shut down.
+    ShutDown,
+    /// Its modules failed more often than [allowed](crate::RuntimeOptions::module_intensity), or its system was
+    /// shut down.
+    Failed,
+}
+
 /// The topic to which a runtime publishes its [`ModuleChange`]s.
 pub const MODULE_CHANGES: &str = "umbel.modules";
 

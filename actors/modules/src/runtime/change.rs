@@ -1,18 +1,20 @@
 //! The order in which changes of the modules run.
 
+use std::sync::Arc;
+
 use tokio::sync::MutexGuard;
 
-use super::{Runtime, Shared};
+use super::shared::Shared;
 
-impl Runtime {
+impl Shared {
     /// Runs a change of one module when it is its turn. It is completed even if its caller stops waiting.
     /// Returns `None` without running the change if the runtime is stopping, or if it stops during the change.
     pub(super) async fn change<T: Send + 'static>(
-        &self,
+        self: &Arc<Self>,
         module: &str,
         change: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
-        let (shared, module) = (self.shared.clone(), module.to_owned());
+        let (shared, module) = (self.clone(), module.to_owned());
         let work = async move {
             let _turn = shared.begin_change(|| vec![module.clone()]).await?;
             Some(change.await)
@@ -22,15 +24,15 @@ impl Runtime {
 
     /// Completes `work` even if the caller stops waiting. Returns `None` if the system stops first.
     pub(super) async fn complete<T: Send + 'static>(
-        &self,
+        self: &Arc<Self>,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
-        let shared = self.shared.clone();
+        let shared = self.clone();
         let work = tokio::spawn(async move {
             tokio::select! {
                 done = work => Some(done),
                 // Everything that the change works on has stopped.
-                () = shared.system.stopped() => None,
+                () = shared.resources.system.stopped() => None,
             }
         });
         match work.await {
@@ -42,9 +44,7 @@ impl Runtime {
             },
         }
     }
-}
 
-impl Shared {
     /// Waits for the turn of a change that concerns `modules`: until no other change holds the lock,
     /// and none of these modules is being unloaded. Returns `None` if the runtime is stopping.
     pub(super) async fn begin_change(

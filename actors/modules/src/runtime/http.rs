@@ -1,10 +1,9 @@
 //! The HTTP servers of a runtime: one for the modules' routes, and one for the admin API.
 
-mod admin;
 mod cut_off;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -15,31 +14,14 @@ use axum::response::{IntoResponse, Response};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use umbel_actors::Signal;
-use umbel_http::{
-    Bearer, HttpOptions, HttpServer, Metrics, MountError, Mounted, Problem, Readiness, Routes,
-};
+use umbel_http::{HttpServer, MountError, Mounted, Problem, Routes};
 
+pub(super) use self::cut_off::is_handling;
+use super::instance::Instance;
 use super::lifecycle::InstanceStatus;
+use super::parts::{HttpParts, RouterLayer};
 use super::requests::PendingRequests;
-use super::{FINAL_STOP_WITHIN, Instance, Shared};
-use crate::config::HttpConfig;
-use crate::error::{LoadError, StartRuntimeError};
-
-/// A transformation of each module's routes before they are mounted.
-pub(crate) type RouterLayer = Arc<dyn Fn(Router) -> Router + Send + Sync>;
-
-/// The parts from which the servers are started.
-#[derive(Clone, Default)]
-pub(crate) struct HttpParts {
-    pub(crate) config: Option<HttpConfig>,
-    pub(crate) options: HttpOptions,
-    pub(crate) metrics: Option<Metrics>,
-    pub(crate) layer: Option<RouterLayer>,
-    /// The value of
-    /// [`RuntimeBuilder::http_shutdown_delay`](crate::RuntimeBuilder::http_shutdown_delay), if it
-    /// was set.
-    pub(crate) shutdown_delay: Option<Duration>,
-}
+use crate::error::LoadError;
 
 /// The environment variable that Kubernetes sets in each container.
 const KUBERNETES: &str = "KUBERNETES_SERVICE_HOST";
@@ -50,7 +32,7 @@ const POD_SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
 
 /// The table of the modules' routes, and the servers.
 #[derive(Default)]
-pub(crate) struct Http {
+pub(super) struct Http {
     routes: Routes,
     layer: Option<RouterLayer>,
     shutdown_delay: Duration,
@@ -64,11 +46,11 @@ struct Servers {
 }
 
 /// The mounted routes of a module, if it has any.
-pub(crate) type Mount = Mutex<Option<(PreparedRoutes, Mounted)>>;
+pub(super) type Mount = Mutex<Option<(PreparedRoutes, Mounted)>>;
 
 /// A router with the prefix under which it is mounted. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct PreparedRoutes {
+pub(super) struct PreparedRoutes {
     prefix: String,
     router: Router,
 }
@@ -81,6 +63,16 @@ impl Http {
         };
         let shutdown_delay = parts.shutdown_delay.unwrap_or(default);
         Self { layer: parts.layer.clone(), shutdown_delay, ..Self::default() }
+    }
+
+    /// Returns the table in which the modules' routes are mounted.
+    pub(super) fn routes(&self) -> Routes {
+        self.routes.clone()
+    }
+
+    /// Keeps the servers that have been started, until the runtime stops them.
+    pub(super) fn set_servers(&self, modules: HttpServer, admin: Option<HttpServer>) {
+        *self.servers.lock() = Servers { modules: Some(modules), admin };
     }
 
     /// Makes `/readyz` answer 503 and keeps serving until load balancers have had time to notice.
@@ -210,10 +202,10 @@ impl Http {
         cut == 0
     }
 
-    pub(super) async fn stop_admin(&self) {
+    pub(super) async fn stop_admin(&self, within: Duration) {
         let server = self.servers.lock().admin.take();
         if let Some(server) = server {
-            server.shutdown(FINAL_STOP_WITHIN).await;
+            server.shutdown(within).await;
         }
     }
 }
@@ -230,59 +222,4 @@ async fn while_up(status: Arc<InstanceStatus>, request: Request, next: Next) -> 
     let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE)
         .detail("the module has failed and is being restarted");
     ([(header::RETRY_AFTER, "1")], problem).into_response()
-}
-
-impl Shared {
-    /// Starts the configured servers.
-    pub(super) async fn serve(self: &Arc<Self>, parts: HttpParts) -> Result<(), StartRuntimeError> {
-        let Some(config) = parts.config else { return Ok(()) };
-        let options = config.options(parts.options);
-        // Check the token before any server starts.
-        let guard = match &config.admin {
-            Some(admin) => Some((admin, Bearer::new(admin.token.clone())?)),
-            None => None,
-        };
-        let (for_readiness, for_admin) = (Arc::downgrade(self), Arc::downgrade(self));
-        let mut server = HttpServer::builder(self.http.routes.clone())
-            .listen(config.listen.as_str())
-            .options(options.clone())
-            .ready(move || readiness(for_readiness.clone()));
-        if let Some(metrics) = parts.metrics {
-            server = server.metrics(metrics);
-        }
-        let modules = server.start().await?;
-        let admin = match guard {
-            Some((admin, guard)) => {
-                let routes = Routes::new();
-                let mounted = routes.mount(admin::PREFIX, admin::router(for_admin).layer(guard));
-                mounted.expect("the admin server has no other routes").keep();
-                let server = HttpServer::builder(routes).listen(admin.listen.as_str());
-                // A request may change the modules, which takes long, and its client needs the
-                // outcome.
-                let deadline = options.deadline.max(self.options.longest_change());
-                let options = HttpOptions { deadline, ..options };
-                Some(server.options(options).start().await?)
-            }
-            None => None,
-        };
-        *self.http.servers.lock() = Servers { modules: Some(modules), admin };
-        Ok(())
-    }
-}
-
-/// Checks the readiness of the runtime, its modules and its database.
-async fn readiness(runtime: Weak<Shared>) -> Readiness {
-    let Some(runtime) = runtime.upgrade() else {
-        return Readiness::new().unready("runtime", "it has stopped");
-    };
-    let mut readiness = Readiness::new().part("runtime", runtime.is_ready());
-    for health in runtime.health().await {
-        readiness = readiness.part(health.module, health.why.map_or(Ok(()), Err));
-    }
-    #[cfg(feature = "database")]
-    if let Some(database) = runtime.database.get() {
-        let health = database.health().await;
-        readiness = readiness.part("database", health.map(drop).map_err(|why| why.to_string()));
-    }
-    readiness
 }

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use umbel_actors::__private::inspect::{View, ViewRow};
 
-use super::{Runtime, Shared};
+use super::Runtime;
+use super::shared::Shared;
 
 impl View for Shared {
     fn rows(&self, visit: &mut dyn FnMut(ViewRow)) {
-        for module in self.table.load_full().iter().map(|loaded| self.view(loaded)) {
+        for module in self.table.all().iter().map(|loaded| self.table.view(loaded)) {
             let lists = [("requires", &module.requires), ("offers", &module.services)];
             let lists = lists.iter().filter(|(_, names)| !names.is_empty());
             let lists: Vec<_> =

@@ -12,15 +12,16 @@ use umbel_actors::supervision::Intensity;
 use umbel_actors::{Backoff, ChildSpec, Restart, Supervisor};
 use umbel_services::{Failure, ServiceView};
 
-use super::Shared;
 use super::lifecycle::{Door, InstanceStatus, Lifecycle, Start};
-use super::phase::Phase;
 use super::pump::{Intake, Pump, SharedSubscription};
+use super::requests::PendingRequests;
 use crate::context::ModuleContext;
 use crate::error::LoadError;
 use crate::module::SharedModule;
 use crate::offers::Offers;
+use crate::phase::Phase;
 use crate::registration::Registration;
+use crate::resources::Resources;
 
 /// The delays between the health checks of a new instance.
 const HEALTH_BACKOFF: Backoff =
@@ -28,10 +29,10 @@ const HEALTH_BACKOFF: Backoff =
 
 /// An instance of a module: the parts that its `on_register` declared, as a supervisor that can be
 /// started.
-pub(crate) struct Instance {
+pub(super) struct Instance {
     pub(super) module: SharedModule,
-    pub(crate) context: ModuleContext,
-    pub(crate) offers: Offers,
+    pub(super) context: ModuleContext,
+    pub(super) offers: Arc<Offers>,
     pub(super) views: Vec<ServiceView>,
     declaration: Supervisor,
     status: Arc<InstanceStatus>,
@@ -45,33 +46,39 @@ pub(crate) struct Instance {
 }
 
 impl Instance {
-    /// Creates an instance: calls the module's `on_register` and declares its supervisor. The event
-    /// handlers take over the subscriptions of the instance `before`.
-    pub(super) fn prepare(
-        runtime: &Arc<Shared>,
-        module: SharedModule,
+    /// Creates the context of a new instance, and calls the module's `on_register` with it.
+    pub(super) fn register(
+        resources: &Arc<Resources>,
+        module: &SharedModule,
         generation: u64,
-        before: Option<&Self>,
-    ) -> Result<Self, LoadError> {
-        let name = module.name().to_owned();
+    ) -> Result<Registration, Failure> {
         let (requires, needs_database) = (module.requires(), module.needs_database());
-        let context =
-            ModuleContext::new(runtime.clone(), &name, requires, needs_database, generation);
-        let refused = |why| LoadError::Register { module: name.clone(), why };
-        let mut registration = Registration::new(context.clone());
-        module.on_register(&mut registration).map_err(refused)?;
-        if let Some(why) = registration.error.take() {
-            return Err(refused(why));
-        }
-        let views = registration.views;
-        if let Some(why) = runtime.service_conflict(&name, &views) {
-            return Err(refused(why));
-        }
+        let context = ModuleContext::new(
+            resources.clone(),
+            module.name(),
+            requires,
+            needs_database,
+            generation,
+        );
+        let mut registration = Registration::new(context);
+        module.on_register(&mut registration)?;
+        registration.error.take().map_or(Ok(registration), Err)
+    }
+
+    /// Creates an instance from the parts that the module has registered, and declares its supervisor.
+    /// The event handlers take over the subscriptions of the instance `before`.
+    pub(super) fn new(
+        module: SharedModule,
+        registration: Registration,
+        before: Option<&Self>,
+    ) -> Result<Self, Failure> {
+        let context = registration.context().clone();
+        let (name, views) = (child_name(context.name(), context.generation()), registration.views);
         let (intake, busy) = (watch::Sender::new(Intake::Paused), watch::Sender::new(0));
         let status = Arc::new(InstanceStatus::default());
         let Intensity { restarts, period } = registration.intensity;
-        let mut declaration = Supervisor::new(child_name(&name, generation), registration.strategy)
-            .intensity(restarts, period);
+        let mut declaration =
+            Supervisor::new(name, registration.strategy).intensity(restarts, period);
         let (child_context, child_status) = (context.clone(), status.clone());
         let door = Door {
             context: child_context.clone(),
@@ -95,18 +102,14 @@ impl Instance {
             let taken_over = before.and_then(|before| before.subscriptions.get(&(topic, nth)));
             let subscription = match taken_over {
                 Some(subscription) => subscription.clone(),
-                None => {
-                    let events = context.events().source(topic, &options);
-                    let events = events.map_err(|why| refused(Failure::from(why)))?;
-                    SharedSubscription::new(events)
-                }
+                None => SharedSubscription::new(context.events().source(topic, &options)?),
             };
             subscriptions.insert((topic, nth), subscription.clone());
             let (intake, busy, context) = (intake.subscribe(), busy.clone(), context.clone());
             let pump = Pump { topic, handler, subscription, intake, busy, context };
             declaration = declaration.child(pump.child(nth));
         }
-        let offers = registration.offers;
+        let offers = Arc::new(registration.offers);
         Ok(Self {
             module,
             context,
@@ -163,7 +166,7 @@ impl Instance {
         if let Some(unhealthy) = self.views.iter().find(|view| !view.is_well()) {
             return Err(Failure::new(format!("service '{}' is unhealthy", unhealthy.name())));
         }
-        let within = self.context.runtime().options.health;
+        let within = self.context.options().health;
         let result = timeout(within, self.module.health(&self.context)).await;
         result.unwrap_or_else(|_| {
             Err(Failure::new(format!("its health check did not finish within {within:?}")))
@@ -251,7 +254,13 @@ impl Instance {
 
     /// Waits until the instance has finished its current work. Returns `false` if it has not by
     /// `until`.
-    pub(super) async fn finish(&self, until: Instant) -> bool {
+    pub(super) async fn finish(&self, requests: PendingRequests, until: Instant) -> bool {
+        let (requests, rest) =
+            tokio::join!(requests.finish(until), self.finish_calls_and_events(until));
+        requests && rest
+    }
+
+    async fn finish_calls_and_events(&self, until: Instant) -> bool {
         let left = until.saturating_duration_since(Instant::now());
         let mut busy = self.busy.subscribe();
         let (idle, handlers_idle) = tokio::join!(

@@ -112,7 +112,7 @@ struct NotStarted(Failure);
 
 impl Lifecycle {
     pub(super) fn child(self) -> ChildSpec<()> {
-        let shutdown = self.context.runtime().options.shutdown;
+        let shutdown = self.context.options().shutdown;
         let name = self.context.actor_name("lifecycle");
         let system = self.context.system().clone();
         let child = system.child(name, move || (self.clone(), ()));
@@ -139,7 +139,7 @@ impl Actor for Lifecycle {
         umbel_actors::__private::own_all_timers();
         // The start of the module as a whole has a time limit where it is loaded. This limit is for
         // restarts.
-        let within = self.context.runtime().options.startup;
+        let within = self.context.options().startup;
         let started = timeout(within, self.module.on_startup(&self.context)).await;
         let late = || Err(Failure::new(format!("it did not finish within {within:?}")));
         if let Err(why) = started.unwrap_or_else(|_| late()) {
@@ -161,7 +161,7 @@ impl Actor for Lifecycle {
         _: ActorRef<Nothing>,
         _: &mut RunningGuard,
     ) -> Result<(), ActorProcessingErr> {
-        let within = self.context.runtime().options.shutdown;
+        let within = self.context.options().shutdown;
         let stopped = timeout(within, self.module.on_shutdown(&self.context)).await;
         let late = || Err(Failure::new(format!("it did not finish within {within:?}")));
         if let Err(why) = stopped.unwrap_or_else(|_| late()) {

@@ -1,5 +1,6 @@
 //! A loaded module and its supervisor, whichever instance serves.
 
+use std::iter::successors;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,15 +9,18 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use umbel_actors::ractor::{ActorCell, SpawnErr};
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, ChildSpec, Message, Strategy, Supervisor};
+use umbel_actors::{
+    Actor, ActorProcessingErr, ActorRef, ChildSpec, Message, Strategy, Supervisor, System,
+};
+use umbel_services::ServiceView;
 
-use super::Instance;
 #[cfg(feature = "http")]
-use super::http::Mount;
+use super::http::{Mount, is_handling};
+use super::instance::Instance;
 use super::retiring::Retiring;
 
 /// A loaded module. Its instances come and go when it is reloaded; one of them serves.
-pub(crate) struct Loaded {
+pub(super) struct Loaded {
     pub(super) name: String,
     instance: ArcSwap<Instance>,
     /// Number of times the module's supervisor was started.
@@ -42,13 +46,27 @@ impl Loaded {
     }
 
     /// Returns the instance that serves.
-    pub(crate) fn current(&self) -> Arc<Instance> {
+    pub(super) fn current(&self) -> Arc<Instance> {
         self.instance.load_full()
     }
 
     /// Returns the module's supervisor, or `None` before its first start.
     pub(super) fn supervisor(&self) -> Option<ActorCell> {
         self.serving.borrow().as_ref().and_then(ActorCell::try_get_supervisor)
+    }
+
+    /// Returns whether the caller is a part of this module: a hook of one of its actors, a method of
+    /// one of its services, or a handler of its events or HTTP requests.
+    pub(super) fn is_caller(&self, system: &System) -> bool {
+        let instance = self.current();
+        #[cfg(feature = "http")]
+        if is_handling(instance.context.phases()) {
+            return true;
+        }
+        let supervisor = self.supervisor();
+        let mut above = successors(system.calling_actor(), ActorCell::try_get_supervisor);
+        above.any(|actor| Some(actor) == supervisor)
+            || instance.views.iter().any(ServiceView::is_caller)
     }
 
     /// Returns how often the module was started, with any of its instances.

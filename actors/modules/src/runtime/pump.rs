@@ -90,8 +90,7 @@ pub(super) struct Take(Occurrence, Reply<()>);
 impl Pump {
     pub(super) fn child(self, number: usize) -> ChildSpec<()> {
         let name = self.context.actor_name(&format!("on/{}/{number}", self.topic));
-        let (system, longest) =
-            (self.context.system().clone(), self.context.runtime().options.event);
+        let (system, longest) = (self.context.system().clone(), self.context.options().event);
         let child = system.child(name, move || (self.clone(), ()));
         child.shutdown(Shutdown::Timeout(longest)).with_handle(())
     }
@@ -100,7 +99,7 @@ impl Pump {
     /// that time, so that no two instances take the same event.
     async fn forward_events(self, to: Address<Take>) {
         let mut intake = self.intake.clone();
-        let longest = self.context.runtime().options.event.saturating_add(Duration::from_secs(5));
+        let longest = self.context.options().event.saturating_add(Duration::from_secs(5));
         loop {
             if intake.wait_for(|intake| self.topic_intake(*intake) != Intake::Paused).await.is_err()
             {
@@ -197,7 +196,7 @@ impl Actor for Pump {
         Take(event, reply): Take,
         _: &mut JoinSet<()>,
     ) -> Result<(), ActorProcessingErr> {
-        let within = self.context.runtime().options.event;
+        let within = self.context.options().event;
         // Catch a panic, so that it fails only this event. If the actor ended, its restart would
         // count towards the module's restart limit.
         let handled = AssertUnwindSafe(handling(self.topic, async { (self.handler)(event).await }));

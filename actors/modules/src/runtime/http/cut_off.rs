@@ -13,14 +13,24 @@ use futures_util::future::BoxFuture;
 use hyper::body::{Frame, SizeHint};
 use umbel_http::Problem;
 
-use crate::runtime::caller::handling;
-use crate::runtime::phase::{Phase, Phases};
+use crate::phase::{Phase, Phases};
+
+tokio::task_local! {
+    /// The phases of the instance whose HTTP request this task handles. They are task-local because
+    /// [`Runtime::unload`](crate::Runtime::unload) has no parameter for them.
+    static HANDLING: Phases;
+}
+
+/// Returns whether this task handles an HTTP request of the instance with these phases.
+pub(in crate::runtime) fn is_handling(phases: &Phases) -> bool {
+    HANDLING.try_with(|handling| handling.is_same(phases)) == Ok(true)
+}
 
 /// Handles a request, but answers 503 if its instance is cut off before the response begins.
 pub(super) async fn unless_cut_off(phases: Phases, request: Request, next: Next) -> Response {
     let response = tokio::select! {
         biased;
-        response = handling(phases.clone(), next.run(request)) => response,
+        response = HANDLING.scope(phases.clone(), next.run(request)) => response,
         () = phases.until(Phase::CutOff) => {
             let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE)
                 .detail("the module was stopped before it had responded");

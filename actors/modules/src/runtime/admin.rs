@@ -10,8 +10,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use umbel_http::Problem;
 
+use super::Runtime;
+use super::shared::Shared;
 use crate::error::{LoadError, ReplaceError, UnloadError};
-use crate::runtime::{Dependents, Runtime, Shared};
+use crate::options::Dependents;
 use crate::view::ModuleView;
 
 /// The path of the API.

@@ -34,7 +34,7 @@ impl Phases {
 
     /// Returns whether both are the phases of the same instance.
     #[cfg(feature = "http")]
-    pub(super) fn is_same(&self, other: &Self) -> bool {
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.0.same_channel(&other.0)
     }
 

@@ -8,7 +8,6 @@ use arc_swap::ArcSwap;
 use serde_json::Value;
 use umbel_services::ConfigError;
 
-use super::Shared;
 use crate::config::RuntimeConfig;
 use crate::error::LoadError;
 
@@ -21,7 +20,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(super) fn new(config: RuntimeConfig) -> Self {
+    pub(crate) fn new(config: RuntimeConfig) -> Self {
         let by_program = ArcSwap::from_pointee(set_by_program(&config));
         Self { latest: ArcSwap::from_pointee(config), by_program }
     }
@@ -30,22 +29,20 @@ impl Settings {
         self.latest.load_full()
     }
 
-    fn set(&self, config: RuntimeConfig) {
+    /// Replaces the configuration, including the sections that the program has set.
+    pub(crate) fn set(&self, config: RuntimeConfig) {
         self.by_program.store(Arc::new(set_by_program(&config)));
         self.latest.store(Arc::new(config));
     }
-}
 
-/// Returns the sections that differ from the file and the environment.
-fn set_by_program(config: &RuntimeConfig) -> BTreeMap<String, Value> {
-    let changed = config.modules.iter().filter(|(module, _)| config.written(module).is_none());
-    changed.map(|(module, section)| (module.clone(), section.clone())).collect()
-}
-
-impl Shared {
-    /// Reads the configuration's file and the environment again, for a new instance of `module`.
-    pub(super) async fn read_settings(&self, module: &str) -> Result<(), LoadError> {
-        let latest = self.settings.latest();
+    /// Reads the configuration's file and the environment again, for a new instance of `module`. The
+    /// result is kept only if it passes `check`.
+    pub(crate) async fn read_again(
+        &self,
+        module: &str,
+        check: impl FnOnce(&RuntimeConfig) -> Result<(), LoadError>,
+    ) -> Result<(), LoadError> {
+        let latest = self.latest();
         let read = if latest.is_from_file() {
             let reading = tokio::task::spawn_blocking(move || latest.read_again());
             // A blocking task is cancelled only when the tokio runtime shuts down.
@@ -65,36 +62,17 @@ impl Shared {
             }
             read => read?,
         };
-        for (module, section) in &**self.settings.by_program.load() {
+        for (module, section) in &**self.by_program.load() {
             config.modules.insert(module.clone(), section.clone());
         }
-        self.check_sections(&config, module)?;
-        self.settings.latest.store(Arc::new(config));
+        check(&config)?;
+        self.latest.store(Arc::new(config));
         Ok(())
     }
+}
 
-    /// Replaces the configuration for instances that are created from now on.
-    pub(super) fn reconfigure(&self, config: RuntimeConfig) -> Result<(), LoadError> {
-        self.check_sections(&config, "")?;
-        self.settings.set(config);
-        Ok(())
-    }
-
-    /// Checks that each section belongs to a known module, or to the one that is being loaded.
-    fn check_sections(&self, config: &RuntimeConfig, loading: &str) -> Result<(), LoadError> {
-        let known = self.known.lock();
-        let is_known = |name: &str| {
-            name == loading
-                || known.contains_key(name)
-                || self.elsewhere.contains(name)
-                || config.elsewhere.contains(name)
-        };
-        match config.modules.keys().find(|name| !is_known(name)) {
-            None => Ok(()),
-            Some(module) => Err(LoadError::Section {
-                module: module.clone(),
-                known: known.keys().chain(&self.elsewhere).cloned().collect(),
-            }),
-        }
-    }
+/// Returns the sections that differ from the file and the environment.
+fn set_by_program(config: &RuntimeConfig) -> BTreeMap<String, Value> {
+    let changed = config.modules.iter().filter(|(module, _)| config.written(module).is_none());
+    changed.map(|(module, section)| (module.clone(), section.clone())).collect()
 }

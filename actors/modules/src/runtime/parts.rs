@@ -1,0 +1,70 @@
+//! The parts from which a runtime is started.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use umbel_actors::System;
+use umbel_services::Directory;
+
+#[cfg(feature = "http")]
+use crate::config::HttpConfig;
+use crate::config::RuntimeConfig;
+use crate::events::EventBus;
+use crate::module::Factory;
+use crate::options::RuntimeOptions;
+
+/// The parts from which a runtime is started.
+pub(crate) struct Parts {
+    pub(crate) name: String,
+    pub(crate) system: Option<System>,
+    pub(crate) directory: Option<Arc<dyn Directory>>,
+    pub(crate) bus: Option<Arc<dyn EventBus>>,
+    pub(crate) config: RuntimeConfig,
+    pub(crate) options: RuntimeOptions,
+    pub(crate) factories: BTreeMap<String, Factory>,
+    pub(crate) elsewhere: BTreeSet<String>,
+    #[cfg(feature = "database")]
+    pub(crate) database: DatabaseParts,
+    #[cfg(feature = "http")]
+    pub(crate) http: HttpParts,
+}
+
+/// The modules' database: its options, or one that is already open. Both are `None` if there is no
+/// database.
+#[cfg(feature = "database")]
+pub(crate) struct DatabaseParts {
+    pub(crate) options: Option<umbel_database::DatabaseOptions>,
+    pub(crate) open: Option<umbel_database::Database>,
+}
+
+#[cfg(feature = "database")]
+impl DatabaseParts {
+    /// Opens the database. A missing SQLite file is created.
+    pub(super) async fn open(
+        self,
+    ) -> Result<Option<umbel_database::Database>, umbel_database::OpenError> {
+        match (self.open, self.options) {
+            (Some(database), _) => Ok(Some(database)),
+            (None, Some(options)) => umbel_database::Database::open_with(options).await.map(Some),
+            (None, None) => Ok(None),
+        }
+    }
+}
+
+/// A transformation of each module's routes before they are mounted.
+#[cfg(feature = "http")]
+pub(crate) type RouterLayer = Arc<dyn Fn(axum::Router) -> axum::Router + Send + Sync>;
+
+/// The parts from which the servers are started.
+#[cfg(feature = "http")]
+#[derive(Clone, Default)]
+pub(crate) struct HttpParts {
+    pub(crate) config: Option<HttpConfig>,
+    pub(crate) options: umbel_http::HttpOptions,
+    pub(crate) metrics: Option<umbel_http::Metrics>,
+    pub(crate) layer: Option<RouterLayer>,
+    /// The value of
+    /// [`RuntimeBuilder::http_shutdown_delay`](crate::RuntimeBuilder::http_shutdown_delay), if it
+    /// was set.
+    pub(crate) shutdown_delay: Option<std::time::Duration>,
+}

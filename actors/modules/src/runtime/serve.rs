@@ -1,0 +1,65 @@
+//! The start of a runtime's HTTP servers, and the answer of `/readyz`.
+
+use std::sync::{Arc, Weak};
+
+use umbel_http::{Bearer, HttpOptions, HttpServer, Readiness, Routes};
+
+use super::admin;
+use super::parts::HttpParts;
+use super::shared::Shared;
+use crate::error::StartRuntimeError;
+
+impl Shared {
+    /// Starts the configured servers.
+    pub(super) async fn serve(self: &Arc<Self>, parts: HttpParts) -> Result<(), StartRuntimeError> {
+        let Some(config) = parts.config else { return Ok(()) };
+        let options = config.options(parts.options);
+        // Check the token before any server starts.
+        let guard = match &config.admin {
+            Some(admin) => Some((admin, Bearer::new(admin.token.clone())?)),
+            None => None,
+        };
+        let (for_readiness, for_admin) = (Arc::downgrade(self), Arc::downgrade(self));
+        let mut server = HttpServer::builder(self.http.routes())
+            .listen(config.listen.as_str())
+            .options(options.clone())
+            .ready(move || readiness(for_readiness.clone()));
+        if let Some(metrics) = parts.metrics {
+            server = server.metrics(metrics);
+        }
+        let modules = server.start().await?;
+        let admin = match guard {
+            Some((admin, guard)) => {
+                let routes = Routes::new();
+                let mounted = routes.mount(admin::PREFIX, admin::router(for_admin).layer(guard));
+                mounted.expect("the admin server has no other routes").keep();
+                let server = HttpServer::builder(routes).listen(admin.listen.as_str());
+                // A request may change the modules, which takes long, and its client needs the
+                // outcome.
+                let deadline = options.deadline.max(self.resources.options.longest_change());
+                let options = HttpOptions { deadline, ..options };
+                Some(server.options(options).start().await?)
+            }
+            None => None,
+        };
+        self.http.set_servers(modules, admin);
+        Ok(())
+    }
+}
+
+/// Checks the readiness of the runtime, its modules and its database.
+async fn readiness(runtime: Weak<Shared>) -> Readiness {
+    let Some(runtime) = runtime.upgrade() else {
+        return Readiness::new().unready("runtime", "it has stopped");
+    };
+    let mut readiness = Readiness::new().part("runtime", runtime.is_ready());
+    for health in runtime.table.health().await {
+        readiness = readiness.part(health.module, health.why.map_or(Ok(()), Err));
+    }
+    #[cfg(feature = "database")]
+    if let Some(database) = runtime.resources.database.get() {
+        let health = database.health().await;
+        readiness = readiness.part("database", health.map(drop).map_err(|why| why.to_string()));
+    }
+    readiness
+}
