@@ -24,7 +24,7 @@ pub const ENVIRONMENT_PREFIX: &str = "UMBEL_RUNTIME_";
 /// for each module. It is read from a file and from environment variables.
 ///
 /// ```
-/// use umbel_modules::{ConfigFormat, RuntimeConfig};
+/// use umbel::modules::{ConfigFormat, RuntimeConfig};
 ///
 /// let config = r#"
 ///     run = ["catalog", "ordering"]        # default: all registered modules
@@ -37,7 +37,7 @@ pub const ENVIRONMENT_PREFIX: &str = "UMBEL_RUNTIME_";
 /// "#;
 /// let variables = [("UMBEL_RUNTIME_MODULES__ORDERING__MOST_ITEMS".into(), "10".into())];
 /// RuntimeConfig::parse(config, ConfigFormat::Toml, variables)?;
-/// # Ok::<(), umbel_modules::ConfigError>(())
+/// # Ok::<(), umbel::modules::ConfigError>(())
 /// ```
 ///
 /// Environment variables are in upper case without hyphens. A module can therefore be configured

@@ -5,8 +5,9 @@
 //! use std::time::Duration;
 //!
 //! use serde::{Deserialize, Serialize};
-//! use umbel_modules::{Dependents, Failure, Module, ModuleContext, Registration, Runtime};
-//! use umbel_services::{Context, Handle, Method, Methods, Service, ServiceHost};
+//! use umbel::modules::{Dependents, Failure, Module, ModuleContext, Registration, Runtime};
+//! use umbel::services::{Context, Handle, Method, Methods, Service, ServiceHost};
+//! use umbel::tokio;
 //!
 //! /// Asks for the price of an item, in cents.
 //! #[derive(Clone, Serialize, Deserialize)]
@@ -65,18 +66,18 @@
 //!     }
 //! }
 //!
-//! # #[tokio::main(flavor = "current_thread")]
-//! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let runtime = Runtime::builder("shop").module(|| Ordering).module(|| Catalog).start().await?;
-//! runtime.reload("catalog").await?; // no call fails during the reload
-//! let error = runtime.unload("catalog", Dependents::Refuse).await.unwrap_err();
-//! assert_eq!(
-//!     error.to_string(),
-//!     "module 'catalog' is required by 'ordering': unload them first, or cascade",
-//! );
-//! runtime.shutdown(Duration::from_secs(5)).await; // stops ordering, then catalog
-//! # Ok(())
-//! # }
+//! #[tokio::main(flavor = "current_thread")]
+//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//!     let runtime = Runtime::builder("shop").module(|| Ordering).module(|| Catalog).start().await?;
+//!     runtime.reload("catalog").await?; // no call fails during the reload
+//!     let error = runtime.unload("catalog", Dependents::Refuse).await.unwrap_err();
+//!     assert_eq!(
+//!         error.to_string(),
+//!         "module 'catalog' is required by 'ordering': unload them first, or cascade",
+//!     );
+//!     runtime.shutdown(Duration::from_secs(5)).await; // stops ordering, then catalog
+//!     Ok(())
+//! }
 //! ```
 //!
 //! # Where to start
@@ -93,8 +94,8 @@
 //! # Features
 //! No feature is enabled by default. `http` adds [`routes`](Module#method.routes) of modules on a
 //! shared server, and an admin API. `database` adds a database for the runtime and
-//! [`migrations`](Module#method.migrations) for modules. Services come from the crate
-//! `umbel-services`; a program with services depends on it directly.
+//! [`migrations`](Module#method.migrations) for modules. Services come from
+//! `umbel::services`, which is the crate `umbel-services`.
 //!
 //! # Guarantees
 //! A module starts after all the modules that it requires, and stops before them. If it fails more

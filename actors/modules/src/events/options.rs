@@ -5,7 +5,7 @@ use umbel_actors::SUBSCRIPTION_CAPACITY;
 /// The queue of an event handler: its size, and what happens when it is full.
 ///
 /// ```
-/// use umbel_modules::{EventOptions, WhenFull};
+/// use umbel::modules::{EventOptions, WhenFull};
 ///
 /// let latest_only = EventOptions::new().capacity(1).when_full(WhenFull::DropOldest);
 /// ```
