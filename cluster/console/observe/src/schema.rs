@@ -1,7 +1,9 @@
 //! The JSON of requests and answers. Within version 1, fields are only added.
+//!
+//! Tools and nodes of different releases read each other. Every object therefore skips unknown fields,
+//! and has `#[serde(default)]` for missing ones.
 
 mod data;
-mod reader;
 mod request;
 mod rows;
 mod time;

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::{
     ANSWER_BYTES_MAX, Actor, Child, Event, Figures, Finding, Instance, Item, Kind, Letter, Link,
@@ -9,7 +9,8 @@ use super::{
 use crate::rules::SETTLED_MS;
 
 /// The tables of an answer. Empty tables are not written, except `attention`.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Data {
     /// The answer in one or two sentences.

@@ -1,11 +1,13 @@
 use std::collections::BTreeMap;
 
-use serde::Serialize;
+use serde::de::{Error, Unexpected};
+use serde::{Deserialize, Serialize};
 
 use super::{Time, VERSION, json};
 
 /// A request to an observer. Empty fields select nothing in particular.
-#[derive(Clone, Debug, Default, PartialEq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Request {
     /// The version of the schema.
@@ -98,7 +100,7 @@ impl Request {
 
     pub(crate) fn parse(line: &[u8]) -> Result<Self, String> {
         let example = r#"send one line such as {"v":1,"get":"status"}"#;
-        let request: Self = serde_json::from_str(&String::from_utf8_lossy(line))
+        let request = Self::from_json(&String::from_utf8_lossy(line))
             .map_err(|why| format!("{example}: {why}"))?;
         let is_unknown = |kind: &String| !Self::EVENT_KINDS.contains(&kind.as_str());
         Err(if request.v != VERSION {
@@ -114,6 +116,17 @@ impl Request {
         } else {
             return Ok(request);
         })
+    }
+
+    /// Reads a JSON object, which a person may have written. Of a repeated key, the last value counts.
+    fn from_json(text: &str) -> serde_json::Result<Self> {
+        // The derived reader would take a list as the fields in the order of their declaration.
+        if text.trim_start().starts_with('[') {
+            return Err(Error::invalid_type(Unexpected::Seq, &"an object"));
+        }
+        // It also refuses a repeated key, which a `Value` has only once.
+        let through_value = || serde_json::from_str(text).and_then(serde_json::from_value);
+        serde_json::from_str(text).or_else(|why| through_value().map_err(|_| why))
     }
 
     /// Returns the number of rows that a table may have.

@@ -17,7 +17,8 @@ pub enum Severity {
 }
 
 /// A condition that needs attention, with its explanation.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Finding {
     /// The rule that found it.
@@ -45,7 +46,8 @@ pub struct Finding {
 }
 
 /// A node.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Member {
     /// The name.
@@ -80,7 +82,8 @@ pub struct Member {
 }
 
 /// The last contact of one node with a member.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Heard {
     /// The observer.
@@ -90,7 +93,8 @@ pub struct Heard {
 }
 
 /// One sample of a node.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Figures {
     /// The node.
@@ -120,7 +124,8 @@ pub struct Figures {
 }
 
 /// A link, as one end sees it.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Link {
     /// The end that reports.
@@ -158,7 +163,8 @@ pub struct Link {
 }
 
 /// A supervisor or actor in a tree, or the sum of the children that are not listed.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Child {
     /// The node.
@@ -202,7 +208,8 @@ pub struct Child {
 }
 
 /// An actor.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Actor {
     /// The node.
@@ -226,7 +233,8 @@ pub struct Actor {
 }
 
 /// The sums over the actors of one type.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Kind {
     /// The type.
@@ -243,7 +251,8 @@ pub struct Kind {
 }
 
 /// A registered actor.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Instance {
     /// The registered name.
@@ -263,7 +272,8 @@ pub struct Instance {
 }
 
 /// A topic on one node.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Topic {
     /// The name.
@@ -281,7 +291,8 @@ pub struct Topic {
 }
 
 /// The dead letters with one receiver, type and reason.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Letter {
     /// The node that noticed them.
@@ -299,7 +310,8 @@ pub struct Letter {
 }
 
 /// A module, singleton, shard or unique name.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Item {
     /// The name.
@@ -315,7 +327,8 @@ pub struct Item {
 }
 
 /// An event.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Event {
     /// A number that grows with each event of the node.
@@ -352,7 +365,8 @@ impl Event {
 }
 
 /// A member that did not contribute to an answer.
-#[derive(Clone, Debug, Default, Serialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
 #[non_exhaustive]
 pub struct Missing {
     /// The member.
