@@ -6,7 +6,7 @@
 //!
 //! use serde::{Deserialize, Serialize};
 //! use umbel::modules::{Dependents, Failure, Module, ModuleContext, Registration, Runtime};
-//! use umbel::services::{Context, Handle, Method, Methods, Service, ServiceHost};
+//! use umbel::services::{CallContext, Handle, Method, Methods, Service, ServiceHost};
 //! use umbel::tokio;
 //!
 //! /// Asks for the price of an item, in cents.
@@ -30,7 +30,7 @@
 //! }
 //!
 //! impl Handle<Price> for Prices {
-//!     async fn handle(&self, _: Price, _: &Context) -> Result<u64, Failure> {
+//!     async fn handle(&self, _: Price, _: &CallContext) -> Result<u64, Failure> {
 //!         Ok(250)
 //!     }
 //! }
