@@ -76,6 +76,6 @@ mod tests {
         assert!(!asked.is_finished());
         progress.end();
         progress.begin();
-        timeout(POLL_INTERVAL.1, asked).await.unwrap().unwrap();
+        timeout(POLL.ceiling(u32::MAX), asked).await.unwrap().unwrap();
     }
 }
