@@ -14,7 +14,7 @@ use umbel_trail::{Entry, Trail};
 
 use crate::agent::Kind;
 use crate::bus::Bus;
-use crate::gate::Gate;
+use crate::enforcer::Enforcer;
 use crate::places::Places;
 use crate::pool::Pool;
 use crate::shell::{Mail, Request, Shell};
@@ -67,7 +67,7 @@ pub(crate) struct Shared {
     pub(crate) store: Arc<dyn SessionStore>,
     pub(crate) memory: Option<Arc<dyn Recall>>,
     pub(crate) router: Option<Arc<dyn Router>>,
-    pub(crate) gate: Gate,
+    pub(crate) enforcer: Enforcer,
     pub(crate) bus: Bus,
     pub(crate) is_draining: AtomicBool,
     pub(crate) policy_error: Mutex<Option<PolicyError>>,
@@ -122,9 +122,10 @@ impl Agents {
     ) -> Result<(), PolicyError> {
         let replaced = loaded.and_then(|it| {
             // A tool that the current policy restricts may be missing for now.
-            let current = crate::subject::restricted(&*self.0.gate.policy()).unwrap_or_default();
+            let current =
+                crate::subject::restricted(&*self.0.enforcer.policy()).unwrap_or_default();
             crate::subject::check(&it, &self.0.kinds, |it| current.contains(it))?;
-            self.0.gate.replace(Arc::new(it)).map_err(|why| PolicyError(why.to_string()))
+            self.0.enforcer.replace(Arc::new(it)).map_err(|why| PolicyError(why.to_string()))
         });
         if replaced.is_err() {
             let _ = self.trail().append(Entry::new("policy", "", "rejected"));
@@ -161,7 +162,7 @@ impl Agents {
 
     /// Returns the audit trail of this node.
     pub fn trail(&self) -> &Trail {
-        &self.0.gate.trail
+        &self.0.enforcer.trail
     }
 
     /// Returns an agent or a delegate by `kind/key`.

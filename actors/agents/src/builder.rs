@@ -15,8 +15,8 @@ use crate::agent::Kind;
 use crate::agents::Shared;
 use crate::builtin::{Builtin, MORE, NOTE};
 use crate::bus::Bus;
-use crate::gate::Gate;
-use crate::keeper::Keeper;
+use crate::enforcer::Enforcer;
+use crate::maintenance::Maintenance;
 use crate::places::Places;
 use crate::pool::Pool;
 use crate::subject;
@@ -186,8 +186,8 @@ impl AgentsBuilder {
         trail.append(Entry::new("start", self.system.name(), "done"))?;
         let Self { system, config, sources, memory, router, policy, .. } = self;
         let tally = |kind: &String| (kind.clone(), Tally::new(&system, store.clone(), kind));
-        let (gate, policy_error, active) = (
-            Gate::new(policy, trail, kinds.keys().map(tally).collect())?,
+        let (enforcer, policy_error, active) = (
+            Enforcer::new(policy, trail, kinds.keys().map(tally).collect())?,
             Mutex::default(),
             Mutex::default(),
         );
@@ -202,14 +202,14 @@ impl AgentsBuilder {
             store,
             memory,
             router,
-            gate,
+            enforcer,
             bus,
             is_draining: false.into(),
             policy_error,
             active,
         }));
         system.publish_view("agents", Arc::downgrade(&agents.0) as _);
-        Keeper::start(&agents, &busy).await?;
+        Maintenance::start(&agents, &busy).await?;
         Ok(agents)
     }
 

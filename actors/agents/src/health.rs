@@ -60,7 +60,7 @@ impl Agents {
             problems,
             waiting_for_model,
             waiting_for_place: self.0.places.waiting(),
-            policy: self.0.gate.version(),
+            policy: self.0.enforcer.version(),
             active: self.0.active.lock().len(),
         }
     }
@@ -68,7 +68,7 @@ impl Agents {
 
 impl Shared {
     fn problems(&self) -> BTreeMap<&'static str, String> {
-        let trail = self.gate.trail.status();
+        let trail = self.enforcer.trail.status();
         let model = self
             .pools
             .values()
@@ -76,7 +76,7 @@ impl Shared {
         let marks = self.kinds.iter().filter_map(|(name, it)| {
             Some(format!("the kind {name:?} {}", it.check_marks().err()?))
         });
-        let rule = crate::subject::check(&*self.gate.policy(), &self.kinds, |_| false).err();
+        let rule = crate::subject::check(&*self.enforcer.policy(), &self.kinds, |_| false).err();
         let sources = self.sources.iter().flat_map(|it| it.problems());
         let tools: Vec<_> = sources.chain(marks).chain(rule.map(|it| it.0)).take(8).collect();
         let sessions = self.active.lock().values().find_map(|it| it.status.failure.clone());
@@ -94,7 +94,7 @@ impl Shared {
 
 impl View for Shared {
     fn rows(&self, visit: &mut dyn FnMut(ViewRow)) {
-        let trail = self.gate.trail.status();
+        let trail = self.enforcer.trail.status();
         visit(ViewRow {
             name: "agents/trail".into(),
             elsewhere: None,
@@ -104,7 +104,7 @@ impl View for Shared {
                 "{} records, anchored up to {}; policy {}",
                 trail.durable.count,
                 trail.anchored,
-                self.gate.version()
+                self.enforcer.version()
             ),
         });
         for (name, active) in

@@ -28,14 +28,14 @@ mod bus;
 mod commands;
 mod config;
 mod delegate;
+mod enforcer;
 mod error;
-mod gate;
 mod handle;
 mod health;
 #[cfg(feature = "http")]
 mod http;
-mod keeper;
 mod life;
+mod maintenance;
 mod memory;
 mod method;
 mod model;
@@ -66,9 +66,9 @@ pub use builder::AgentsBuilder;
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 pub use commands::{Commands, Risk};
 pub use config::AgentsConfig;
+pub use enforcer::Permit;
 pub use error::{AgentError, StartError};
 pub use futures_util::future::BoxFuture;
-pub use gate::Permit;
 pub use handle::{AgentRef, Event, Turn};
 pub use health::{Health, Status};
 pub use life::{State, TransitionError};

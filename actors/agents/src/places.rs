@@ -1,4 +1,4 @@
-//! Places with capacities, and the leases on them.
+//! Places with capacities, and the allotments on them.
 
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub(crate) struct Places {
 }
 
 /// The right to use a part of a place, until it is dropped.
-pub(crate) struct Lease {
+pub(crate) struct Allotment {
     places: Arc<Places>,
     ticket: Ticket,
     pub(crate) place: usize,
@@ -56,17 +56,17 @@ impl Places {
         self.schedule.lock().waiting()
     }
 
-    /// Waits for a lease. Returns `None` at once if the request fits nowhere.
-    pub(crate) async fn lease(self: Arc<Self>, priority: u8, wanted: Amounts) -> Option<Lease> {
+    /// Waits for an allotment. Returns `None` at once if the request fits nowhere.
+    pub(crate) async fn allot(self: Arc<Self>, priority: u8, wanted: Amounts) -> Option<Allotment> {
         if !self.can_hold(wanted) {
             return None;
         }
         let ((sender, place), since) = (oneshot::channel(), Instant::now());
         let ticket = self.change(|it| it.request(since - self.origin, priority, (wanted, sender)));
-        let mut lease = Lease { places: self, ticket, place: 0 };
-        lease.place = place.await.expect("only the lease withdraws its request");
+        let mut allotment = Allotment { places: self, ticket, place: 0 };
+        allotment.place = place.await.expect("only the allotment withdraws its request");
         metrics::histogram!("umbel_agent_lease_wait_seconds").record(since.elapsed());
-        Some(lease)
+        Some(allotment)
     }
 
     /// Changes the schedule, and grants all that fits afterwards.
@@ -80,13 +80,13 @@ impl Places {
     }
 }
 
-impl Lease {
+impl Allotment {
     pub(crate) fn resize(&self, amounts: Amounts) {
         self.places.change(|it| it.resize(self.ticket, amounts));
     }
 }
 
-impl Drop for Lease {
+impl Drop for Allotment {
     fn drop(&mut self) {
         self.places.change(|it| it.release(self.ticket));
     }

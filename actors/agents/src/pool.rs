@@ -6,7 +6,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::places::{Lease, Places};
+use crate::places::{Allotment, Places};
 use crate::{About, Allocation, Answer, Model, ModelError, ModelRequest, TextSink};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -19,10 +19,10 @@ pub(crate) struct Pool {
     pub(crate) failure: Mutex<Option<(Instant, String)>>,
 }
 
-/// A call in progress. After it, the lease holds only the amounts for the minute.
+/// A call in progress. After it, the allotment holds only the amounts for the minute.
 pub(crate) struct Slot<'a> {
     model: &'a dyn Model,
-    lease: Arc<Lease>,
+    allotment: Arc<Allotment>,
     tokens: u32,
 }
 
@@ -47,18 +47,18 @@ impl Pool {
         let tokens = narrow(tokens);
         let unfit =
             || ModelError::NotSent(format!("its {tokens} tokens exceed `tokens_per_minute`"));
-        let lease =
-            self.places.clone().lease(priority, [1, 1, tokens, 0]).await.ok_or_else(unfit)?;
-        let (model, lease) = (&*self.models[lease.place], Arc::new(lease));
+        let allotment =
+            self.places.clone().allot(priority, [1, 1, tokens, 0]).await.ok_or_else(unfit)?;
+        let (model, allotment) = (&*self.models[allotment.place], Arc::new(allotment));
         let about = model.about();
         if about.calls_per_minute.or(about.tokens_per_minute).is_some() {
-            let lease = lease.clone();
+            let allotment = allotment.clone();
             tokio::spawn(async move {
                 sleep(MINUTE).await;
-                drop(lease);
+                drop(allotment);
             });
         }
-        Ok(Slot { model, lease, tokens })
+        Ok(Slot { model, allotment, tokens })
     }
 }
 
@@ -78,7 +78,7 @@ impl Slot<'_> {
 
 impl Drop for Slot<'_> {
     fn drop(&mut self) {
-        self.lease.resize([0, 1, self.tokens, 0]);
+        self.allotment.resize([0, 1, self.tokens, 0]);
     }
 }
 

@@ -1,4 +1,4 @@
-//! The pure order of leases. A turn needs a new one for each step, so urgent turns overtake between steps.
+//! The pure order of allotments. A turn needs a new one for each step, so urgent turns overtake between steps.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(crate) type Amounts = [u32; 4];
 
 /// The requests for places. An agent has at most 16, so `active_max` bounds their number.
 pub struct Schedule<W> {
-    /// The free amounts of each place. One is negative after a lease has used more than it asked for.
+    /// The free amounts of each place. One is negative after an allotment has used more than it asked for.
     free: Vec<[i64; 4]>,
     allocation: Allocation,
     waiting: BTreeMap<Ticket, (Amounts, W)>,
@@ -52,7 +52,7 @@ impl<W> Schedule<W> {
         ticket
     }
 
-    /// Withdraws a request, or ends its lease.
+    /// Withdraws a request, or ends its allotment.
     pub fn release(&mut self, ticket: Ticket) {
         self.resize(ticket, [0; 4]);
         self.waiting.remove(&ticket);
@@ -81,7 +81,7 @@ impl<W> Schedule<W> {
         Some((ticket, waiter, place))
     }
 
-    /// Changes the amounts that a lease holds.
+    /// Changes the amounts that an allotment holds.
     pub(crate) fn resize(&mut self, ticket: Ticket, amounts: Amounts) {
         let Some((held, place)) = self.granted.get_mut(&ticket) else { return };
         for (at, free) in self.free[*place].iter_mut().enumerate() {

@@ -9,7 +9,7 @@ use umbel_actors::{Overflow, SUBSCRIPTION_CAPACITY};
 use umbel_trail::digest;
 
 use crate::bus::receipt;
-use crate::gate::{Case, Judgement};
+use crate::enforcer::{Case, Judgement};
 use crate::session::Session;
 use crate::{Action, AgentError, AgentRef, Labels, PolicyRequest, Prompt};
 
@@ -22,7 +22,7 @@ pub struct Publisher(Pass);
 pub struct Listener {
     pass: Pass,
     publications: Publications,
-    /// The message that is at the gate.
+    /// The message that waits for the decision of the policy.
     pending: Option<Publication>,
     lost: u64,
 }
@@ -42,7 +42,7 @@ pub struct Publication {
 /// The messages of a topic, each with the number of those lost so far.
 pub type Publications = BoxStream<'static, (Publication, u64)>;
 
-/// A way through the gate that records a decision without conditions only when it changes.
+/// A way through the enforcer that records a decision without conditions only when it changes.
 struct Pass {
     agent: AgentRef,
     topic: String,
@@ -144,7 +144,7 @@ impl Pass {
         arguments: &Value,
         labels: &Labels,
     ) -> Result<(), AgentError> {
-        let (gate, session) = (&self.agent.agents.0.gate, &*self.session);
+        let (enforcer, session) = (&self.agent.agents.0.enforcer, &*self.session);
         let (key, remaining) = (self.agent.key(), self.agent.kind.agent.budget);
         let request = PolicyRequest {
             kind: &session.kind,
@@ -155,13 +155,13 @@ impl Pass {
             remaining,
             labels,
         };
-        let (judgement, subject) = (gate.judge(&request), (action, resource.to_owned()));
+        let (judgement, subject) = (enforcer.judge(&request), (action, resource.to_owned()));
         if self.recorded.get(&subject) == Some(&judgement) {
             return judgement.conditions.map(drop).map_err(AgentError::Denied);
         }
         let case =
             Case { request, session, tool: None, grant: None, id: Some(digest::random::<8>()) };
-        let consent = gate.enforce(&case, judgement.clone()).await.consent();
+        let consent = enforcer.enforce(&case, judgement.clone()).await.consent();
         // The two differ if there are conditions, or if the trail has refused the record.
         if judgement.conditions == consent.clone().map(|()| Vec::new()) {
             self.recorded.insert(subject, judgement);

@@ -43,7 +43,7 @@ pub(crate) struct View {
     pub(crate) withheld: Vec<Withheld>,
 }
 
-pub(crate) struct Keeper {
+pub(crate) struct Connector {
     link: Arc<Link>,
     backoff: Duration,
 }
@@ -52,7 +52,7 @@ pub(crate) struct Keeper {
 #[derive(Message)]
 pub(crate) struct Lost(Duration);
 
-impl Keeper {
+impl Connector {
     pub(crate) fn new(link: Arc<Link>) -> Self {
         Self { link, backoff: Duration::ZERO }
     }
@@ -76,7 +76,7 @@ impl Keeper {
     }
 }
 
-impl Actor for Keeper {
+impl Actor for Connector {
     type Message = Lost;
 
     async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
@@ -95,7 +95,7 @@ impl Actor for Keeper {
     }
 }
 
-impl Drop for Keeper {
+impl Drop for Connector {
     fn drop(&mut self) {
         self.link
             .view

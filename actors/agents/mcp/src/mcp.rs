@@ -9,7 +9,7 @@ use umbel_actors::System;
 use umbel_agents::{BoxFuture, Permit, Tool, ToolError, ToolResult, ToolSource};
 use umbel_derive::DebugAsDisplay;
 
-use crate::link::{Keeper, Link};
+use crate::link::{Connector, Link};
 use crate::{McpServer, Pins};
 
 const SERVERS_MAX: usize = 100;
@@ -68,7 +68,7 @@ impl Mcp {
         }
         for link in links.values() {
             system
-                .start(Keeper::new(link.clone()))
+                .start(Connector::new(link.clone()))
                 .await
                 .map_err(|why| McpError::Invalid(why.to_string()))?;
         }

@@ -11,7 +11,7 @@ use super::removal::keep_id;
 use super::work::{Done, INTERRUPTED, Work, guarded, unknown};
 use crate::builtin::{MORE, NOTE};
 use crate::delegate::Tether;
-use crate::gate::{Caller, Case, Permit, Question, Ruling, redact};
+use crate::enforcer::{Caller, Case, Permit, Question, Ruling, redact};
 use crate::method::parse;
 use crate::policy::a_day;
 use crate::session::{Change, Started};
@@ -54,15 +54,15 @@ impl Work {
         let arguments = source
             .check(name, read(&call.request.arguments)?)
             .map_err(|why| format!("invalid arguments: {why}"))?;
-        // The wait precedes the gate and the journal, so a crash during it leaves no doubt.
+        // The wait precedes the enforcer and the journal, so a crash during it leaves no doubt.
         if let Some(needs) = self.agent.kind.agent.needs_of(&tool)
-            && self.lease.as_ref().is_none_or(|it| it.0 != at)
+            && self.allotment.as_ref().is_none_or(|it| it.0 != at)
         {
             let (places, time) = (self.agent.agents.0.places.clone(), self.remaining().time);
-            let lease =
-                guarded(time, places.lease(self.agent.kind.agent.priority, needs.amounts()));
+            let allotment =
+                guarded(time, places.allot(self.agent.kind.agent.priority, needs.amounts()));
             self.plan(Step::Call(at), self.span.clone(), async move {
-                Done::Placed(at, lease.await.ok().flatten())
+                Done::Placed(at, allotment.await.ok().flatten())
             });
             return Ok(());
         }
@@ -80,7 +80,7 @@ impl Work {
             grant: call.grant.as_ref(),
             id: call.started.is_none().then(|| id.to_string()),
         };
-        match self.agent.agents.0.gate.rule(&case).await {
+        match self.agent.agents.0.enforcer.rule(&case).await {
             Ruling::Denied(reason) if matches!(tool.action, Action::Send | Action::Publish) => {
                 return Err(self
                     .agent
@@ -121,7 +121,7 @@ impl Work {
         Ok(())
     }
 
-    /// Runs the tool if it touches only the session. The gate has already allowed all that is there.
+    /// Runs the tool if it touches only the session. The enforcer has already allowed all that is there.
     fn call_within(
         &mut self,
         ToolCall { name, arguments, .. }: &ToolCall,
@@ -142,8 +142,8 @@ impl Work {
     }
 
     fn execute(&mut self, at: usize, source: Arc<dyn ToolSource>, mut permit: Permit) {
-        let lease = self.lease.take_if(|it| it.0 == at).map(|it| it.1);
-        permit.caller.place = lease.as_ref().map(|it| it.place);
+        let allotment = self.allotment.take_if(|it| it.0 == at).map(|it| it.1);
+        permit.caller.place = allotment.as_ref().map(|it| it.place);
         let (tool, trail, time) =
             (permit.tool(), self.agent.agents.trail().clone(), self.remaining().time);
         let deadline = (tool.action != Action::Delegate).then_some(tool.deadline);
@@ -172,7 +172,7 @@ impl Work {
                 Some(()) = OptionFuture::from(parent.as_ref().map(Tether::closed)) => return Done::Orphaned(at),
                 result = call => result,
             };
-drop(lease);
+drop(allotment);
             match result {
                 Err(ToolError::NotExecuted(why)) if is_repeated => {
                     Done::Call(at, unknown(format!("its repetition did not run: {why}")))

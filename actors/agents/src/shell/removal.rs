@@ -27,7 +27,7 @@ impl Shell {
         }
         self.terminate(Request::Forget, context).await?;
         let recorded =
-            async { shared.gate.trail.append(entry).and(shared.gate.trail.sync().await) };
+            async { shared.enforcer.trail.append(entry).and(shared.enforcer.trail.sync().await) };
         recorded.await.map_err(|why| StoreError::Failed(why.to_string()))
     }
 

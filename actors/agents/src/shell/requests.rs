@@ -5,7 +5,7 @@ use umbel_trail::Entry;
 
 use super::work::Work;
 use crate::bus::receipt;
-use crate::gate::{Case, canonical};
+use crate::enforcer::{Case, canonical};
 use crate::handle::Feed;
 use crate::session::Change;
 use crate::window::clip;
@@ -109,7 +109,7 @@ impl Work {
         Ok(feed)
     }
 
-    /// Passes an action that is no tool call through the gate.
+    /// Passes an action that is no tool call through the enforcer.
     pub(super) fn admit<'a>(
         &'a self,
         request: PolicyRequest<'a>,
@@ -117,8 +117,8 @@ impl Work {
     ) -> BoxFuture<'a, Result<(), String>> {
         let id = Some(self.session.digest(&format!("{} {id}", request.action.name())));
         let case = Case { request, session: &self.session, tool: None, grant: None, id };
-        let gate = &self.agent.agents.0.gate;
-        Box::pin(async move { gate.rule(&case).await.consent() })
+        let enforcer = &self.agent.agents.0.enforcer;
+        Box::pin(async move { enforcer.rule(&case).await.consent() })
     }
 
     fn decide(&mut self, id: &str, verdict: Verdict) -> Result<(), AgentError> {

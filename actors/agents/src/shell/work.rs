@@ -17,7 +17,7 @@ use umbel_trail::Entry;
 use super::Mail;
 use super::thinking::Thought;
 use crate::handle::Feed;
-use crate::places::Lease;
+use crate::places::Allotment;
 use crate::session::{Change, Session};
 use crate::turn::{self, Next, Step};
 use crate::{
@@ -33,7 +33,7 @@ pub(crate) enum Done {
     Model(Thought),
     Call(usize, ToolResult),
     /// A call has got its place, or the time of the turn is used up.
-    Placed(usize, Option<Lease>),
+    Placed(usize, Option<Allotment>),
     /// A delegation was dropped, because the parent of this agent no longer waits.
     Orphaned(usize),
 }
@@ -61,7 +61,7 @@ pub(super) struct Work {
     /// The reports of the delegate. It works only while this exists.
     pub(super) lent: Option<watch::Receiver<Spent>>,
     /// The place that a call has just got. A call that does not start at once loses it.
-    pub(super) lease: Option<(usize, Lease)>,
+    pub(super) allotment: Option<(usize, Allotment)>,
     running: BTreeSet<Step>,
     tasks: JoinSet<()>,
     is_day_spent: bool,
@@ -91,7 +91,7 @@ impl Work {
             appended_bytes: records.iter().skip(1).map(String::len).sum(),
             planned: Vec::new(),
             lent: None,
-            lease: None,
+            allotment: None,
             running: BTreeSet::new(),
             tasks: JoinSet::new(),
             is_day_spent: false,
@@ -179,7 +179,7 @@ impl Work {
     /// Starts the planned steps and publishes the events. Follows a commit.
     pub(super) fn release(&mut self, myself: &Address<Mail>) {
         std::mem::take(&mut self.events).into_iter().for_each(|(feed, event)| feed.push(event));
-        self.lease = None;
+        self.allotment = None;
         while self.tasks.try_join_next().is_some() {}
         for step in self.planned.drain(..) {
             let (myself, epoch) = (myself.clone(), self.epoch);
@@ -226,7 +226,7 @@ impl Work {
             Done::Recall(recalled) => self.recalled(recalled),
             Done::Model(thought) => self.thought(thought),
             Done::Call(at, result) => self.returned(at, result),
-            Done::Placed(at, lease) => self.lease = lease.map(|it| (at, it)),
+            Done::Placed(at, allotment) => self.allotment = allotment.map(|it| (at, it)),
             Done::Orphaned(_) => drop(self.retie()),
         }
     }
@@ -265,7 +265,7 @@ impl Work {
         self.tasks.shutdown().await;
     }
 
-    /// Records something that has already happened. With a full trail, the gate stops all further actions.
+    /// Records something that has already happened. With a full trail, the enforcer stops all further actions.
     pub(super) fn audit(&self, entry: Entry) {
         if let Err(why) = self.agent.agents.trail().append(entry) {
             tracing::error!(target: "umbel::agent", %why, "a record of the audit trail is lost");

@@ -1,4 +1,4 @@
-//! Keepers of checkpoints.
+//! Anchors: places outside a trail that store its checkpoints.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

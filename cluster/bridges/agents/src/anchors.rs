@@ -34,12 +34,12 @@ enum Mail {
     Last(String, Reply<Answer>),
 }
 
-struct Keeper(Witness);
+struct WitnessActor(Witness);
 
 impl NodeAnchors {
     /// Keeps the checkpoints of other nodes in the folder `anchors`, and returns the anchor for this node's trail.
     pub async fn start(node: &Node, storage: Arc<dyn Storage>) -> Result<Self, ClusterError> {
-        let witness = node.system().start(Keeper(Witness::new(storage)));
+        let witness = node.system().start(WitnessActor(Witness::new(storage)));
         let witness = witness.await.map_err(|why| ClusterError::Anchor(why.to_string()))?;
         node.register(NAME, &witness).await.map_err(|why| ClusterError::Anchor(why.to_string()))?;
         Ok(Self(node.clone()))
@@ -89,7 +89,7 @@ impl Anchor for NodeAnchors {
     }
 }
 
-impl Actor for Keeper {
+impl Actor for WitnessActor {
     type Message = Mail;
 
     async fn handle(&mut self, mail: Mail, _: &mut Context<Self>) -> ActorResult {

@@ -11,7 +11,7 @@ use crate::{AgentError, AgentRef, Agents, StartError, StoreError};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-pub(crate) struct Keeper(Agents);
+pub(crate) struct Maintenance(Agents);
 
 #[derive(Message)]
 pub(crate) enum Chore {
@@ -20,19 +20,19 @@ pub(crate) enum Chore {
     Sweep,
 }
 
-impl Keeper {
+impl Maintenance {
     /// Starts the actor, and wakes the busy agents.
     pub(crate) async fn start(agents: &Agents, busy: &[String]) -> Result<(), StartError> {
-        let keeper = agents.0.system.start(Self(agents.clone())).await;
-        let keeper = keeper.map_err(|why| StartError::Invalid(why.to_string()))?;
+        let maintenance = agents.0.system.start(Self(agents.clone())).await;
+        let maintenance = maintenance.map_err(|why| StartError::Invalid(why.to_string()))?;
         for chore in [Chore::Resume(resume(agents.roots(busy)).await), Chore::Sweep] {
-            let _ = keeper.tell(chore).await;
+            let _ = maintenance.tell(chore).await;
         }
         Ok(())
     }
 }
 
-impl Actor for Keeper {
+impl Actor for Maintenance {
     type Message = Chore;
 
     async fn handle(&mut self, chore: Chore, context: &mut Context<Self>) -> ActorResult {

@@ -1,4 +1,4 @@
-//! The gate: it asks the policy, records the decision, and issues permits.
+//! The enforcer: it asks the policy, records the decision, and issues permits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -21,7 +21,7 @@ use crate::{
     UNTRUSTED,
 };
 
-/// The right to make one tool call. Only the gate creates permits.
+/// The right to make one tool call. Only the enforcer creates permits.
 pub struct Permit {
     terms: Terms,
     tool: Arc<Tool>,
@@ -127,7 +127,7 @@ pub(crate) struct Question {
     pub(crate) policy: String,
 }
 
-/// An action before the gate.
+/// An action before the enforcer.
 pub(crate) struct Case<'a> {
     pub(crate) request: PolicyRequest<'a>,
     pub(crate) session: &'a Session,
@@ -137,20 +137,21 @@ pub(crate) struct Case<'a> {
     pub(crate) id: Option<String>,
 }
 
-pub(crate) struct Gate {
+pub(crate) struct Enforcer {
     policy: Mutex<(Arc<dyn Policy>, Arc<str>)>,
     tallies: BTreeMap<String, Tally>,
     pub(crate) trail: Trail,
 }
 
-impl Gate {
+impl Enforcer {
     pub(crate) fn new(
         policy: Arc<dyn Policy>,
         trail: Trail,
         tallies: BTreeMap<String, Tally>,
     ) -> Result<Self, TrailError> {
-        let gate = Self { policy: Mutex::new((policy.clone(), Arc::default())), tallies, trail };
-        gate.replace(policy).map(|()| gate)
+        let enforcer =
+            Self { policy: Mutex::new((policy.clone(), Arc::default())), tallies, trail };
+        enforcer.replace(policy).map(|()| enforcer)
     }
 
     pub(crate) fn replace(&self, policy: Arc<dyn Policy>) -> Result<(), TrailError> {
