@@ -1,16 +1,15 @@
-//! Agent kinds.
+//! The definitions of agent kinds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use umbel_services::{Method, ServiceHandle};
 
-use crate::method::MethodTool;
-use crate::pool::Pool;
-use crate::rules::matches;
-use crate::{Action, Budget, Resources, Tool, ToolSource};
+use crate::text::matches;
+use crate::tool::MethodTool;
+use crate::{Action, AgentError, Budget, Resources, Tool, ToolSource};
 
 type Bind = fn(ServiceHandle) -> Arc<dyn ToolSource>;
 
@@ -217,55 +216,8 @@ impl Agent {
     }
 }
 
-/// A kind with its model and its tools.
-pub(crate) struct Kind {
-    pub(crate) agent: Agent,
-    pub(crate) pool: Arc<Pool>,
-    pub(crate) own: Vec<Arc<dyn ToolSource>>,
-    pub(crate) shared: Vec<Arc<dyn ToolSource>>,
-}
-
-pub(crate) type Tools = BTreeMap<String, (Arc<Tool>, Arc<dyn ToolSource>)>;
-
-impl Kind {
-    /// Returns whether no source of tools has a problem, during which it may lack some.
-    pub(crate) fn has_all_tools(&self) -> bool {
-        self.shared.iter().all(|it| it.problems().is_empty())
-    }
-
-    /// Checks that each label applies to a tool. A mistyped name would switch off the protection of private data.
-    pub(crate) fn check_marks(&self) -> Result<(), String> {
-        let mut marks = self
-            .agent
-            .labels
-            .iter()
-            .map(|it| &it.0)
-            .chain(&self.agent.sending)
-            .chain(self.agent.needs.iter().map(|it| &it.0));
-        let tools = self.tools();
-        let unused = marks.find(|mark| !tools.keys().any(|it| matches(mark, it)));
-        unused.map_or(Ok(()), |mark| Err(format!("marks {mark:?}, but has no such tool")))
-    }
-
-    /// Returns the current tools. A shared source cannot replace one of the kind's own.
-    pub(crate) fn tools(&self) -> Tools {
-        let mut tools = Tools::new();
-        for (at, source) in self.own.iter().chain(&self.shared).enumerate() {
-            for mut tool in source.tools() {
-                let name = tool.name.clone();
-                let any = |patterns: &[String]| patterns.iter().any(|it| matches(it, &name));
-                if at >= self.own.len() && !any(&self.agent.patterns) {
-                    continue;
-                }
-                if any(&self.agent.sending) {
-                    Arc::make_mut(&mut tool).sends = true;
-                }
-                for (_, label) in self.agent.labels.iter().filter(|it| matches(&it.0, &name)) {
-                    Arc::make_mut(&mut tool).labels.insert(label.clone());
-                }
-                tools.entry(name).or_insert((tool, source.clone()));
-            }
-        }
-        tools
-    }
+pub(crate) fn check_key(key: &str) -> Result<(), AgentError> {
+    let is_reserved = |it: char| it.is_control() || "/~".contains(it);
+    let is_valid = (1..=128).contains(&key.len()) && !key.contains(is_reserved);
+    is_valid.then_some(()).ok_or(AgentError::BadKey)
 }

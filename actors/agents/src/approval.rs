@@ -1,19 +1,9 @@
 //! Questions to people.
 
 use std::collections::BTreeSet;
-use std::ops::Deref;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-
-use crate::{AgentError, AgentRef};
-
-/// An open [`ApprovalRequest`], with the means to decide it.
-#[derive(Clone, Debug)]
-pub struct Approval {
-    pub(crate) request: Box<ApprovalRequest>,
-    pub(crate) agent: AgentRef,
-}
 
 /// A question about one tool call. It survives restarts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -56,26 +46,6 @@ pub enum Verdict {
     Grant(Approver),
     /// The call must not run. The model is notified, and the turn continues.
     Refuse(Approver),
-}
-
-impl Approval {
-    /// Lets the call run.
-    pub async fn grant(&self, by: impl Into<Approver>) -> Result<(), AgentError> {
-        self.agent.agents.decide(&self.id, Verdict::Grant(by.into())).await
-    }
-
-    /// Refuses the call.
-    pub async fn refuse(&self, by: impl Into<Approver>) -> Result<(), AgentError> {
-        self.agent.agents.decide(&self.id, Verdict::Refuse(by.into())).await
-    }
-}
-
-impl Deref for Approval {
-    type Target = ApprovalRequest;
-
-    fn deref(&self) -> &ApprovalRequest {
-        &self.request
-    }
 }
 
 impl Approver {

@@ -11,19 +11,20 @@ use umbel_actors::storage::Storage;
 use umbel_services::{Placement, ServiceManager};
 use umbel_trail::{Anchor, Entry, FolderAnchor, Trail, TrailOptions};
 
-use crate::agent::Kind;
-use crate::agents::Shared;
-use crate::builtin::{Builtin, MORE, NOTE};
+use crate::builtin::{self, MORE, NOTE};
 use crate::bus::Bus;
 use crate::enforcer::Enforcer;
+use crate::kind::{Kind, Provider, tools_of};
 use crate::maintenance::Maintenance;
 use crate::places::Places;
 use crate::pool::Pool;
-use crate::subject;
+use crate::router::Router;
+use crate::runtime::Runtime;
+use crate::shell::Shell;
 use crate::tally::Tally;
 use crate::{
     Action, Agent, Agents, AgentsConfig, Budget, FileSessions, Model, Policy, PolicyError, Recall,
-    Resources, Router, Rules, SessionStore, StartError, ToolSource,
+    Resources, Rules, SessionStore, StartError, ToolSource, restrictions,
 };
 
 /// Time for which a start waits for the services of its tools.
@@ -47,8 +48,15 @@ pub struct AgentsBuilder {
     agents: Vec<Agent>,
 }
 
+impl Agents {
+    /// Returns a builder. It needs a storage, a model and a kind.
+    pub fn builder(system: &System, services: &ServiceManager) -> AgentsBuilder {
+        AgentsBuilder::new(system, services)
+    }
+}
+
 impl AgentsBuilder {
-    pub(crate) fn new(system: &System, services: &ServiceManager) -> Self {
+    fn new(system: &System, services: &ServiceManager) -> Self {
         let policy = Arc::new(Err::<Rules, _>(PolicyError(
             "no policy is set; call `AgentsBuilder::policy`".into(),
         )));
@@ -165,7 +173,7 @@ impl AgentsBuilder {
             }
         }
         let lacks_tools = !kinds.values().all(|it| it.has_all_tools());
-        subject::check(&*self.policy, &kinds, |it| lacks_tools && it.may_be_tool())
+        restrictions::check(&*self.policy, &kinds, |it| lacks_tools && it.may_be_tool())
             .map_err(|why| StartError::Invalid(why.0))?;
         let bus =
             Bus::new(&self.agents, self.config.messages_per_second).map_err(StartError::Invalid)?;
@@ -191,7 +199,7 @@ impl AgentsBuilder {
             Mutex::default(),
             Mutex::default(),
         );
-        let agents = Agents(Arc::new(Shared {
+        let agents = Agents(Arc::new(Runtime {
             system: system.clone(),
             config,
             kinds,
@@ -207,6 +215,7 @@ impl AgentsBuilder {
             is_draining: false.into(),
             policy_error,
             active,
+            start: Shell::start,
         }));
         system.publish_view("agents", Arc::downgrade(&agents.0) as _);
         Maintenance::start(&agents, &busy).await?;
@@ -285,7 +294,7 @@ impl AgentsBuilder {
         let mut own: Vec<_> = agent
             .methods
             .iter()
-            .map(|(service, bind)| bind(self.services.service(service)))
+            .flat_map(|(service, bind)| tools_of(bind(self.services.service(service))))
             .collect();
         for (action, name) in &agent.reaches {
             match action {
@@ -303,12 +312,12 @@ impl AgentsBuilder {
                     ));
                 }
                 Action::Recall => {}
-                _ => own.push(Arc::new(Builtin::new(*action, name))),
+                _ => own.push((Arc::new(builtin::tool(*action, name)), Provider::Builtin)),
             }
         }
         let mut names = BTreeSet::from([MORE.to_owned()]);
         names.extend(agent.takes_notes.then(|| NOTE.into()));
-        for tool in own.iter().flat_map(|it| it.tools()) {
+        for (tool, _) in &own {
             if !names.insert(tool.name.clone()) {
                 return Err(format!("has two tools named {:?}", tool.name));
             } else if tool.schema["type"] != "object" {

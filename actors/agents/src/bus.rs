@@ -1,18 +1,16 @@
-//! Messages between agents: their senders, their rate, and their dead letters.
+//! The topics of agents with their audiences, and the rate of each sender.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
 use parking_lot::Mutex;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
-use umbel_actors::{DeadLetter, DeadLetterReason, Topic};
-use umbel_trail::digest;
+use umbel_actors::Topic;
 
-use crate::agents::check_key;
-use crate::{Action, Agent, AgentError, AgentRef, Agents, Prompt, Publication, UNTRUSTED};
+use crate::agent::check_key;
+use crate::{Action, Agent, Labels};
 
 /// The words by which a model recognises the sender of a message.
 pub(crate) const FROM: &str = "[from the agent";
@@ -26,9 +24,21 @@ pub(crate) struct Bus {
     pace: Mutex<Pace>,
 }
 
+/// A message on a topic.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Publication {
+    /// The sender, as `kind/key`. The runtime of its node sets it.
+    pub from: String,
+    /// The text.
+    pub text: String,
+    /// The sender's labels, and [`UNTRUSTED`](crate::UNTRUSTED).
+    pub labels: Labels,
+}
+
 /// The receivers of a topic.
 pub(crate) struct Audience {
-    subscribers: Vec<String>,
+    pub(crate) subscribers: Vec<String>,
     /// The listeners, unless a cluster has them.
     pub(crate) listeners: Topic<Publication>,
 }
@@ -66,7 +76,7 @@ impl Bus {
     }
 
     /// Counts a message, or returns the time to wait.
-    fn pace(&self, sender: &Arc<str>, now: Instant) -> Result<(), Duration> {
+    pub(crate) fn pace(&self, sender: &Arc<str>, now: Instant) -> Result<(), Duration> {
         let mut pace = self.pace.lock();
         if pace.used.len() >= pace.prune_at {
             pace.used.retain(|_, it| *it > now);
@@ -79,73 +89,6 @@ impl Bus {
         }
         *used = next;
         Ok(())
-    }
-}
-
-impl AgentRef {
-    /// Counts a message against this agent's rate. The agent lives on one node, so this covers all receivers.
-    pub(crate) fn pace(&self, to: &str) -> Result<(), AgentError> {
-        let paced = self.agents.0.bus.pace(&self.name, Instant::now());
-        paced.map_err(|wait| self.agents.refused(to, AgentError::RateLimited { wait }))
-    }
-
-    /// Returns when the receiver has stored a message from this agent.
-    pub(crate) async fn deliver(&self, to: &Self, prompt: Prompt) -> Result<(), AgentError> {
-        // A model can choose both a key and a text. In quotes, neither can pose as another sender.
-        let on = prompt.topic.as_ref().map(|it| format!(" on the topic {it}")).unwrap_or_default();
-        let text = format!("{FROM} {}{on}] {}", json!(self.name()), json!(prompt.text));
-        let prompt = Prompt { text, sender: Some(self.name().into()), ..prompt }.label(UNTRUSTED);
-        let delivered = match &self.agents.0.router {
-            Some(router) => router.deliver(to.name(), prompt).await,
-            None => to.begin(prompt).await.map(drop),
-        };
-        delivered.map_err(|why| self.agents.refused(&to.kind.agent.name, why))
-    }
-
-    /// Passes a message to the audience of a topic, and returns the errors of its subscribers.
-    pub(crate) async fn broadcast(
-        &self,
-        topic: &str,
-        prompt: Prompt,
-    ) -> Result<Vec<AgentError>, AgentError> {
-        let Audience { subscribers, listeners } = &self.agents.0.bus.topics[topic];
-        let deliveries: Vec<_> = subscribers
-            .iter()
-            .filter(|it| *it != self.name())
-            .map(|name| {
-                // Two publishers can choose the same id.
-                let prompt = prompt.clone().identified();
-                let id = digest::plain(format!("{topic}/{}/{}", self.name(), prompt.id));
-                let prompt = Prompt { id, topic: Some(topic.into()), ..prompt };
-                async move { self.deliver(&self.agents.named(name)?, prompt).await }
-            })
-            .collect();
-        let errors = join_all(deliveries).await.into_iter().filter_map(Result::err).collect();
-        let Prompt { text, labels, .. } = prompt.label(UNTRUSTED);
-        let publication = Publication { from: self.name().into(), text, labels };
-        match &self.agents.0.router {
-            Some(router) => router.publish(topic, publication).await?,
-            None => _ = listeners.publish_wait(publication).await,
-        }
-        Ok(errors)
-    }
-}
-
-impl Agents {
-    /// Returns the names of all topics.
-    pub fn topics(&self) -> impl Iterator<Item = &str> {
-        self.0.bus.topics.keys().map(String::as_str)
-    }
-
-    /// Reports a dead letter for a kind or a topic, and returns its cause. It has no key and no text to forget.
-    pub(crate) fn refused(&self, to: &str, why: AgentError) -> AgentError {
-        let reason = match why {
-            AgentError::Denied(_) => DeadLetterReason::Denied,
-            AgentError::RateLimited { .. } => DeadLetterReason::RateLimited,
-            _ => DeadLetterReason::NotStored,
-        };
-        self.0.system.dead_letter(DeadLetter::new(format!("agents/{to}"), "Prompt", 1, reason));
-        why
     }
 }
 

@@ -5,17 +5,16 @@
 
 use std::time::Duration;
 
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::handle::Feed;
-use crate::shell::Request;
-use crate::{AgentError, AgentRef, End, Event, Outcome, Spent, ToolError, ToolOutput, ToolResult};
+use crate::feed::{Feed, Progress};
+use crate::mail::Request;
+use crate::outcome::Tether;
+use crate::{
+    AgentError, AgentRef, End, Event, Outcome, Spent, ToolError, ToolOutput, ToolResult, Turn,
+};
 
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-
-/// The channel by which a delegate reports what it has spent. The parent closes it to stop the delegate.
-pub(crate) type Tether = watch::Sender<Spent>;
 
 /// A task that is with a delegate.
 pub(crate) struct Errand {
@@ -54,10 +53,10 @@ impl Errand {
     }
 
     async fn attempt(&self, request: Request, seen: &mut Instant) -> Result<Outcome, AgentError> {
-        let mut turn = self.delegate.turn(request, None).await?;
+        let mut turn = Turn::request(&self.delegate, request, None).await?;
         while let Some(event) = turn.next().await {
-            if matches!(event, Event::ApprovalRequested(_)) {
-                self.feed.push(event);
+            if let Event::ApprovalRequested(approval) = event {
+                self.feed.push(Progress::ApprovalRequested(approval.agent.name, approval.request));
             }
         }
         *seen = Instant::now();

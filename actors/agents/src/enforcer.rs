@@ -11,14 +11,13 @@ use serde_json::Value;
 use umbel_services::RequestId;
 use umbel_trail::{Entry, Trail, TrailError};
 
-use crate::delegate::Errand;
+use crate::description::parse;
 use crate::policy::a_day;
 use crate::session::{Grant, Session};
 use crate::tally::{Limits, Tally};
-use crate::window::clip;
+use crate::text::clip;
 use crate::{
-    AgentRef, Budget, Condition, Decision, Labels, PRIVATE, Policy, PolicyRequest, Tool, ToolError,
-    UNTRUSTED,
+    Condition, Decision, Labels, PRIVATE, Policy, PolicyRequest, Tool, ToolError, UNTRUSTED,
 };
 
 /// The right to make one tool call. Only the enforcer creates permits.
@@ -26,27 +25,22 @@ pub struct Permit {
     terms: Terms,
     tool: Arc<Tool>,
     arguments: Value,
-    pub(crate) caller: Caller,
+    pub(crate) holder: Holder,
 }
 
-/// The turn for which a tool is called.
-pub(crate) struct Caller {
+/// The call for which a permit was issued.
+pub(crate) struct Holder {
     pub(crate) id: RequestId,
-    pub(crate) agent: AgentRef,
+    pub(crate) agent: Arc<str>,
     pub(crate) agent_id: String,
-    pub(crate) by: Option<String>,
     pub(crate) labels: Labels,
-    pub(crate) tags: BTreeSet<String>,
-    pub(crate) remaining: Budget,
-    pub(crate) hops: u8,
-    pub(crate) place: Option<usize>,
-    pub(crate) errand: Option<Errand>,
+    pub(crate) place: Option<String>,
 }
 
 impl Permit {
     /// Returns the id of the call. It stays the same when the call is repeated after a crash.
     pub fn id(&self) -> RequestId {
-        self.caller.id
+        self.holder.id
     }
 
     /// Returns the tool.
@@ -61,22 +55,22 @@ impl Permit {
 
     /// Returns the arguments as a type.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, ToolError> {
-        crate::method::parse(&self.arguments).map_err(ToolError::NotExecuted)
+        parse(&self.arguments).map_err(ToolError::NotExecuted)
     }
 
     /// Returns the calling agent, as `kind/key`.
     pub fn agent(&self) -> &str {
-        self.caller.agent.name()
+        &self.holder.agent
     }
 
     /// Returns the random id that the calling agent has in the trail.
     pub fn agent_id(&self) -> &str {
-        &self.caller.agent_id
+        &self.holder.agent_id
     }
 
     /// Returns the place whose resources are reserved for the call, if the tool has [needs](crate::Agent::needs).
     pub fn place(&self) -> Option<&str> {
-        Some(&self.caller.agent.agents.0.place_names[self.caller.place?])
+        self.holder.place.as_deref()
     }
 
     /// Returns the least sandbox tier that the policy demands, or 0.
@@ -92,8 +86,8 @@ pub(crate) struct Terms {
 }
 
 impl Terms {
-    pub(crate) fn permit(self, tool: Arc<Tool>, arguments: Value, caller: Caller) -> Permit {
-        Permit { terms: self, tool, arguments, caller }
+    pub(crate) fn permit(self, tool: Arc<Tool>, arguments: Value, holder: Holder) -> Permit {
+        Permit { terms: self, tool, arguments, holder }
     }
 }
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
-use crate::{Outcome, StoreError};
+use crate::{Outcome, StoreError, ToolError};
 
 /// The reason why a request to an agent has failed.
 #[derive(Clone, DebugAsDisplay, PartialEq, Error, Serialize, Deserialize)]
@@ -92,4 +92,13 @@ pub enum StartError {
     /// The sessions cannot be opened.
     #[error(transparent)]
     Store(#[from] StoreError),
+}
+
+impl From<AgentError> for ToolError {
+    fn from(why: AgentError) -> Self {
+        match why {
+            AgentError::Interrupted(why) => Self::Unknown(why),
+            other => Self::NotExecuted(other.to_string()),
+        }
+    }
 }

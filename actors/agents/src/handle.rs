@@ -1,4 +1,7 @@
-//! The caller's side of an agent and its turns.
+//! The reference to an agent, for callers and for other agents.
+
+mod approval;
+mod turn;
 
 use std::fmt;
 use std::sync::Arc;
@@ -6,18 +9,19 @@ use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
-use tokio::sync::watch;
 use umbel_actors::AskError;
 
-use crate::agent::Kind;
+pub use self::approval::Approval;
+pub use self::turn::{Event, Turn};
+use crate::agent::check_key;
 use crate::builtin::HOPS_MAX;
-use crate::shell::{Mail, Request, Response};
-use crate::{Action, AgentError, Agents, Approval, BoxFuture, Message, Outcome, Prompt, Status};
+use crate::description::schema_of;
+use crate::kind::Kind;
+use crate::mail::{Mail, Request, Response};
+use crate::runtime::Runtime;
+use crate::{Action, AgentError, BoxFuture, Message, Outcome, Prompt, Status, Verdict};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
-
-/// Number of events of a turn after which no more text is streamed. The outcome has the whole answer.
-const EVENTS_MAX: usize = 1 << 17;
 
 /// Maximum time for an agent to store a request.
 const ACCEPT_WITHIN: Duration = Duration::from_secs(60);
@@ -25,111 +29,9 @@ const ACCEPT_WITHIN: Duration = Duration::from_secs(60);
 /// A reference to one agent. The first request starts its actor.
 #[derive(Clone)]
 pub struct AgentRef {
-    pub(crate) agents: Agents,
+    pub(crate) runtime: Arc<Runtime>,
     pub(crate) kind: Arc<Kind>,
     pub(crate) name: Arc<str>,
-}
-
-/// The events of a turn. Dropping it cancels the turn, unless the prompt has an [id](Prompt::id).
-#[must_use = "dropping a turn cancels it; call `detach` to let it run"]
-pub struct Turn {
-    events: watch::Receiver<Vec<Event>>,
-    read: usize,
-    guard: Guard,
-}
-
-/// An event of a [`Turn`].
-#[derive(Clone, Debug)]
-#[non_exhaustive]
-pub enum Event {
-    /// A piece of the model's text.
-    Text(String),
-    /// The model's answer broke off, and its text begins again.
-    Retry,
-    /// The named tool is called.
-    ToolStarted(String),
-    /// A call waits for a person.
-    ApprovalRequested(Approval),
-    /// The turn has ended. No event follows.
-    Ended(Outcome),
-    /// The agent has stopped or failed: see [`AgentError::Interrupted`]. No event follows.
-    Interrupted(String),
-}
-
-/// All events of a turn so far. A slow reader never holds up the agent.
-#[derive(Clone, Default)]
-pub(crate) struct Feed(watch::Sender<Vec<Event>>);
-
-impl Feed {
-    pub(crate) fn push(&self, event: Event) {
-        self.0.send_modify(|events| {
-            let is_full = events.len() >= EVENTS_MAX && matches!(event, Event::Text(_));
-            if !is_full && !is_closed(events) {
-                events.push(event);
-            }
-        });
-    }
-}
-
-fn is_closed(events: &[Event]) -> bool {
-    matches!(events.last(), Some(Event::Ended(_) | Event::Interrupted(_)))
-}
-
-/// The duty to cancel a turn whose caller has gone away.
-struct Guard(AgentRef, Option<String>);
-
-impl Drop for Guard {
-    fn drop(&mut self) {
-        if let Some(id) = self.1.take()
-            && let Some(actor) = self.0.agents.running(self.0.name())
-        {
-            let _ = actor.try_tell(Mail::Abandoned(id));
-        }
-    }
-}
-
-impl Turn {
-    /// Returns the next event. A caller that has joined late gets the earlier ones too, except for decided approvals.
-    pub async fn next(&mut self) -> Option<Event> {
-        loop {
-            let read = self.read;
-            let event = self
-                .events
-                .wait_for(|it| it.len() > read || is_closed(it))
-                .await
-                .ok()?
-                .get(read)?
-                .clone();
-            self.read += 1;
-            match &event {
-                Event::ApprovalRequested(approval) if !approval.agent.agents.is_open(approval) => {
-                    continue;
-                }
-                Event::Ended(_) => self.guard.1 = None,
-                _ => {}
-            }
-            return Some(event);
-        }
-    }
-
-    /// Waits for the end of the turn, which includes waiting for approvals.
-    pub async fn outcome(mut self) -> Result<Outcome, AgentError> {
-        let last =
-            self.events.wait_for(|it| is_closed(it)).await.ok().and_then(|it| it.last().cloned());
-        match last {
-            Some(Event::Ended(outcome)) => {
-                self.detach();
-                Ok(outcome)
-            }
-            Some(Event::Interrupted(why)) => Err(AgentError::Interrupted(why)),
-            _ => Err(AgentError::interrupted("its actor has stopped")),
-        }
-    }
-
-    /// Lets the turn continue without a caller.
-    pub fn detach(mut self) {
-        self.guard.1 = None;
-    }
 }
 
 impl AgentRef {
@@ -148,9 +50,7 @@ impl AgentRef {
         &self,
         prompt: impl Into<Prompt>,
     ) -> Result<T, AgentError> {
-        let outcome = self
-            .ask(Prompt { schema: Some(crate::method::schema_of::<T>()), ..prompt.into() })
-            .await?;
+        let outcome = self.ask(Prompt { schema: Some(schema_of::<T>()), ..prompt.into() }).await?;
         let json = outcome.text.trim().trim_start_matches("```json").trim_matches('`');
         serde_json::from_str(json)
             .map_err(|why| AgentError::Unfit { why: why.to_string(), outcome: Box::new(outcome) })
@@ -164,25 +64,12 @@ impl AgentRef {
         }
         let (is_attached, prompt) = (prompt.id.is_empty(), prompt.identified());
         let attached = is_attached.then(|| prompt.id.clone());
-        self.turn(Request::Begin(Box::new(prompt)), attached).await
+        Turn::request(self, Request::Begin(Box::new(prompt)), attached).await
     }
 
     /// Returns the turn of a prompt with this [id](Prompt::id), and never begins one.
     pub async fn join(&self, id: &str) -> Result<Turn, AgentError> {
-        self.turn(Request::Join(id.into()), None).await
-    }
-
-    /// Makes a request for a turn. A drop cancels the turn with the id `attached`.
-    pub(crate) async fn turn(
-        &self,
-        request: Request,
-        attached: Option<String>,
-    ) -> Result<Turn, AgentError> {
-        let guard = Guard(self.clone(), attached);
-        let Response::Feed(feed) = self.request(request).await? else {
-            unreachable!("a response fits its request")
-        };
-        Ok(Turn { events: feed.0.subscribe(), read: 0, guard })
+        Turn::request(self, Request::Join(id.into()), None).await
     }
 
     /// Adds a text to the current turn. The model reads it at its next call.
@@ -217,7 +104,7 @@ impl AgentRef {
             unreachable!("a response fits its request")
         };
         if let Some(delegate) = delegate {
-            match Box::pin(delegate.status()).await {
+            match Box::pin(self.delegate(&delegate).status()).await {
                 Ok(below) => {
                     status.approvals.extend(below.approvals);
                     status.failure = below.failure;
@@ -251,8 +138,41 @@ impl AgentRef {
     #[doc(hidden)]
     pub fn release(&self) {
         for agent in self.descendants().iter().chain([self]) {
-            self.agents.running(agent.name()).iter().for_each(|it| _ = it.stop());
+            self.runtime.running(agent.name()).iter().for_each(|it| _ = it.stop());
         }
+    }
+
+    /// Returns the agent of a kind for a key.
+    pub(crate) fn keyed(runtime: &Arc<Runtime>, kind: &str, key: &str) -> Result<Self, AgentError> {
+        check_key(key)?;
+        Self::named(runtime, &format!("{kind}/{key}"))
+    }
+
+    /// Returns an agent or a delegate by `kind/key`.
+    pub(crate) fn named(runtime: &Arc<Runtime>, name: &str) -> Result<Self, AgentError> {
+        // PostgreSQL cannot store a NUL.
+        let parts = name.rsplit_once('/').filter(|_| !name.contains(char::is_control));
+        let (kind, _) = parts.ok_or(AgentError::BadKey)?;
+        let unknown = || AgentError::NoSuchKind {
+            kind: kind.into(),
+            known: runtime.kinds.keys().cloned().collect(),
+        };
+        let kind = runtime.kinds.get(kind).ok_or_else(unknown)?.clone();
+        Ok(Self { runtime: runtime.clone(), kind, name: name.into() })
+    }
+
+    /// Passes a verdict to the agent that the id of an approval names.
+    pub(crate) async fn decide(
+        runtime: &Arc<Runtime>,
+        id: &str,
+        verdict: Verdict,
+    ) -> Result<(), AgentError> {
+        let agent = id
+            .rsplit_once('/')
+            .filter(|_| id.len() < 512 && !id.contains(char::is_control))
+            .and_then(|(agent, _)| Self::named(runtime, agent).ok());
+        let agent = agent.ok_or(AgentError::NoSuchApproval)?;
+        agent.request(Request::Decide(id.into(), verdict)).await.map(drop)
     }
 
     pub(crate) fn key(&self) -> &str {
@@ -273,7 +193,7 @@ impl AgentRef {
     /// Returns this agent's own delegate of a kind. Its key is this key, `~` and this kind.
     pub(crate) fn delegate(&self, kind: &str) -> Self {
         let name = format!("{kind}/{}~{}", self.key(), self.kind.agent.name);
-        self.agents.named(&name).expect("the builder has checked the kind")
+        Self::named(&self.runtime, &name).expect("the builder has checked the kind")
     }
 
     pub(crate) fn delegates(&self) -> Vec<Self> {
@@ -297,7 +217,8 @@ impl AgentRef {
         let attempts = async move {
             loop {
                 let mail = |reply| Mail::Request(Box::new(request.clone()), reply);
-                match self.agents.activate(self).await?.ask_within(ACCEPT_WITHIN, mail).await {
+                match self.runtime.activate(&self.name).await?.ask_within(ACCEPT_WITHIN, mail).await
+                {
                     // The actor was passivated before it read the request.
                     Err(AskError::Closed) => tokio::time::sleep(Duration::from_millis(1)).await,
                     other => return other.map_err(AgentError::interrupted)?,
@@ -313,12 +234,6 @@ impl AgentRef {
 impl fmt::Debug for AgentRef {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("AgentRef").field(&self.name).finish()
-    }
-}
-
-impl fmt::Debug for Turn {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Turn").field(&self.guard.0.name).finish()
     }
 }
 

@@ -3,37 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 
-use crate::agents::Shared;
-use crate::{Agents, ApprovalRequest, State};
+use crate::runtime::Runtime;
+use crate::{Agents, State, Status, restrictions};
 
 /// Time for which a model's failure counts. A node that is not ready gets no call that could clear it.
 const FAILURE_SHOWN: Duration = Duration::from_secs(30);
 
 /// Time after which an open approval needs attention.
 const OVERDUE: Duration = Duration::from_secs(15 * 60);
-
-/// The current work of one agent.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Status {
-    /// The state.
-    pub state: State,
-    /// The random id that the agent has in the trail.
-    pub id: String,
-    /// Number of turns that run or wait.
-    pub open_turns: usize,
-    /// The steps in progress.
-    pub waits_for: Vec<String>,
-    /// True if the agent waits for the next day's budget.
-    pub is_day_spent: bool,
-    /// The open approvals.
-    pub approvals: Vec<ApprovalRequest>,
-    /// The reason for [`State::Failed`], or the failure of a delegate.
-    pub failure: Option<String>,
-}
 
 /// The health of a node's agents. Reading it calls no model.
 #[derive(Clone, Debug, Serialize)]
@@ -66,7 +46,7 @@ impl Agents {
     }
 }
 
-impl Shared {
+impl Runtime {
     fn problems(&self) -> BTreeMap<&'static str, String> {
         let trail = self.enforcer.trail.status();
         let model = self
@@ -76,7 +56,7 @@ impl Shared {
         let marks = self.kinds.iter().filter_map(|(name, it)| {
             Some(format!("the kind {name:?} {}", it.check_marks().err()?))
         });
-        let rule = crate::subject::check(&*self.enforcer.policy(), &self.kinds, |_| false).err();
+        let rule = restrictions::check(&*self.enforcer.policy(), &self.kinds, |_| false).err();
         let sources = self.sources.iter().flat_map(|it| it.problems());
         let tools: Vec<_> = sources.chain(marks).chain(rule.map(|it| it.0)).take(8).collect();
         let sessions = self.active.lock().values().find_map(|it| it.status.failure.clone());
@@ -92,7 +72,7 @@ impl Shared {
     }
 }
 
-impl View for Shared {
+impl View for Runtime {
     fn rows(&self, visit: &mut dyn FnMut(ViewRow)) {
         let trail = self.enforcer.trail.status();
         visit(ViewRow {

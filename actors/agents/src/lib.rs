@@ -12,10 +12,17 @@
 //! | [`Script`] | tests without a model |
 //! | [`Model`], [`ToolSource`], [`Recall`], [`SessionStore`] | other models, tools, memories and stores |
 //!
+//! The modules [`model`], [`policy`], [`tool`] and [`store`] group the names for each of these jobs.
+//!
 //! # Inside
-//! `session` is an agent's state, as a fold over the records of its journal. `turn` decides the next
-//! step from that state, and `window` what the model sees. These three are pure. `shell` is the actor:
-//! it makes new records durable, and only then starts the steps that they announce.
+//! Each part imports only those before it.
+//!
+//! 1. Plain data and interfaces, such as `budget`, `outcome`, `description`, `model` and `policy`.
+//! 2. Decisions. `session` is an agent's state, as a fold over the records of its journal. `turn` decides the next
+//!    step from that state, and `window` what the model sees. These three are pure. `enforcer` applies the policy.
+//! 3. `runtime` has the parts that all agents share. `handle` sends `mail` to an agent, for callers and other agents.
+//! 4. `shell` is the actor. It makes new records durable, and only then starts the steps that they announce.
+//! 5. `builder` puts the parts together, and returns [`Agents`].
 
 mod agent;
 mod agents;
@@ -24,74 +31,79 @@ mod budget;
 mod builder;
 mod builtin;
 mod bus;
-#[cfg(all(feature = "sandboxes", target_os = "linux"))]
-mod commands;
 mod config;
 mod delegate;
+mod delivery;
+mod description;
 mod enforcer;
 mod error;
+mod feed;
 mod handle;
 mod health;
 #[cfg(feature = "http")]
 mod http;
+mod kind;
 mod life;
+mod mail;
 mod maintenance;
-mod memory;
-mod method;
-mod model;
+pub mod model;
 mod outcome;
+mod output;
 mod places;
-mod policy;
+pub mod policy;
 mod pool;
-mod rules;
+mod restrictions;
+mod router;
+mod runtime;
 mod schedule;
-mod script;
 mod session;
 mod shell;
-mod store;
-mod subject;
+pub mod store;
 mod tally;
-mod tool;
+mod text;
+pub mod tool;
 mod topic;
 mod turn;
 mod window;
 
 pub use agent::{Agent, OnUnknown};
 pub use agents::Agents;
-#[doc(hidden)]
-pub use agents::Router;
-pub use approval::{Approval, ApprovalRequest, Approver, Verdict};
+pub use approval::{ApprovalRequest, Approver, Verdict};
 pub use budget::{Budget, Limit, Spent};
 pub use builder::AgentsBuilder;
-#[cfg(all(feature = "sandboxes", target_os = "linux"))]
-pub use commands::{Commands, Risk};
+pub use bus::Publication;
 pub use config::AgentsConfig;
+pub use description::Tool;
 pub use enforcer::Permit;
 pub use error::{AgentError, StartError};
 pub use futures_util::future::BoxFuture;
-pub use handle::{AgentRef, Event, Turn};
-pub use health::{Health, Status};
-pub use life::{State, TransitionError};
-pub use memory::{Embedder, Note, OWN_SPACE, Recall, Recalled};
+pub use handle::{AgentRef, Approval, Event, Turn};
+pub use health::Health;
+pub use life::{State, Status, TransitionError};
 pub use model::{
-    About, Answer, Finish, Message, Model, ModelError, ModelRequest, TextSink, ToolCall, Usage,
+    About, Answer, Embedder, Finish, Message, Model, ModelError, ModelRequest, Script, TextSink,
+    ToolCall, Usage,
 };
 pub use outcome::{End, Outcome, Prompt};
+pub use output::{ToolError, ToolOutput, ToolResult};
 pub use places::Resources;
 pub use policy::{
-    Action, Condition, Decision, Labels, PRIVATE, Policy, PolicyError, PolicyRequest, UNTRUSTED,
+    Action, Condition, Decision, Labels, PRIVATE, Policy, PolicyError, PolicyRequest, Rules,
+    Subject, UNTRUSTED,
 };
-pub use rules::Rules;
+#[doc(hidden)]
+pub use router::{Publications, Router};
 pub use schedule::Allocation;
 #[doc(hidden)]
 pub use schedule::Schedule;
-pub use script::Script;
-pub use store::{FileSessions, OpenSession, SessionLog, SessionStore, StoreError};
-pub use subject::Subject;
-pub use tool::{Tool, ToolError, ToolOutput, ToolResult, ToolSource};
-#[doc(hidden)]
-pub use topic::Publications;
-pub use topic::{Listener, Publication, Publisher};
+pub use store::{
+    FileSessions, Note, OWN_SPACE, OpenSession, Recall, Recalled, SessionLog, SessionStore,
+    StoreError,
+};
+pub use tool::ToolSource;
+#[cfg(all(feature = "sandboxes", target_os = "linux"))]
+pub use tool::{Commands, Risk};
+pub use topic::{Listener, Publisher};
 #[doc(hidden)]
 pub use umbel_config::read_text;
 pub use umbel_trail as trail;

@@ -1,8 +1,10 @@
-//! The life cycle of an agent.
+//! The life cycle of an agent, and its status.
 
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
+
+use crate::ApprovalRequest;
 
 /// The state of an agent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,6 +29,26 @@ pub enum State {
     Terminating,
     /// Its data was removed.
     Terminated,
+}
+
+/// The current work of one agent.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Status {
+    /// The state.
+    pub state: State,
+    /// The random id that the agent has in the trail.
+    pub id: String,
+    /// Number of turns that run or wait.
+    pub open_turns: usize,
+    /// The steps in progress.
+    pub waits_for: Vec<String>,
+    /// True if the agent waits for the next day's budget.
+    pub is_day_spent: bool,
+    /// The open approvals.
+    pub approvals: Vec<ApprovalRequest>,
+    /// The reason for [`State::Failed`], or the failure of a delegate.
+    pub failure: Option<String>,
 }
 
 /// A transition that the life cycle does not have.

@@ -1,4 +1,6 @@
-//! The interface of language models.
+//! Language models: their interface, their requests and answers, and a script for tests.
+
+mod script;
 
 use std::sync::Arc;
 
@@ -7,10 +9,11 @@ use serde_json::Value;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
+pub use self::script::Script;
 use crate::budget::Cost;
 use crate::{BoxFuture, Tool};
 
-/// A language model. `umbel-models` has a client for servers, and [`Script`](crate::Script) is for tests.
+/// A language model. `umbel-models` has a client for servers, and [`Script`] is for tests.
 pub trait Model: Send + Sync + 'static {
     /// Returns the model's answer, and passes its text to `text` as it arrives. A drop ends the call.
     ///
@@ -27,6 +30,16 @@ pub trait Model: Send + Sync + 'static {
 
 /// The receiver of streamed text.
 pub type TextSink<'a> = &'a (dyn Fn(&str) + Send + Sync);
+
+/// A model that turns texts into vectors.
+pub trait Embedder: Send + Sync + 'static {
+    /// Returns the model's name. Vectors of different models are never compared.
+    fn name(&self) -> &str;
+
+    /// Returns one vector for each text.
+    fn embed<'a>(&'a self, texts: &'a [String])
+    -> BoxFuture<'a, Result<Vec<Vec<f32>>, ModelError>>;
+}
 
 /// The limits and prices of a model.
 #[derive(Clone, Debug, Deserialize)]

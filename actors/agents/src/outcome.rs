@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tokio::sync::watch;
 
-use crate::delegate::Tether;
 use crate::{Budget, Labels, Limit, Spent};
 
 /// A message to an agent. Every text converts into one.
@@ -27,6 +27,9 @@ pub struct Prompt {
     #[serde(skip)]
     pub(crate) tether: Option<Tether>,
 }
+
+/// The channel by which a delegate reports what it has spent. The parent closes it to stop the delegate.
+pub(crate) type Tether = watch::Sender<Spent>;
 
 impl Prompt {
     /// Creates a message.

@@ -1,4 +1,6 @@
-//! The interface of policies.
+//! Policies, which decide what an agent may do.
+
+mod rules;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,7 +10,8 @@ use serde_json::Value;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
-use crate::{Budget, Subject};
+pub use self::rules::Rules;
+use crate::Budget;
 
 /// The classes of data in a session, a note or a result. A session never loses a label.
 pub type Labels = BTreeSet<String>;
@@ -123,6 +126,24 @@ impl Action {
     }
 }
 
+/// A name that a denial or a condition depends on: see [`Policy::restricted`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Subject {
+    /// An agent kind.
+    Kind(String),
+    /// The resource of one of these actions.
+    Resource(Vec<Action>, String),
+}
+
+impl Subject {
+    /// Returns whether a source of tools could supply it later.
+    pub(crate) fn may_be_tool(&self) -> bool {
+        let is_of_tools = |it: &Action| matches!(it, Action::Call | Action::Run);
+        matches!(self, Self::Resource(actions, _) if actions.iter().any(is_of_tools))
+    }
+}
+
 /// The answer of a policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
@@ -152,7 +173,7 @@ pub enum Condition {
     },
     /// The tool must run in a sandbox of at least this tier: 1 process, 2 container, 3 virtual machine.
     Sandboxed(u8),
-    /// A rate limit for all agents of the kind, on all nodes. [`Rules`](crate::Rules) count all resources of a
+    /// A rate limit for all agents of the kind, on all nodes. [`Rules`] count all resources of a
     /// rule together. Other policies count each resource, unless they call [`Condition::grouped`].
     AtMost {
         /// Number of actions.

@@ -11,7 +11,7 @@ use umbel_services::RequestId;
 use umbel_trail::{Entry, digest};
 
 use crate::budget::Cost;
-use crate::window::clip;
+use crate::text::clip;
 use crate::{
     Answer, ApprovalRequest, Budget, End, Labels, Outcome, Prompt, Recalled, Spent, ToolCall,
     ToolError,

@@ -1,5 +1,6 @@
 //! The actor of an agent. It waits for its storage, but never for a model or a tool.
 
+mod caller;
 mod calls;
 mod ending;
 mod removal;
@@ -8,16 +9,18 @@ mod thinking;
 mod work;
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::time::Instant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
-use umbel_actors::{Message, Reply, Timer};
+use umbel_actors::{Address, Reply, Timer};
 
-pub(crate) use self::requests::{Request, Response};
-use self::work::{Done, Work};
-use crate::{AgentError, AgentRef, State, Status, StoreError};
+use self::work::Work;
+use crate::mail::{Mail, Request, Response};
+use crate::runtime::Runtime;
+use crate::{AgentError, AgentRef, BoxFuture, State, Status, StoreError};
 
 /// Time without work after which the journal is closed.
 const REST_AFTER: Duration = Duration::from_secs(1);
@@ -25,17 +28,6 @@ const REST_AFTER: Duration = Duration::from_secs(1);
 /// Maximum number of cancellations that wait for a failed store. The first ones are kept, because later ones are
 /// of prompts that the store has refused.
 const ABANDONED_MAX: usize = 256;
-
-#[derive(Message)]
-pub(crate) enum Mail {
-    Request(Box<Request>, Reply<Result<Response, AgentError>>),
-    /// The caller of this turn has gone away.
-    Abandoned(String),
-    /// A step has ended. The number identifies the turn and the attempt.
-    Done(u64, Box<Done>),
-    Alarm,
-    Evict,
-}
 
 pub(crate) struct Shell {
     agent: AgentRef,
@@ -80,7 +72,17 @@ impl Actor for Shell {
 type Answering = Option<(Reply<Result<Response, AgentError>>, Result<Response, AgentError>)>;
 
 impl Shell {
-    pub(crate) fn new(agent: AgentRef) -> Self {
+    /// Starts the actor of an agent. The result is `None` if the system has refused it.
+    pub(crate) fn start(
+        runtime: &Arc<Runtime>,
+        name: &str,
+    ) -> BoxFuture<'static, Option<Address<Mail>>> {
+        let agent = AgentRef::named(runtime, name).expect("an active agent has a kind");
+        let (system, shell) = (runtime.system.clone(), Self::new(agent));
+        Box::pin(async move { system.start(shell).await.ok() })
+    }
+
+    fn new(agent: AgentRef) -> Self {
         Self {
             agent,
             work: None,
@@ -102,7 +104,7 @@ impl Shell {
         let idle_max = if matches!(mail, Mail::Evict) {
             Duration::ZERO
         } else {
-            self.agent.agents.0.config.idle_after
+            self.agent.runtime.config.idle_after
         };
         // Every node of a cluster asks each busy agent for its status. This must not keep the agent busy.
         let is_probe = matches!(&mail, Mail::Request(it, _) if matches!(**it, Request::Status | Request::Expire));
@@ -122,7 +124,7 @@ impl Shell {
                 *response = self.load().await?.serve(*request).await;
                 if is_decision && response.is_ok() {
                     // A decision must not survive a crash without the name of its approver.
-                    let synced = self.agent.agents.trail().sync().await;
+                    let synced = self.agent.runtime.trail().sync().await;
                     synced.map_err(|why| StoreError::Failed(why.to_string()))?;
                 }
             }
@@ -141,7 +143,7 @@ impl Shell {
             Mail::Alarm | Mail::Evict => {}
         }
         let work = self.load().await?;
-        if !work.agent.agents.is_closing() {
+        if !work.agent.runtime.is_closing() {
             work.advance().await;
         }
         let has_written = work.commit().await?;
@@ -203,14 +205,14 @@ impl Shell {
         }
         let status = self.work.as_ref().map(|it| it.status()).unwrap_or_default();
         self.agent
-            .agents
+            .runtime
             .publish(self.agent.name(), Status { state, failure: self.failure.clone(), ..status });
     }
 
     fn set_alarm(&mut self, context: &Context<Self>) {
-        let idle_after = self.agent.agents.0.config.idle_after;
+        let idle_after = self.agent.runtime.config.idle_after;
         let after = match &self.work {
-            _ if self.agent.agents.is_closing() => None,
+            _ if self.agent.runtime.is_closing() => None,
             None => Some(Duration::from_millis(100) * (1 << self.failures.min(8))),
             Some(work) if !work.is_idle() => work.next_expiry(),
             Some(work) if work.is_resting => Some(idle_after.saturating_sub(self.used.elapsed())),
@@ -227,6 +229,6 @@ impl Drop for Shell {
     fn drop(&mut self) {
         // The journal must be closed before another actor can open it.
         self.work = None;
-        self.agent.agents.deregister(self.agent.name());
+        self.agent.runtime.deregister(self.agent.name());
     }
 }

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::stream::{self, BoxStream, StreamExt};
-use serde::{Deserialize, Serialize};
+use futures_util::stream::{self, StreamExt};
 use serde_json::{Value, json};
 use umbel_actors::{Overflow, SUBSCRIPTION_CAPACITY};
 use umbel_trail::digest;
 
 use crate::bus::receipt;
 use crate::enforcer::{Case, Judgement};
+use crate::router::Publications;
 use crate::session::Session;
-use crate::{Action, AgentError, AgentRef, Labels, PolicyRequest, Prompt};
+use crate::{Action, AgentError, AgentRef, Labels, PolicyRequest, Prompt, Publication};
 
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
@@ -26,21 +26,6 @@ pub struct Listener {
     pending: Option<Publication>,
     lost: u64,
 }
-
-/// A message on a topic.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Publication {
-    /// The sender, as `kind/key`. The runtime of its node sets it.
-    pub from: String,
-    /// The text.
-    pub text: String,
-    /// The sender's labels, and [`UNTRUSTED`](crate::UNTRUSTED).
-    pub labels: Labels,
-}
-
-/// The messages of a topic, each with the number of those lost so far.
-pub type Publications = BoxStream<'static, (Publication, u64)>;
 
 /// A way through the enforcer that records a decision without conditions only when it changes.
 struct Pass {
@@ -60,10 +45,10 @@ impl AgentRef {
     /// Listens to a topic without turns. `overflow` decides what happens when the listener falls behind.
     pub async fn listen(&self, topic: &str, overflow: Overflow) -> Result<Listener, AgentError> {
         let pass = Pass::new(self, topic)?;
-        let publications = match &self.agents.0.router {
+        let publications = match &self.runtime.router {
             Some(router) => router.listen(topic, overflow).await?,
             None => {
-                let listeners = &self.agents.0.bus.topics[topic].listeners;
+                let listeners = &self.runtime.bus.topics[topic].listeners;
                 let queue = listeners.subscribe_with(SUBSCRIPTION_CAPACITY, overflow);
                 stream::unfold(queue, |mut it| async { Some(((it.recv().await?, it.lost()), it)) })
                     .boxed()
@@ -90,7 +75,7 @@ impl Publisher {
             .0
             .admit((Action::Publish, topic), &json!({ "text": prompt.text }), &prompt.labels)
             .await;
-        admitted.map_err(|why| self.0.agent.agents.refused(topic, why))?;
+        admitted.map_err(|why| self.0.agent.runtime.refused(topic, why))?;
         self.0.agent.broadcast(topic, prompt).await
     }
 }
@@ -105,7 +90,7 @@ impl Listener {
                 continue;
             };
             let Err(why) = self.pass.receive(publication).await else { return self.pending.take() };
-            self.pass.agent.agents.refused(&self.pass.session.kind, why);
+            self.pass.agent.runtime.refused(&self.pass.session.kind, why);
             self.pending = None;
         }
     }
@@ -118,7 +103,7 @@ impl Listener {
 
 impl Pass {
     fn new(agent: &AgentRef, topic: &str) -> Result<Self, AgentError> {
-        if !agent.agents.0.bus.topics.contains_key(topic) {
+        if !agent.runtime.bus.topics.contains_key(topic) {
             return Err(AgentError::NoSuchTopic(topic.into()));
         }
         let session = Box::new(Session::new(&agent.kind.agent.name));
@@ -130,7 +115,8 @@ impl Pass {
         Publication { from, labels, .. }: &Publication,
     ) -> Result<(), AgentError> {
         // This also bounds `recorded` by the number of kinds.
-        self.agent.agents.named(from).map_err(|why| AgentError::Denied(why.to_string()))?;
+        AgentRef::named(&self.agent.runtime, from)
+            .map_err(|why| AgentError::Denied(why.to_string()))?;
         let (arguments, topic) = (json!({ "from": from }), self.topic.clone());
         for action in receipt(from, Some(&topic)) {
             self.admit(action, &arguments, labels).await?;
@@ -144,7 +130,7 @@ impl Pass {
         arguments: &Value,
         labels: &Labels,
     ) -> Result<(), AgentError> {
-        let (enforcer, session) = (&self.agent.agents.0.enforcer, &*self.session);
+        let (enforcer, session) = (&self.agent.runtime.enforcer, &*self.session);
         let (key, remaining) = (self.agent.key(), self.agent.kind.agent.budget);
         let request = PolicyRequest {
             kind: &session.kind,

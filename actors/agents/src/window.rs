@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use crate::builtin::{MORE, More, NOTE, WorkingNote};
-use crate::method::describe;
+use crate::description::describe;
 use crate::session::{Call, Item, Session};
+use crate::text::{clip, ends};
 use crate::{About, Agent, Answer, Message, ModelRequest, Note, Tool};
 
 const RESULT_BYTES_MAX: usize = 32 << 10;
@@ -207,19 +208,4 @@ impl<'a> Window<'a> {
         }
         lines.join("\n")
     }
-}
-
-/// Returns the two ends of a text that is longer than `max` bytes.
-fn ends(text: &str, max: usize) -> Option<(&str, &str)> {
-    (text.len() > max).then(|| {
-        (
-            &text[..text.floor_char_boundary(max / 2)],
-            &text[text.ceil_char_boundary(text.len() - max / 2)..],
-        )
-    })
-}
-
-/// Leaves out the middle of a text that is longer than `max` bytes.
-pub(crate) fn clip(text: &str, max: usize) -> String {
-    ends(text, max).map_or_else(|| text.into(), |(head, tail)| format!("{head} [left out] {tail}"))
 }

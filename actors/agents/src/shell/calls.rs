@@ -1,26 +1,29 @@
 //! The steps that call tools.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
 use serde_json::Value;
 use umbel_trail::{Entry, digest};
 
+use super::caller::Caller;
 use super::removal::keep_id;
-use super::work::{Done, INTERRUPTED, Work, guarded, unknown};
+use super::work::{INTERRUPTED, Work, guarded, unknown};
 use crate::builtin::{MORE, NOTE};
-use crate::delegate::Tether;
-use crate::enforcer::{Caller, Case, Permit, Question, Ruling, redact};
-use crate::method::parse;
+use crate::description::parse;
+use crate::enforcer::{Case, Holder, Permit, Question, Ruling, redact};
+use crate::feed::Progress;
+use crate::kind::Provider;
+use crate::mail::Done;
+use crate::outcome::Tether;
+use crate::output::RESULT_BYTES_MAX;
 use crate::policy::a_day;
 use crate::session::{Change, Started};
-use crate::tool::RESULT_BYTES_MAX;
+use crate::text::clip;
 use crate::turn::Step;
-use crate::window::clip;
 use crate::{
-    Action, AgentError, Approval, ApprovalRequest, Event, OnUnknown, PolicyRequest, ToolCall,
-    ToolError, ToolOutput, ToolResult, ToolSource,
+    Action, AgentError, ApprovalRequest, OnUnknown, PolicyRequest, ToolCall, ToolError, ToolOutput,
+    ToolResult,
 };
 
 pub(super) const ARGUMENTS_BYTES_MAX: usize = 64 << 10;
@@ -46,19 +49,19 @@ impl Work {
             return Ok(());
         }
         let missing = || format!("there is no tool {name:?}; the tools are {:?}", tools.keys());
-        let (tool, source) = tools.get(name).cloned().ok_or_else(missing)?;
+        let (tool, provider) = tools.get(name).cloned().ok_or_else(missing)?;
         if call.started.as_ref().is_some_and(|it| !(it.idempotent && tool.is_idempotent)) {
             self.recover(at, INTERRUPTED.into());
             return Ok(());
         }
-        let arguments = source
+        let arguments = provider
             .check(name, read(&call.request.arguments)?)
             .map_err(|why| format!("invalid arguments: {why}"))?;
         // The wait precedes the enforcer and the journal, so a crash during it leaves no doubt.
         if let Some(needs) = self.agent.kind.agent.needs_of(&tool)
             && self.allotment.as_ref().is_none_or(|it| it.0 != at)
         {
-            let (places, time) = (self.agent.agents.0.places.clone(), self.remaining().time);
+            let (places, time) = (self.agent.runtime.places.clone(), self.remaining().time);
             let allotment =
                 guarded(time, places.allot(self.agent.kind.agent.priority, needs.amounts()));
             self.plan(Step::Call(at), self.span.clone(), async move {
@@ -80,11 +83,11 @@ impl Work {
             grant: call.grant.as_ref(),
             id: call.started.is_none().then(|| id.to_string()),
         };
-        match self.agent.agents.0.enforcer.rule(&case).await {
+        match self.agent.runtime.enforcer.rule(&case).await {
             Ruling::Denied(reason) if matches!(tool.action, Action::Send | Action::Publish) => {
                 return Err(self
                     .agent
-                    .agents
+                    .runtime
                     .refused(&tool.resource, AgentError::Denied(reason))
                     .to_string());
             }
@@ -98,24 +101,16 @@ impl Work {
                 if !tool.labels.is_subset(&self.session.labels) {
                     self.change(Change::Labelled(tool.labels.clone()));
                 }
-                let (feed, errand) = (self.feed(), self.errand(at));
-                self.events.push((feed, Event::ToolStarted(name.clone())));
-                let prompt = &self.session.turn.as_ref().expect("a turn is open").prompt;
-                let caller = Caller {
+                let feed = self.feed();
+                self.events.push((feed, Progress::ToolStarted(name.clone())));
+                let holder = Holder {
                     id,
-                    errand,
-                    agent: self.agent.clone(),
+                    agent: self.agent.name.clone(),
                     agent_id: self.session.id.clone(),
-                    by: prompt.by.clone(),
-                    tags: prompt.tags.clone(),
                     labels: self.session.labels.clone(),
-                    remaining: self
-                        .remaining()
-                        .within(self.session.remaining_today(self.agent.kind.agent.daily)),
-                    hops: prompt.hops,
                     place: None,
                 };
-                self.execute(at, source, terms.permit(tool, arguments, caller));
+                self.execute(at, provider, terms.permit(tool, arguments, holder));
             }
         }
         Ok(())
@@ -141,11 +136,27 @@ impl Work {
         }))
     }
 
-    fn execute(&mut self, at: usize, source: Arc<dyn ToolSource>, mut permit: Permit) {
+    fn caller(&mut self, at: usize) -> Caller {
+        let errand = self.errand(at);
+        let prompt = &self.session.turn.as_ref().expect("a turn is open").prompt;
+        let today = self.session.remaining_today(self.agent.kind.agent.daily);
+        Caller {
+            errand,
+            agent: self.agent.clone(),
+            by: prompt.by.clone(),
+            tags: prompt.tags.clone(),
+            remaining: self.remaining().within(today),
+            hops: prompt.hops,
+        }
+    }
+
+    fn execute(&mut self, at: usize, provider: Provider, mut permit: Permit) {
         let allotment = self.allotment.take_if(|it| it.0 == at).map(|it| it.1);
-        permit.caller.place = allotment.as_ref().map(|it| it.place);
+        permit.holder.place =
+            allotment.as_ref().map(|it| self.agent.runtime.place_names[it.place].clone());
+        let caller = self.caller(at);
         let (tool, trail, time) =
-            (permit.tool(), self.agent.agents.trail().clone(), self.remaining().time);
+            (permit.tool(), self.agent.runtime.trail().clone(), self.remaining().time);
         let deadline = (tool.action != Action::Delegate).then_some(tool.deadline);
         let span = tracing::debug_span!(target: "umbel::agent", parent: &self.span, "execute_tool", gen_ai.operation.name = "execute_tool", gen_ai.tool.name = tool.name);
         let is_repeated = self.session.calls()[at].attempts > 1;
@@ -163,7 +174,13 @@ impl Work {
                 .map_err(|_| ToolError::NotExecuted("the audit trail cannot be written".into()))?;
             let within =
                 deadline.map_or(Duration::MAX, |it| it.min(time.saturating_sub(since.elapsed())));
-            guarded(within, async { source.call(permit).await }).await.unwrap_or_else(unknown)
+            let executed = async {
+                match &provider {
+                    Provider::Builtin => caller.call(permit).await,
+                    Provider::Source(source) => source.call(permit).await,
+                }
+            };
+            guarded(within, executed).await.unwrap_or_else(unknown)
         };
         let parent = self.tether().filter(|_| deadline.is_none()).cloned();
         self.plan(Step::Call(at), span, async move {
@@ -172,7 +189,7 @@ impl Work {
                 Some(()) = OptionFuture::from(parent.as_ref().map(Tether::closed)) => return Done::Orphaned(at),
                 result = call => result,
             };
-drop(allotment);
+            drop(allotment);
             match result {
                 Err(ToolError::NotExecuted(why)) if is_repeated => {
                     Done::Call(at, unknown(format!("its repetition did not run: {why}")))
@@ -284,9 +301,8 @@ drop(allotment);
     }
 
     pub(super) fn announce(&mut self, request: ApprovalRequest) {
-        let (feed, approval) =
-            (self.feed(), Approval { request: Box::new(request), agent: self.agent.clone() });
-        self.events.push((feed, Event::ApprovalRequested(approval)));
+        let (feed, agent) = (self.feed(), self.agent.name.clone());
+        self.events.push((feed, Progress::ApprovalRequested(agent, Box::new(request))));
     }
 }
 

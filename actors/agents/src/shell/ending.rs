@@ -6,12 +6,15 @@ use tokio::sync::watch;
 use tracing::Span;
 use umbel_trail::Entry;
 
-use super::Request;
-use super::work::{Done, Work, guarded, unknown};
-use crate::delegate::{Errand, Tether};
+use super::work::{Work, guarded, unknown};
+use crate::delegate::Errand;
+use crate::feed::Progress;
+use crate::kind::Provider;
+use crate::mail::{Done, Request};
+use crate::outcome::Tether;
 use crate::session::Change;
 use crate::turn::{self, Step};
-use crate::{AgentRef, End, Event, Spent};
+use crate::{AgentRef, End, Spent};
 
 impl Work {
     /// Cancels the turn with an id, or else the current one.
@@ -72,7 +75,7 @@ impl Work {
         let end = outcome.end.name();
         metrics::counter!("umbel_agent_turns_total", "kind" => self.session.kind.clone(), "end" => end).increment(1);
         self.audit(Entry { tokens: outcome.spent.tokens, ..self.session.entry("turn", "", end) });
-        self.events.extend(self.feeds.remove(&id).map(|feed| (feed, Event::Ended(outcome))));
+        self.events.extend(self.feeds.remove(&id).map(|feed| (feed, Progress::Ended(outcome))));
     }
 
     /// Asks for the outcome of a call that has started, and never repeats it. Stops a delegate.
@@ -85,11 +88,11 @@ impl Work {
         self.plan(Step::Call(at), self.span.clone(), async move {
             let known = match (errand, tool) {
                 (Some(errand), _) => Some(errand.follow(Request::Revoke(id.to_string())).await),
-                (None, Some((tool, source))) => {
+                (None, Some((tool, Provider::Source(source)))) => {
                     let asked = async { source.outcome_of(id).await };
                     guarded(tool.deadline.min(time), asked).await.ok().flatten()
                 }
-                (None, None) => None,
+                (None, _) => None,
             };
             Done::Call(at, known.unwrap_or_else(|| unknown(why)))
         });

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use umbel_actors::simple::Context;
 use umbel_trail::Entry;
 
-use super::{Request, Shell};
+use super::Shell;
+use crate::mail::Request;
 use crate::{AgentRef, State, StoreError};
 
 /// The beginning of the record that is a copy of an agent's random id.
@@ -21,13 +22,12 @@ impl Shell {
             entry = work.session.entry("forget", "", "done");
         }
         self.enter(State::Terminating);
-        let shared = self.agent.agents.0.clone();
-        if let Some(memory) = &shared.memory {
+        let runtime = self.agent.runtime.clone();
+        if let Some(memory) = &runtime.memory {
             memory.forget(self.agent.name()).await?;
         }
         self.terminate(Request::Forget, context).await?;
-        let recorded =
-            async { shared.enforcer.trail.append(entry).and(shared.enforcer.trail.sync().await) };
+        let recorded = async { runtime.trail().append(entry).and(runtime.trail().sync().await) };
         recorded.await.map_err(|why| StoreError::Failed(why.to_string()))
     }
 
@@ -36,7 +36,7 @@ impl Shell {
         let entry = session.dated_ms.map(|_| session.entry("expire", "", "done"));
         self.enter(State::Terminating);
         self.terminate(Request::Discard, context).await?;
-        let recorded = entry.map(|it| self.agent.agents.trail().append(it)).transpose();
+        let recorded = entry.map(|it| self.agent.runtime.trail().append(it)).transpose();
         recorded.map(drop).map_err(|why| StoreError::Failed(why.to_string()))
     }
 
@@ -52,9 +52,9 @@ impl Shell {
                 .await
                 .map_err(|why| StoreError::Failed(why.to_string()))?;
         }
-        let (shared, copy) = (self.agent.agents.0.clone(), copy_of(&self.agent));
+        let (runtime, copy) = (self.agent.runtime.clone(), copy_of(&self.agent));
         let mut ids = BTreeSet::from_iter(self.work.take().map(|it| it.session.id.clone()));
-        let copies = shared.store.open(&copy).await.map(|it| it.1);
+        let copies = runtime.store.open(&copy).await.map(|it| it.1);
         for record in copies.iter().flatten() {
             ids.extend(record.strip_prefix(ID_FORMAT).map(String::from));
         }
@@ -64,9 +64,9 @@ impl Shell {
             }
         }
         if copies != Ok(Vec::new()) {
-            shared.store.remove(&copy).await?;
+            runtime.store.remove(&copy).await?;
         }
-        shared.store.remove(self.agent.name()).await?;
+        runtime.store.remove(self.agent.name()).await?;
         self.enter(State::Terminated);
         context.stop();
         Ok(())
@@ -75,7 +75,7 @@ impl Shell {
 
 /// Stores the id that names an agent's sandboxes in a journal of its own, so that it outlives damage to the session.
 pub(super) async fn keep_id(agent: &AgentRef, id: &str) -> Result<(), StoreError> {
-    let (mut log, records) = agent.agents.0.store.open(&copy_of(agent)).await?;
+    let (mut log, records) = agent.runtime.store.open(&copy_of(agent)).await?;
     let record = format!("{ID_FORMAT}{id}");
     if !records.contains(&record) {
         log.append(vec![record]).await?;

@@ -6,43 +6,14 @@ use umbel_trail::Entry;
 use super::work::Work;
 use crate::bus::receipt;
 use crate::enforcer::{Case, canonical};
-use crate::handle::Feed;
+use crate::feed::{Feed, Progress};
+use crate::mail::{Request, Response};
 use crate::session::Change;
-use crate::window::clip;
-use crate::{
-    AgentError, AgentRef, BoxFuture, Event, Message, PolicyRequest, Prompt, Status, ToolError,
-    Verdict,
-};
+use crate::text::clip;
+use crate::{AgentError, BoxFuture, PolicyRequest, Prompt, ToolError, Verdict};
 
 /// Maximum number of prompts that wait for a turn, and of texts that wait to steer one.
 const WAITING_MAX: usize = 16;
-
-#[derive(Clone)]
-pub(crate) enum Request {
-    Begin(Box<Prompt>),
-    Steer(String),
-    Join(String),
-    /// Cancels the turn with this id, and joins it.
-    Revoke(String),
-    Cancel,
-    Suspend(bool),
-    Decide(String, Verdict),
-    Status,
-    Messages,
-    Forget,
-    /// Removes the session if it is too old.
-    Expire,
-    /// Removes the session of a delegate whose parent has expired.
-    Discard,
-}
-
-pub(crate) enum Response {
-    Done,
-    Feed(Feed),
-    /// The status, and the delegate that has an open task.
-    Status(Status, Option<AgentRef>),
-    Messages(Vec<Message>),
-}
 
 impl Work {
     pub(super) async fn serve(&mut self, request: Request) -> Result<Response, AgentError> {
@@ -55,7 +26,8 @@ impl Work {
             }
             Request::Status => {
                 let delegate = self.session.open_calls().find_map(|(at, _)| self.delegate(at));
-                return Ok(Response::Status(self.status(), delegate));
+                let kind = delegate.map(|it| it.kind.agent.name.clone());
+                return Ok(Response::Status(self.status(), kind));
             }
             Request::Messages => return Ok(Response::Messages(self.window().messages())),
             Request::Steer(text) => {
@@ -105,7 +77,7 @@ impl Work {
             return Ok(self.feeds.entry(id.into()).or_default().clone());
         }
         let (ended, feed) = (self.session.outcomes.iter().find(|it| it.0 == id), Feed::default());
-        feed.push(Event::Ended(ended.ok_or(AgentError::Forgotten)?.1.clone()));
+        feed.push(Progress::Ended(ended.ok_or(AgentError::Forgotten)?.1.clone()));
         Ok(feed)
     }
 
@@ -117,7 +89,7 @@ impl Work {
     ) -> BoxFuture<'a, Result<(), String>> {
         let id = Some(self.session.digest(&format!("{} {id}", request.action.name())));
         let case = Case { request, session: &self.session, tool: None, grant: None, id };
-        let enforcer = &self.agent.agents.0.enforcer;
+        let enforcer = &self.agent.runtime.enforcer;
         Box::pin(async move { enforcer.rule(&case).await.consent() })
     }
 
@@ -146,7 +118,7 @@ impl Work {
             ..session.entry(action, &question.tool, if is_granted { "granted" } else { "refused" })
         };
         // A queued record would be written later, although its decision has failed.
-        let trail = self.agent.agents.trail();
+        let trail = self.agent.runtime.trail();
         let recorded = trail.status().write_error.map_or_else(|| trail.append(entry), Err);
         recorded.map_err(|why| AgentError::Denied(why.to_string()))?;
         match (question.is_about_outcome, is_granted) {

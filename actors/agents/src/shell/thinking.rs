@@ -10,33 +10,21 @@ use tracing::field::Empty;
 use umbel_trail::{Entry, digest};
 
 use super::calls::{ARGUMENTS_BYTES_MAX, TOO_LONG};
-use super::work::{Done, Work, guarded};
-use crate::memory::space_of;
+use super::work::{Work, guarded};
+use crate::feed::Progress;
+use crate::mail::{Done, Purpose, Thought};
 use crate::session::Change;
+use crate::store::space_of;
+use crate::text::clip;
 use crate::turn::{Step, afford};
-use crate::window::{Window, clip};
+use crate::window::Window;
 use crate::{
-    Action, Answer, End, Event, Finish, Labels, Limit, ModelError, ModelRequest, Recalled, Usage,
+    Action, Answer, End, Finish, Labels, Limit, ModelError, ModelRequest, Recalled, Usage,
 };
 
 const RETRIES_MAX: u8 = 3;
 const CALLS_PER_ANSWER_MAX: usize = 128;
 const RECALL_WITHIN: Duration = Duration::from_secs(30);
-
-/// The result of a model call.
-pub(crate) struct Thought {
-    pub(super) answer: Result<Answer, ModelError>,
-    usage: Usage,
-    purpose: Purpose,
-}
-
-#[derive(Clone, Copy, PartialEq)]
-enum Purpose {
-    Answer,
-    /// A summary of this number of items.
-    Summary(usize),
-    Query,
-}
 
 impl Work {
     pub(super) fn window(&self) -> Window<'_> {
@@ -66,8 +54,7 @@ impl Work {
         if spaces.is_empty() {
             return self.change(Change::Recalled(Recalled { warnings, ..Recalled::default() }));
         }
-        let memory =
-            self.agent.agents.0.memory.clone().expect("the builder has checked the memory");
+        let memory = self.agent.runtime.memory.clone().expect("the builder has checked the memory");
         let within = RECALL_WITHIN.min(self.remaining().time);
         self.plan(Step::Recall, self.span.clone(), async move {
             let search = async {
@@ -138,7 +125,7 @@ impl Work {
         self.plan(Step::Model, Span::none(), async move {
             let stream = |text: &str| {
                 if purpose == Purpose::Answer {
-                    feed.push(Event::Text(text.into()));
+                    feed.push(Progress::Text(text.into()));
                 }
             };
             let mut is_sent = false;
@@ -206,7 +193,7 @@ impl Work {
             Err(_) if self.remaining().time.is_zero() => self.end(End::OutOfBudget(Limit::Time)),
             Err(ModelError::Cut { .. }) if turn.retries < RETRIES_MAX => {
                 self.change(Change::Retried);
-                self.feed().push(Event::Retry);
+                self.feed().push(Progress::Retry);
             }
             Err(why) => self.end(End::ModelFailed(why.to_string())),
         }

@@ -14,35 +14,17 @@ use tracing::{Instrument, Span};
 use umbel_actors::Address;
 use umbel_trail::Entry;
 
-use super::Mail;
-use super::thinking::Thought;
-use crate::handle::Feed;
+use crate::feed::{Feed, Progress};
+use crate::mail::{Done, Mail};
 use crate::places::Allotment;
 use crate::session::{Change, Session};
 use crate::turn::{self, Next, Step};
 use crate::{
-    Action, AgentRef, BoxFuture, Budget, Event, PolicyRequest, Recalled, SessionLog, Spent, State,
-    Status, StoreError, ToolError, ToolResult,
+    Action, AgentRef, BoxFuture, Budget, PolicyRequest, SessionLog, Spent, State, Status,
+    StoreError, ToolError, ToolResult,
 };
 
 pub(super) const INTERRUPTED: &str = "the agent was interrupted";
-
-/// The result of a step.
-pub(crate) enum Done {
-    Recall(Recalled),
-    Model(Thought),
-    Call(usize, ToolResult),
-    /// A call has got its place, or the time of the turn is used up.
-    Placed(usize, Option<Allotment>),
-    /// A delegation was dropped, because the parent of this agent no longer waits.
-    Orphaned(usize),
-}
-
-impl Done {
-    pub(super) fn is_success(&self) -> bool {
-        matches!(self, Self::Call(_, Ok(_)) | Self::Model(Thought { answer: Ok(_), .. }))
-    }
-}
 
 pub(super) struct Work {
     pub(super) agent: AgentRef,
@@ -50,7 +32,7 @@ pub(super) struct Work {
     /// The events of open turns, by the ids of their prompts.
     pub(super) feeds: BTreeMap<String, Feed>,
     /// The events that wait for the commit.
-    pub(super) events: Vec<(Feed, Event)>,
+    pub(super) events: Vec<(Feed, Progress)>,
     pub(super) is_resting: bool,
     pub(super) span: Span,
     log: Box<dyn SessionLog>,
@@ -72,13 +54,13 @@ pub(super) struct Work {
 
 impl Work {
     pub(super) async fn load(agent: AgentRef) -> Result<Self, StoreError> {
-        let (log, records) = agent.agents.0.store.open(agent.name()).await?;
+        let (log, records) = agent.runtime.store.open(agent.name()).await?;
         let session = match records.split_first() {
             Some((first, others)) => Session::replay(first, others).map_err(StoreError::Failed)?,
             None => Session::new(&agent.kind.agent.name),
         };
         let mut work = Self {
-            epoch: agent.agents.0.system.random(),
+            epoch: agent.runtime.system.random(),
             agent,
             session,
             log,
@@ -257,7 +239,7 @@ impl Work {
         let feeds = std::mem::take(&mut self.feeds).into_values();
         feeds
             .chain(self.events.drain(..).map(|it| it.0))
-            .for_each(|it| it.push(Event::Interrupted(why.into())));
+            .for_each(|it| it.push(Progress::Interrupted(why.into())));
     }
 
     /// Drops all steps, and waits until they have ended.
@@ -267,7 +249,7 @@ impl Work {
 
     /// Records something that has already happened. With a full trail, the enforcer stops all further actions.
     pub(super) fn audit(&self, entry: Entry) {
-        if let Err(why) = self.agent.agents.trail().append(entry) {
+        if let Err(why) = self.agent.runtime.trail().append(entry) {
             tracing::error!(target: "umbel::agent", %why, "a record of the audit trail is lost");
         }
     }
@@ -299,7 +281,7 @@ impl Work {
     }
 
     pub(super) fn now_ms(&self) -> u64 {
-        self.agent.agents.0.system.clock().now().as_millis() as u64
+        self.agent.runtime.system.clock().now().as_millis() as u64
     }
 
     pub(super) fn next_expiry(&self) -> Option<Duration> {

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BoxFuture, Labels, ModelError, StoreError};
+use super::StoreError;
+use crate::{BoxFuture, Labels};
 
 /// The name of the space that each agent has for itself. All other spaces are shared.
 pub const OWN_SPACE: &str = "own";
@@ -37,16 +38,6 @@ pub trait Recall: Send + Sync + 'static {
 
     /// Removes all notes of an author.
     fn forget<'a>(&'a self, author: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
-}
-
-/// A model that turns texts into vectors.
-pub trait Embedder: Send + Sync + 'static {
-    /// Returns the model's name. Vectors of different models are never compared.
-    fn name(&self) -> &str;
-
-    /// Returns one vector for each text.
-    fn embed<'a>(&'a self, texts: &'a [String])
-    -> BoxFuture<'a, Result<Vec<Vec<f32>>, ModelError>>;
 }
 
 /// A text in a memory.

@@ -7,7 +7,8 @@ use serde::Deserialize;
 use serde_json::Value;
 use umbel_services::Method;
 
-use crate::{Action, Condition, Decision, Policy, PolicyError, PolicyRequest, Subject};
+use super::{Action, Condition, Decision, Policy, PolicyError, PolicyRequest, Subject};
+use crate::text::matches;
 
 type Test = Arc<dyn Fn(&Value) -> Option<bool> + Send + Sync>;
 
@@ -250,15 +251,4 @@ impl Policy for Rules {
         umbel_trail::digest::plain(format!("{}{:?}", self.revision, Vec::from_iter(rules)))[..12]
             .into()
     }
-}
-
-/// Returns whether a name matches a pattern, in which `*` stands for any text.
-pub(crate) fn matches(pattern: &str, name: &str) -> bool {
-    let Some((first, others)) = pattern.split_once('*') else { return pattern == name };
-    let (middle, last) = others.rsplit_once('*').unwrap_or(("", others));
-    let rest = name.strip_prefix(first).and_then(|rest| rest.strip_suffix(last));
-    rest.and_then(|rest| {
-        middle.split('*').try_fold(rest, |rest, part| Some(rest.split_once(part)?.1))
-    })
-    .is_some()
 }

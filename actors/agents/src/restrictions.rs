@@ -5,26 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use crate::agent::Kind;
-use crate::{Action, Policy, PolicyError};
-
-/// A name that a denial or a condition depends on: see [`Policy::restricted`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Subject {
-    /// An agent kind.
-    Kind(String),
-    /// The resource of one of these actions.
-    Resource(Vec<Action>, String),
-}
-
-impl Subject {
-    /// Returns whether a source of tools could supply it later.
-    pub(crate) fn may_be_tool(&self) -> bool {
-        let is_of_tools = |it: &Action| matches!(it, Action::Call | Action::Run);
-        matches!(self, Self::Resource(actions, _) if actions.iter().any(is_of_tools))
-    }
-}
+use crate::kind::Kind;
+use crate::{Action, Policy, PolicyError, Subject};
 
 type Kinds = BTreeMap<String, Arc<Kind>>;
 
@@ -70,8 +52,8 @@ pub(crate) fn restricted(policy: &dyn Policy) -> Result<Vec<Subject>, PolicyErro
 fn resources(kinds: &Kinds) -> BTreeSet<(Action, String)> {
     let mut all = BTreeSet::new();
     for (name, kind) in kinds {
-        let tools = kind.own.iter().chain(&kind.shared).flat_map(|it| it.tools());
-        all.extend(tools.map(|it| (it.action, it.resource.clone())));
+        let tools = kind.own.iter().cloned().chain(kind.shared_tools());
+        all.extend(tools.map(|(tool, _)| (tool.action, tool.resource.clone())));
         all.extend(kind.agent.reaches.iter().cloned());
         all.extend(kind.agent.reached(Action::Publish).map(|it| (Action::Subscribe, it.into())));
         all.insert((Action::Receive, name.clone()));

@@ -7,7 +7,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use umbel_sandboxes::{Command, Create, Level, Network, SandboxError, Sandboxes};
 
-use crate::method::{as_json, describe};
+use crate::description::describe;
+use crate::output::as_json;
 use crate::{
     Action, BoxFuture, PRIVATE, Permit, Tool, ToolError, ToolResult, ToolSource, UNTRUSTED,
 };
@@ -90,7 +91,7 @@ impl ToolSource for Commands {
     fn call(&self, permit: Permit) -> BoxFuture<'_, ToolResult> {
         Box::pin(async move {
             let (Run { command }, sensitive_data) =
-                (permit.parse()?, permit.caller.labels.contains(PRIVATE));
+                (permit.parse()?, permit.holder.labels.contains(PRIVATE));
             let at = self.templates.iter().position(|(tier, _, risk)| {
                 *tier >= permit.tier().max(Risk { sensitive_data, ..*risk }.tier())
             });

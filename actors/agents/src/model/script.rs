@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use umbel_services::Method;
 
-use crate::{About, Answer, BoxFuture, Message, Model, ModelError, ModelRequest, TextSink};
+use super::{About, Answer, Message, Model, ModelError, ModelRequest, TextSink};
+use crate::BoxFuture;
 
 type Line = Arc<dyn Fn(&ModelRequest) -> Result<Answer, ModelError> + Send + Sync>;
 

@@ -1,0 +1,46 @@
+//! The progress of a turn, as its actor reports it.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::{ApprovalRequest, Outcome};
+
+/// Number of events of a turn after which no more text is streamed. The outcome has the whole answer.
+const EVENTS_MAX: usize = 1 << 17;
+
+/// All events of a turn so far. A slow reader never holds up the agent.
+#[derive(Clone, Default)]
+pub(crate) struct Feed(watch::Sender<Vec<Progress>>);
+
+/// An [`Event`](crate::Event) as plain data.
+#[derive(Clone)]
+pub(crate) enum Progress {
+    Text(String),
+    Retry,
+    ToolStarted(String),
+    /// A question of the agent with this name, which may be a delegate.
+    ApprovalRequested(Arc<str>, Box<ApprovalRequest>),
+    Ended(Outcome),
+    Interrupted(String),
+}
+
+impl Feed {
+    pub(crate) fn push(&self, event: Progress) {
+        self.0.send_modify(|events| {
+            let is_full = events.len() >= EVENTS_MAX && matches!(event, Progress::Text(_));
+            if !is_full && !is_closed(events) {
+                events.push(event);
+            }
+        });
+    }
+
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Vec<Progress>> {
+        self.0.subscribe()
+    }
+}
+
+/// Returns whether no further event follows.
+pub(crate) fn is_closed(events: &[Progress]) -> bool {
+    matches!(events.last(), Some(Progress::Ended(_) | Progress::Interrupted(_)))
+}

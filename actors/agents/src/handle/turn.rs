@@ -1,0 +1,123 @@
+//! The caller's side of a turn.
+
+use std::fmt;
+
+use tokio::sync::watch;
+
+use super::{AgentRef, Approval};
+use crate::feed::{Progress, is_closed};
+use crate::mail::{Mail, Request, Response};
+use crate::{AgentError, Outcome};
+
+/// The events of a turn. Dropping it cancels the turn, unless the prompt has an [id](Prompt::id).
+#[must_use = "dropping a turn cancels it; call `detach` to let it run"]
+pub struct Turn {
+    events: watch::Receiver<Vec<Progress>>,
+    read: usize,
+    guard: Guard,
+}
+
+/// An event of a [`Turn`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum Event {
+    /// A piece of the model's text.
+    Text(String),
+    /// The model's answer broke off, and its text begins again.
+    Retry,
+    /// The named tool is called.
+    ToolStarted(String),
+    /// A call waits for a person.
+    ApprovalRequested(Approval),
+    /// The turn has ended. No event follows.
+    Ended(Outcome),
+    /// The agent has stopped or failed: see [`AgentError::Interrupted`]. No event follows.
+    Interrupted(String),
+}
+
+/// The duty to cancel a turn whose caller has gone away.
+struct Guard(AgentRef, Option<String>);
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        if let Some(id) = self.1.take()
+            && let Some(actor) = self.0.runtime.running(self.0.name())
+        {
+            let _ = actor.try_tell(Mail::Abandoned(id));
+        }
+    }
+}
+
+impl Turn {
+    /// Makes a request for a turn. A drop cancels the turn with the id `attached`.
+    pub(crate) async fn request(
+        agent: &AgentRef,
+        request: Request,
+        attached: Option<String>,
+    ) -> Result<Self, AgentError> {
+        let guard = Guard(agent.clone(), attached);
+        let Response::Feed(feed) = agent.request(request).await? else {
+            unreachable!("a response fits its request")
+        };
+        Ok(Self { events: feed.subscribe(), read: 0, guard })
+    }
+
+    /// Returns the next event. A caller that has joined late gets the earlier ones too, except for decided approvals.
+    pub async fn next(&mut self) -> Option<Event> {
+        loop {
+            let read = self.read;
+            let event = self
+                .events
+                .wait_for(|it| it.len() > read || is_closed(it))
+                .await
+                .ok()?
+                .get(read)?
+                .clone();
+            self.read += 1;
+            return Some(match event {
+                Progress::Text(text) => Event::Text(text),
+                Progress::Retry => Event::Retry,
+                Progress::ToolStarted(tool) => Event::ToolStarted(tool),
+                Progress::ApprovalRequested(agent, request) => {
+                    let runtime = &self.guard.0.runtime;
+                    if !runtime.is_open(&agent, &request.id) {
+                        continue;
+                    }
+                    let agent =
+                        AgentRef::named(runtime, &agent).expect("an active agent has a kind");
+                    Event::ApprovalRequested(Approval { request, agent })
+                }
+                Progress::Ended(outcome) => {
+                    self.guard.1 = None;
+                    Event::Ended(outcome)
+                }
+                Progress::Interrupted(why) => Event::Interrupted(why),
+            });
+        }
+    }
+
+    /// Waits for the end of the turn, which includes waiting for approvals.
+    pub async fn outcome(mut self) -> Result<Outcome, AgentError> {
+        let last =
+            self.events.wait_for(|it| is_closed(it)).await.ok().and_then(|it| it.last().cloned());
+        match last {
+            Some(Progress::Ended(outcome)) => {
+                self.detach();
+                Ok(outcome)
+            }
+            Some(Progress::Interrupted(why)) => Err(AgentError::Interrupted(why)),
+            _ => Err(AgentError::interrupted("its actor has stopped")),
+        }
+    }
+
+    /// Lets the turn continue without a caller.
+    pub fn detach(mut self) {
+        self.guard.1 = None;
+    }
+}
+
+impl fmt::Debug for Turn {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Turn").field(&self.guard.0.name).finish()
+    }
+}

@@ -1,0 +1,88 @@
+//! Agent kinds at run time.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use crate::pool::Pool;
+use crate::text::matches;
+use crate::tool::any_object;
+use crate::{Agent, Tool, ToolSource};
+
+/// A kind with its model and its tools.
+pub(crate) struct Kind {
+    pub(crate) agent: Agent,
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) own: Vec<(Arc<Tool>, Provider)>,
+    pub(crate) shared: Vec<Arc<dyn ToolSource>>,
+}
+
+/// The code that executes a tool.
+#[derive(Clone)]
+pub(crate) enum Provider {
+    /// The agent's own actor.
+    Builtin,
+    Source(Arc<dyn ToolSource>),
+}
+
+pub(crate) type Tools = BTreeMap<String, (Arc<Tool>, Provider)>;
+
+impl Kind {
+    /// Returns whether no source of tools has a problem, during which it may lack some.
+    pub(crate) fn has_all_tools(&self) -> bool {
+        self.shared.iter().all(|it| it.problems().is_empty())
+    }
+
+    /// Checks that each label applies to a tool. A mistyped name would switch off the protection of private data.
+    pub(crate) fn check_marks(&self) -> Result<(), String> {
+        let mut marks = self
+            .agent
+            .labels
+            .iter()
+            .map(|it| &it.0)
+            .chain(&self.agent.sending)
+            .chain(self.agent.needs.iter().map(|it| &it.0));
+        let tools = self.tools();
+        let unused = marks.find(|mark| !tools.keys().any(|it| matches(mark, it)));
+        unused.map_or(Ok(()), |mark| Err(format!("marks {mark:?}, but has no such tool")))
+    }
+
+    /// Returns the current tools. A shared source cannot replace one of the kind's own.
+    pub(crate) fn tools(&self) -> Tools {
+        let any = |patterns: &[String], name: &str| patterns.iter().any(|it| matches(it, name));
+        let selected = self.shared_tools().filter(|it| any(&self.agent.patterns, &it.0.name));
+        let mut tools = Tools::new();
+        for (mut tool, provider) in self.own.iter().cloned().chain(selected) {
+            let name = tool.name.clone();
+            if any(&self.agent.sending, &name) {
+                Arc::make_mut(&mut tool).sends = true;
+            }
+            for (_, label) in self.agent.labels.iter().filter(|it| matches(&it.0, &name)) {
+                Arc::make_mut(&mut tool).labels.insert(label.clone());
+            }
+            tools.entry(name).or_insert((tool, provider));
+        }
+        tools
+    }
+
+    /// Returns the tools of the shared sources, including those that the kind has not selected.
+    pub(crate) fn shared_tools(&self) -> impl Iterator<Item = (Arc<Tool>, Provider)> {
+        self.shared.iter().cloned().flat_map(tools_of)
+    }
+}
+
+impl Provider {
+    /// Checks arguments, and returns them as the tool will understand them.
+    pub(crate) fn check(&self, tool: &str, arguments: Value) -> Result<Value, String> {
+        match self {
+            Self::Builtin => any_object(arguments),
+            Self::Source(source) => source.check(tool, arguments),
+        }
+    }
+}
+
+/// Returns the current tools of a source, each with its provider.
+pub(crate) fn tools_of(source: Arc<dyn ToolSource>) -> impl Iterator<Item = (Arc<Tool>, Provider)> {
+    source.tools().into_iter().map(move |tool| (tool, Provider::Source(source.clone())))
+}

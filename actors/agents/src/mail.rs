@@ -1,0 +1,79 @@
+//! The messages of an agent's actor.
+
+use umbel_actors::Reply;
+
+use crate::feed::Feed;
+use crate::places::Allotment;
+use crate::{
+    AgentError, Answer, Message, ModelError, Prompt, Recalled, Status, ToolResult, Usage, Verdict,
+};
+
+#[derive(umbel_actors::Message)]
+pub(crate) enum Mail {
+    Request(Box<Request>, Reply<Result<Response, AgentError>>),
+    /// The caller of this turn has gone away.
+    Abandoned(String),
+    /// A step has ended. The number identifies the turn and the attempt.
+    Done(u64, Box<Done>),
+    Alarm,
+    Evict,
+}
+
+#[derive(Clone)]
+pub(crate) enum Request {
+    Begin(Box<Prompt>),
+    Steer(String),
+    Join(String),
+    /// Cancels the turn with this id, and joins it.
+    Revoke(String),
+    Cancel,
+    Suspend(bool),
+    Decide(String, Verdict),
+    Status,
+    Messages,
+    Forget,
+    /// Removes the session if it is too old.
+    Expire,
+    /// Removes the session of a delegate whose parent has expired.
+    Discard,
+}
+
+pub(crate) enum Response {
+    Done,
+    Feed(Feed),
+    /// The status, and the kind of the delegate that has an open task.
+    Status(Status, Option<String>),
+    Messages(Vec<Message>),
+}
+
+/// The result of a step.
+pub(crate) enum Done {
+    Recall(Recalled),
+    Model(Thought),
+    Call(usize, ToolResult),
+    /// A call has got its place, or the time of the turn is used up.
+    Placed(usize, Option<Allotment>),
+    /// A delegation was dropped, because the parent of this agent no longer waits.
+    Orphaned(usize),
+}
+
+impl Done {
+    pub(crate) fn is_success(&self) -> bool {
+        matches!(self, Self::Call(_, Ok(_)) | Self::Model(Thought { answer: Ok(_), .. }))
+    }
+}
+
+/// The result of a model call.
+pub(crate) struct Thought {
+    pub(crate) answer: Result<Answer, ModelError>,
+    pub(crate) usage: Usage,
+    pub(crate) purpose: Purpose,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Purpose {
+    Answer,
+    /// A summary of this number of items.
+    Summary(usize),
+    Query,
+}

@@ -1,0 +1,72 @@
+//! The results of tool calls.
+
+use std::io;
+
+use serde::Serialize;
+use thiserror::Error;
+use umbel_derive::DebugAsDisplay;
+
+use crate::Labels;
+use crate::text::clip;
+
+/// Maximum length of a stored result.
+pub(crate) const RESULT_BYTES_MAX: usize = 1 << 20;
+
+/// The result of a tool call.
+pub type ToolResult = Result<ToolOutput, ToolError>;
+
+/// The answer of a tool. It is made from a text, and keeps both ends of one above 1 MiB.
+#[derive(Clone, Debug, Default)]
+pub struct ToolOutput {
+    pub(crate) text: String,
+    pub(crate) labels: Labels,
+    pub(crate) warnings: Vec<String>,
+}
+
+impl<T: AsRef<str>> From<T> for ToolOutput {
+    fn from(text: T) -> Self {
+        Self { text: clip(text.as_ref(), RESULT_BYTES_MAX), ..Self::default() }
+    }
+}
+
+/// The reason why a tool gave no answer. The model reads it, and the turn continues.
+#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
+pub enum ToolError {
+    /// The tool did not run.
+    #[error("not executed: {0}")]
+    NotExecuted(String),
+    /// The tool ran, and reported a failure.
+    #[error("failed: {0}")]
+    Failed(String),
+    /// The tool may have run.
+    #[error("outcome unknown, the call may have taken effect: {0}")]
+    Unknown(String),
+}
+
+/// Encodes an answer, and stops at the maximum length.
+pub(crate) fn as_json(answer: &impl Serialize) -> ToolResult {
+    let mut buffer = Bounded(Vec::new());
+    match serde_json::to_writer(&mut buffer, answer) {
+        Ok(()) => {}
+        Err(why) if why.is_io() => buffer.0.extend(b" [the rest is left out]"),
+        Err(why) => {
+            return Err(ToolError::Failed(format!(
+                "the tool ran, but its answer is not JSON: {why}"
+            )));
+        }
+    }
+    Ok(ToolOutput::from(String::from_utf8_lossy(&buffer.0)))
+}
+
+struct Bounded(Vec<u8>);
+
+impl io::Write for Bounded {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let room = (RESULT_BYTES_MAX - 32).saturating_sub(self.0.len());
+        self.0.write(&bytes[..bytes.len().min(room)])
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

@@ -1,0 +1,36 @@
+//! The interface by which a cluster connects the agents of its nodes.
+
+use futures_util::stream::BoxStream;
+use umbel_actors::Overflow;
+
+use crate::{AgentError, BoxFuture, Prompt, Publication};
+
+/// The way to agents on other nodes.
+pub trait Router: Send + Sync + 'static {
+    /// Returns when the agent has stored the prompt.
+    fn deliver<'a>(
+        &'a self,
+        agent: &'a str,
+        prompt: Prompt,
+    ) -> BoxFuture<'a, Result<(), AgentError>>;
+
+    /// Passes a message to the listeners on all nodes.
+    fn publish<'a>(
+        &'a self,
+        topic: &'a str,
+        publication: Publication,
+    ) -> BoxFuture<'a, Result<(), AgentError>>;
+
+    /// Listens to the publishers on all nodes.
+    fn listen<'a>(
+        &'a self,
+        topic: &'a str,
+        overflow: Overflow,
+    ) -> BoxFuture<'a, Result<Publications, AgentError>>;
+
+    /// Calls [`AgentRef::expire`](crate::AgentRef::expire) on the agent's node.
+    fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>>;
+}
+
+/// The messages of a topic, each with the number of those lost so far.
+pub type Publications = BoxStream<'static, (Publication, u64)>;
