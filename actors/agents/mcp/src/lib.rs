@@ -5,13 +5,16 @@
 //! changed, and [`Signatures`] one whose SchemaPin signature is wrong.
 
 mod connection;
+mod error;
 mod link;
 mod mcp;
 mod pins;
 mod server;
 mod signatures;
 
-pub use mcp::{Mcp, McpError, Withheld};
+pub use error::McpError;
+pub use link::Withheld;
+pub use mcp::Mcp;
 pub use pins::Pins;
 pub use server::McpServer;
 pub use signatures::Signatures;

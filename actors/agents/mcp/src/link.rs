@@ -13,7 +13,7 @@ use umbel_agents::{Permit, Tool, ToolError, ToolResult, UNTRUSTED};
 
 use crate::connection::{Connection, Failure, Peer};
 use crate::pins::{Definitions, difference, is_invisible};
-use crate::{McpServer, Pins, Withheld};
+use crate::{McpServer, Pins};
 
 const CALLS_MAX: usize = 16;
 const TOOLS_MAX: usize = 1000;
@@ -25,6 +25,16 @@ const RELIST_EVERY: Duration = Duration::from_secs(60);
 
 /// The tool that reads a server's resources. No tool of a server can have this name.
 const RESOURCES: &str = "@resources";
+
+/// A tool that no agent sees.
+#[derive(Clone, Debug)]
+pub struct Withheld {
+    /// The name, as `server.tool`.
+    pub tool: String,
+    /// The reason, with the lines that have changed.
+    pub reason: String,
+    pub(crate) definition: Option<String>,
+}
 
 pub(crate) struct Link {
     pub(crate) server: McpServer,

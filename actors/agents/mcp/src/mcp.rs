@@ -4,41 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use thiserror::Error;
 use umbel_actors::System;
 use umbel_agents::{BoxFuture, Permit, Tool, ToolError, ToolResult, ToolSource};
-use umbel_derive::DebugAsDisplay;
 
 use crate::link::{Connector, Link};
-use crate::{McpServer, Pins};
+use crate::{McpError, McpServer, Pins, Withheld};
 
 const SERVERS_MAX: usize = 100;
 
 /// Up to 100 MCP servers. Each is reconnected with back-off, until the system shuts down.
 #[derive(Clone)]
 pub struct Mcp(Arc<BTreeMap<String, Arc<Link>>>);
-
-/// A tool that no agent sees.
-#[derive(Clone, Debug)]
-pub struct Withheld {
-    /// The name, as `server.tool`.
-    pub tool: String,
-    /// The reason, with the lines that have changed.
-    pub reason: String,
-    pub(crate) definition: Option<String>,
-}
-
-/// The reason why servers were not started, or a tool was not approved.
-#[derive(DebugAsDisplay, Error)]
-#[non_exhaustive]
-pub enum McpError {
-    /// The request or the configuration is wrong. Nothing was changed.
-    #[error("MCP: {0}")]
-    Invalid(String),
-    /// The file cannot be read or written. No pin was changed.
-    #[error("cannot use the pins in {0}")]
-    Pins(String),
-}
 
 impl Mcp {
     /// Starts the servers, and waits for the first attempt of each. [`ToolSource::problems`] lists the failed ones.

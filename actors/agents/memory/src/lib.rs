@@ -5,7 +5,6 @@
 
 mod memory;
 mod schema;
-mod search;
 mod sessions;
 mod vectors;
 

@@ -1,5 +1,7 @@
 //! The writing and removing of notes.
 
+mod search;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +12,9 @@ use umbel_agents::{BoxFuture, Embedder, Note, Recall, Recalled, StoreError};
 use umbel_database::sqlx::{query, query_scalar};
 use umbel_database::{Database, Transaction};
 
-use crate::quantize;
+use self::search::Cache;
 use crate::schema::{Fallible, NOTES, begin, erase, stored};
-use crate::search::Cache;
+use crate::vectors::quantize;
 
 const NOTE_BYTES_MAX: usize = 64 << 10;
 const DIMENSIONS_MAX: usize = 16_384;
@@ -24,11 +26,11 @@ const BATCH: usize = 64;
 #[derive(Clone)]
 #[must_use]
 pub struct Memory {
-    pub(crate) database: Database,
-    pub(crate) embedder: Option<Arc<dyn Embedder>>,
-    pub(crate) cache: Arc<Cache>,
+    database: Database,
+    embedder: Option<Arc<dyn Embedder>>,
+    cache: Arc<Cache>,
     /// The pattern for the [`marks`] of the notes that a search may find. Empty for all notes.
-    pub(crate) filter: String,
+    filter: String,
     notes_max: u32,
 }
 
@@ -215,12 +217,12 @@ impl Memory {
     }
 
     /// Returns the stored name of the embedder, which is never empty.
-    pub(crate) fn embedder_name(&self) -> String {
+    fn embedder_name(&self) -> String {
         format!("i8:{}", self.embedder.as_ref().map_or("", |it| it.name()))
     }
 
     /// Returns a vector for each text, or none without an embedder.
-    pub(crate) async fn embed(&self, texts: Vec<String>) -> Fallible<Vec<Vec<u8>>> {
+    async fn embed(&self, texts: Vec<String>) -> Fallible<Vec<Vec<u8>>> {
         let Some(embedder) = self.embedder.as_ref().filter(|_| !texts.is_empty()) else {
             return Ok(Vec::new());
         };

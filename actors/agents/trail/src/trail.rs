@@ -89,7 +89,8 @@ impl Trail {
         storage: Arc<dyn Storage>,
         options: TrailOptions,
     ) -> Result<Self, TrailError> {
-        let (writer, reader) = Writer::open(storage, &options).await?;
+        let TrailOptions { anchors, segment_bytes, keep } = options;
+        let (writer, reader) = Writer::open(storage, anchors, segment_bytes).await?;
         let durable = writer.checkpoint.clone();
         let trail = Self(Arc::new(Shared {
             system: system.clone(),
@@ -107,7 +108,7 @@ impl Trail {
             followers: broadcast::Sender::new(2 * BATCH_MAX),
             anchoring: tokio::sync::Mutex::default(),
         }));
-        tokio::spawn(trail.clone().run(writer, options.keep));
+        tokio::spawn(trail.clone().run(writer, keep));
         Ok(trail)
     }
 

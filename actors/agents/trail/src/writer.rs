@@ -7,7 +7,7 @@ use umbel_actors::storage::{OpenMode, Storage, StorageFile};
 
 use crate::checkpoint::Chain;
 use crate::segment::{self, Batches, HEADER};
-use crate::{Checkpoint, Reader, Record, TrailError, TrailOptions, digest, files};
+use crate::{Anchor, Checkpoint, Reader, Record, TrailError, digest, files};
 
 const KEY_PREFIX: &str = "umbel-trail-key 1 ";
 
@@ -28,7 +28,8 @@ impl Writer {
     /// Finds the end of the trail, and removes a batch that a crash has torn.
     pub(crate) async fn open(
         storage: Arc<dyn Storage>,
-        options: &TrailOptions,
+        anchors: Vec<Arc<dyn Anchor>>,
+        segment_bytes: u64,
     ) -> Result<(Self, Reader), TrailError> {
         files::directory(&*storage, "trail").await?;
         storage.sync_directory(&files::path("trail")).await?;
@@ -54,7 +55,7 @@ impl Writer {
         if checkpoint.origin != origin || !checkpoint.is_signed() {
             return Err(TrailError::Forged { record: chain.count });
         }
-        let reader = Reader { storage: storage.clone(), origin, anchors: options.anchors.clone() };
+        let reader = Reader { storage: storage.clone(), origin, anchors };
         if let Some(ahead) = reader.anchored().await?.iter().find(|it| it.count > chain.count) {
             return Err(TrailError::Missing { from: chain.count + 1, to: ahead.count });
         }
@@ -62,8 +63,7 @@ impl Writer {
         file.truncate(end as u64).await?;
         // After a failed sync, the last batch may be only in the cache of the operating system.
         file.write_and_sync(last_batch as u64, bytes[last_batch..end].to_vec()).await?;
-        let (file, end, segment_bytes) =
-            (Some(file), end as u64, options.segment_bytes.min(64 << 20));
+        let (file, end, segment_bytes) = (Some(file), end as u64, segment_bytes.min(64 << 20));
         Ok((Self { storage, key, segment_bytes, segment, file, end, chain, checkpoint }, reader))
     }
 

@@ -10,8 +10,9 @@ use umbel_agents::{Note, Recalled};
 use umbel_database::DatabaseKind;
 use umbel_database::sqlx::{AssertSqlSafe, query_as, query_scalar};
 
+use super::Memory;
 use crate::schema::Fallible;
-use crate::{Memory, Vectors};
+use crate::vectors::Vectors;
 
 const FOUND_MAX: usize = 10;
 const WORDS_MAX: usize = 32;
@@ -23,11 +24,11 @@ const STOP_WORDS: &str = "a an and are as at be by can do does for from how i if
     that the this to was what when where which who why with you";
 
 /// The vectors of recently searched spaces, by space and filter. They are derived from the database.
-pub(crate) type Cache =
+pub(super) type Cache =
     parking_lot::Mutex<BTreeMap<(String, String), (Instant, Arc<RwLock<Vectors>>)>>;
 
 impl Memory {
-    pub(crate) async fn search(&self, spaces: &[String], question: &str) -> Fallible<Recalled> {
+    pub(super) async fn search(&self, spaces: &[String], question: &str) -> Fallible<Recalled> {
         let by_words = async {
             let mut rankings = Vec::new();
             for space in spaces {
@@ -142,7 +143,7 @@ impl Memory {
         vectors
     }
 
-    pub(crate) async fn fetch(&self, numbers: &[i64]) -> Fallible<BTreeMap<i64, Note>> {
+    pub(super) async fn fetch(&self, numbers: &[i64]) -> Fallible<BTreeMap<i64, Note>> {
         let list: String = numbers.iter().map(|it| format!(",{it}")).collect();
         let sql = format!(
             "SELECT n, space, id, body, source, author, labels, tags FROM agent_note WHERE n IN (0{list})"
