@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::time::Instant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
-use umbel_actors::{Address, Reply, Timer};
+use umbel_actors::{Address, Backoff, Reply, Timer};
 
 use self::work::Work;
 use crate::mail::{Mail, Request, Response};
@@ -24,6 +24,10 @@ use crate::{AgentError, AgentRef, BoxFuture, State, Status, StoreError};
 
 /// Time without work after which the journal is closed.
 const REST_AFTER: Duration = Duration::from_secs(1);
+
+/// The delay before an agent reads its session again. It doubles with each failure, the first included.
+const RELOAD: Backoff =
+    Backoff::exponential(Duration::from_millis(100), Duration::from_millis(25_600));
 
 /// Maximum number of cancellations that wait for a failed store. The first ones are kept, because later ones are
 /// of prompts that the store has refused.
@@ -213,7 +217,7 @@ impl Shell {
         let idle_after = self.agent.runtime.config.idle_after;
         let after = match &self.work {
             _ if self.agent.runtime.is_closing() => None,
-            None => Some(Duration::from_millis(100) * (1 << self.failures.min(8))),
+            None => Some(RELOAD.ceiling(self.failures.saturating_add(1))),
             Some(work) if !work.is_idle() => work.next_expiry(),
             Some(work) if work.is_resting => Some(idle_after.saturating_sub(self.used.elapsed())),
             Some(_) => Some(REST_AFTER.min(idle_after).saturating_sub(self.used.elapsed())),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout};
-use umbel_actors::Message;
 use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::{Backoff, Message};
 use umbel_agents::{Permit, Tool, ToolError, ToolResult, UNTRUSTED};
 
 use crate::connection::{Connection, Failure, Peer};
@@ -17,8 +17,13 @@ use crate::{McpServer, Pins};
 
 const CALLS_MAX: usize = 16;
 const TOOLS_MAX: usize = 1000;
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+
+/// The delay before a server is connected again.
+const RECONNECT: Backoff =
+    Backoff::exponential(Duration::from_millis(100), Duration::from_secs(30));
+
+/// Minimum time between two listings, however often a server announces changes.
+const RELIST_PAUSE: Duration = Duration::from_millis(100);
 
 /// Interval of listing the tools again. It finds silent changes, and servers that hang.
 const RELIST_EVERY: Duration = Duration::from_secs(60);
@@ -55,7 +60,8 @@ pub(crate) struct View {
 
 pub(crate) struct Connector {
     link: Arc<Link>,
-    backoff: Duration,
+    /// Number of connections in a row that were lost.
+    failures: u32,
 }
 
 /// The end of a connection, after this time.
@@ -64,13 +70,13 @@ pub(crate) struct Lost(Duration);
 
 impl Connector {
     pub(crate) fn new(link: Arc<Link>) -> Self {
-        Self { link, backoff: Duration::ZERO }
+        Self { link, failures: 0 }
     }
 
-    fn connect(&self, context: &Context<Self>) {
-        let (link, backoff) = (self.link.clone(), self.backoff);
+    fn connect(&self, delay: Duration, context: &Context<Self>) {
+        let link = self.link.clone();
         let serve = async move {
-            sleep(backoff).await;
+            sleep(delay).await;
             let since = Instant::now();
             let why = link.serve().await.map_or_else(
                 |why| without_urls(&why.to_string()),
@@ -90,17 +96,14 @@ impl Actor for Connector {
     type Message = Lost;
 
     async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
-        self.connect(context);
+        self.connect(Duration::ZERO, context);
         Ok(())
     }
 
-    async fn handle(&mut self, Lost(after): Lost, context: &mut Context<Self>) -> ActorResult {
-        self.backoff = if after > BACKOFF_MAX {
-            BACKOFF_MIN
-        } else {
-            (2 * self.backoff).clamp(BACKOFF_MIN, BACKOFF_MAX)
-        };
-        self.connect(context);
+    async fn handle(&mut self, Lost(uptime): Lost, context: &mut Context<Self>) -> ActorResult {
+        let was_stable = uptime > RECONNECT.stable_after();
+        self.failures = if was_stable { 1 } else { self.failures.saturating_add(1) };
+        self.connect(RECONNECT.ceiling(self.failures), context);
         Ok(())
     }
 }
@@ -136,7 +139,7 @@ impl Link {
                 self.list(&peer).await?;
                 self.view
                     .send_modify(|view| (view.peer, view.failure) = (Some(peer.clone()), None));
-                sleep(BACKOFF_MIN).await;
+                sleep(RELIST_PAUSE).await;
                 let _ = timeout(RELIST_EVERY, self.changed.notified()).await;
             }
         };

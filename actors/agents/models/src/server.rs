@@ -15,7 +15,7 @@ use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
-use tokio::task::JoinSet;
+use tokio_util::task::AbortOnDropHandle;
 use umbel_agents::{Answer, Finish, Message, Model, ModelRequest, ToolCall};
 
 use crate::OpenAi;
@@ -24,7 +24,7 @@ use crate::OpenAi;
 pub struct ModelServer {
     url: String,
     shared: Arc<Shared>,
-    _task: JoinSet<io::Result<()>>,
+    _task: AbortOnDropHandle<io::Result<()>>,
 }
 
 /// The misbehaviour of a [`ModelServer`] in one response.
@@ -61,12 +61,9 @@ impl ModelServer {
             last: Mutex::default(),
             open: Arc::default(),
         });
-        let (router, mut task) =
-            (Router::new().fallback(respond).with_state(shared.clone()), JoinSet::new());
-        task.spawn(
-            axum::serve(listener.tap_io(|it| _ = it.set_nodelay(true)), router).into_future(),
-        );
-        Ok(Self { url, shared, _task: task })
+        let router = Router::new().fallback(respond).with_state(shared.clone());
+        let serve = axum::serve(listener.tap_io(|it| _ = it.set_nodelay(true)), router);
+        Ok(Self { url, shared, _task: AbortOnDropHandle::new(tokio::spawn(serve.into_future())) })
     }
 
     /// Returns the URL for [`OpenAi::at`].
