@@ -19,7 +19,7 @@ use crate::description::schema_of;
 use crate::kind::Kind;
 use crate::mail::{Mail, Request, Response};
 use crate::runtime::Runtime;
-use crate::{Action, AgentError, BoxFuture, Message, Outcome, Prompt, Status, Verdict};
+use crate::{Action, AgentError, BoxFuture, ChatMessage, Outcome, Prompt, Status, Verdict};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
@@ -116,7 +116,7 @@ impl AgentRef {
     }
 
     /// Returns the conversation as the model sees it.
-    pub async fn messages(&self) -> Result<Vec<Message>, AgentError> {
+    pub async fn messages(&self) -> Result<Vec<ChatMessage>, AgentError> {
         let Response::Messages(messages) = self.request(Request::Messages).await? else {
             unreachable!("a response fits its request")
         };

@@ -80,9 +80,12 @@ pub use futures_util::future::BoxFuture;
 pub use handle::{AgentRef, Approval, Event, Turn};
 pub use health::Health;
 pub use life::{State, Status, TransitionError};
+/// Another name for [`ChatMessage`].
+#[doc(no_inline)]
+pub use model::ChatMessage as Message;
 pub use model::{
-    About, Answer, Embedder, Finish, Message, Model, ModelError, ModelRequest, Script, TextSink,
-    ToolCall, Usage,
+    About, Answer, ChatMessage, Embedder, Finish, Model, ModelError, ModelRequest, Script,
+    TextSink, ToolCall, Usage,
 };
 pub use outcome::{End, Outcome, Prompt};
 pub use output::{ToolError, ToolOutput, ToolResult};

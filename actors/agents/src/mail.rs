@@ -1,14 +1,15 @@
 //! The messages of an agent's actor.
 
-use umbel_actors::Reply;
+use umbel_actors::{Message, Reply};
 
 use crate::feed::Feed;
 use crate::places::Allotment;
 use crate::{
-    AgentError, Answer, Message, ModelError, Prompt, Recalled, Status, ToolResult, Usage, Verdict,
+    AgentError, Answer, ChatMessage, ModelError, Prompt, Recalled, Status, ToolResult, Usage,
+    Verdict,
 };
 
-#[derive(umbel_actors::Message)]
+#[derive(Message)]
 pub(crate) enum Mail {
     Request(Box<Request>, Reply<Result<Response, AgentError>>),
     /// The caller of this turn has gone away.
@@ -43,7 +44,7 @@ pub(crate) enum Response {
     Feed(Feed),
     /// The status, and the kind of the delegate that has an open task.
     Status(Status, Option<String>),
-    Messages(Vec<Message>),
+    Messages(Vec<ChatMessage>),
 }
 
 /// The result of a step.

@@ -96,7 +96,7 @@ impl About {
 #[derive(Clone, Debug, Default)]
 pub struct ModelRequest {
     /// The conversation. Each tool call in it has exactly one result.
-    pub messages: Vec<Message>,
+    pub messages: Vec<ChatMessage>,
     /// The tools that the model may call.
     pub tools: Vec<Arc<Tool>>,
     /// The JSON schema of the final answer.
@@ -108,8 +108,8 @@ pub struct ModelRequest {
 impl ModelRequest {
     /// Returns the approximate size, from which tokens are estimated.
     pub fn bytes(&self) -> usize {
-        let message = |message: &Message| match message {
-            Message::Assistant(answer) => answer.bytes(),
+        let message = |message: &ChatMessage| match message {
+            ChatMessage::Assistant(answer) => answer.bytes(),
             other => other.text().len(),
         };
         self.messages.iter().map(|it| 16 + message(it)).sum::<usize>()
@@ -120,8 +120,8 @@ impl ModelRequest {
 
 /// A message of a conversation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Message {
+#[serde(rename = "Message", rename_all = "snake_case")]
+pub enum ChatMessage {
     /// The instructions.
     System(String),
     /// A message to the agent.
@@ -137,7 +137,7 @@ pub enum Message {
     },
 }
 
-impl Message {
+impl ChatMessage {
     /// Returns the text.
     pub fn text(&self) -> &str {
         let (Self::System(text)

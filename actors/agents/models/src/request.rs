@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 use umbel_agents::trail::digest;
-use umbel_agents::{Message, ModelRequest, ToolCall};
+use umbel_agents::{ChatMessage, ModelRequest, ToolCall};
 
 pub(crate) fn chat(model: &str, request: &ModelRequest, parameters: &Map<String, Value>) -> Value {
     let messages: Vec<_> = request.messages.iter().map(message).collect();
@@ -30,14 +30,14 @@ pub(crate) fn chat(model: &str, request: &ModelRequest, parameters: &Map<String,
     body
 }
 
-fn message(message: &Message) -> Value {
+fn message(message: &ChatMessage) -> Value {
     match message {
-        Message::System(text) => json!({ "role": "system", "content": text }),
-        Message::User(text) => json!({ "role": "user", "content": text }),
-        Message::Tool { id, text } => {
+        ChatMessage::System(text) => json!({ "role": "system", "content": text }),
+        ChatMessage::User(text) => json!({ "role": "user", "content": text }),
+        ChatMessage::Tool { id, text } => {
             json!({ "role": "tool", "tool_call_id": id, "content": text })
         }
-        Message::Assistant(answer) => {
+        ChatMessage::Assistant(answer) => {
             let mut message = json!({ "role": "assistant", "content": answer.text });
             if !answer.calls.is_empty() {
                 message["tool_calls"] = answer.calls.iter().map(call).collect();

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
-use umbel_agents::{Answer, Finish, Message, Model, ModelRequest, ToolCall};
+use umbel_agents::{Answer, ChatMessage, Finish, Model, ModelRequest, ToolCall};
 
 use crate::OpenAi;
 
@@ -134,7 +134,7 @@ fn listed(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten()
 }
 
-fn message(message: &Value) -> Message {
+fn message(message: &Value) -> ChatMessage {
     let string = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let call = |it: &Value| ToolCall {
         id: string(&it["id"]),
@@ -143,13 +143,13 @@ fn message(message: &Value) -> Message {
     };
     let text = string(&message["content"]);
     match message["role"].as_str() {
-        Some("system") => Message::System(text),
-        Some("tool") => Message::Tool { id: string(&message["tool_call_id"]), text },
-        Some("assistant") => Message::Assistant(Answer {
+        Some("system") => ChatMessage::System(text),
+        Some("tool") => ChatMessage::Tool { id: string(&message["tool_call_id"]), text },
+        Some("assistant") => ChatMessage::Assistant(Answer {
             calls: listed(&message["tool_calls"]).map(call).collect(),
             ..Answer::text(text)
         }),
-        _ => Message::User(text),
+        _ => ChatMessage::User(text),
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use umbel_services::Method;
 
-use super::{About, Answer, Message, Model, ModelError, ModelRequest, TextSink};
+use super::{About, Answer, ChatMessage, Model, ModelError, ModelRequest, TextSink};
 use crate::BoxFuture;
 
 type Line = Arc<dyn Fn(&ModelRequest) -> Result<Answer, ModelError> + Send + Sync>;
@@ -44,7 +44,7 @@ impl Script {
 
     /// Adds a final answer that repeats the last message, which is usually a tool's result.
     pub fn echoes(self) -> Self {
-        self.then(|request| Ok(Answer::text(request.messages.last().map_or("", Message::text))))
+        self.then(|request| Ok(Answer::text(request.messages.last().map_or("", ChatMessage::text))))
     }
 
     /// Adds any answer.
@@ -78,13 +78,13 @@ impl Script {
     }
 
     fn answer(&self, request: &ModelRequest) -> Result<Answer, ModelError> {
-        let last = request.messages.iter().rposition(|it| matches!(it, Message::User(_)));
+        let last = request.messages.iter().rposition(|it| matches!(it, ChatMessage::User(_)));
         let turn = &request.messages[last.unwrap_or(0)..];
-        let prompt = turn.first().map_or("", Message::text);
+        let prompt = turn.first().map_or("", ChatMessage::text);
         if let Some((_, script)) = self.cases.iter().find(|(words, _)| prompt.contains(words)) {
             return script.answer(request);
         }
-        let answered = turn.iter().filter(|it| matches!(it, Message::Assistant(_))).count();
+        let answered = turn.iter().filter(|it| matches!(it, ChatMessage::Assistant(_))).count();
         let line = self.lines.get(answered).or(self.lines.last());
         line.ok_or_else(|| ModelError::NotSent("the script has no line for this message".into()))?(
             request,
