@@ -94,11 +94,7 @@ pub use policy::{
     Action, Condition, Decision, Labels, PRIVATE, Policy, PolicyError, PolicyRequest, Rules,
     Subject, UNTRUSTED,
 };
-#[doc(hidden)]
-pub use router::{Publications, Router};
 pub use schedule::Allocation;
-#[doc(hidden)]
-pub use schedule::Schedule;
 pub use store::{
     FileSessions, Note, OWN_SPACE, OpenSession, Recall, Recalled, SessionLog, SessionStore,
     StoreError,
@@ -107,6 +103,14 @@ pub use tool::ToolSource;
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 pub use tool::{Commands, Risk};
 pub use topic::{Listener, Publisher};
-#[doc(hidden)]
-pub use umbel_config::read_text;
 pub use umbel_trail as trail;
+
+/// Items for the other crates of Umbel. They may change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use umbel_config::read_text;
+    pub use umbel_trail::__private::digest;
+
+    pub use crate::router::{Publications, Router};
+    pub use crate::schedule::Schedule;
+}

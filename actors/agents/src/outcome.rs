@@ -82,7 +82,11 @@ impl Prompt {
     #[must_use]
     #[doc(hidden)]
     pub fn identified(self) -> Self {
-        if self.id.is_empty() { self.id(umbel_trail::digest::random::<8>()) } else { self }
+        if self.id.is_empty() {
+            self.id(umbel_trail::__private::digest::random::<8>())
+        } else {
+            self
+        }
     }
 }
 

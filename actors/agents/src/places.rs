@@ -6,8 +6,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::schedule::{Amounts, Ticket};
-use crate::{Allocation, Schedule};
+use crate::schedule::{Allocation, Amounts, Schedule, Ticket};
 
 /// The capacity of a place, or the needs of a tool call. The scheduler reserves them; only a sandbox enforces them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use umbel_services::RequestId;
-use umbel_trail::{Entry, digest};
+use umbel_trail::__private::digest;
+use umbel_trail::Entry;
 
 use crate::budget::Cost;
 use crate::text::clip;

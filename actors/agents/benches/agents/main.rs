@@ -15,6 +15,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use tokio::time::{Instant, sleep};
 use umbel::models::ModelServer;
+use umbel_agents::__private::Schedule;
 use umbel_agents::*;
 use umbel_services::{Context, Failure, Handle, Method, Methods, Service, ServiceHost};
 use umbel_testkit::agents::bench::{Done, Stage, first_texts, measure, run_parts, size};

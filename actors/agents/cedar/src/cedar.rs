@@ -8,10 +8,8 @@ use cedar_policy::{
     ActionConstraint, Authorizer, Effect, Entities, EntityUid, PolicyId, PolicySet,
     PrincipalConstraint, ResourceConstraint,
 };
-use umbel_agents::trail::digest;
-use umbel_agents::{
-    Action, Condition, Decision, Policy, PolicyError, PolicyRequest, Subject, read_text,
-};
+use umbel_agents::__private::{digest, read_text};
+use umbel_agents::{Action, Condition, Decision, Policy, PolicyError, PolicyRequest, Subject};
 
 use crate::request::Types;
 use crate::schema;

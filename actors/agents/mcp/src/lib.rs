@@ -18,3 +18,4 @@ pub use mcp::Mcp;
 pub use pins::Pins;
 pub use server::McpServer;
 pub use signatures::Signatures;
+pub use umbel_secret::Secret;

@@ -10,8 +10,10 @@
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
+use umbel_agents::__private::digest;
 use umbel_agents::*;
-use umbel_memory::{Memory, Vectors, quantize};
+use umbel_memory::__private::{Vectors, quantize};
+use umbel_memory::Memory;
 use umbel_testkit::agents::bench::{Done, Stage, first_texts, measure, run_parts, show, size};
 
 #[tokio::main]
@@ -71,8 +73,7 @@ impl Embedder for Noise {
         texts: &'a [String],
     ) -> BoxFuture<'a, Result<Vec<Vec<f32>>, ModelError>> {
         let embed = |text| {
-            Vec::from_iter(trail::digest::plain(text).bytes().map(|it| f32::from(it) - 55.5))
-                .repeat(6)
+            Vec::from_iter(digest::plain(text).bytes().map(|it| f32::from(it) - 55.5)).repeat(6)
         };
         Box::pin(async move { Ok(texts.iter().map(embed).collect()) })
     }

@@ -10,5 +10,9 @@ mod vectors;
 
 pub use memory::Memory;
 pub use sessions::DatabaseSessions;
+
+/// Items for the benchmarks. They may change in any release.
 #[doc(hidden)]
-pub use vectors::{Vectors, quantize};
+pub mod __private {
+    pub use crate::vectors::{Vectors, quantize};
+}

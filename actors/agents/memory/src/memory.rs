@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::{Clock, WallClock};
-use umbel_agents::trail::digest;
+use umbel_agents::__private::digest;
 use umbel_agents::{BoxFuture, Embedder, Note, Recall, Recalled, StoreError};
 use umbel_database::sqlx::{query, query_scalar};
 use umbel_database::{Database, Transaction};

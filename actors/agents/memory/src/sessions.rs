@@ -1,6 +1,6 @@
 //! Sessions in a database.
 
-use umbel_agents::trail::digest;
+use umbel_agents::__private::digest;
 use umbel_agents::{BoxFuture, OpenSession, SessionLog, SessionStore, StoreError};
 use umbel_database::sqlx::{query, query_as, query_scalar};
 use umbel_database::{Database, Transaction};

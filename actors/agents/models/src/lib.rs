@@ -12,3 +12,4 @@ mod server;
 pub use client::{EndpointError, OpenAi};
 #[cfg(feature = "server")]
 pub use server::{Fault, ModelServer};
+pub use umbel_secret::Secret;

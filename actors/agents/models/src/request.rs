@@ -1,7 +1,7 @@
 //! Requests in the form that strict servers accept.
 
 use serde_json::{Map, Value, json};
-use umbel_agents::trail::digest;
+use umbel_agents::__private::digest;
 use umbel_agents::{ChatMessage, ModelRequest, ToolCall};
 
 pub(crate) fn chat(model: &str, request: &ModelRequest, parameters: &Map<String, Value>) -> Value {

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response, Sse, sse};
 use futures_util::{StreamExt, stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use umbel_trail::digest;
+use umbel_trail::__private::digest;
 
 use crate::handle::guest_prefix;
 use crate::{AgentError, Agents, End, Event, Outcome, PRIVATE, Prompt, Turn, UNTRUSTED};

@@ -248,7 +248,11 @@ impl Policy for Rules {
                 it.test.is_some(),
             )
         });
-        umbel_trail::digest::plain(format!("{}{:?}", self.revision, Vec::from_iter(rules)))[..12]
+        umbel_trail::__private::digest::plain(format!(
+            "{}{:?}",
+            self.revision,
+            Vec::from_iter(rules)
+        ))[..12]
             .into()
     }
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures_util::future::OptionFuture;
 use serde_json::Value;
-use umbel_trail::{Entry, digest};
+use umbel_trail::__private::digest;
+use umbel_trail::Entry;
 
 use super::caller::Caller;
 use super::removal::keep_id;

@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::Span;
 use tracing::field::Empty;
-use umbel_trail::{Entry, digest};
+use umbel_trail::__private::digest;
+use umbel_trail::Entry;
 
 use super::calls::{ARGUMENTS_BYTES_MAX, TOO_LONG};
 use super::work::{Work, guarded};

@@ -10,6 +10,7 @@ use proptest::prelude::*;
 use serde_json::json;
 use umbel_actors::System;
 use umbel_actors::storage::DirStorage;
+use umbel_agents::__private::digest;
 use umbel_agents::*;
 use umbel_services::ServiceManager;
 use umbel_testkit::agents::*;
@@ -268,8 +269,7 @@ async fn an_unknown_outcome_goes_to_the_model_or_to_a_person() {
 async fn a_damaged_session_is_reported_and_can_be_forgotten() {
     let place = Place::new().await;
     let (agents, ada) = start(place.builder(obedient()), desk()).await;
-    std::fs::write(place.path("sessions").join(trail::digest::plain("desk/ada")), [7; 9000])
-        .unwrap();
+    std::fs::write(place.path("sessions").join(digest::plain("desk/ada")), [7; 9000]).unwrap();
     assert!(matches!(ada.ask("hello").await, Err(AgentError::Interrupted(_))));
     until(async || agents.health().problems.contains_key("sessions")).await;
     ada.forget().await.unwrap();

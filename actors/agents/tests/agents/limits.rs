@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use umbel_actors::{Clock, System};
+use umbel_agents::__private::digest;
 use umbel_agents::*;
 use umbel_testkit::agents::*;
 
@@ -130,7 +131,7 @@ async fn forget_removes_the_sandbox_of_a_damaged_session() {
         String::from_utf8_lossy(&contents(&place.path("sessions"))),
         &format!("umbel-agent-id 1\n{}", boxes.0.lock()[0]),
     );
-    let file = place.path("sessions").join(trail::digest::plain("desk/ada"));
+    let file = place.path("sessions").join(digest::plain("desk/ada"));
     std::fs::write(file, [7; 9000]).unwrap();
     open(&place).await.forget().await.unwrap();
     assert!(boxes.0.lock().is_empty() && contents(&place.path("sessions")).is_empty());

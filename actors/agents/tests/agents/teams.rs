@@ -5,6 +5,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use serde_json::json;
 use umbel::models::ModelServer;
+use umbel_agents::__private::Schedule;
 use umbel_agents::*;
 use umbel_testkit::agents::*;
 

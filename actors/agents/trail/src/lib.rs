@@ -14,11 +14,9 @@
 
 mod anchor;
 mod checkpoint;
-#[doc(hidden)]
-pub mod digest;
+mod digest;
 mod error;
-#[doc(hidden)]
-pub mod files;
+mod files;
 #[cfg(feature = "http")]
 mod http;
 mod reader;
@@ -37,3 +35,15 @@ pub use reader::{Reader, Verified};
 pub use record::{Entry, Query, Record};
 pub use report::{Finding, Findings, Report};
 pub use trail::{Trail, TrailOptions, TrailStatus};
+
+/// Items for the other crates of Umbel. They may change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub mod digest {
+        pub use crate::digest::*;
+    }
+
+    pub mod files {
+        pub use crate::files::*;
+    }
+}

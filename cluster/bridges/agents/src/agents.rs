@@ -12,10 +12,11 @@ use thiserror::Error;
 use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::{Message, Overflow, SUBSCRIPTION_CAPACITY};
+use umbel_agents::__private::{Publications, Router};
 use umbel_agents::trail::Trail;
 use umbel_agents::{
     AgentError, AgentRef, Agents, AgentsBuilder, ApprovalRequest, BoxFuture, Listener, Outcome,
-    Prompt, Publication, Publications, Publisher, Router, StartError, Status, Verdict,
+    Prompt, Publication, Publisher, StartError, Status, Verdict,
 };
 use umbel_cluster::{ClusterTopic, Node, TopicError};
 use umbel_derive::DebugAsDisplay;
