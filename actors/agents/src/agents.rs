@@ -19,6 +19,12 @@ pub struct Agents(pub(crate) Arc<Runtime>);
 
 impl Agents {
     /// Returns the agent of a kind for a key, such as a customer or a conversation.
+    ///
+    /// Each key has its own session: `agents.get("desk", "ada")` never sees the messages of `"bob"`.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::NoSuchKind`] if the builder had no such kind, and [`AgentError::BadKey`] if the
+    /// key is empty, longer than 128 bytes, or contains `/`, `~` or a control character.
     pub fn get(&self, kind: &str, key: &str) -> Result<AgentRef, AgentError> {
         AgentRef::keyed(&self.0, kind, key)
     }
@@ -29,6 +35,11 @@ impl Agents {
     }
 
     /// Decides an approval by its id, and returns when the decision is durable.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::NoSuchApproval`] if the approval is not open. Returns [`AgentError::Denied`] if
+    /// the approver has no name or lacks a role, or if the trail cannot be written; the approval then stays
+    /// open. The [errors of all requests](AgentRef#errors-of-all-requests) apply, too.
     pub async fn decide(&self, id: &str, verdict: Verdict) -> Result<(), AgentError> {
         AgentRef::decide(&self.0, id, verdict).await
     }
@@ -88,12 +99,19 @@ impl Agents {
     }
 
     /// Returns an agent or a delegate by `kind/key`.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::BadKey`] if the name has no `/` or has a control character, and
+    /// [`AgentError::NoSuchKind`] for an unknown kind.
     #[doc(hidden)]
     pub fn named(&self, name: &str) -> Result<AgentRef, AgentError> {
         AgentRef::named(&self.0, name)
     }
 
     /// Returns the agents that may have unfinished turns. Each wakes its own delegates.
+    ///
+    /// # Errors
+    /// Returns the error of the store of sessions.
     #[doc(hidden)]
     pub async fn unfinished(&self) -> Result<Vec<AgentRef>, StoreError> {
         Ok(self.roots(&self.0.store.busy().await?))

@@ -147,6 +147,12 @@ impl AgentsBuilder {
     }
 
     /// Starts the runtime, and continues all unfinished turns. Start the services of the tools first.
+    ///
+    /// # Errors
+    /// Returns [`StartError::Invalid`] if a part is missing, the parts contradict each other, or the policy
+    /// restricts a name that does not exist. It is also returned if the service of a tool has no instance
+    /// after 5 s. Returns [`StartError::Store`] if the sessions cannot be opened, and [`StartError::Trail`]
+    /// if the trail cannot.
     pub async fn start(mut self) -> Result<Agents, StartError> {
         self.check().map_err(StartError::Invalid)?;
         let storage = self

@@ -77,16 +77,25 @@ impl Default for AgentsConfig {
 
 impl AgentsConfig {
     /// Reads the section `agents` of a TOML or YAML file. Variables such as `UMBEL_AGENTS_ACTIVE_MAX` override it.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read or parsed, or if a key is unknown or has an invalid value.
     pub fn read(file: impl AsRef<Path>) -> Result<Self, ConfigError> {
         Self::load(Source::File(file.as_ref()), environment().collect())
     }
 
     /// Reads the file that `UMBEL_AGENTS_CONFIG` names, if any, and the other variables with that prefix.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::read`].
     pub fn from_env() -> Result<Self, ConfigError> {
         Self::from_variables(environment())
     }
 
     /// Does the same as [`from_env`](Self::from_env) with these variables.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::read`].
     pub fn from_variables(
         variables: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {

@@ -54,6 +54,9 @@ impl Permit {
     }
 
     /// Returns the arguments as a type.
+    ///
+    /// # Errors
+    /// Returns [`ToolError::NotExecuted`] if the arguments do not have the type `T`.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T, ToolError> {
         parse(&self.arguments).map_err(ToolError::NotExecuted)
     }

@@ -27,6 +27,15 @@ const TEXT_BYTES_MAX: usize = 1 << 20;
 const ACCEPT_WITHIN: Duration = Duration::from_secs(60);
 
 /// A reference to one agent. The first request starts its actor.
+///
+/// # Errors of all requests
+/// Each method that waits for the agent can return these errors:
+///
+/// * [`AgentError::Busy`] if the agent has no actor, and [`active_max`](crate::AgentsConfig::active_max) other
+///   agents are at work.
+/// * [`AgentError::Stopped`] if the system is shutting down.
+/// * [`AgentError::Interrupted`] if the store or the actor has failed, or the agent has not answered within 60 s.
+///   The request may have been stored.
 #[derive(Clone)]
 pub struct AgentRef {
     pub(crate) runtime: Arc<Runtime>,
@@ -41,11 +50,19 @@ impl AgentRef {
     }
 
     /// Sends a message, and waits for the end of its turn. Check [`Outcome::end`] before using the text.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::begin`] and of [`Turn::outcome`]. A failure of the model or of a tool is
+    /// no error: the outcome reports it.
     pub async fn ask(&self, prompt: impl Into<Prompt>) -> Result<Outcome, AgentError> {
         self.begin(prompt).await?.outcome().await
     }
 
     /// Asks for an answer of a type.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Unfit`] with the outcome if the text of the answer is not a `T` in JSON, and the
+    /// errors of [`Self::ask`].
     pub async fn ask_for<T: JsonSchema + DeserializeOwned>(
         &self,
         prompt: impl Into<Prompt>,
@@ -57,6 +74,11 @@ impl AgentRef {
     }
 
     /// Sends a message, and returns when it is durable. Turns run in order, and 16 can wait.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::TooLarge`] if the text is longer than 1 MiB or the id longer than 128 bytes, and
+    /// [`AgentError::Busy`] if 16 messages are waiting. The [errors of all
+    /// requests](AgentRef#errors-of-all-requests) apply, too.
     pub async fn begin(&self, prompt: impl Into<Prompt>) -> Result<Turn, AgentError> {
         let prompt = prompt.into();
         if prompt.text.len() > TEXT_BYTES_MAX || prompt.id.len() > 128 {
@@ -68,11 +90,20 @@ impl AgentRef {
     }
 
     /// Returns the turn of a prompt with this [id](Prompt::id), and never begins one.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Forgotten`] if the id belongs neither to an open turn nor to one of the last 16.
+    /// The [errors of all requests](AgentRef#errors-of-all-requests) apply, too.
     pub async fn join(&self, id: &str) -> Result<Turn, AgentError> {
         Turn::request(self, Request::Join(id.into()), None).await
     }
 
     /// Adds a text to the current turn. The model reads it at its next call.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::NoTurn`] if no turn is in progress, [`AgentError::TooLarge`] if the text is
+    /// longer than 1 MiB, and [`AgentError::Busy`] if 16 texts are waiting. The [errors of all
+    /// requests](AgentRef#errors-of-all-requests) apply, too.
     pub async fn steer(&self, text: &str) -> Result<(), AgentError> {
         if text.len() > TEXT_BYTES_MAX {
             return Err(AgentError::TooLarge);
@@ -84,21 +115,34 @@ impl AgentRef {
     ///
     /// The outcome follows when a delegate has stopped. With [`OnUnknown::AskPerson`](crate::OnUnknown::AskPerson),
     /// it also waits until the outcome of each running tool is known.
+    ///
+    /// # Errors
+    /// Returns the [errors of all requests](AgentRef#errors-of-all-requests).
     pub async fn cancel(&self) -> Result<(), AgentError> {
         self.request(Request::Cancel).await.map(drop)
     }
 
     /// Starts no further step until [`resume`](Self::resume), also after a restart.
+    ///
+    /// # Errors
+    /// Returns the [errors of all requests](AgentRef#errors-of-all-requests).
     pub async fn suspend(&self) -> Result<(), AgentError> {
         self.request(Request::Suspend(true)).await.map(drop)
     }
 
     /// Continues after [`suspend`](Self::suspend).
+    ///
+    /// # Errors
+    /// Returns the [errors of all requests](AgentRef#errors-of-all-requests).
     pub async fn resume(&self) -> Result<(), AgentError> {
         self.request(Request::Suspend(false)).await.map(drop)
     }
 
     /// Returns the state, and the open approvals of the agent and its delegates.
+    ///
+    /// # Errors
+    /// Returns the [errors of all requests](AgentRef#errors-of-all-requests). The error of a delegate is
+    /// reported in [`Status::failure`] instead.
     pub async fn status(&self) -> Result<Status, AgentError> {
         let Response::Status(mut status, delegate) = self.request(Request::Status).await? else {
             unreachable!("a response fits its request")
@@ -116,6 +160,9 @@ impl AgentRef {
     }
 
     /// Returns the conversation as the model sees it.
+    ///
+    /// # Errors
+    /// Returns the [errors of all requests](AgentRef#errors-of-all-requests).
     pub async fn messages(&self) -> Result<Vec<ChatMessage>, AgentError> {
         let Response::Messages(messages) = self.request(Request::Messages).await? else {
             unreachable!("a response fits its request")
@@ -124,11 +171,18 @@ impl AgentRef {
     }
 
     /// Removes the session, its key, its notes, its sandboxes and its delegates. Repeat the call after an error.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Interrupted`] if a part was not removed, or the trail has not recorded the
+    /// removal. The [errors of all requests](AgentRef#errors-of-all-requests) apply, too.
     pub async fn forget(&self) -> Result<(), AgentError> {
         self.request(Request::Forget).await.map(drop)
     }
 
     /// Removes the session if it is too old.
+    ///
+    /// # Errors
+    /// Returns the [errors of all requests](AgentRef#errors-of-all-requests).
     #[doc(hidden)]
     pub async fn expire(&self) -> Result<(), AgentError> {
         self.request(Request::Expire).await.map(drop)

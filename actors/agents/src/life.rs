@@ -80,6 +80,9 @@ impl State {
     }
 
     /// Returns `to` if it can follow this state.
+    ///
+    /// # Errors
+    /// Returns an error if `to` is not among the [successors](Self::successors).
     pub fn go(self, to: Self) -> Result<Self, TransitionError> {
         if self.successors().contains(&to) {
             Ok(to)

@@ -18,6 +18,10 @@ pub trait Model: Send + Sync + 'static {
     /// Returns the model's answer, and passes its text to `text` as it arrives. A drop ends the call.
     ///
     /// Up to its first wait, the call runs in the span `chat`. Later spans must name that one as their parent.
+    ///
+    /// # Errors
+    /// Returns the [`ModelError`] that states whether tokens may have been used. The agent charges its budget
+    /// accordingly.
     fn call<'a>(
         &'a self,
         request: &'a ModelRequest,
@@ -37,6 +41,9 @@ pub trait Embedder: Send + Sync + 'static {
     fn name(&self) -> &str;
 
     /// Returns one vector for each text.
+    ///
+    /// # Errors
+    /// Returns an error if the model is unreachable, refuses, or gives no valid answer.
     fn embed<'a>(&'a self, texts: &'a [String])
     -> BoxFuture<'a, Result<Vec<Vec<f32>>, ModelError>>;
 }

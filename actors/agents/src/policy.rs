@@ -25,6 +25,9 @@ pub const UNTRUSTED: &str = "untrusted";
 /// The judge of all actions. An error or a panic denies the action.
 pub trait Policy: Send + Sync + 'static {
     /// Decides, without I/O and without waiting.
+    ///
+    /// # Errors
+    /// Returns an error if the policy cannot decide. The agent then treats the action as denied.
     fn decide(&self, request: &PolicyRequest<'_>) -> Result<Decision, PolicyError>;
 
     /// Returns the version. An approval is valid only under the version that requested it.

@@ -15,15 +15,27 @@ use crate::BoxFuture;
 /// The journals of agents, by `kind/key`. Names that begin with `~` are journals of the runtime.
 pub trait SessionStore: Send + Sync + 'static {
     /// Reads a journal. Stores nothing for an unknown agent. A shared store fences all earlier logs of the agent.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if the journal cannot be read.
     fn open<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<OpenSession, StoreError>>;
 
     /// Returns the agents that were written and have not [rested](SessionLog::rest) since.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if the store has failed.
     fn busy(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>>;
 
     /// Returns each agent that has [rested](SessionLog::rest) with a date up to `until_ms`, and that date.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if the store has failed.
     fn dated(&self, until_ms: u64) -> BoxFuture<'_, Result<Vec<(String, u64)>, StoreError>>;
 
     /// Removes a journal, if it exists.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if the store has failed.
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
 }
 
@@ -33,12 +45,22 @@ pub type OpenSession = (Box<dyn SessionLog>, Vec<String>);
 /// The journal of one agent. It is not used again after an error.
 pub trait SessionLog: Send + Sync {
     /// Appends records durably. A crash may keep only the first ones.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Fenced`] if a later log of the agent was opened, and [`StoreError::Failed`] if
+    /// the records may not be durable.
     fn append(&mut self, records: Vec<String>) -> BoxFuture<'_, Result<(), StoreError>>;
 
     /// Replaces all records by one, atomically and durably.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`append`](Self::append).
     fn replace(&mut self, record: String) -> BoxFuture<'_, Result<(), StoreError>>;
 
     /// Notes that the agent has no work, until the next write. A session that can expire has a date, since 1970.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if the store has failed.
     fn rest(&mut self, dated_ms: Option<u64>) -> BoxFuture<'_, Result<(), StoreError>>;
 }
 

@@ -23,11 +23,17 @@ pub trait ToolSource: Send + Sync + 'static {
     fn tools(&self) -> Vec<Arc<Tool>>;
 
     /// Checks arguments, and returns them as the tool will understand them. The policy sees that form.
+    ///
+    /// # Errors
+    /// Returns the reason why the arguments are invalid. The model reads it, and the tool does not run.
     fn check(&self, _tool: &str, arguments: Value) -> Result<Value, String> {
         any_object(arguments)
     }
 
     /// Executes the call that the permit describes.
+    ///
+    /// # Errors
+    /// Returns the [`ToolError`] that states whether the tool has run.
     fn call(&self, permit: Permit) -> BoxFuture<'_, ToolResult>;
 
     /// Returns the result of an interrupted call if it is known. Never executes the call.
@@ -36,6 +42,10 @@ pub trait ToolSource: Send + Sync + 'static {
     }
 
     /// Removes all that the source keeps for an agent, given by [`Permit::agent_id`].
+    ///
+    /// # Errors
+    /// Returns the reason why some data remains. The agent then keeps its session, so that the removal can be
+    /// repeated.
     fn forget<'a>(&'a self, _agent_id: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async { Ok(()) })
     }

@@ -38,11 +38,18 @@ struct Pass {
 
 impl AgentRef {
     /// Returns the means to publish to a topic without a turn.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::NoSuchTopic`] if no kind publishes to the topic.
     pub fn publisher(&self, topic: &str) -> Result<Publisher, AgentError> {
         Pass::new(self, topic).map(Publisher)
     }
 
     /// Listens to a topic without turns. `overflow` decides what happens when the listener falls behind.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::NoSuchTopic`] if no kind publishes to the topic. In a cluster, returns
+    /// [`AgentError::Denied`] if the node refuses the subscription.
     pub async fn listen(&self, topic: &str, overflow: Overflow) -> Result<Listener, AgentError> {
         let pass = Pass::new(self, topic)?;
         let publications = match &self.runtime.router {
@@ -62,6 +69,11 @@ impl Publisher {
     /// Publishes up to 64 KiB, and returns the errors of the [subscribers](crate::Agent::subscribes) that refused it.
     ///
     /// The message has only the labels of `message`, not those of the agent's session.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::TooLarge`], [`AgentError::RateLimited`] or [`AgentError::Denied`] if the message
+    /// was not sent. In a cluster, returns [`AgentError::Interrupted`] if the subscribers were served, but
+    /// the node has not passed the message to the listeners.
     pub async fn publish(
         &mut self,
         message: impl Into<Prompt>,

@@ -30,6 +30,11 @@ impl Cedar {
     /// Reads all files `*.cedar` of a folder, each of at most 1 MiB.
     ///
     /// Validates `NAME.cedar` against `NAME.cedarschema`, if that exists.
+    ///
+    /// # Errors
+    /// Returns an error that names the file if one cannot be read, fails its validation, or is a schema
+    /// without policies. The errors of [`Self::from_text`] apply to each file, but only the folder as a whole
+    /// needs a policy.
     pub fn from_dir(folder: impl AsRef<Path>) -> Result<Self, PolicyError> {
         let at =
             |path: &Path, why: std::io::Error| PolicyError(format!("{}: {why}", path.display()));
@@ -49,6 +54,11 @@ impl Cedar {
     }
 
     /// Parses policies.
+    ///
+    /// # Errors
+    /// Returns an error if the text is invalid, has no policy, or has a template. It is also returned for an
+    /// annotation that is no condition, for `@at_most` without `@id`, and for an action or a type of entity
+    /// that no request has.
     pub fn from_text(text: &str) -> Result<Self, PolicyError> {
         Self::from_files(&[("text".into(), text.into())].into(), &Files::new())
     }

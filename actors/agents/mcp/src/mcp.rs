@@ -18,6 +18,11 @@ pub struct Mcp(Arc<BTreeMap<String, Arc<Link>>>);
 
 impl Mcp {
     /// Starts the servers, and waits for the first attempt of each. [`ToolSource::problems`] lists the failed ones.
+    ///
+    /// # Errors
+    /// Returns [`McpError::Invalid`] if a name is empty, has `.` or `*`, or occurs twice, or if there are
+    /// more than 100 servers. It is also returned if a server has not exactly one of a command and a URL, or
+    /// if the system has stopped. A server that does not connect is no error.
     pub async fn start(
         system: &System,
         pins: Pins,
@@ -64,6 +69,10 @@ impl Mcp {
     }
 
     /// Pins exactly the definition that `withheld` has shown. A wrong signature cannot be approved.
+    ///
+    /// # Errors
+    /// Returns [`McpError::Invalid`] if the tool was withheld for another reason than its pin, and
+    /// [`McpError::Pins`] if the file cannot be written.
     pub async fn approve(&self, withheld: &Withheld) -> Result<(), McpError> {
         let invalid = || {
             McpError::Invalid(format!("{} cannot be approved: {}", withheld.tool, withheld.reason))

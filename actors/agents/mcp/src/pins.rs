@@ -35,6 +35,9 @@ struct File {
 
 impl Pins {
     /// Reads the file. A missing one is created at the first connection.
+    ///
+    /// # Errors
+    /// Returns [`McpError::Pins`] if the file cannot be read, is invalid, or has an unknown format.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self, McpError> {
         let path = path.into();
         let file =

@@ -56,6 +56,9 @@ impl McpServer {
     }
 
     /// Reads the usual JSON with `mcpServers`: `command`, `args`, `env`, `url`, `headers` and `disabled`.
+    ///
+    /// # Errors
+    /// Returns [`McpError::Invalid`] if the text is not such JSON.
     pub fn from_json(text: &str) -> Result<Vec<Self>, McpError> {
         #[derive(Deserialize)]
         #[serde(rename_all = "camelCase")]

@@ -25,6 +25,9 @@ impl Signatures {
     }
 
     /// Verifies signed tools by a copy of the publisher's `.well-known/schemapin.json`. Nothing is fetched.
+    ///
+    /// # Errors
+    /// Returns [`McpError::Invalid`] if the text is no SchemaPin document.
     pub fn known(document: &str) -> Result<Self, McpError> {
         let publisher = serde_json::from_str(document.trim_start_matches('\u{feff}'));
         let publisher =
@@ -33,6 +36,9 @@ impl Signatures {
     }
 
     /// Verifies as [`Signatures::known`] does, and also withholds unsigned tools.
+    ///
+    /// # Errors
+    /// Returns [`McpError::Invalid`] if the text is no SchemaPin document.
     pub fn required(document: &str) -> Result<Self, McpError> {
         Ok(Self { is_required: true, ..Self::known(document)? })
     }

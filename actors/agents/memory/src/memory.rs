@@ -36,6 +36,9 @@ pub struct Memory {
 
 impl Memory {
     /// Creates the tables, unless they exist.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if the database is unreachable, or a migration has failed.
     pub async fn open(database: &Database) -> Result<Self, StoreError> {
         stored(async { Ok(database.migrate("agent_notes", NOTES).await?) }).await?;
         Ok(Self {
@@ -60,6 +63,11 @@ impl Memory {
     /// Stores notes of up to 64 KiB, and replaces those with the same space and id. Repeat it after an error.
     ///
     /// If the embedder fails, the notes are stored without vectors, and a warning is logged.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Invalid`] if a note is too long, a space is full, or the embedder's dimensions
+    /// have changed. Returns [`StoreError::Failed`] if the database has failed. Notes are stored in batches
+    /// of 64, so earlier batches may remain after an error.
     pub async fn add(&self, notes: &[Note]) -> Result<(), StoreError> {
         if let Some(note) = notes.iter().find(|it| it.text.len() > NOTE_BYTES_MAX) {
             return Err(StoreError::Invalid(format!(
@@ -150,6 +158,10 @@ impl Memory {
     }
 
     /// Embeds all notes that have no vector of the current embedder, and returns their number.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if the embedder or the database has failed, and [`StoreError::Invalid`]
+    /// if the embedder's dimensions have changed. Another call continues with the remaining notes.
     pub async fn reembed(&self) -> Result<u64, StoreError> {
         stored(async {
             let (mut done, mut last) = (0, 0);
@@ -187,6 +199,10 @@ impl Memory {
     }
 
     /// Removes the notes that are older than `age`.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if the database has failed, or if SQLite's write-ahead log still has
+    /// the notes.
     pub async fn remove_older(&self, age: Duration) -> Result<(), StoreError> {
         stored(async {
             let (mut transaction, oldest) =

@@ -20,6 +20,9 @@ struct Log {
 
 impl DatabaseSessions {
     /// Creates the tables, unless they exist.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if the database is unreachable, or a migration has failed.
     pub async fn open(database: &Database) -> Result<Self, StoreError> {
         stored(async { Ok(database.migrate("agent_sessions", SESSIONS).await?) }).await?;
         Ok(Self(database.clone()))

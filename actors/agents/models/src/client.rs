@@ -42,6 +42,10 @@ pub struct EndpointError(String);
 
 impl OpenAi {
     /// Creates a client for the URL that precedes `/chat/completions`.
+    ///
+    /// # Errors
+    /// Returns an error if the URL is invalid, has a password, or uses neither `http` nor `https`. It is also
+    /// returned if no HTTP client can be created.
     pub fn at(url: &str) -> Result<Self, EndpointError> {
         let url = Url::parse(url).map_err(|why| EndpointError(why.to_string()))?;
         if !["http", "https"].contains(&url.scheme()) || url.password().is_some() {

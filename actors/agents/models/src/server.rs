@@ -52,6 +52,9 @@ struct Shared {
 
 impl ModelServer {
     /// Starts a server.
+    ///
+    /// # Errors
+    /// Returns an error if no loopback port can be bound.
     pub async fn start(model: impl Model) -> io::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let url = format!("http://{}/v1", listener.local_addr()?);
@@ -72,6 +75,9 @@ impl ModelServer {
     }
 
     /// Returns a client for this server.
+    ///
+    /// # Panics
+    /// Panics if no HTTP client can be created.
     pub fn client(&self) -> OpenAi {
         OpenAi::at(&self.url).expect("the URL is valid").limits(self.shared.model.about())
     }

@@ -14,11 +14,17 @@ pub struct Approval {
 
 impl Approval {
     /// Lets the call run.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Agents::decide`](crate::Agents::decide).
     pub async fn grant(&self, by: impl Into<Approver>) -> Result<(), AgentError> {
         AgentRef::decide(&self.agent.runtime, &self.id, Verdict::Grant(by.into())).await
     }
 
     /// Refuses the call.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Agents::decide`](crate::Agents::decide).
     pub async fn refuse(&self, by: impl Into<Approver>) -> Result<(), AgentError> {
         AgentRef::decide(&self.agent.runtime, &self.id, Verdict::Refuse(by.into())).await
     }

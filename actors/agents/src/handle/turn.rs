@@ -97,6 +97,9 @@ impl Turn {
     }
 
     /// Waits for the end of the turn, which includes waiting for approvals.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Interrupted`] if the agent has stopped or failed before the turn ended.
     pub async fn outcome(mut self) -> Result<Outcome, AgentError> {
         let last =
             self.events.wait_for(|it| is_closed(it)).await.ok().and_then(|it| it.last().cloned());

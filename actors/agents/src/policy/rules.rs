@@ -54,6 +54,10 @@ impl Rules {
     }
 
     /// Reads tables `[[rule]]`, as the manual describes them.
+    ///
+    /// # Errors
+    /// Returns an error if the text is invalid, has an unknown key, or has no rule. A rule with the effect
+    /// `require` must have conditions.
     pub fn from_toml(text: &str) -> Result<Self, PolicyError> {
         #[derive(Deserialize)]
         #[serde(deny_unknown_fields)]
@@ -75,6 +79,10 @@ impl Rules {
     }
 
     /// Reads a file of at most 1 MiB, as [`Rules::from_toml`] does.
+    ///
+    /// # Errors
+    /// Returns an error that names the file if it cannot be read or is too long, or if [`Self::from_toml`]
+    /// refuses it.
     pub fn from_file(file: impl AsRef<Path>) -> Result<Self, PolicyError> {
         let placed = |why: String| PolicyError(format!("{}: {why}", file.as_ref().display()));
         let text = umbel_config::read_text(file.as_ref()).map_err(|why| placed(why.to_string()))?;

@@ -32,6 +32,9 @@ struct FileLog {
 
 impl FileSessions {
     /// Opens the folder, or creates it.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if the folder cannot be created or synced.
     pub async fn new(storage: Arc<dyn Storage>) -> Result<Self, StoreError> {
         files::directory(&*storage, FOLDER).await?;
         files::directory(&*storage, BUSY).await?;

@@ -14,9 +14,17 @@ pub const OWN_SPACE: &str = "own";
 /// A store of notes. `umbel-memory` has one.
 pub trait Recall: Send + Sync + 'static {
     /// Stores a note. Replaces the one with the same space and id.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Invalid`] if the note exceeds a limit, and [`StoreError::Failed`] if the store
+    /// has failed.
     fn remember(&self, note: Note) -> BoxFuture<'_, Result<(), StoreError>>;
 
     /// Returns the notes that best match a question, the best first.
+    ///
+    /// # Errors
+    /// Returns an error if the store has failed. The turn then continues without notes, and its outcome has a
+    /// warning.
     fn recall<'a>(
         &'a self,
         spaces: &'a [String],
@@ -26,6 +34,9 @@ pub trait Recall: Send + Sync + 'static {
     }
 
     /// Does the same as [`recall`](Self::recall) among the notes that have all these tags.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`recall`](Self::recall).
     fn recall_tagged<'a>(
         &'a self,
         spaces: &'a [String],
@@ -34,9 +45,15 @@ pub trait Recall: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Recalled, StoreError>>;
 
     /// Removes the notes that are older than `age`.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if the store has failed.
     fn expire(&self, age: Duration) -> BoxFuture<'_, Result<(), StoreError>>;
 
     /// Removes all notes of an author.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Failed`] if a note may remain.
     fn forget<'a>(&'a self, author: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
 }
 

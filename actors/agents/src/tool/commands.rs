@@ -55,6 +55,9 @@ struct Run {
 
 impl Commands {
     /// Creates the tool. A command gets the first template whose isolation satisfies both policy and [`Risk`].
+    ///
+    /// # Errors
+    /// Returns an error if one of the templates does not exist.
     pub fn new(sandboxes: &Sandboxes, templates: &[&str]) -> Result<Self, SandboxError> {
         let (mut tool, mut known) = (describe::<Run>("run"), Vec::new());
         (tool.action, tool.deadline) = (Action::Run, Duration::from_secs(120));

@@ -17,6 +17,11 @@ pub trait Anchor: Send + Sync + 'static {
     /// Stores a checkpoint, unless that would replace one that is not among `earlier`.
     ///
     /// The writer has found each of `earlier` in its chain. Any other checkpoint may be the evidence of a cut.
+    ///
+    /// # Errors
+    /// Returns an error if the checkpoint was not stored. It is [`TrailError::Forged`] or
+    /// [`TrailError::Missing`] for a checkpoint that is unsigned or contradicts the stored one, if the anchor
+    /// can report that. Otherwise it is [`TrailError::Unavailable`].
     fn keep(
         &self,
         checkpoint: Checkpoint,
@@ -24,6 +29,9 @@ pub trait Anchor: Send + Sync + 'static {
     ) -> BoxFuture<'_, Result<(), TrailError>>;
 
     /// Returns the last checkpoint of a trail, from each place that has one.
+    ///
+    /// # Errors
+    /// Returns [`TrailError::Unavailable`] if the anchor cannot be read.
     fn last(&self, origin: String) -> BoxFuture<'_, Result<Vec<Checkpoint>, TrailError>>;
 }
 

@@ -33,6 +33,10 @@ struct Keep {
 
 impl UrlAnchor {
     /// Creates an anchor for the URL that precedes `/anchors`, with the server's bearer token.
+    ///
+    /// # Errors
+    /// Returns [`TrailError::Unavailable`] if the URL is not `http(s)://HOST/PATH`, or if no HTTP client can
+    /// be created.
     pub fn new(url: &str, token: impl Into<Secret>) -> Result<Self, TrailError> {
         let is_plain = |it: &Url| {
             ["http", "https"].contains(&it.scheme())

@@ -53,11 +53,18 @@ impl Reader {
     }
 
     /// Checks the chain, every signature and the anchors.
+    ///
+    /// # Errors
+    /// Returns [`TrailError::Damaged`], [`TrailError::Missing`] or [`TrailError::Forged`] if the trail cannot
+    /// be trusted, and [`TrailError::Unavailable`] if a file or an anchor cannot be read.
     pub async fn verify(&self) -> Result<Verified, TrailError> {
         self.scan(&mut |_| {}).await
     }
 
     /// Verifies the trail, and returns the first 10,000 matching records. [`Query::numbers`] selects later ones.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::verify`], and then no records.
     pub async fn find(&self, query: &Query) -> Result<Vec<Record>, TrailError> {
         let mut found = Vec::new();
         let mut keep = |record| {

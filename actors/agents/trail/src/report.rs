@@ -57,11 +57,17 @@ impl Report {
     }
 
     /// Reads a `title`, and a table `checks` with a [`Query`] under each name.
+    ///
+    /// # Errors
+    /// Returns [`TrailError::InvalidReport`] if the text is invalid, lacks a key, or has an unknown one.
     pub fn from_toml(text: &str) -> Result<Self, TrailError> {
         toml::from_str(text).map_err(|why| TrailError::InvalidReport(why.to_string()))
     }
 
-    /// Runs the checks over the records that `range` selects. Fails if the trail does not verify.
+    /// Runs the checks over the records that `range` selects.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Reader::verify`].
     pub async fn run(&self, reader: &Reader, range: &Query) -> Result<Findings, TrailError> {
         let checks = self.checks.keys().map(|name| (name.clone(), Finding::default())).collect();
         let mut found = Findings {

@@ -83,7 +83,9 @@ impl Trail {
     /// Opens a trail, or creates it with a new key.
     ///
     /// # Errors
-    /// Fails, and keeps the evidence, if the last segment has damage that no crash explains.
+    /// Returns [`TrailError::Damaged`], and keeps the evidence, if the last segment has damage that no crash
+    /// explains. Returns [`TrailError::Forged`] for a wrong signature, and [`TrailError::Missing`] if an anchor is
+    /// ahead of the trail. Returns [`TrailError::Unavailable`] if the storage, the key or an anchor cannot be used.
     pub async fn open(
         system: &System,
         storage: Arc<dyn Storage>,
@@ -132,6 +134,10 @@ impl Trail {
     }
 
     /// Waits until all entries so far are on disk, or a write has failed.
+    ///
+    /// # Errors
+    /// Returns [`TrailError::Unavailable`] if a write has failed; the writer keeps trying. Returns
+    /// [`TrailError::NotAppended`] if the system has stopped before the entries were written.
     pub async fn sync(&self) -> Result<(), TrailError> {
         let (last, mut status) = (self.0.queue.lock().last, self.0.status.subscribe());
         self.0.urgent.notify_one();
@@ -142,6 +148,11 @@ impl Trail {
     }
 
     /// Syncs, and passes the checkpoint to all anchors. The writer does so once a second by itself.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::sync`]. Returns [`TrailError::Missing`] or [`TrailError::Forged`] if an
+    /// anchor contradicts the trail, and [`TrailError::Unavailable`] if one fails or does not answer within
+    /// 10 s.
     pub async fn anchor(&self) -> Result<(), TrailError> {
         self.sync().await?;
         let _alone = self.0.anchoring.lock().await;
@@ -208,6 +219,9 @@ impl Trail {
     }
 
     /// Syncs, and verifies the whole trail.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::sync`] and of [`Reader::verify`].
     pub async fn verify(&self) -> Result<Verified, TrailError> {
         self.sync().await?;
         self.reader().verify().await
@@ -219,6 +233,10 @@ impl Trail {
     }
 
     /// Removes the full segments that are older than `keep`, and records that.
+    ///
+    /// # Errors
+    /// Returns [`TrailError::Unavailable`] if a segment cannot be read or removed, [`TrailError::Damaged`] if
+    /// a full one has no record, and the errors of [`Self::append`] and [`Self::sync`].
     pub async fn prune(&self, keep: Duration) -> Result<(), TrailError> {
         let (storage, oldest) = (self.reader().storage, self.now().saturating_sub(keep));
         for pair in segment::list(&*storage).await?.windows(2) {

@@ -76,6 +76,11 @@ struct Posted(Publication);
 
 impl ClusterAgents {
     /// Starts this node's agents, in place of [`AgentsBuilder::start`].
+    ///
+    /// # Errors
+    /// Returns [`ClusterError::Agents`] with the errors of [`AgentsBuilder::start`], and also if the builder
+    /// has no store of sessions or has a kind with `single_turn`. Returns [`ClusterError::Topic`] if a topic
+    /// cannot be opened, and [`ClusterError::Ownership`] if the cluster has not accepted the agents' shards.
     pub async fn start(
         node: &Node,
         ownership: &Ownership,
@@ -101,12 +106,18 @@ impl ClusterAgents {
     }
 
     /// Returns the agent of a kind for a key.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Agents::get`].
     pub fn get(&self, kind: &str, key: &str) -> Result<ClusterAgent, AgentError> {
         let local = self.local.get(kind, key)?;
         Ok(ClusterAgent { name: local.name().into(), local, seats: self.seats.clone() })
     }
 
     /// Returns the open approvals of all nodes. An agent that gives no status within 10 s is logged and left out.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Interrupted`] if the store cannot list the unfinished turns.
     pub async fn approvals(&self) -> Result<Vec<ApprovalRequest>, AgentError> {
         let agents = self.local.unfinished().await;
         let agents = agents.map_err(|why| AgentError::Interrupted(why.to_string()))?;
@@ -123,6 +134,11 @@ impl ClusterAgents {
     }
 
     /// Decides an approval of any node.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Agents::decide`], and those of [`Agents::get`] for the agent that the id
+    /// names. Returns [`AgentError::Interrupted`] if the agent's node has not answered within 10 s. The
+    /// decision may then have been stored.
     pub async fn decide(&self, id: &str, verdict: Verdict) -> Result<(), AgentError> {
         // A delegate, `kind/key~first~second/token`, lives with the agent `first/key`.
         let root = match Vec::from_iter(id.split(['/', '~']))[..] {
@@ -164,6 +180,10 @@ impl ClusterAgents {
 
 impl ClusterAgent {
     /// Sends a message, and waits for its outcome, also while the agent moves. A drop does not cancel the turn.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::send`]. Returns [`AgentError::Forgotten`] if the agent no longer knows
+    /// the turn.
     pub async fn ask(&self, prompt: impl Into<Prompt>) -> Result<Outcome, AgentError> {
         let prompt = prompt.into().identified();
         // Only the id is repeated, so that a poll can never begin a turn.
@@ -177,31 +197,53 @@ impl ClusterAgent {
     }
 
     /// Sends a message, and returns when it is durable.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Interrupted`] if the agent was unreachable for 60 s, and the other errors of
+    /// [`AgentRef::begin`].
     pub async fn send(&self, prompt: impl Into<Prompt>) -> Result<(), AgentError> {
         self.seats.deliver(&self.name, prompt.into().identified()).await
     }
 
     /// Returns the means to publish from this node: see [`AgentRef::publisher`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`AgentRef::publisher`].
     pub fn publisher(&self, topic: &str) -> Result<Publisher, AgentError> {
         self.local.publisher(topic)
     }
 
     /// Listens on this node: see [`AgentRef::listen`]. Waits for up to 5 s until the linked nodes know of it.
+    ///
+    /// # Errors
+    /// Returns the errors of [`AgentRef::listen`].
     pub async fn listen(&self, topic: &str, overflow: Overflow) -> Result<Listener, AgentError> {
         self.local.listen(topic, overflow).await
     }
 
     /// Returns the state and the open approvals.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Interrupted`] if the agent was unreachable for 60 s, and the other errors of
+    /// [`AgentRef::status`].
     pub async fn status(&self) -> Result<Status, AgentError> {
         self.seats.repeated(&self.name, &Order::Status).await
     }
 
     /// Ends the current turn.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Interrupted`] if the agent's node has not answered within 10 s, and the errors
+    /// of [`AgentRef::cancel`]. The request is not repeated, because it could then end a later turn.
     pub async fn cancel(&self) -> Result<(), AgentError> {
         self.seats.once(&self.name, &Order::Cancel).await
     }
 
     /// Removes the agent's data.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Interrupted`] if the agent was unreachable for 60 s, and the other errors of
+    /// [`AgentRef::forget`].
     pub async fn forget(&self) -> Result<(), AgentError> {
         self.seats.repeated(&self.name, &Order::Forget).await
     }

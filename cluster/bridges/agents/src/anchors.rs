@@ -38,6 +38,9 @@ struct WitnessActor(Witness);
 
 impl NodeAnchors {
     /// Keeps the checkpoints of other nodes in the folder `anchors`, and returns the anchor for this node's trail.
+    ///
+    /// # Errors
+    /// Returns [`ClusterError::Anchor`] if the system has stopped, or if the node refuses the registration.
     pub async fn start(node: &Node, storage: Arc<dyn Storage>) -> Result<Self, ClusterError> {
         let witness = node.system().start(WitnessActor(Witness::new(storage)));
         let witness = witness.await.map_err(|why| ClusterError::Anchor(why.to_string()))?;
