@@ -16,6 +16,28 @@ type Bind = fn(ServiceHandle) -> Arc<dyn ToolSource>;
 /// The definition of an agent kind. Each key has an agent of its own, with its own session.
 ///
 /// A kind only offers tools to the model. The policy must also allow them.
+///
+/// ```
+/// use umbel::agents::{Agent, Budget, OnUnknown};
+/// use umbel::services::Method;
+///
+/// /// Pays money back to the customer.
+/// #[derive(Clone, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+/// struct Refund {
+///     cents: u64,
+/// }
+///
+/// impl Method for Refund {
+///     const NAME: &'static str = "refund";
+///     type Answer = String;
+/// }
+///
+/// let desk = Agent::new("desk")
+///     .instructions("You help our customers.")
+///     .tool::<Refund>("shop") // a method of the service `shop`
+///     .on_unknown(OnUnknown::AskPerson) // after a crash during a refund
+///     .budget(Budget { calls: 5, ..Budget::default() });
+/// ```
 #[derive(Clone, Debug, Default)]
 #[must_use]
 pub struct Agent {

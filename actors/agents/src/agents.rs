@@ -14,6 +14,41 @@ use crate::{
 };
 
 /// The agents of a node. They run until the system shuts down.
+///
+/// ```
+/// use std::sync::Arc;
+/// use std::time::Duration;
+///
+/// use umbel::actors::storage::DirStorage;
+/// use umbel::agents::{Agent, Agents, End, Prompt, Rules, Script};
+/// use umbel::services::ServiceManager;
+/// use umbel::{System, tokio};
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let folder = std::env::temp_dir().join(format!("desk-{}", std::process::id()));
+///     let system = System::new("shop");
+///     let agents = Agents::builder(&system, &ServiceManager::new(&system))
+///         .storage(Arc::new(DirStorage::open(&folder).await?))
+///         .model(Script::new().says("Your order is on its way."))
+///         .policy(Rules::new())
+///         .agent(Agent::new("desk").instructions("You help our customers."))
+///         .start()
+///         .await?;
+///
+///     let ada = agents.get("desk", "ada")?;
+///     let prompt = Prompt::new("Where is my order?").id("question-1");
+///     let outcome = ada.ask(prompt.clone()).await?;
+///     assert_eq!(outcome.end, End::Answered);
+///     assert_eq!(outcome.text, "Your order is on its way.");
+///
+///     // The same id returns the stored outcome, and begins no second turn.
+///     assert_eq!(ada.ask(prompt).await?, outcome);
+///
+///     system.shutdown(Duration::from_secs(10)).await;
+///     Ok(std::fs::remove_dir_all(folder)?)
+/// }
+/// ```
 #[derive(Clone)]
 pub struct Agents(pub(crate) Arc<Runtime>);
 

@@ -6,6 +6,16 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// The limits of one turn or one day, including the agents that it delegates to.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use umbel::agents::{Agent, Budget};
+///
+/// let turn = Budget { tokens: 20_000, time: Duration::from_secs(60), ..Budget::default() };
+/// let day = Budget { tokens: 1_000_000, ..Budget::UNLIMITED };
+/// let desk = Agent::new("desk").budget(turn).daily(day);
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Budget {
     /// Input and output tokens of all model calls. Default: 50,000.

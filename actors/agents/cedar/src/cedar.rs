@@ -15,6 +15,20 @@ use crate::request::Types;
 use crate::schema;
 
 /// A parsed set of Cedar policies.
+///
+/// ```
+/// use umbel::agents::PolicyError;
+/// use umbel::cedar::Cedar;
+///
+/// fn main() -> Result<(), PolicyError> {
+///     // Pass the result to `AgentsBuilder::policy`.
+///     let policy = Cedar::from_text(r#"permit (principal, action, resource == Tool::"refund");"#)?;
+///
+///     // A misspelt action would switch this restriction off, so it is an error.
+///     assert!(Cedar::from_text(r#"forbid (principal, action == Action::"cal", resource);"#).is_err());
+///     Ok(())
+/// }
+/// ```
 pub struct Cedar {
     /// The policies by their resource, so that a decision reads only a few.
     sets: BTreeMap<Option<EntityUid>, PolicySet>,

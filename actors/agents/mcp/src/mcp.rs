@@ -13,6 +13,26 @@ use crate::{McpError, McpServer, Pins, Withheld};
 const SERVERS_MAX: usize = 100;
 
 /// Up to 100 MCP servers. Each is reconnected with back-off, until the system shuts down.
+///
+/// ```no_run
+/// use umbel::agents::{Agent, ToolSource};
+/// use umbel::mcp::{Mcp, McpServer, Pins};
+/// use umbel::{System, tokio};
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let system = System::new("shop");
+///     let git = McpServer::command("git", "mcp-server-git", ["--repository", "."]);
+///     let mcp = Mcp::start(&system, Pins::open("pins.toml")?, [git]).await?;
+///     for problem in mcp.problems() {
+///         eprintln!("{problem}");
+///     }
+///
+///     // Pass `mcp` to `AgentsBuilder::tools`. A kind then selects its tools by name.
+///     let reviewer = Agent::new("reviewer").tools("git.git_diff*");
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone)]
 pub struct Mcp(Arc<BTreeMap<String, Arc<Link>>>);
 

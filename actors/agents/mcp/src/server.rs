@@ -9,6 +9,18 @@ use umbel_secret::Secret;
 use crate::{McpError, Signatures};
 
 /// The description of an MCP server. Its results are untrusted, and its tools count as sending.
+///
+/// ```
+/// use umbel::mcp::{McpError, McpServer};
+///
+/// fn main() -> Result<(), McpError> {
+///     let json = r#"{ "mcpServers": { "time": { "command": "mcp-server-time" } } }"#;
+///     let mut servers = McpServer::from_json(json)?;
+///     servers.push(McpServer::url("wiki", "https://wiki.example.org/mcp").idempotent("search"));
+///     assert_eq!(servers.len(), 2);
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct McpServer {

@@ -23,6 +23,25 @@ const DIMENSIONS_MAX: usize = 16_384;
 const BATCH: usize = 64;
 
 /// The long-term memory of agents, for `AgentsBuilder::memory`.
+///
+/// ```
+/// use umbel::agents::{Note, Recall};
+/// use umbel::database::Database;
+/// use umbel::memory::Memory;
+/// use umbel::tokio;
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let memory = Memory::open(&Database::open("sqlite::memory:").await?).await?;
+///     let refunds = Note::new("handbook", "refunds.md", "A refund takes three days.");
+///     let shipping = Note::new("handbook", "shipping.md", "Parcels leave on Mondays.");
+///     memory.add(&[refunds, shipping]).await?;
+///
+///     let found = memory.recall(&["handbook".into()], "When do I get my refund?").await?;
+///     assert_eq!(found.notes[0].source, "refunds.md");
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone)]
 #[must_use]
 pub struct Memory {

@@ -18,10 +18,24 @@ use crate::response::{Body, read_answer};
 const RETRIES_MAX: u32 = 3;
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
-/// A model on an OpenAI-compatible server: `OpenAi::at("http://127.0.0.1:11434/v1")?.model("qwen3:8b")`.
+/// A model on an OpenAI-compatible server.
 ///
 /// The client reads no key from the environment, and follows no redirect. It retries three times after
 /// the statuses 429 and 503.
+///
+/// ```
+/// use umbel::agents::About;
+/// use umbel::models::{EndpointError, OpenAi};
+///
+/// fn main() -> Result<(), EndpointError> {
+///     // Pass the result to `AgentsBuilder::model`. The client connects at its first call.
+///     let model = OpenAi::at("http://127.0.0.1:11434/v1")?
+///         .model("qwen3:8b")
+///         .limits(About { window_tokens: 8192, ..About::default() })
+///         .parameter("temperature", 0.2);
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct OpenAi {

@@ -16,6 +16,29 @@ type Test = Arc<dyn Fn(&Value) -> Option<bool> + Send + Sync>;
 ///
 /// An action needs a rule that allows it, and none that denies it. The conditions of all matching rules
 /// apply. In names, `*` stands for any text.
+///
+/// ```
+/// use umbel::agents::{Action, Rules};
+/// use umbel::services::Method;
+///
+/// /// Pays money back to the customer.
+/// #[derive(Clone, serde::Serialize, serde::Deserialize)]
+/// struct Refund {
+///     cents: u64,
+/// }
+///
+/// impl Method for Refund {
+///     const NAME: &'static str = "refund";
+///     type Answer = String;
+/// }
+///
+/// let rules = Rules::new()
+///     .allow::<Refund>()
+///     .require_approval_if(|refund: &Refund| refund.cents > 2_500)
+///     .deny_if(|refund: &Refund| refund.cents > 100_000)
+///     .for_agent("clerk") // the following rules apply only to this kind
+///     .allow_named(Action::Call, "files.read_*");
+/// ```
 #[derive(Clone, Default)]
 #[must_use]
 pub struct Rules {

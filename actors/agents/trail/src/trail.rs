@@ -25,6 +25,32 @@ const ANCHOR_WITHIN: Duration = Duration::from_secs(10);
 const PRUNE_EVERY: Duration = Duration::from_secs(3600);
 
 /// The one writer of the folder `trail` of a storage. It runs until its system has stopped.
+///
+/// ```
+/// use std::sync::Arc;
+/// use std::time::Duration;
+///
+/// use umbel::actors::storage::DirStorage;
+/// use umbel::agents::trail::{Entry, Query, Trail, TrailOptions};
+/// use umbel::{System, tokio};
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let folder = std::env::temp_dir().join(format!("audit-{}", std::process::id()));
+///     let (system, storage) = (System::new("shop"), Arc::new(DirStorage::open(&folder).await?));
+///     let trail = Trail::open(&system, storage, TrailOptions::default()).await?;
+///
+///     trail.append(Entry::new("call", "refund", "allowed"))?;
+///     trail.append(Entry::new("call", "export", "denied"))?;
+///     assert_eq!(trail.verify().await?.records, 2);
+///
+///     let denied = Query { decision: Some("denied".into()), ..Query::default() };
+///     assert_eq!(trail.reader().find(&denied).await?[0].entry.resource, "export");
+///
+///     system.shutdown(Duration::from_secs(10)).await;
+///     Ok(std::fs::remove_dir_all(folder)?)
+/// }
+/// ```
 #[derive(Clone)]
 pub struct Trail(Arc<Shared>);
 
