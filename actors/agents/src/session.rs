@@ -450,3 +450,6 @@ impl Item {
         16 + text.len() + self.calls().iter().map(call).sum::<usize>()
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -152,3 +152,6 @@ pub(crate) fn afford(
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

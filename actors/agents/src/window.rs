@@ -211,3 +211,6 @@ impl<'a> Window<'a> {
         lines.join("\n")
     }
 }
+
+#[cfg(test)]
+mod tests;
