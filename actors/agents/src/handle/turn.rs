@@ -9,7 +9,7 @@ use crate::feed::{Progress, is_closed};
 use crate::mail::{Mail, Request, Response};
 use crate::{AgentError, Outcome};
 
-/// The events of a turn. Dropping it cancels the turn, unless the prompt has an [id](Prompt::id).
+/// The events of a turn. Dropping it cancels the turn, unless the prompt has an [id](crate::Prompt::id).
 #[must_use = "dropping a turn cancels it; call `detach` to let it run"]
 pub struct Turn {
     events: watch::Receiver<Vec<Progress>>,
