@@ -22,8 +22,8 @@ use crate::node::Node;
 
 pub use self::discovery::{Change, Changes, Discovery};
 pub(crate) use self::feed::Watchers;
-pub use self::health::HealthCheck;
 pub(crate) use self::health::{CheckedActors, run_health_checks};
+pub use self::health::{CustomCheck, HealthCheck};
 pub use self::instance::Instance;
 pub use self::pick::{ByKey, Candidate, LeastLoaded, LocalFirst, Pick, Random, RoundRobin};
 pub use umbel_protocol::{

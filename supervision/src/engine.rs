@@ -32,11 +32,11 @@ use std::{
 pub use rand;
 use rand::{SeedableRng, rngs::StdRng};
 
-use self::{child::AfterStop, group_restart::GroupRestart, window::Window};
 pub use self::{
-    child::{Child, ChildRules, State},
+    child::{AfterStop, Child, ChildRules, State},
     command::{ChildId, Command, Ending, Input, Refusal, Ticket},
 };
+use self::{group_restart::GroupRestart, window::Window};
 use crate::{AutoShutdown, ChildExit, Intensity, Restart, Strategy};
 
 /// The configuration of an engine, which does not change after its creation.

@@ -150,7 +150,7 @@ pub struct Next(Arc<dyn Link>);
 impl tower::Service<Call> for Next {
     type Response = Payload;
     type Error = CallError;
-    type Future = BoxFuture<'static, Outcome>;
+    type Future = BoxFuture<'static, Result<Payload, CallError>>;
 
     fn poll_ready(&mut self, _: &mut Cx<'_>) -> Poll<Result<(), CallError>> {
         Poll::Ready(Ok(()))

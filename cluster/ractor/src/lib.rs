@@ -98,5 +98,6 @@ mod sessions;
 pub use error::LaneError;
 pub use introduction::IntroductionError;
 pub use lane::RactorCluster;
+pub use prost;
 /// The crate `ractor_cluster`, in the version that this lane runs.
 pub use ractor_cluster as upstream;

@@ -20,7 +20,7 @@ use umbel_protocol::{
     ReplicaError,
 };
 
-pub use self::check::HealthCheck;
+pub use self::check::{CustomCheck, HealthCheck};
 use crate::context::NodeContext;
 
 /// Interval at which changed loads are published. A load is the number of unread messages of an

@@ -14,14 +14,14 @@ pub enum HealthCheck {
     #[default]
     Mailbox,
     /// A custom check: see [`HealthCheck::custom`].
-    Custom(Custom),
+    Custom(CustomCheck),
     /// No check: the actor is healthy while it runs.
     None,
 }
 
 /// A custom check, created by [`HealthCheck::custom`].
 #[derive(Clone)]
-pub struct Custom(Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>);
+pub struct CustomCheck(Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>);
 
 impl HealthCheck {
     /// Creates a custom check. `check` is called for each health check and returns `true` if the
@@ -40,7 +40,7 @@ impl HealthCheck {
     where
         F: Future<Output = bool> + Send + 'static,
     {
-        Self::Custom(Custom(Arc::new(move || Box::pin(check()))))
+        Self::Custom(CustomCheck(Arc::new(move || Box::pin(check()))))
     }
 
     pub(super) async fn run(self, actor: Arc<dyn Deliver>) -> bool {
@@ -49,7 +49,7 @@ impl HealthCheck {
                 actor.gets_on().await;
                 true
             }
-            Self::Custom(Custom(check)) => check().await,
+            Self::Custom(CustomCheck(check)) => check().await,
             Self::None => true,
         }
     }
@@ -65,7 +65,7 @@ impl fmt::Debug for HealthCheck {
     }
 }
 
-impl fmt::Debug for Custom {
+impl fmt::Debug for CustomCheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Custom")
     }
