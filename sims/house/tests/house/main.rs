@@ -1,6 +1,11 @@
-//! The house rules: which crates may import which, and what no file may contain.
+//! The house rules: which crates may import which, what `umbel` exports, and what no file may contain.
 
+mod circles;
+mod enums;
 mod imports;
+mod modules;
+mod pages;
+mod surface;
 mod tidy;
 mod words;
 
@@ -16,7 +21,7 @@ fn root() -> PathBuf {
 }
 
 /// Returns all files below `directory` with one of these endings, with their paths from the root,
-/// in order.
+/// in order. Symbolic links are left out.
 fn files(directory: &Path, endings: &[&str]) -> Vec<(String, String)> {
     let mut found = Vec::new();
     let mut waiting = vec![directory.to_owned()];
@@ -27,7 +32,7 @@ fn files(directory: &Path, endings: &[&str]) -> Vec<(String, String)> {
             let built = name == "target" || (name.starts_with('.') && name != ".ci");
             if path.is_dir() && !built {
                 waiting.push(path);
-            } else if endings.iter().any(|ending| name.ends_with(ending)) {
+            } else if !path.is_symlink() && endings.iter().any(|ending| name.ends_with(ending)) {
                 let place = path.strip_prefix(root()).expect("it was found below the root");
                 let place = place.to_string_lossy().replace('\\', "/");
                 found.push((place, std::fs::read_to_string(&path).expect("it is text")));

@@ -1,0 +1,47 @@
+//! A reader finds every page of the manual, and the Rust code of every page is compiled.
+
+use crate::words::{links, target};
+use crate::{files, none, root};
+
+const CONTENTS: &str = "docs/README.md";
+
+/// The file that makes doctests of the pages.
+const DOCTESTS: &str = "examples/lib.rs";
+
+/// The page that `umbel-sims` includes in its rustdoc, as `sims/GUIDE.md`, and compiles there.
+const GUIDE: &str = "docs/guides/simulation.md";
+
+fn check(pages: &[(String, String)], doctests: &str) -> Vec<String> {
+    let contents = pages.iter().find(|(page, _)| page == CONTENTS).map_or("", |(_, text)| text);
+    let listed: Vec<_> = links(contents).map(|(file, _)| target(CONTENTS, file)).collect();
+    let mut violations = Vec::new();
+    for (page, text) in pages {
+        if page.starts_with("docs/") && page != CONTENTS && !listed.contains(page) {
+            violations.push(format!("{CONTENTS} has no link to {page}"));
+        }
+        let has_rust = text.lines().any(|line| line.trim_start().starts_with("```rust"));
+        if has_rust && page != GUIDE && !doctests.contains(&format!("include_str!(\"../{page}\")"))
+        {
+            violations.push(format!("{page} has Rust code, but {DOCTESTS} does not include it"));
+        }
+    }
+    violations
+}
+
+#[test]
+fn every_page_is_in_the_contents_and_its_code_is_compiled() {
+    let doctests = std::fs::read_to_string(root().join(DOCTESTS)).expect("the file is there");
+    none(&check(&files(&root(), &[".md"]), &doctests));
+}
+
+#[test]
+fn a_page_without_a_link_or_a_doctest_is_found() {
+    let found = |contents: &str, doctests: &str| {
+        let pages = [(CONTENTS, contents), ("docs/guides/a.md", "```rust,no_run\n```")];
+        check(&pages.map(|(page, text)| (page.to_owned(), text.to_owned())), doctests)
+    };
+    let (link, include) = ("[a](guides/a.md#part)", r#"include_str!("../docs/guides/a.md")"#);
+    assert_eq!(found(link, include), [""; 0]);
+    assert_eq!(found("", include), ["docs/README.md has no link to docs/guides/a.md"]);
+    assert_eq!(found(link, "").len(), 1);
+}
