@@ -11,10 +11,12 @@ use tokio::time::{sleep, timeout};
 use umbel_agents::{About, Answer, BoxFuture, Embedder, Model, ModelError, ModelRequest, TextSink};
 use umbel_derive::DebugAsDisplay;
 use umbel_secret::Secret;
+use umbel_supervision::Backoff;
 
 use crate::request::{chat, wire_name};
 use crate::response::{Body, read_answer};
 
+const RETRY: Backoff = Backoff::exponential(Duration::from_millis(500), RETRY_AFTER_MAX);
 const RETRIES_MAX: u32 = 3;
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
@@ -127,7 +129,7 @@ impl OpenAi {
             let status = response.status().as_u16();
             let named =
                 response.headers().get("retry-after").and_then(|it| it.to_str().ok()?.parse().ok());
-            let wait = named.map_or(Duration::from_millis(500 << retries), Duration::from_secs);
+            let wait = named.map_or(RETRY.ceiling(retries + 1), Duration::from_secs);
             let mut body = Body { response, silence_max: self.silence_max };
             match status {
                 200..300 => return Ok(body),

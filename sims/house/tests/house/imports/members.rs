@@ -254,7 +254,7 @@ pub(super) const TABLE: &[Member] = &[
     Member {
         name: "umbel-models",
         folder: "actors/agents/models",
-        ours: &["umbel-agents", "umbel-derive", "umbel-secret"],
+        ours: &["umbel-agents", "umbel-derive", "umbel-secret", "umbel-supervision"],
         ours_in_tests: &[],
         others: None,
     },
