@@ -5,6 +5,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use thiserror::Error;
 use umbel_actors::ractor::SpawnErr;
 use umbel_actors::{Address, SHUTDOWN_PER_ACTOR, SpawnError, SpawnOptions, System};
@@ -246,94 +247,102 @@ impl NodeBuilder {
     /// # Errors
     /// Returns a [`StartError`] if the node could not start.
     pub async fn start(self) -> Result<Node, StartError> {
-        self.config.check()?;
-        if self.dev.is_some()
-            && let Some(listen) = &self.listen
-        {
-            only_loopback(listen)?;
-        }
-        let observe = self.observe.or_else(|| match (&self.transport, &self.dev) {
-            (Some(_), _) => None,
-            (None, Some(_)) => {
-                Some(Observe::new().allow(Permission::Leave).allow(Permission::Restart))
+        self.starting().await
+    }
+
+    /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.
+    fn starting(self) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(async move {
+            self.config.check()?;
+            if self.dev.is_some()
+                && let Some(listen) = &self.listen
+            {
+                only_loopback(listen)?;
             }
-            (None, None) => Some(Observe::new()),
-        });
-        let tcp = |credentials: &Credentials| {
-            Arc::new(TcpTransport::new(credentials).busy_poll(self.config.busy_poll))
-        };
-        let transport: Arc<dyn Transport> = match (self.transport, self.credentials, &self.dev) {
-            (Some(transport), _, _) => transport,
-            (None, Some(credentials), _) => tcp(&credentials),
-            (None, None, Some(name)) => tcp(&Credentials::development(&NodeName::new(name)?)?),
-            (None, None, None) => return Err(StartError::NoCredentials),
-        };
-        let endpoint = |setting, text: &str| endpoint(&*transport, setting, text);
-        let seeds = self.seeds.iter().map(|seed| endpoint("join", seed));
-        let seeds = seeds.collect::<Result<Vec<_>, _>>()?;
-        let advertised = self.advertise.as_ref().map(|text| endpoint("advertise", text));
-        let advertised = advertised.transpose()?;
-        let identity = transport.identity().clone();
-        let listener = match &self.listen {
-            Some(address) => Some(transport.listen(address).await?),
-            None => None,
-        };
-        let advertise = match (advertised, &listener) {
-            (Some(advertised), _) => Some(advertised),
-            (None, Some(listener)) => {
-                let address = listener.address();
-                let parsed = address.parse::<SocketAddr>();
-                if parsed.is_ok_and(|address| address.ip().is_unspecified()) {
-                    return Err(StartError::Advertise(address));
+            let observe = self.observe.or_else(|| match (&self.transport, &self.dev) {
+                (Some(_), _) => None,
+                (None, Some(_)) => {
+                    Some(Observe::new().allow(Permission::Leave).allow(Permission::Restart))
                 }
-                Some(endpoint("advertise", &address)?)
-            }
-            (None, None) => None,
-        };
-        let mut profile = Profile::default().with_endpoint(advertise.clone());
-        for role in &self.roles {
-            profile = profile.role(role)?;
-        }
-        profile = profile.version(&self.version)?;
-        let system = self.system.unwrap_or_else(|| System::new(identity.node.as_str()));
-        let context = NodeContext::new(system.clone(), identity, profile.clone(), self.config);
-        if let Some(advertise) = advertise {
-            context.set_listen(advertise);
-        }
-        let options = SpawnOptions {
-            name: Some("umbel.coordinator".to_owned()),
-            mailbox_capacity: Some(COORDINATOR_CAPACITY),
-            // Handle one message at a time, whatever throughput the system has for its other actors.
-            throughput: Some(NonZeroUsize::MIN),
-        };
-        let (shared, own) = (context.clone(), transport.clone());
-        let coordinator =
-            Coordinator { context: shared, transport: own, profile, rider: self.rider };
-        let coordinator = system.spawn_with(options, coordinator, ()).await?;
-        let acceptor = listener.map(|listener| {
-            let accepting = acceptor::run(listener, context.clone(), coordinator.clone());
-            let system = system.clone();
-            let task = tokio::spawn(async move {
-                tokio::select! {
-                    biased;
-                    () = system.stopped() => {}
-                    () = accepting => {}
-                }
+                (None, None) => Some(Observe::new()),
             });
-            task.abort_handle()
-        });
-        stop_with_coordinator(&coordinator, &system);
-        tokio::spawn(warn_before_expiry(transport.clone(), system.clone()));
-        let node = Node::new(context, transport, coordinator.clone(), acceptor);
-        if let Some(options) = observe {
-            observe::start(&node, &coordinator, options);
-        }
-        // Cannot fail: the mailbox is empty and its actor is running.
-        let _ = coordinator.try_tell(Coordinate::Join(seeds));
-        for (number, source) in self.sources.into_iter().enumerate() {
-            seeds::follow(number, source, coordinator.clone(), system.clone());
-        }
-        Ok(node)
+            let tcp = |credentials: &Credentials| {
+                Arc::new(TcpTransport::new(credentials).busy_poll(self.config.busy_poll))
+            };
+            let transport: Arc<dyn Transport> = match (self.transport, self.credentials, &self.dev)
+            {
+                (Some(transport), _, _) => transport,
+                (None, Some(credentials), _) => tcp(&credentials),
+                (None, None, Some(name)) => tcp(&Credentials::development(&NodeName::new(name)?)?),
+                (None, None, None) => return Err(StartError::NoCredentials),
+            };
+            let endpoint = |setting, text: &str| endpoint(&*transport, setting, text);
+            let seeds = self.seeds.iter().map(|seed| endpoint("join", seed));
+            let seeds = seeds.collect::<Result<Vec<_>, _>>()?;
+            let advertised = self.advertise.as_ref().map(|text| endpoint("advertise", text));
+            let advertised = advertised.transpose()?;
+            let identity = transport.identity().clone();
+            let listener = match &self.listen {
+                Some(address) => Some(transport.listen(address).await?),
+                None => None,
+            };
+            let advertise = match (advertised, &listener) {
+                (Some(advertised), _) => Some(advertised),
+                (None, Some(listener)) => {
+                    let address = listener.address();
+                    let parsed = address.parse::<SocketAddr>();
+                    if parsed.is_ok_and(|address| address.ip().is_unspecified()) {
+                        return Err(StartError::Advertise(address));
+                    }
+                    Some(endpoint("advertise", &address)?)
+                }
+                (None, None) => None,
+            };
+            let mut profile = Profile::default().with_endpoint(advertise.clone());
+            for role in &self.roles {
+                profile = profile.role(role)?;
+            }
+            profile = profile.version(&self.version)?;
+            let system = self.system.unwrap_or_else(|| System::new(identity.node.as_str()));
+            let context = NodeContext::new(system.clone(), identity, profile.clone(), self.config);
+            if let Some(advertise) = advertise {
+                context.set_listen(advertise);
+            }
+            let options = SpawnOptions {
+                name: Some("umbel.coordinator".to_owned()),
+                mailbox_capacity: Some(COORDINATOR_CAPACITY),
+                // Handle one message at a time, whatever throughput the system has for its other actors.
+                throughput: Some(NonZeroUsize::MIN),
+            };
+            let (shared, own) = (context.clone(), transport.clone());
+            let coordinator =
+                Coordinator { context: shared, transport: own, profile, rider: self.rider };
+            let coordinator = system.spawn_with(options, coordinator, ()).await?;
+            let acceptor = listener.map(|listener| {
+                let accepting = acceptor::run(listener, context.clone(), coordinator.clone());
+                let system = system.clone();
+                let task = tokio::spawn(async move {
+                    tokio::select! {
+                        biased;
+                        () = system.stopped() => {}
+                        () = accepting => {}
+                    }
+                });
+                task.abort_handle()
+            });
+            stop_with_coordinator(&coordinator, &system);
+            tokio::spawn(warn_before_expiry(transport.clone(), system.clone()));
+            let node = Node::new(context, transport, coordinator.clone(), acceptor);
+            if let Some(options) = observe {
+                observe::start(&node, &coordinator, options);
+            }
+            // Cannot fail: the mailbox is empty and its actor is running.
+            let _ = coordinator.try_tell(Coordinate::Join(seeds));
+            for (number, source) in self.sources.into_iter().enumerate() {
+                seeds::follow(number, source, coordinator.clone(), system.clone());
+            }
+            Ok(node)
+        })
     }
 }
 

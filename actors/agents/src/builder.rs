@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use umbel_actors::System;
@@ -153,79 +154,89 @@ impl AgentsBuilder {
     /// restricts a name that does not exist. It is also returned if the service of a tool has no instance
     /// after 5 s. Returns [`StartError::Store`] if the sessions cannot be opened, and [`StartError::Trail`]
     /// if the trail cannot.
-    pub async fn start(mut self) -> Result<Agents, StartError> {
-        self.check().map_err(StartError::Invalid)?;
-        let storage = self
-            .storage
-            .clone()
-            .ok_or_else(|| StartError::Invalid("no storage is set; call `storage`".into()))?;
-        let pool = |models: &Vec<_>| Arc::new(Pool::new(models.clone(), self.config.allocation));
-        let pools = self.models.iter().map(|(name, models)| (name.clone(), pool(models))).collect();
-        let (place_names, capacities) =
-            self.places.drain(..).map(|it| (it.0, it.1.amounts())).unzip();
-        let places = Places::new(capacities, self.config.allocation);
-        let mut kinds = BTreeMap::new();
-        for agent in &self.agents {
-            let invalid = |why| StartError::Invalid(format!("the kind {:?} {why}", agent.name));
-            if let Some((tools, _)) = agent.needs.iter().find(|it| !places.can_hold(it.1.amounts()))
-            {
-                return Err(invalid(format!(
-                    "has no place that is large enough for {tools:?}; add one by `place`"
-                )));
+    pub async fn start(self) -> Result<Agents, StartError> {
+        self.starting().await
+    }
+
+    /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.
+    fn starting(mut self) -> BoxFuture<'static, Result<Agents, StartError>> {
+        Box::pin(async move {
+            self.check().map_err(StartError::Invalid)?;
+            let storage = self
+                .storage
+                .clone()
+                .ok_or_else(|| StartError::Invalid("no storage is set; call `storage`".into()))?;
+            let pool =
+                |models: &Vec<_>| Arc::new(Pool::new(models.clone(), self.config.allocation));
+            let pools =
+                self.models.iter().map(|(name, models)| (name.clone(), pool(models))).collect();
+            let (place_names, capacities) =
+                self.places.drain(..).map(|it| (it.0, it.1.amounts())).unzip();
+            let places = Places::new(capacities, self.config.allocation);
+            let mut kinds = BTreeMap::new();
+            for agent in &self.agents {
+                let invalid = |why| StartError::Invalid(format!("the kind {:?} {why}", agent.name));
+                if let Some((tools, _)) =
+                    agent.needs.iter().find(|it| !places.can_hold(it.1.amounts()))
+                {
+                    return Err(invalid(format!(
+                        "has no place that is large enough for {tools:?}; add one by `place`"
+                    )));
+                }
+                let kind = self.kind(agent.clone(), &pools).map_err(invalid)?;
+                if kinds.insert(agent.name.clone(), Arc::new(kind)).is_some() {
+                    return Err(invalid("is defined twice".into()));
+                }
             }
-            let kind = self.kind(agent.clone(), &pools).map_err(invalid)?;
-            if kinds.insert(agent.name.clone(), Arc::new(kind)).is_some() {
-                return Err(invalid("is defined twice".into()));
-            }
-        }
-        let lacks_tools = !kinds.values().all(|it| it.has_all_tools());
-        restrictions::check(&*self.policy, &kinds, |it| lacks_tools && it.may_be_tool())
-            .map_err(|why| StartError::Invalid(why.0))?;
-        let bus =
-            Bus::new(&self.agents, self.config.messages_per_second).map_err(StartError::Invalid)?;
-        self.find_services().await.map_err(StartError::Invalid)?;
-        let store = match self.store {
-            Some(store) => store,
-            None => Arc::new(FileSessions::new(storage.clone()).await?),
-        };
-        // Nothing may fail after the trail has opened: a second attempt would start a second writer.
-        let busy = if self.router.is_none() { store.busy().await? } else { Vec::new() };
-        self.anchors.push(Arc::new(FolderAnchor(storage.clone())));
-        let options = TrailOptions {
-            anchors: self.anchors,
-            keep: self.config.trail_keep,
-            ..TrailOptions::default()
-        };
-        let trail = Trail::open(&self.system, storage, options).await?;
-        trail.append(Entry::new("start", self.system.name(), "done"))?;
-        let Self { system, config, sources, memory, router, policy, .. } = self;
-        let tally = |kind: &String| (kind.clone(), Tally::new(&system, store.clone(), kind));
-        let (enforcer, policy_error, active) = (
-            Enforcer::new(policy, trail, kinds.keys().map(tally).collect())?,
-            Mutex::default(),
-            Mutex::default(),
-        );
-        let agents = Agents(Arc::new(Runtime {
-            system: system.clone(),
-            config,
-            kinds,
-            pools,
-            places,
-            place_names,
-            sources,
-            store,
-            memory,
-            router,
-            enforcer,
-            bus,
-            is_draining: false.into(),
-            policy_error,
-            active,
-            start: Shell::start,
-        }));
-        system.publish_view("agents", Arc::downgrade(&agents.0) as _);
-        Maintenance::start(&agents, &busy).await?;
-        Ok(agents)
+            let lacks_tools = !kinds.values().all(|it| it.has_all_tools());
+            restrictions::check(&*self.policy, &kinds, |it| lacks_tools && it.may_be_tool())
+                .map_err(|why| StartError::Invalid(why.0))?;
+            let bus = Bus::new(&self.agents, self.config.messages_per_second)
+                .map_err(StartError::Invalid)?;
+            self.find_services().await.map_err(StartError::Invalid)?;
+            let store = match self.store {
+                Some(store) => store,
+                None => Arc::new(FileSessions::new(storage.clone()).await?),
+            };
+            // Nothing may fail after the trail has opened: a second attempt would start a second writer.
+            let busy = if self.router.is_none() { store.busy().await? } else { Vec::new() };
+            self.anchors.push(Arc::new(FolderAnchor(storage.clone())));
+            let options = TrailOptions {
+                anchors: self.anchors,
+                keep: self.config.trail_keep,
+                ..TrailOptions::default()
+            };
+            let trail = Trail::open(&self.system, storage, options).await?;
+            trail.append(Entry::new("start", self.system.name(), "done"))?;
+            let Self { system, config, sources, memory, router, policy, .. } = self;
+            let tally = |kind: &String| (kind.clone(), Tally::new(&system, store.clone(), kind));
+            let (enforcer, policy_error, active) = (
+                Enforcer::new(policy, trail, kinds.keys().map(tally).collect())?,
+                Mutex::default(),
+                Mutex::default(),
+            );
+            let agents = Agents(Arc::new(Runtime {
+                system: system.clone(),
+                config,
+                kinds,
+                pools,
+                places,
+                place_names,
+                sources,
+                store,
+                memory,
+                router,
+                enforcer,
+                bus,
+                is_draining: false.into(),
+                policy_error,
+                active,
+                start: Shell::start,
+            }));
+            system.publish_view("agents", Arc::downgrade(&agents.0) as _);
+            Maintenance::start(&agents, &busy).await?;
+            Ok(agents)
+        })
     }
 
     fn check(&self) -> Result<(), String> {

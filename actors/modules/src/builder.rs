@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use umbel_actors::System;
 use umbel_services::Directory;
 
@@ -296,8 +297,15 @@ impl Plan {
     /// Returns a [`StartRuntimeError`] if the runtime or a module fails to start. The modules that
     /// had already started are stopped again, in reverse order.
     pub async fn start(self) -> Result<Runtime, StartRuntimeError> {
-        Runtime::start(self.parts, self.modules.into_iter().map(|(_, module)| module).collect())
-            .await
+        self.starting().await
+    }
+
+    /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.
+    fn starting(self) -> BoxFuture<'static, Result<Runtime, StartRuntimeError>> {
+        Box::pin(async move {
+            Runtime::start(self.parts, self.modules.into_iter().map(|(_, module)| module).collect())
+                .await
+        })
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -81,40 +82,56 @@ impl OwnershipBuilder {
     /// # Errors
     /// Returns a [`StartError`].
     pub async fn start(self) -> Result<Ownership, StartError> {
-        let first_voters = self.check()?;
-        let Self { node, storage, lease, start_within, probe, .. } = self;
-        let links = Links::new(node.id().name, node.system().random());
-        let handle = node.extend(links.clone()).await.map_err(|why| match why {
-            ExtendError::NameTaken(_) => StartError::AlreadyStarted,
-            _ => StartError::Stopping,
-        })?;
-        let (runtime, (state, changed)) = (Handle::current(), Default::default());
-        let shared =
-            Arc::new(Shared { node, lease, first_voters, runtime, links, state, changed, probe });
-        let voter = match storage {
-            Some(storage) => Some(Voter::start(&shared, storage).await?),
-            None if shared.is_dev() => Some(Voter::temporary(&shared).await?),
-            None => None,
-        };
-        let (started, outcome) = oneshot::channel();
-        let mut root = tokio::spawn(root::run(shared.clone(), handle, voter, outcome));
-        let has_lease = tokio::select! {
-            biased;
-            _ = &mut root => return Err(StartError::Stopping),
-            waited = timeout(start_within, wait_for_lease(&shared)) => waited.is_ok(),
-        };
-        if !has_lease {
-            let why = missing_voters(&shared);
-            drop(started);
-            let _ = root.await;
-            return Err(StartError::NoQuorum { waited: start_within, why });
-        }
-        let _ = started.send(());
-        for peer in shared.node.linked().iter().filter(|it| !shared.links.reaches(it.name.as_str()))
-        {
-            tracing::warn!(target: "umbel", %peer, "a node is too old for ownership: it reaches only plain actors");
-        }
-        Ok(Ownership::new(shared))
+        self.starting().await
+    }
+
+    /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.
+    fn starting(self) -> BoxFuture<'static, Result<Ownership, StartError>> {
+        Box::pin(async move {
+            let first_voters = self.check()?;
+            let Self { node, storage, lease, start_within, probe, .. } = self;
+            let links = Links::new(node.id().name, node.system().random());
+            let handle = node.extend(links.clone()).await.map_err(|why| match why {
+                ExtendError::NameTaken(_) => StartError::AlreadyStarted,
+                _ => StartError::Stopping,
+            })?;
+            let (runtime, (state, changed)) = (Handle::current(), Default::default());
+            let shared = Arc::new(Shared {
+                node,
+                lease,
+                first_voters,
+                runtime,
+                links,
+                state,
+                changed,
+                probe,
+            });
+            let voter = match storage {
+                Some(storage) => Some(Voter::start(&shared, storage).await?),
+                None if shared.is_dev() => Some(Voter::temporary(&shared).await?),
+                None => None,
+            };
+            let (started, outcome) = oneshot::channel();
+            let mut root = tokio::spawn(root::run(shared.clone(), handle, voter, outcome));
+            let has_lease = tokio::select! {
+                biased;
+                _ = &mut root => return Err(StartError::Stopping),
+                waited = timeout(start_within, wait_for_lease(&shared)) => waited.is_ok(),
+            };
+            if !has_lease {
+                let why = missing_voters(&shared);
+                drop(started);
+                let _ = root.await;
+                return Err(StartError::NoQuorum { waited: start_within, why });
+            }
+            let _ = started.send(());
+            for peer in
+                shared.node.linked().iter().filter(|it| !shared.links.reaches(it.name.as_str()))
+            {
+                tracing::warn!(target: "umbel", %peer, "a node is too old for ownership: it reaches only plain actors");
+            }
+            Ok(Ownership::new(shared))
+        })
     }
 
     /// Checks the settings, and returns the first voters.

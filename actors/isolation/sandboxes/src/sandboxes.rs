@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Once};
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use umbel_actors::{ChildSpec, Strategy, Supervisor, SupervisorRef, System};
@@ -62,40 +63,50 @@ impl Sandboxes {
     /// # Errors
     /// Returns an error if the host lacks Landlock or seccomp, or the audit log cannot be opened.
     pub async fn start(system: &System, options: SandboxesOptions) -> Result<Self, SandboxError> {
-        require(
-            (1..=100_000).contains(&options.sandboxes_max),
-            "sandboxes_max must be from 1 to 100,000",
-        )?;
-        let host = Host::open(init::TASK, options.host.clone()).await?;
-        let support = HostSupport::find(host.layers(), &options).await;
-        let (audit, writer) = Audit::open(system, options.audit.clone()).await?;
-        // Children stop in reverse order, so the log records the end of each sandbox.
-        let tree = Supervisor::new("sandboxes", Strategy::OneForOne)
-            .child(writer)
-            .child(ChildSpec::supervisor("all", || Supervisor::dynamic("all")));
-        let supervisor = system.supervise(tree).await.map_err(SandboxError::failed)?;
-        let children = supervisor.supervisor("all").await.ok().flatten();
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let shared = Arc::new(Shared {
-            system: system.clone(),
-            options,
-            host,
-            support,
-            audit,
-            children: children.ok_or_else(|| SandboxError::failed("the system is stopping"))?,
-            table: Mutex::default(),
-            templates: Mutex::new(template::built_in()),
-            has_tools: Mutex::default(),
-            cores,
-            cpu_warning: Once::new(),
-            starts: [cores; 3].map(Semaphore::new),
-            refill: Notify::new(),
-            filled: Notify::new(),
-        });
-        let for_pools = shared.clone();
-        let pools = system.supervised("sandbox-pools", move || pool::Filler(for_pools.clone()));
-        supervisor.start_child(pools).await.map_err(SandboxError::failed)?;
-        Ok(Self { shared, supervisor, by: "program".into() })
+        Self::starting(system, options).await
+    }
+
+    /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.
+    fn starting(
+        system: &System,
+        options: SandboxesOptions,
+    ) -> BoxFuture<'_, Result<Self, SandboxError>> {
+        Box::pin(async move {
+            require(
+                (1..=100_000).contains(&options.sandboxes_max),
+                "sandboxes_max must be from 1 to 100,000",
+            )?;
+            let host = Host::open(init::TASK, options.host.clone()).await?;
+            let support = HostSupport::find(host.layers(), &options).await;
+            let (audit, writer) = Audit::open(system, options.audit.clone()).await?;
+            // Children stop in reverse order, so the log records the end of each sandbox.
+            let tree = Supervisor::new("sandboxes", Strategy::OneForOne)
+                .child(writer)
+                .child(ChildSpec::supervisor("all", || Supervisor::dynamic("all")));
+            let supervisor = system.supervise(tree).await.map_err(SandboxError::failed)?;
+            let children = supervisor.supervisor("all").await.ok().flatten();
+            let cores = std::thread::available_parallelism().map_or(1, usize::from);
+            let shared = Arc::new(Shared {
+                system: system.clone(),
+                options,
+                host,
+                support,
+                audit,
+                children: children.ok_or_else(|| SandboxError::failed("the system is stopping"))?,
+                table: Mutex::default(),
+                templates: Mutex::new(template::built_in()),
+                has_tools: Mutex::default(),
+                cores,
+                cpu_warning: Once::new(),
+                starts: [cores; 3].map(Semaphore::new),
+                refill: Notify::new(),
+                filled: Notify::new(),
+            });
+            let for_pools = shared.clone();
+            let pools = system.supervised("sandbox-pools", move || pool::Filler(for_pools.clone()));
+            supervisor.start_child(pools).await.map_err(SandboxError::failed)?;
+            Ok(Self { shared, supervisor, by: "program".into() })
+        })
     }
 
     /// Returns a running sandbox for an agent: from the template's pool if one is ready, or else a new one.

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use thiserror::Error;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -113,44 +114,51 @@ impl HttpServerBuilder {
     /// # Errors
     /// Returns an error if there is no address, or if one of them cannot be bound.
     pub async fn start(self) -> Result<HttpServer, StartError> {
-        if self.addresses.is_empty() {
-            return Err(StartError::NoAddress);
-        }
-        let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
-        for address in self.addresses {
-            let refused = |why| StartError::Listen { address: address.clone(), why };
-            for listener in listen(&address).await.map_err(refused)? {
-                addresses.push(listener.local_addr().map_err(refused)?);
-                listeners.push(listener);
+        self.starting().await
+    }
+
+    /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.
+    fn starting(self) -> BoxFuture<'static, Result<HttpServer, StartError>> {
+        Box::pin(async move {
+            if self.addresses.is_empty() {
+                return Err(StartError::NoAddress);
             }
-        }
-        let options = self.options.sane();
-        let (stage, watching) = watch::channel(Stage::Serving);
-        if let Some(metrics) = self.metrics.clone() {
-            tokio::spawn(run_upkeep(metrics, watching.clone()));
-        }
-        let connections_max = options.connections;
-        let permits = Arc::new(Semaphore::new(connections_max));
-        let dispatch = Dispatch {
-            routes: self.routes,
-            ready: self.ready,
-            metrics: self.metrics,
-            deadline: options.deadline,
-            is_shutting_down: AtomicBool::new(false),
-        };
-        let context =
-            Arc::new(ServerContext { dispatch, options, interrupted: AtomicUsize::new(0) });
-        for listener in listeners {
-            let acceptor = Acceptor {
-                listener,
-                context: context.clone(),
-                permits: permits.clone(),
-                stage: watching.clone(),
+            let (mut listeners, mut addresses) = (Vec::new(), Vec::new());
+            for address in self.addresses {
+                let refused = |why| StartError::Listen { address: address.clone(), why };
+                for listener in listen(&address).await.map_err(refused)? {
+                    addresses.push(listener.local_addr().map_err(refused)?);
+                    listeners.push(listener);
+                }
+            }
+            let options = self.options.sane();
+            let (stage, watching) = watch::channel(Stage::Serving);
+            if let Some(metrics) = self.metrics.clone() {
+                tokio::spawn(run_upkeep(metrics, watching.clone()));
+            }
+            let connections_max = options.connections;
+            let permits = Arc::new(Semaphore::new(connections_max));
+            let dispatch = Dispatch {
+                routes: self.routes,
+                ready: self.ready,
+                metrics: self.metrics,
+                deadline: options.deadline,
+                is_shutting_down: AtomicBool::new(false),
             };
-            tokio::spawn(acceptor.run());
-        }
-        tracing::info!(?addresses, "http server started");
-        Ok(HttpServer { addresses, stage, permits, connections_max, context })
+            let context =
+                Arc::new(ServerContext { dispatch, options, interrupted: AtomicUsize::new(0) });
+            for listener in listeners {
+                let acceptor = Acceptor {
+                    listener,
+                    context: context.clone(),
+                    permits: permits.clone(),
+                    stage: watching.clone(),
+                };
+                tokio::spawn(acceptor.run());
+            }
+            tracing::info!(?addresses, "http server started");
+            Ok(HttpServer { addresses, stage, permits, connections_max, context })
+        })
     }
 }
 
