@@ -35,6 +35,11 @@ bench:
 	$(CARGO) bench -p umbel-cluster --bench registry
 	$(CARGO) bench -p umbel-ownership --bench ownership -- --json
 	$(CARGO) bench -p umbel-cluster-services --bench services -- --json
+	$(CARGO) bench -p umbel-agents --bench agents
+	$(CARGO) bench -p umbel-trail --bench trail
+	$(CARGO) bench -p umbel-memory --bench memory
+	$(CARGO) bench -p umbel-cedar --bench policies
+	$(CARGO) bench -p umbel-cluster-agents --bench messages
 
 # Needs cargo-deny. Advisories need a network: `cargo deny check`.
 deny:
