@@ -5,6 +5,7 @@
 #[cfg(feature = "command")]
 mod approvals;
 mod attention;
+mod determinism;
 mod disk;
 #[cfg(feature = "command")]
 mod every_state;

@@ -1,10 +1,8 @@
 //! Tests with real processes that are killed without warning, and that migrate at the same time.
 
-mod support;
-
 use std::time::Duration;
 
-use support::{Fixture, Process};
+use crate::support::{Fixture, Process};
 use umbel_database::sqlx::{self, Executor};
 use umbel_database::{Database, DatabaseOptions, MigrateError, Migration};
 
@@ -38,7 +36,7 @@ const COUNTED: &[Migration] = &[
 /// Not a test, but the entry point of the processes.
 #[tokio::test(flavor = "multi_thread")]
 async fn child() {
-    let Some((task, url)) = support::task() else { return };
+    let Some((task, url)) = crate::support::task() else { return };
     let database = Database::open(&url).await.unwrap();
     match task.as_str() {
         "write" => write(&database).await,

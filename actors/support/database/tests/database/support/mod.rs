@@ -1,5 +1,4 @@
 //! Databases for tests: a SQLite file, or a separate database on a PostgreSQL server.
-#![allow(dead_code, reason = "each test program uses a part of it")]
 
 pub(crate) mod server;
 
@@ -88,7 +87,7 @@ pub(crate) fn notice(text: &str) {
     let _ = writeln!(std::io::stderr(), "NOTICE: {text}");
 }
 
-/// This test program in a separate process that only runs the test `child`.
+/// This test program in a separate process that only runs the test `processes::child`.
 pub(crate) struct Process {
     child: Child,
     pub(crate) output: std::io::Lines<BufReader<ChildStdout>>,
@@ -97,7 +96,7 @@ pub(crate) struct Process {
 impl Process {
     pub(crate) fn start(task: &str, url: &str) -> Self {
         let child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "child", "--nocapture"])
+            .args(["--exact", "processes::child", "--nocapture"])
             .env("UMBEL_TEST_TASK", task)
             .env("UMBEL_TEST_URL", url)
             .stdout(Stdio::piped())

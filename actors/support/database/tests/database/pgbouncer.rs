@@ -1,13 +1,11 @@
 //! Tests of a server behind PgBouncer, which lends a connection to each client for one transaction
 //! at a time.
 
-mod support;
-
 use std::path::PathBuf;
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
-use support::server::Server;
+use crate::support::server::Server;
 use umbel_database::sqlx;
 use umbel_database::{Database, DatabaseOptions, Migration};
 
@@ -25,7 +23,7 @@ impl PgBouncer {
         directories.push(PathBuf::from("/usr/sbin"));
         let program = directories.iter().map(|it| it.join("pgbouncer")).find(|it| it.exists());
         let Some(program) = program else {
-            support::notice("no pgbouncer on this machine: its tests are SKIPPED");
+            crate::support::notice("no pgbouncer on this machine: its tests are SKIPPED");
             return None;
         };
         let directory = server.directory().display();

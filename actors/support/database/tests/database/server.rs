@@ -1,12 +1,10 @@
 //! Tests of a PostgreSQL server that stops, hangs, or has to prove its identity. Each test has its
 //! own server.
 
-mod support;
-
 use std::time::Duration;
 
+use crate::support::server::{PASSWORD, Server};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
-use support::server::{PASSWORD, Server};
 use tempfile::TempDir;
 use umbel_database::sqlx::{self, Executor};
 use umbel_database::{

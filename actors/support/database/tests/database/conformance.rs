@@ -1,9 +1,7 @@
 //! Runs the conformance suite on both databases.
 
-mod suite;
-mod support;
-
-use support::Fixture;
+use crate::suite;
+use crate::support::Fixture;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_suite_passes_on_sqlite() {

@@ -1,0 +1,10 @@
+//! Tests of the pool and of migrations, on SQLite and on PostgreSQL.
+
+mod conformance;
+mod pgbouncer;
+mod processes;
+mod rebuild;
+mod server;
+mod sqlite;
+mod suite;
+mod support;
