@@ -18,7 +18,7 @@ test:
 	$(CARGO) test --workspace
 
 demo:
-	$(CARGO) run --release -- demo
+	$(CARGO) run -- demo
 
 sim:
 	$(CARGO) run -p umbel-sims --bin umbel-sim -- run --seeds 500
