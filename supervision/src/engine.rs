@@ -21,7 +21,7 @@ mod command;
 mod ending;
 mod group_restart;
 mod request;
-mod window;
+pub(crate) mod window;
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap, VecDeque},

@@ -1,6 +1,6 @@
 use std::{fmt, time::Duration};
 
-use ractor::SupervisionEvent;
+use ractor::{SpawnErr, SupervisionEvent};
 use serde::{Deserialize, Serialize};
 
 use crate::contained;
@@ -68,21 +68,23 @@ impl fmt::Display for ChildExit {
 }
 
 /// Formats an error and its sources in one line. A source whose text is already part of the line is
-/// skipped, because ractor prints the source inside its own text.
-pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
+/// skipped, and so is ractor's text for a failed start, which calls each error a panic.
+#[must_use]
+pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     contained::text(|| chain_of(error))
 }
 
 fn chain_of(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        let inner = error.to_string();
-        if !text.contains(&inner) {
-            text.push_str(": ");
-            text.push_str(&inner);
+    let mut text = String::new();
+    for error in std::iter::successors(Some(error), |error| error.source()) {
+        if matches!(error.downcast_ref(), Some(SpawnErr::StartupFailed(_))) {
+            continue;
         }
-        source = error.source();
+        let part = error.to_string();
+        if !text.contains(&part) {
+            text.push_str(if text.is_empty() { "" } else { ": " });
+            text.push_str(&part);
+        }
     }
     text
 }
@@ -111,6 +113,6 @@ mod tests {
         struct Inner;
         assert_eq!(chain(&Outer(Inner)), "outer: inner");
         let spawn = ractor::SpawnErr::StartupFailed("no disk".into());
-        assert_eq!(chain(&spawn).matches("no disk").count(), 1);
+        assert_eq!(chain(&spawn), "no disk");
     }
 }

@@ -99,6 +99,7 @@ mod report;
 mod shell;
 mod snapshot;
 mod spec;
+mod stopper;
 mod supervisor;
 mod unfinished_tasks;
 
@@ -126,6 +127,10 @@ pub use crate::{error::InvalidChildSpec as Senseless, event::EventKind as Happen
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::engine::window::Window;
+    pub use crate::exit::chain;
+    pub use crate::stopper::{SHUTDOWN, Stopper, time_to_drain};
+
     pub mod contained {
         pub use crate::contained::*;
     }

@@ -15,6 +15,7 @@ mod outline;
 mod overdue;
 mod probing;
 mod snapshot;
+mod stopping;
 mod task;
 mod waiter;
 

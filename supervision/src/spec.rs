@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Backoff, InvalidChildSpec, Probe, Restart, Shutdown, Supervisor, engine::ChildRules,
-    unfinished_tasks::UnfinishedTasks,
+    stopper::Stopper, unfinished_tasks::UnfinishedTasks,
 };
 
 /// The declaration of a child: its name, how it starts, and what happens when it ends.
@@ -33,6 +33,7 @@ pub(crate) struct Spec {
     pub(crate) shutdown: Shutdown,
     pub(crate) mailbox: Option<Arc<dyn Fn() -> Option<usize> + Send + Sync>>,
     pub(crate) on_stop: Option<OnStop>,
+    pub(crate) stopper: Option<Arc<dyn Stopper>>,
     pub(crate) ping: Option<Ping>,
     pub(crate) probe: Option<Probe>,
 }
@@ -150,9 +151,18 @@ impl ChildSpec<()> {
 
     fn from_start(name: Arc<str>, start: Start, shutdown: Shutdown) -> Self {
         let rules = ChildRules::default();
-        let (unfinished, mailbox, ping, probe) = (UnfinishedTasks::default(), None, None, None);
-        let on_stop = None;
-        let spec = Spec { name, start, unfinished, rules, shutdown, mailbox, on_stop, ping, probe };
+        let spec = Spec {
+            name,
+            start,
+            unfinished: UnfinishedTasks::default(),
+            rules,
+            shutdown,
+            mailbox: None,
+            on_stop: None,
+            stopper: None,
+            ping: None,
+            probe: None,
+        };
         Self { spec, handle: () }
     }
 }
@@ -228,6 +238,14 @@ impl<H> ChildSpec<H> {
     #[must_use]
     pub fn on_stop(mut self, notify: impl Fn(&ActorCell) + Send + Sync + 'static) -> Self {
         self.spec.on_stop = Some(Arc::new(notify));
+        self
+    }
+
+    /// Sets how the supervisor ends the child.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stopper(mut self, stopper: impl Stopper) -> Self {
+        self.spec.stopper = Some(Arc::new(stopper));
         self
     }
 

@@ -4,14 +4,16 @@ use crate::Intensity;
 
 /// Counts restarts in a sliding window.
 #[derive(Clone, Debug)]
-pub(super) struct Window {
+pub struct Window {
     intensity: Intensity,
     /// The times of the counted restarts, at most `intensity.restarts`.
     restarts: VecDeque<Duration>,
 }
 
 impl Window {
-    pub(super) fn new(intensity: Intensity) -> Self {
+    /// Creates a window without restarts.
+    #[must_use]
+    pub fn new(intensity: Intensity) -> Self {
         Self { intensity, restarts: VecDeque::new() }
     }
 
@@ -27,7 +29,7 @@ impl Window {
     /// OTP, "Supervisor Behaviour", Maximum Restart Intensity: "If more than MaxR number of
     /// restarts occur in the last MaxT seconds", the supervisor gives up. A restart exactly one
     /// period ago still counts.
-    pub(super) fn admits(&mut self, now: Duration) -> bool {
+    pub fn admits(&mut self, now: Duration) -> bool {
         while let Some(oldest) = self.restarts.front() {
             if now.saturating_sub(*oldest) <= self.intensity.period {
                 break;

@@ -7,6 +7,7 @@ use ractor::{ActorCell, SpawnErr};
 use super::{
     Descendants, Shell,
     member::Operation,
+    stopping::Stopping,
     task::{self, Outcome},
 };
 use crate::{
@@ -77,6 +78,7 @@ impl Shell {
                 let (reporter, myself) = (self.reporter.clone(), self.myself.clone());
                 let descendants = self.ancestors.descendants.clone();
                 let starting = descendants.as_ref().map(Descendants::starting);
+                let unfinished = member.spec.unfinished.clone();
                 self.tasks.spawn(async move {
                     let _starting = starting;
                     let outcome = start.finish().await;
@@ -85,7 +87,7 @@ impl Shell {
                     {
                         // Add the actor here, because the supervisor may be killed before it
                         // processes the report.
-                        descendants.add(actor.clone());
+                        descendants.add(actor.clone(), unfinished);
                     }
                     task::report(&reporter, &myself, child, outcome);
                 });
@@ -104,15 +106,12 @@ impl Shell {
         member.probing = None;
         let (reporter, myself) = (self.reporter.clone(), self.myself.clone());
         let (actor, spec) = (member.actor.clone(), &member.spec);
-        let (kind, shutdown, on_stop) = (spec.start.kind(), spec.shutdown, spec.on_stop.clone());
+        let stopping = Stopping::of(spec);
         let below = member.below.clone();
         let (overdue, path) = (self.ancestors.overdue.clone(), self.ancestors.path_of(&spec.name));
         self.tasks.spawn(async move {
             let killed = match actor {
-                Some(actor) => {
-                    let request = |actor: &ActorCell| task::request_stop(actor, kind, on_stop);
-                    task::stop(actor, shutdown, request, || overdue.add(path)).await
-                }
+                Some(actor) => stopping.run(&actor, || overdue.add(path)).await,
                 None => false,
             };
             if let Some(below) = below {
@@ -131,10 +130,10 @@ impl Shell {
             actor.link(self.myself.get_cell());
         }
         self.incarnations.insert(actor.get_id(), child);
-        if let Some(descendants) = &self.ancestors.descendants {
-            descendants.add(actor.clone());
-        }
         let member = self.members.get_mut(&child).expect("a started child is a known child");
+        if let Some(descendants) = &self.ancestors.descendants {
+            descendants.add(actor.clone(), member.spec.unfinished.clone());
+        }
         member.actor = Some(actor);
         member.unresponsive = None;
         member.starts += 1;
@@ -150,11 +149,7 @@ impl Shell {
 
     pub(super) fn record_failed_start(&mut self, child: ChildId, error: Contained<SpawnErr>) {
         let member = self.members.get_mut(&child).expect("a starting child is a known child");
-        // ractor describes each failed start as a panic, so use only the inner error.
-        let reason = match &*error {
-            SpawnErr::StartupFailed(why) => chain(&**why),
-            other => chain(other),
-        };
+        let reason = chain(&*error);
         member.last_failure = Some(format!("did not start: {reason}"));
         let name = member.spec.name.clone();
         tracing::warn!(supervisor = %self.ancestors.path, child = %name, "child did not start: {reason}");

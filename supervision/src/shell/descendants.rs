@@ -1,5 +1,5 @@
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     future::Future,
     pin::Pin,
     sync::{Arc, Mutex, MutexGuard},
@@ -8,7 +8,7 @@ use std::{
 use ractor::{ActorCell, ActorId};
 use tokio::sync::watch;
 
-use crate::engine::ChildId;
+use crate::{engine::ChildId, unfinished_tasks::UnfinishedTasks};
 
 /// The running actors below a supervisor, shared with the supervisor above it.
 ///
@@ -20,13 +20,12 @@ pub(crate) struct Descendants(Arc<Mutex<Inner>>);
 
 #[derive(Default)]
 struct Inner {
-    /// Used for lookups, and drained in any order.
-    running: HashMap<ActorId, ActorCell>,
+    /// The actors, each with the tasks that drop what it owns.
+    running: BTreeMap<ActorId, (ActorCell, UnfinishedTasks)>,
     /// The actors below those children that are supervisors.
     below: BTreeMap<ChildId, Descendants>,
-    /// A receiver for each pending start. Its channel closes when the start has completed or was
-    /// dropped.
-    starting: Vec<watch::Receiver<()>>,
+    /// A channel of which each pending start holds a receiver.
+    starting: watch::Sender<()>,
 }
 
 impl Descendants {
@@ -34,8 +33,8 @@ impl Descendants {
         self.0.lock().expect("no code panics while it holds this lock")
     }
 
-    pub(super) fn add(&self, actor: ActorCell) {
-        self.inner().running.insert(actor.get_id(), actor);
+    pub(super) fn add(&self, actor: ActorCell, tasks: UnfinishedTasks) {
+        self.inner().running.insert(actor.get_id(), (actor, tasks));
     }
 
     pub(super) fn remove(&self, actor: ActorId) {
@@ -51,29 +50,21 @@ impl Descendants {
     }
 
     /// Registers a pending start, which lasts until the returned guard is dropped.
-    pub(super) fn starting(&self) -> watch::Sender<()> {
-        let (guard, seen) = watch::channel(());
-        let mut inner = self.inner();
-        inner.starting.retain(|start| start.has_changed().is_ok());
-        inner.starting.push(seen);
-        guard
+    pub(super) fn starting(&self) -> watch::Receiver<()> {
+        self.inner().starting.subscribe()
     }
 
     /// Returns when all actors have ended. This method is cancel safe: no actor is removed before
     /// it has ended.
     pub(super) fn all_ended(self) -> Pin<Box<dyn Future<Output = ()> + Send>> {
         Box::pin(async move {
-            loop {
-                let start = self.inner().starting.last().cloned();
-                let Some(mut start) = start else { break };
-                // Nothing is ever sent on this channel. This returns when the start is over.
-                let _ = start.changed().await;
-                self.inner().starting.retain(|start| start.has_changed().is_ok());
-            }
+            let starting = self.inner().starting.clone();
+            starting.closed().await;
             loop {
                 let next = self.inner().running.values().next().cloned();
-                let Some(actor) = next else { break };
+                let Some((actor, tasks)) = next else { break };
                 let _ = actor.wait(None).await;
+                tasks.all_finished().await;
                 self.remove(actor.get_id());
             }
             loop {

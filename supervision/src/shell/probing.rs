@@ -9,7 +9,7 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDrop;
 
-use super::{Request, Shell};
+use super::{Request, Shell, stopping::Stopping};
 use crate::{
     EventKind, Probe,
     engine::ChildId,
@@ -60,7 +60,7 @@ impl Shell {
             return;
         };
         let within = probe.within;
-        actor.kill();
+        Stopping::of(&member.spec).kill(actor);
         member.unresponsive = Some(Unresponsive { since, within });
         let name = &member.spec.name;
         tracing::warn!(supervisor = %self.ancestors.path, child = %name, "killed child: no answer for {within:?}");

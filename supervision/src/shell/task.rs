@@ -12,10 +12,10 @@ use tokio::sync::{mpsc, watch};
 
 use super::{Ancestors, Request, hooks, member::Member};
 use crate::{
-    ChildKind, EventKind, Shutdown, StartError,
-    contained::{self, Contained, discard, panic_text},
+    EventKind, Shutdown, StartError,
+    contained::{Contained, discard, panic_text},
     engine::ChildId,
-    spec::{OnStop, Start, Starting},
+    spec::{Start, Starting},
 };
 
 /// The result of an operation on a child.
@@ -184,46 +184,4 @@ impl PendingStart {
             Err(panic) => Poll::Ready(Err(SpawnErr::StartupFailed(panic_text(panic).into()))),
         }
     }
-}
-
-/// Asks a child to stop.
-pub(super) fn request_stop(actor: &ActorCell, kind: ChildKind, on_stop: Option<OnStop>) {
-    // A supervisor that is stopped by a message continues to answer requests.
-    let asked = kind == ChildKind::Supervisor && actor.send_message(Request::Stop).is_ok();
-    if !asked {
-        actor.stop(Some("shutdown".to_owned()));
-    }
-    if let Some(notify) = on_stop {
-        // The function is the user's. If it panics, the child stops nevertheless.
-        let _ = contained::run(|| notify(actor));
-    }
-}
-
-/// Stops an actor by `request`, and returns when it has ended. Returns true if the actor was killed.
-/// Calls `overdue` if the actor exceeded its timeout.
-///
-/// A kill takes effect at the actor's next `await`. An endless loop without an `await` cannot be
-/// interrupted, and is waited for without a limit. Starting its successor earlier would break the
-/// rule that only one incarnation runs at a time.
-pub(super) async fn stop(
-    actor: ActorCell,
-    shutdown: Shutdown,
-    request: impl FnOnce(&ActorCell),
-    overdue: impl FnOnce(),
-) -> bool {
-    let timeout = match shutdown {
-        Shutdown::BrutalKill => Some(Duration::ZERO),
-        Shutdown::Timeout(timeout) => Some(timeout),
-        Shutdown::Infinity => None,
-    };
-    if shutdown != Shutdown::BrutalKill {
-        request(&actor);
-        if actor.wait(timeout).await.is_ok() {
-            return false;
-        }
-        overdue();
-    }
-    actor.kill();
-    let _ = actor.wait(None).await;
-    true
 }
