@@ -1,31 +1,39 @@
 //! The handle to an actor.
 
 mod ask;
+mod ending;
+mod local;
 mod owned;
+mod recipient;
+mod remote;
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde::de::Error as _;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 
 use self::ask::Ask;
+use self::local::LocalActor;
+pub use self::local::WeakAddress;
 use self::owned::Turn;
+pub use self::recipient::Recipient;
+use self::remote::RemoteActor;
 use crate::ask::reply::Reply;
+use crate::clock::after;
 use crate::error::{AskError, TellError};
 use crate::hooks;
 use crate::mailbox::coop_budget::tell_takes_budget;
-use crate::mailbox::envelope::Refused;
-use crate::mailbox::outgoing::{Outgoing, Tell};
 use crate::message::{Message, RemoteMessage};
-use crate::owned::{Location, Whereabouts};
-use crate::slot::{Offer, Slot};
-use crate::watch::Watch;
-use crate::wire::{self, ActorPath, Deliver, Imported, Route, RouteError};
+use crate::owned::Whereabouts;
+use crate::slot::Slot;
+use crate::wire::{self, ActorPath, Deliver, Imported, Route};
 
 /// The default deadline of an ask: 5 s, OTP's default for `gen_server:call`.
 pub const ASK_DEADLINE: Duration = Duration::from_secs(5);
@@ -40,24 +48,37 @@ pub struct Address<M: Message> {
 }
 
 enum Target<M: Message> {
-    Local(Arc<Slot<M>>),
+    Local(LocalActor<M>),
     Remote(Arc<RemoteActor>),
     Owned(Arc<Whereabouts>),
 }
 
-struct RemoteActor {
-    path: ActorPath,
-    route: Arc<dyn Route>,
-    /// The runtime on which the address was created. An ask from a thread without a runtime uses
-    /// its timer.
-    runtime: Option<Handle>,
+/// The identity of an actor with messages of any type.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum AddressKey {
+    /// The id, and the place in memory, because an actor of another system may have the same id.
+    Local(u64, usize),
+    Remote(ActorPath),
+    Owned(Arc<str>),
+}
+
+/// The outcome of the first attempt to send a message. The wait is boxed, so that the future of a
+/// tell stays small.
+enum Sending<'a, M> {
+    Done(Result<(), TellError<M>>),
+    Waits(BoxFuture<'a, Result<(), TellError<M>>>),
+}
+
+impl<M> Sending<'_, M> {
+    async fn finish(self) -> Result<(), TellError<M>> {
+        match self {
+            Self::Done(sent) => sent,
+            Self::Waits(waiting) => waiting.await,
+        }
+    }
 }
 
 impl<M: Message> Address<M> {
-    pub(crate) fn local(slot: Arc<Slot<M>>) -> Self {
-        Self { target: Target::Local(slot) }
-    }
-
     fn routed(path: ActorPath, route: Arc<dyn Route>) -> Self {
         let runtime = Handle::try_current().ok();
         Self { target: Target::Remote(Arc::new(RemoteActor { path, route, runtime })) }
@@ -79,10 +100,13 @@ impl<M: Message> Address<M> {
     /// the actor is between two incarnations. If the wait is cancelled, the message is dropped and
     /// not sent.
     ///
-    /// An actor that sends to itself in one of its own hooks (`pre_start`, `handle` and so on)
-    /// never waits, because its mailbox gets no room before that hook returns. If the mailbox is
-    /// full, it gets [`TellError::Full`] at once. This applies to the hook itself and not to a task
-    /// that it spawns: do not wait in a hook for a task that sends to the same actor.
+    /// A hook never waits for ever for a local actor:
+    /// - If the receiver is the hook's own actor, or waits for room in that actor's mailbox, directly
+    ///   or through others, a full mailbox gives [`TellError::Full`]. This applies to the hook itself
+    ///   and not to a task that it spawns.
+    /// - A start hook does not wait for an actor that has no incarnation. Its message is kept.
+    /// - An actor that is stopping, or that its supervisor, its parent or the system has asked to
+    ///   stop, gets [`TellError::Restarting`] instead of waiting for a restart.
     ///
     /// # Errors
     /// Returns a [`TellError`] that contains the message.
@@ -92,28 +116,40 @@ impl<M: Message> Address<M> {
         if tell_takes_budget() {
             tokio::task::coop::consume_budget().await;
         }
+        let waiting = match self.begin_tell(message, None) {
+            Sending::Done(sent) => return sent,
+            Sending::Waits(waiting) => waiting,
+        };
+        waiting.await
+    }
+
+    /// Sends a message as [`Address::tell`] does, but waits for at most `deadline`.
+    ///
+    /// # Errors
+    /// Returns a [`TellError`] that contains the message: [`Full`](TellError::Full) or
+    /// [`Restarting`](TellError::Restarting) if the deadline has passed.
+    pub async fn tell_within(&self, deadline: Duration, message: M) -> Result<(), TellError<M>> {
+        tokio::task::coop::consume_budget().await;
+        self.begin_tell(message, Some(after(deadline))).finish().await
+    }
+
+    #[inline]
+    fn begin_tell(&self, message: M, until: Option<Instant>) -> Sending<'_, M> {
         if hooks::is_fenced() {
-            return Err(TellError::Fenced(message));
+            return Sending::Done(Err(TellError::Fenced(message)));
         }
-        match &self.target {
-            Target::Local(slot) => {
-                let mut message = Outgoing::new(message);
-                match slot.offer(&mut message, &Tell) {
-                    Offer::Accepted => Ok(()),
-                    Offer::Gone => Err(TellError::Closed(message.back())),
-                    Offer::Full if slot.is_in_own_hook() => Err(TellError::Full(message.back())),
-                    Offer::Restarting if slot.is_in_own_hook() => {
-                        Err(TellError::Restarting(message.back()))
-                    }
-                    Offer::Full | Offer::Restarting => match slot.push(&mut message, &Tell).await {
-                        Ok(()) => Ok(()),
-                        Err(Refused) => Err(TellError::Closed(message.back())),
-                    },
-                }
+        match (&self.target, until) {
+            (Target::Local(slot), _) => match slot.offer(message, None) {
+                Ok(()) => Sending::Done(Ok(())),
+                Err(why) => Sending::Waits(slot.push(why.into_message(), None, until)),
+            },
+            (Target::Remote(remote), _) => remote.tell(message, until),
+            (Target::Owned(owned), None) => {
+                Sending::Waits(Box::pin(owned.send(message, None, Turn::Tell)))
             }
-            Target::Remote(remote) => remote.tell(message).await,
-            // Boxed, so that the futures of other tells stay small.
-            Target::Owned(owned) => Box::pin(owned.send(message, &Tell, Turn::Tell)).await,
+            (Target::Owned(owned), Some(until)) => {
+                Sending::Waits(Box::pin(owned.tell_until(message, until)))
+            }
         }
     }
 
@@ -126,17 +162,24 @@ impl<M: Message> Address<M> {
             return Err(TellError::Fenced(message));
         }
         match &self.target {
-            Target::Local(slot) => {
-                let mut message = Outgoing::new(message);
-                match slot.offer(&mut message, &Tell) {
-                    Offer::Accepted => Ok(()),
-                    Offer::Gone => Err(TellError::Closed(message.back())),
-                    Offer::Full => Err(TellError::Full(message.back())),
-                    Offer::Restarting => Err(TellError::Restarting(message.back())),
-                }
-            }
+            Target::Local(slot) => slot.offer(message, None),
             Target::Remote(remote) => remote.try_tell(message),
             Target::Owned(owned) => owned.try_tell(message),
+        }
+    }
+
+    /// Sends a message that the actor handles before all waiting ones, such as a request to cancel.
+    /// Never waits. Urgent messages keep their order, and have a capacity of their own, which equals
+    /// that of the mailbox.
+    ///
+    /// For an actor of ractor's trait or of another node, this is [`Address::try_tell`].
+    ///
+    /// # Errors
+    /// Returns a [`TellError`] that contains the message.
+    pub fn try_tell_urgent(&self, message: M) -> Result<(), TellError<M>> {
+        match self.slot() {
+            Some(slot) if !hooks::is_fenced() => slot.offer_urgent(message),
+            _ => self.try_tell(message),
         }
     }
 
@@ -201,49 +244,23 @@ impl<M: Message> Address<M> {
         Ask::new(self, deadline, request)
     }
 
-    /// Watches the current incarnation of the actor. The returned future resolves with the reason
-    /// when it has ended.
-    pub fn watch(&self) -> Watch {
-        match &self.target {
-            Target::Local(slot) => slot.watch(),
-            Target::Remote(remote) => remote.route.watch(&remote.path),
-            Target::Owned(owned) => owned.watch::<M>(),
-        }
-    }
-
-    /// Stops the current incarnation of the actor after the current message. A supervisor restarts
-    /// it if it is a permanent child.
+    /// Asks as [`Address::ask`] does, and blocks the thread meanwhile. For code that is not `async`.
     ///
-    /// Returns `false` if there is no incarnation on this node: the actor has ended, or it is on
-    /// another node. Send a message to ask an actor of another node to stop.
-    pub fn stop(&self) -> bool {
-        let Target::Local(slot) = &self.target else { return false };
-        let Some(incarnation) = slot.incarnation() else { return false };
-        incarnation.stop();
-        true
-    }
-
-    /// Returns whether the actor is known to have ended for good. Always `false` for a remote
-    /// address.
-    #[must_use]
-    pub fn is_gone(&self) -> bool {
-        match &self.target {
-            Target::Local(slot) => slot.is_gone(),
-            Target::Remote(_) => false,
-            Target::Owned(owned) => matches!(owned.get(), Location::Gone),
-        }
-    }
-
-    /// Returns whether the actor takes no messages now but may be started again: its current
-    /// incarnation has failed or is stopping, it is waiting for its restart, or it was not started
-    /// yet. In this state [`Address::tell`] waits, and [`Address::try_tell`] returns
-    /// [`TellError::Restarting`].
+    /// # Errors
+    /// Returns an [`AskError`], which is [`Restarting`](AskError::Restarting) if the actor was never
+    /// started.
     ///
-    /// Always `false` for a remote address: a node's registry does not return an actor that is
-    /// restarting.
-    #[must_use]
-    pub fn is_restarting(&self) -> bool {
-        matches!(&self.target, Target::Local(slot) if slot.is_restarting())
+    /// # Panics
+    /// Panics in a task of tokio, as tokio's own blocking methods do. Use `spawn_blocking` there.
+    pub fn blocking_ask<T: Send + 'static>(
+        &self,
+        request: impl FnOnce(Reply<T>) -> M,
+    ) -> Result<T, AskError> {
+        match self.runtime() {
+            Some(runtime) => runtime.block_on(self.ask(request)),
+            None if self.is_gone() => Err(AskError::Closed),
+            None => Err(AskError::Restarting),
+        }
     }
 
     /// Returns the number of messages in the mailbox, or `None` for a remote address.
@@ -269,15 +286,29 @@ impl<M: Message> Address<M> {
         }
     }
 
-    /// Waits until the actor has ended for good. Never returns for a remote address.
-    pub(crate) async fn until_gone(&self) {
+    /// Returns the runtime whose timer a thread without one uses.
+    fn runtime(&self) -> Option<&Handle> {
         match &self.target {
-            Target::Local(slot) => slot.until_gone().await,
-            Target::Remote(_) => std::future::pending().await,
-            Target::Owned(owned) => {
-                let _ =
-                    owned.location.subscribe().wait_for(|it| matches!(it, Location::Gone)).await;
-            }
+            Target::Local(slot) => slot.runtime(),
+            Target::Remote(remote) => remote.runtime.as_ref(),
+            Target::Owned(owned) => Some(&owned.runtime),
+        }
+    }
+
+    /// Returns whether one of the actor's own hooks is running on this thread.
+    fn is_own(&self) -> bool {
+        match &self.target {
+            Target::Local(slot) => hooks::is_own(&slot.head),
+            Target::Remote(_) => false,
+            Target::Owned(owned) => owned.is_own::<M>(),
+        }
+    }
+
+    pub(crate) fn key(&self) -> AddressKey {
+        match &self.target {
+            Target::Local(slot) => AddressKey::Local(slot.head.id, Arc::as_ptr(slot).addr()),
+            Target::Remote(remote) => AddressKey::Remote(remote.path.clone()),
+            Target::Owned(owned) => AddressKey::Owned(owned.name.clone()),
         }
     }
 }
@@ -294,10 +325,9 @@ impl<M: RemoteMessage> Address<M> {
     /// address.
     #[must_use]
     pub fn deliver(&self) -> Option<Arc<dyn Deliver>> {
-        match &self.target {
-            Target::Local(slot) => Some(slot.clone()),
-            Target::Remote(_) | Target::Owned(_) => None,
-        }
+        let slot = self.slot()?;
+        slot.pin();
+        Some(slot.clone())
     }
 
     /// Creates the address for an imported path. Returns `None` if the actor takes messages of
@@ -306,47 +336,23 @@ impl<M: RemoteMessage> Address<M> {
     pub fn imported(path: ActorPath, imported: Imported) -> Option<Self> {
         Self::of(path, imported)
     }
-}
 
-impl RemoteActor {
-    fn try_tell<M: Message>(&self, message: M) -> Result<(), TellError<M>> {
-        self.try_send(&message).map_err(|why| not_sent(message, why))
-    }
-
-    fn try_send<M: Message>(&self, message: &M) -> Result<(), RouteError> {
-        let codec = M::CODEC.expect("only remote messages have remote addresses");
-        let mut encode: wire::Encode<'_> = &mut |buffer, max| (codec.encode)(message, buffer, max);
-        self.route.try_send(&self.path, M::FINGERPRINT, &mut encode)
-    }
-
-    async fn tell<M: Message>(&self, message: M) -> Result<(), TellError<M>> {
-        loop {
-            let sent = match self.try_send(&message) {
-                Err(RouteError::Full) => {
-                    self.route.room(&self.path).await;
-                    continue;
-                }
-                Err(RouteError::Waits(waits)) => waits.await,
-                sent => sent,
-            };
-            return sent.map_err(|why| not_sent(message, why));
+    /// Creates the address for a path in a message that is being decoded.
+    fn at(path: ActorPath) -> Result<Self, String> {
+        if let Some(owned) = wire::with(|wire| wire.locate(&path)).flatten() {
+            return Ok(Self::owned(owned));
         }
-    }
-}
-
-fn not_sent<M>(message: M, why: RouteError) -> TellError<M> {
-    match why {
-        RouteError::Full | RouteError::Waits(_) => TellError::Full(message),
-        RouteError::Unreachable(node) => TellError::Unreachable { message, node },
-        RouteError::Encode(why) => TellError::Unencodable { message, why },
-        RouteError::TooManyAsks { max } => TellError::TooManyAsks { message, max },
+        let imported = wire::with(|wire| wire.import(&path))
+            .ok_or("an address can travel only in a message to an actor")?
+            .map_err(|why| why.to_string())?;
+        Self::of(path, imported).ok_or("the address is of an actor with other messages".into())
     }
 }
 
 impl<M: Message> Clone for Address<M> {
     fn clone(&self) -> Self {
         let target = match &self.target {
-            Target::Local(slot) => Target::Local(slot.clone()),
+            Target::Local(slot) => return Self::local(Arc::clone(slot)),
             Target::Remote(remote) => Target::Remote(remote.clone()),
             Target::Owned(owned) => Target::Owned(owned.clone()),
         };
@@ -370,7 +376,7 @@ impl<M: Message> Eq for Address<M> {}
 impl<M: Message> Hash for Address<M> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match &self.target {
-            Target::Local(slot) => slot.id.hash(state),
+            Target::Local(slot) => slot.head.id.hash(state),
             Target::Remote(remote) => remote.path.hash(state),
             Target::Owned(owned) => owned.name.hash(state),
         }
@@ -380,7 +386,7 @@ impl<M: Message> Hash for Address<M> {
 impl<M: Message> fmt::Display for Address<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.target {
-            Target::Local(slot) => write!(f, "{}/{}", slot.label, slot.id),
+            Target::Local(slot) => slot.head.fmt(f),
             Target::Remote(remote) => remote.path.fmt(f),
             Target::Owned(owned) => owned.name.fmt(f),
         }
@@ -399,7 +405,8 @@ impl<M: RemoteMessage> Serialize for Address<M> {
             Target::Remote(remote) => remote.path.clone(),
             Target::Owned(owned) => owned.path(),
             Target::Local(slot) => {
-                wire::with(|wire| wire.export(slot.clone())).ok_or_else(|| {
+                slot.pin();
+                wire::with(|wire| wire.export(Arc::<Slot<M>>::clone(slot))).ok_or_else(|| {
                     S::Error::custom("an address can travel only in a message to an actor")
                 })?
             }
@@ -410,14 +417,6 @@ impl<M: RemoteMessage> Serialize for Address<M> {
 
 impl<'de, M: RemoteMessage> Deserialize<'de> for Address<M> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let path = <ActorPath as Deserialize>::deserialize(deserializer)?;
-        if let Some(owned) = wire::with(|wire| wire.locate(&path)).flatten() {
-            return Ok(Self::owned(owned));
-        }
-        let imported = wire::with(|wire| wire.import(&path))
-            .ok_or_else(|| D::Error::custom("an address can travel only in a message to an actor"))?
-            .map_err(D::Error::custom)?;
-        Self::imported(path, imported)
-            .ok_or_else(|| D::Error::custom("the address is of an actor with other messages"))
+        Self::at(<ActorPath as Deserialize>::deserialize(deserializer)?).map_err(D::Error::custom)
     }
 }

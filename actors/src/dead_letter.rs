@@ -42,14 +42,6 @@ pub enum DeadLetterReason {
     NotStored,
 }
 
-/// The messages that an actor left in its mailbox when it ended.
-pub(crate) struct Unread<'a> {
-    pub(crate) to: &'a Arc<str>,
-    pub(crate) message: &'static str,
-    pub(crate) count: u64,
-    pub(crate) why: &'a Exit,
-}
-
 impl DeadLetter {
     /// Creates a dead letter that was sent to `to`.
     pub fn new(

@@ -33,22 +33,23 @@ use crate::wire::Unanswered;
 pub enum TellError<M> {
     /// The mailbox is full, or the receiving node has not granted enough credit. Returned by
     /// [`Address::try_tell`](crate::Address::try_tell). [`Address::tell`](crate::Address::tell)
-    /// waits for room instead, unless the actor sends to itself: it would wait for ever.
+    /// waits for room instead, unless it would wait for ever: the actor sends to itself, or to one
+    /// that waits for room in the sender's mailbox.
     ///
     /// A large message for another node is encoded before its credit is known. A
     /// [`Reply`](crate::Reply) in it can then no longer be used, and its caller gets
     /// [`AskError::Dropped`].
     #[error(
-        "there is no room for the message, which was not sent; wait for room with `tell`, or, if the \
-         actor sends to itself, send fewer messages in one hook"
+        "there is no room for the message, which was not sent; `tell` waits for room, unless the \
+         receiver is the sender itself or waits for it"
     )]
     Full(M),
     /// The actor is between two incarnations. Returned by
     /// [`Address::try_tell`](crate::Address::try_tell), and by
-    /// [`Address::tell`](crate::Address::tell) if the actor sends to itself while it stops.
+    /// [`Address::tell`](crate::Address::tell) if the sender is an actor that is stopping.
     #[error("the actor is being restarted; the message was not sent")]
     Restarting(M),
-    /// The actor has ended and will not be restarted.
+    /// The actor has ended or is ending, and will not be restarted.
     #[error("the actor has ended; the message was not sent")]
     Closed(M),
     /// There is no link to the incarnation of the node in the address. If the node has restarted,
@@ -142,7 +143,8 @@ pub enum AskError {
     /// link, or for the actor's restart. It was not sent.
     #[error("no room for the request within {0:?}; it was not sent")]
     NoRoom(Duration),
-    /// The actor took the request and dropped the reply: it failed, or chose not to answer.
+    /// The reply was dropped without an answer: the actor failed, chose not to answer, or passed the
+    /// reply on to an actor that had ended. Whether the request was handled is unknown.
     #[error("the actor dropped the reply without an answer")]
     Dropped,
     /// The node has no such actor. The request was not handled.
@@ -157,7 +159,8 @@ pub enum AskError {
     /// The actor answered, but the answer could not be encoded or exceeds the size limit.
     #[error("the request was answered, but the answer could not be encoded: {0}")]
     AnswerUnencodable(String),
-    /// Too many asks are waiting for an answer over this link. The request was not sent.
+    /// Too many asks are waiting for an answer over this link, or the actor's mailbox is full and the
+    /// actor waits for room in the caller's. The request was not sent.
     #[error("the actor or the link to it is overloaded; the request was not handled")]
     Overloaded,
     /// The actor answered, but the link had no room for the answer, because the caller's node reads
@@ -174,7 +177,8 @@ pub enum AskError {
     /// The link was lost after the request was sent and before the answer arrived.
     #[error("the link to node {0} was lost; whether the request was handled is unknown")]
     LinkLost(String),
-    /// The actor, on another node, is between two incarnations. The request was not handled.
+    /// The actor is between two incarnations, and it is on another node or the caller is an actor that
+    /// is stopping. The request was not handled.
     #[error("the actor is being restarted; the request was not handled")]
     Restarting,
     /// The actor asked itself in one of its own hooks, and can take the request only after that

@@ -76,4 +76,7 @@ pub struct TopicReading {
 pub trait AnyTopic: Any + Send + Sync {
     /// Returns the counters.
     fn read(&self) -> TopicReading;
+
+    /// Ends all subscriptions, because the system has stopped.
+    fn close(&self);
 }

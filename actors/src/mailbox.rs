@@ -4,7 +4,17 @@ pub(crate) mod backlog;
 pub(crate) mod coop_budget;
 pub(crate) mod envelope;
 pub(crate) mod gate;
-pub(crate) mod outgoing;
 pub(crate) mod progress;
+pub(crate) mod ractor_mailbox;
 pub(crate) mod restart_buffer;
 pub(crate) mod retained_mailbox;
+
+use std::num::NonZeroUsize;
+
+/// The options of an actor's mailbox.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct MailboxOptions {
+    pub(crate) capacity: usize,
+    /// The size of a batch of an actor of ractor's trait.
+    pub(crate) throughput: NonZeroUsize,
+}

@@ -1,336 +1,206 @@
-//! The wrapper around the user's actor.
+//! The wrapper around an actor of ractor's trait.
 
+use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::num::NonZeroUsize;
+use std::panic::resume_unwind;
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 
-use metrics::Counter;
+use parking_lot::Mutex;
 use pin_project_lite::pin_project;
-use ractor::{Actor, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent};
-use tracing::Span;
-use umbel_supervision::__private::contained::{self, Contained};
+use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+use umbel_supervision::__private::chain;
+use umbel_supervision::__private::contained::Contained;
 
-use crate::ask::reply;
-use crate::hooks::{self, HookContext, OwnTimers};
-use crate::kind::{is_adapter, kind_of};
-use crate::mailbox::backlog::{Backlog, Batch, Waiting};
-use crate::mailbox::coop_budget::{CoopBudget, WokenCallers};
-use crate::mailbox::envelope::{self, Admission, ReceivedMeta};
+use crate::hooks::HookContext;
+use crate::lifecycle::{AnyIncarnation, Lifecycle};
+use crate::mailbox::MailboxOptions;
+use crate::mailbox::backlog::Refill;
+use crate::mailbox::coop_budget::Pace;
+use crate::mailbox::envelope::{Admission, Envelope};
+use crate::mailbox::ractor_mailbox::{self, RactorMailbox};
 use crate::message::Message;
-use crate::owned::LEASE_LOST;
-use crate::slot::{Incarnation, Slot, SlotOwner};
+use crate::slot::{Incarnation, IncarnationGuard, Reader, SlotOwner, Turn};
 use crate::system::System;
-use crate::trace::TraceContext;
 use crate::watch::Exit;
-use crate::wire::Unanswered;
 
-type HookResult<T> = Result<T, ActorProcessingErr>;
-
-/// The options of an actor's mailbox.
-#[derive(Clone, Debug)]
-pub(crate) struct Mailbox {
-    pub(crate) capacity: usize,
-    pub(crate) throughput: Option<NonZeroUsize>,
-    /// Set while the actor's parent stops its children. ractor does not show their stop within a batch.
-    pub(crate) parent_is_stopping: Arc<AtomicBool>,
-}
+type HookResult<T = ()> = Result<T, ActorProcessingErr>;
 
 /// A wrapper around a user's actor. It has the same messages and arguments, so that every ractor
 /// tool works with it.
 ///
-/// Around each hook, it updates the counters of the mailbox, sets the context of the hook, records
-/// metrics, and records why the actor ends.
+/// Around each hook, it updates the counters of the mailbox, sets the context of the hook, and
+/// records why the actor ends.
 pub(crate) struct Managed<A: Actor<Msg: Message>> {
     actor: A,
-    mailbox: Mailbox,
-    slot: Arc<Slot<A::Msg>>,
-    owner: Option<Arc<SlotOwner<A::Msg>>>,
-    incarnation: OnceLock<Arc<Incarnation<A::Msg>>>,
-    context: HookContext,
-    handled: Counter,
-    /// True for a simple actor. An actor of ractor's trait finishes its batch when it is drained.
-    is_simple: bool,
-    /// True for a simple actor without a supervisor. The system finds it in its own list, because
-    /// a link to the root takes a global lock and wakes the root: a seventh of a start.
-    pub(crate) is_unlinked: bool,
+    system: System,
+    mailbox: MailboxOptions,
+    /// Moved into the guard by `pre_start`.
+    owner: Mutex<Option<SlotOwner<A::Msg>>>,
+    guard: OnceLock<IncarnationGuard<A::Msg>>,
+}
+
+/// The actor's state, and its batch if it handles batches.
+pub(crate) struct State<S, M> {
+    /// Emptied after `post_stop`, so that the actor's own task drops it, and not its supervisor's.
+    state: Contained<S>,
+    batch: Option<Box<Batch<M>>>,
+}
+
+/// The messages that the actor has taken out of its backlog, and has not handled yet.
+struct Batch<M> {
+    messages: VecDeque<Envelope<M>>,
+    pace: Pace,
 }
 
 impl<A: Actor<Msg: Message>> Managed<A> {
     pub(crate) fn new(
         actor: A,
-        mailbox: Mailbox,
-        owner: Arc<SlotOwner<A::Msg>>,
+        mailbox: MailboxOptions,
+        owner: SlotOwner<A::Msg>,
         system: System,
     ) -> Self {
-        let context = HookContext {
-            system,
-
-            slot: owner.slot.clone(),
-            started: OnceLock::new(),
-            timers: OwnTimers::default(),
-            grant: owner.slot.grant.get().cloned(),
-        };
-        let kind = kind_of::<A>();
-        metrics::counter!("umbel_actors_started_total", "actor" => kind).increment(1);
-        let handled = metrics::counter!("umbel_messages_handled_total", "actor" => kind);
-        Self {
-            actor,
-            mailbox,
-            slot: owner.slot.clone(),
-            owner: Some(owner),
-            incarnation: OnceLock::new(),
-            context,
-            handled,
-            is_simple: is_adapter::<A>(),
-            is_unlinked: false,
-        }
+        Self { actor, system, mailbox, owner: Mutex::new(Some(owner)), guard: OnceLock::new() }
     }
 
-    fn incarnation(&self) -> &Arc<Incarnation<A::Msg>> {
-        self.incarnation.get().expect("ractor calls pre_start before every other hook")
-    }
-
-    /// Runs a part of a hook in its context. A panic in it ends the actor.
     #[inline]
-    fn within<R>(&self, part: impl FnOnce() -> R) -> R {
-        let failed = |why| self.incarnation().set_exit(Exit::Failed(why));
-        hooks::within(&self.context, part, failed)
+    fn guard(&self) -> &IncarnationGuard<A::Msg> {
+        self.guard.get().expect("ractor calls pre_start before every other hook")
     }
 
-    /// Returns whether the actor has started, and no parent will receive its error.
-    fn reports_own_failure(&self) -> bool {
-        self.is_unlinked && self.slot.runtime().is_some()
-    }
-
-    /// Records that a hook has returned an error.
-    #[cold]
-    fn fail(&self, why: &mut ActorProcessingErr) {
-        let text = contained::text(|| why.to_string());
-        self.incarnation().set_exit(Exit::Failed(text.clone()));
-        if self.reports_own_failure() {
-            // ractor would drop the error in the middle of its cleanup, and the drop may panic.
-            contained::discard(std::mem::replace(why, text.into()));
-        }
-    }
-
-    /// Records the result of polling a hook.
-    #[inline(always)]
-    fn record<T>(&self, mut polled: Poll<HookResult<T>>) -> Poll<HookResult<T>> {
-        match &mut polled {
-            Poll::Pending => self.incarnation().gate.wake_sender(),
-            Poll::Ready(Err(why)) => self.fail(why),
-            Poll::Ready(Ok(_)) => self.incarnation().progress.end(),
-        }
-        polled
-    }
-
-    /// Starts a hook other than `handle`.
-    fn begin<F>(&self, make: impl FnOnce() -> F) -> Hook<'_, A, F> {
-        self.incarnation().progress.begin();
-        let mut hook = Hook::new(self);
-        hook.begin(make);
-        hook
-    }
-
-    /// Records that the actor took a message out of its mailbox, and sets its `span`. Returns
-    /// `false` if the message is an ask and its caller no longer waits.
+    /// Starts a hook.
     #[inline]
-    fn take(&self, span: &mut Option<Box<Span>>, meta: ReceivedMeta) -> bool {
-        let incarnation = self.incarnation();
-        let ReceivedMeta { admission, mut is_abandoned, .. } = meta;
-        let trace = meta.trace();
-        if admission == Admission::Ask {
-            is_abandoned = !incarnation.pending_asks().is_some_and(|asks| asks.take());
-        }
-        incarnation.gate.leave_as(admission);
-        incarnation.progress.begin();
-        if is_abandoned {
-            return false;
-        }
-        self.handled.increment(1);
-        if trace.is_some() || tracing::enabled!(target: "umbel::message", tracing::Level::DEBUG) {
-            *span = self.span(trace);
-        }
-        true
+    fn begin<F>(&self, turn: Turn, make: impl FnOnce() -> F) -> Hook<'_, F> {
+        let guard = self.guard();
+        let (context, lifecycle) = (&guard.hooks, &guard.incarnation().lifecycle);
+        lifecycle.progress.begin();
+        let future = turn.in_span(|| within(context, make));
+        Hook { context, lifecycle, future, turn }
     }
 
-    /// Drops a message without handling it.
-    #[cold]
-    fn skip(&self, message: A::Msg) {
-        let kind = kind_of::<A>();
-        metrics::counter!("umbel_questions_skipped_total", "actor" => kind).increment(1);
-        self.within(|| reply::drop_with_reason(&Unanswered::Expired, message));
-        self.incarnation().progress.end();
-    }
-
-    /// Creates the span of a message. If the message has a trace, the span has the level info
-    /// instead of debug. So a tracer can record it without starting a trace for each tick of a
-    /// timer.
-    ///
-    /// A recorded span costs 1 to 2 µs. Without a subscriber, only the check before this call remains.
-    #[cold]
-    fn span(&self, trace: Option<TraceContext>) -> Option<Box<Span>> {
-        let (actor, message) = (&self.slot.label, A::Msg::NAME);
-        let span = match &trace {
-            None => {
-                tracing::debug_span!(target: "umbel::message", "handle", %actor, message)
-            }
-            Some(_) => tracing::info_span!(
-                target: "umbel::message",
-                "handle",
-                otel.name = %format_args!("handle {message}"),
-                %actor,
-                message,
-            ),
-        };
-        if let (Some(trace), Some(traces)) = (trace, &self.incarnation().traces) {
-            traces.go_on(&span, &trace);
-        }
-        (!span.is_disabled()).then(|| Box::new(span))
-    }
-
-    /// Returns whether the actor has to stop after the current message.
-    #[inline]
-    fn is_stop_requested(&self) -> bool {
-        let incarnation = self.incarnation();
-        incarnation.is_stop_requested()
-            || self.context.is_fenced()
-            || self.mailbox.parent_is_stopping.load(Ordering::Acquire)
-            || (self.is_simple && incarnation.actor.get_status() == ActorStatus::Draining)
-    }
-
-    /// Handles a message and those behind it in the backlog. It is polled in the context of hooks:
-    /// entering that for each message took a tenth of a tell.
+    /// Handles the head and the messages behind it. It is polled in the context of hooks: entering
+    /// that for each message took a tenth of a tell.
     async fn handle_batch(
         &self,
-        backlog: &Backlog<A::Msg>,
-        myself: ActorRef<A::Msg>,
-        mut message: A::Msg,
-        mut meta: ReceivedMeta,
+        ractor: &RactorMailbox<A::Msg>,
+        mut next: Envelope<A::Msg>,
+        batch: &mut Batch<A::Msg>,
         state: &mut A::State,
-    ) -> Result<(), ActorProcessingErr> {
-        let mut batch = Batch::new(backlog);
-        let mut budget = None::<CoopBudget>;
-        let mut myself = Some(myself);
-        let mut callers = WokenCallers::default();
-        for left in (0..backlog.batch_max()).rev() {
-            let mut span = None;
-            if self.take(&mut span, meta) {
-                let myself = myself.take().unwrap_or_else(|| self.incarnation().actor.clone());
-                let span = span.as_deref();
-                let mut hook = pin!(in_span(span, || self.actor.handle(myself, message, state)));
-                poll_fn(|cx| self.record(in_span(span, || hook.as_mut().poll(cx)))).await?;
-            } else {
-                self.skip(message);
+    ) -> HookResult {
+        let (context, incarnation) = (&self.guard().hooks, self.guard().incarnation());
+        let Incarnation { lifecycle, backlog, .. } = &**incarnation;
+        let mut left = ractor.batch_max;
+        loop {
+            batch.pace.record(next.meta.ask.is_some());
+            if let Some((message, turn)) = take(incarnation, next) {
+                lifecycle.progress.begin();
+                let myself = ractor.actor.clone();
+                let mut hook = pin!(turn.in_span(|| self.actor.handle(myself, message, state)));
+                poll_fn(move |cx| {
+                    record(context, lifecycle, turn.in_span(|| hook.as_mut().poll(cx)))
+                })
+                .await?;
             }
-            drop(span);
-            callers.record(meta.admission);
-            if batch.is_used_up() {
-                callers.let_run().await;
+            let is_used_up = batch.messages.is_empty();
+            poll_fn(|cx| batch.pace.poll(cx, is_used_up)).await;
+            if is_used_up && backlog.refill(&mut batch.messages, None) != Refill::Filled {
+                batch.pace = Pace::default();
+                return Ok(());
             }
-            // An actor that never waits must not block its thread or delay a kill.
-            if let Some(budget) = &mut budget {
-                for _ in 0..budget.units(left == 0) {
-                    tokio::task::coop::consume_budget().await;
-                }
-            }
+            next = batch.messages.pop_front().expect("the batch was filled");
+            left -= 1;
             // Checked after the last wait, during which a stop may have been requested.
-            if left == 0 || self.is_stop_requested() {
-                break;
+            let goes_on = lifecycle.state().takes_next() && !context.is_fenced();
+            if left == 0 || !goes_on {
+                // ractor checks its other queues first. It refuses the head only while it drains.
+                let Err(refused) = ractor.send_head(backlog, next) else { return Ok(()) };
+                if !goes_on {
+                    batch.messages.push_front(refused);
+                    return Ok(());
+                }
+                (next, left) = (refused, ractor.batch_max);
             }
-            let Some(Waiting { envelope: next, .. }) = batch.next() else { return Ok(()) };
-            message = next.message;
-            meta = envelope::receive(next.admission, next.rare);
-            budget.get_or_insert_with(CoopBudget::begin);
         }
-        batch.pause(|envelope| self.incarnation().send_head(envelope));
-        Ok(())
     }
 }
 
 impl<A: Actor<Msg: Message>> Actor for Managed<A> {
     type Msg = A::Msg;
-    /// `Contained` and emptied after `post_stop`, so that the actor's own task drops the state, and
-    /// not its supervisor's.
-    type State = Contained<A::State>;
+    type State = State<A::State, A::Msg>;
     type Arguments = A::Arguments;
 
     async fn pre_start(
         &self,
         myself: ActorRef<A::Msg>,
         arguments: A::Arguments,
-    ) -> Result<Self::State, ActorProcessingErr> {
-        let incarnation = Incarnation::new(myself.clone(), &self.mailbox, &self.slot);
-        let _ = self.context.started.set((myself.get_cell(), incarnation.clone()));
-        let (system, unlinked) =
-            (&self.context.system, self.is_unlinked.then(|| myself.get_cell()));
-        system.running().insert(&self.slot, myself.get_id(), unlinked, kind_of::<A>());
-        // A shutdown that has begun before the insertion may not have seen this actor.
-        if self.is_unlinked && system.is_stopping() {
+    ) -> HookResult<Self::State> {
+        let owner = self.owner.lock().take().expect("ractor calls pre_start once");
+        let (system, reader) = (self.system.clone(), Reader::Ractor(myself.clone()));
+        let guard =
+            self.guard.get_or_init(|| IncarnationGuard::new(system, owner, self.mailbox, reader));
+        if guard.is_too_late() {
             return Err("the system is shutting down".into());
         }
-        let _ = self.incarnation.set(incarnation.clone());
-        let state = self.begin(|| self.actor.pre_start(myself, arguments)).await?;
+        let state = self.begin(Turn::default(), || self.actor.pre_start(myself, arguments)).await?;
         let state = Contained::new(state);
-        // Admit messages only now. If the start failed, messages sent before would be lost, while a
-        // waiting sender keeps its message.
-        self.slot.fill(incarnation);
-        Ok(state)
+        guard.started();
+        let has_batches = guard.incarnation().ractor.as_ref().is_some_and(|it| it.batch_max > 1);
+        let batch = || Box::new(Batch { messages: VecDeque::new(), pace: Pace::default() });
+        Ok(State { state, batch: has_batches.then(batch) })
     }
 
-    async fn post_start(
-        &self,
-        myself: ActorRef<A::Msg>,
-        state: &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
-        let result = self.begin(|| self.actor.post_start(myself, state)).await;
-        self.context.timers.end_of_start();
+    async fn post_start(&self, myself: ActorRef<A::Msg>, state: &mut Self::State) -> HookResult {
+        let hook = self.begin(Turn::default(), || self.actor.post_start(myself, &mut state.state));
+        let result = hook.await;
+        // Unlike the start hooks, later ones do not run again after a restart.
+        self.guard().hooks.disown_later_timers();
         result
     }
 
-    async fn post_stop(
-        &self,
-        myself: ActorRef<A::Msg>,
-        state: &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, myself: ActorRef<A::Msg>, state: &mut Self::State) -> HookResult {
         // ractor keeps the mailbox until this hook has returned. Close it first, so that no sender
         // waits for an actor that takes no more messages.
-        self.incarnation().close();
-        let result = self.begin(|| self.actor.post_stop(myself, state)).await;
-        self.incarnation().set_exit(Exit::Stopped);
+        let incarnation = self.guard().incarnation();
+        incarnation.close();
+        let hook = self.begin(Turn::default(), || self.actor.post_stop(myself, &mut state.state));
+        let result = hook.await;
+        let exit = incarnation.lifecycle.set_exit(Exit::Stopped);
         if std::mem::needs_drop::<A::State>() {
             // A tokio worker runs the task that it woke last itself, and no other worker can take
             // it. Let that task run first, because the `Drop` of the state may take long.
             tokio::task::yield_now().await;
         }
-        state.discard();
-        result
+        state.state.discard();
+        state.batch = None;
+        match exit {
+            Exit::Failed(why) => result.and(Err(why.into())),
+            _ => result,
+        }
     }
 
     fn handle(
         &self,
         myself: ActorRef<A::Msg>,
         message: A::Msg,
-        state: &mut Self::State,
-    ) -> impl Future<Output = Result<(), ActorProcessingErr>> + Send {
+        State { state, batch }: &mut Self::State,
+    ) -> impl Future<Output = HookResult> + Send {
         // Must be read first: ractor calls this function right after it has unpacked the message on
         // this thread.
-        let meta = envelope::received();
-        let mut work = Work { hook: Hook::new(self), batch: None };
-        match &self.incarnation().backlog {
-            Some(backlog) if meta.admission != Admission::Raw => {
-                work.batch =
-                    Some(Box::pin(self.handle_batch(backlog, myself, message, meta, state)));
+        let envelope = Envelope { meta: ractor_mailbox::received(), message };
+        let (context, incarnation) = (&self.guard().hooks, self.guard().incarnation());
+        match (batch, &incarnation.ractor) {
+            (Some(batch), Some(ractor)) if envelope.meta.admission != Admission::Raw => {
+                let batch = Box::pin(self.handle_batch(ractor, envelope, batch, state));
+                Work::Batch { context, batch }
             }
-            _ if self.take(&mut work.hook.span, meta) => {
-                work.hook.begin(|| self.actor.handle(myself, message, state));
-            }
-            _ => self.skip(message),
+            _ => match within(context, || take(incarnation, envelope)) {
+                Some((message, turn)) => Work::One {
+                    hook: self.begin(turn, || self.actor.handle(myself, message, state)),
+                },
+                None => Work::Skipped,
+            },
         }
-        work
     }
 
     /// Returns a boxed future, because this hook is rare. ractor stores its future in the same
@@ -340,10 +210,11 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
         &self,
         myself: ActorRef<A::Msg>,
         message: ractor::message::SerializedMessage,
-        state: &mut Self::State,
-    ) -> impl Future<Output = Result<(), ActorProcessingErr>> + Send {
+        State { state, .. }: &mut Self::State,
+    ) -> impl Future<Output = HookResult> + Send {
         Box::pin(async move {
-            self.begin(|| self.actor.handle_serialized(myself, message, state)).await
+            self.begin(Turn::default(), || self.actor.handle_serialized(myself, message, state))
+                .await
         })
     }
 
@@ -351,39 +222,76 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
         &self,
         myself: ActorRef<A::Msg>,
         event: SupervisionEvent,
-        state: &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
-        self.begin(|| self.actor.handle_supervisor_evt(myself, event, state)).await
+        State { state, .. }: &mut Self::State,
+    ) -> HookResult {
+        self.begin(Turn::default(), || self.actor.handle_supervisor_evt(myself, event, state)).await
     }
+}
+
+impl<A: Actor<Msg: Message>> Drop for Managed<A> {
+    fn drop(&mut self) {
+        // If the actor is killed while it is idle, no hook is called. This is the only code that
+        // runs at every end.
+        self.system.record_end();
+        self.guard.get().iter().for_each(|guard| guard.incarnation().close());
+    }
+}
+
+impl<M> Drop for Batch<M> {
+    fn drop(&mut self) {
+        self.messages.drain(..).for_each(Envelope::discard);
+    }
+}
+
+#[inline]
+fn take<M: Message>(incarnation: &Arc<Incarnation<M>>, envelope: Envelope<M>) -> Option<(M, Turn)> {
+    let taken = incarnation.take(envelope);
+    incarnation.stop_if_drained();
+    taken
+}
+
+/// Runs a part of a hook in its context. A panic in it ends the actor.
+#[inline]
+fn within<R>(context: &HookContext, part: impl FnOnce() -> R) -> R {
+    // ractor drops a payload that is not text, and that drop may panic in turn.
+    context.run(part).unwrap_or_else(|text| resume_unwind(Box::new(text)))
+}
+
+/// Records the result of polling a hook.
+#[inline(always)]
+fn record<T>(
+    context: &HookContext,
+    lifecycle: &Lifecycle,
+    polled: Poll<HookResult<T>>,
+) -> Poll<HookResult<T>> {
+    match &polled {
+        Poll::Pending => lifecycle.gate.wake_sender(),
+        Poll::Ready(Err(why)) => context.fail(chain(&**why)),
+        Poll::Ready(Ok(_)) => lifecycle.progress.end(),
+    }
+    polled
 }
 
 pin_project! {
-    /// The handling of one message or of a batch. Empty if the message was dropped without being
-    /// handled.
-    struct Work<'a, A: Actor<Msg: Message>, F, R> {
-        #[pin]
-        hook: Hook<'a, A, F>,
-        batch: Option<Pin<Box<R>>>,
+    /// The handling of one message or of a batch.
+    #[project = WorkParts]
+    enum Work<'a, F, B> {
+        One { #[pin] hook: Hook<'a, F> },
+        Batch { context: &'a HookContext, batch: Pin<Box<B>> },
+        /// The message was dropped without being handled.
+        Skipped,
     }
 }
 
-impl<A, F, R> Future for Work<'_, A, F, R>
-where
-    A: Actor<Msg: Message>,
-    F: Future<Output = Result<(), ActorProcessingErr>>,
-    R: Future<Output = F::Output>,
-{
-    type Output = F::Output;
+impl<F: Future<Output = HookResult>, B: Future<Output = HookResult>> Future for Work<'_, F, B> {
+    type Output = HookResult;
 
     #[inline]
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let this = self.project();
-        if this.hook.has_begun() {
-            return this.hook.poll(cx);
-        }
-        match this.batch {
-            Some(batch) => this.hook.managed.within(|| batch.as_mut().poll(cx)),
-            None => Poll::Ready(Ok(())),
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<HookResult> {
+        match self.project() {
+            WorkParts::One { hook } => hook.poll(cx),
+            WorkParts::Batch { context, batch } => within(context, || batch.as_mut().poll(cx)),
+            WorkParts::Skipped => Poll::Ready(Ok(())),
         }
     }
 }
@@ -393,90 +301,23 @@ pin_project! {
     ///
     /// It is small and holds the hook's future only once, because ractor moves it several times
     /// before the first poll. An `async` block would hold the arguments of the hook twice.
-    ///
-    /// The hook is called when it starts and not at the first poll. The code before its first await
-    /// is part of it, and ractor polls right after this call. The future is written directly into
-    /// its field. If it was stored first or returned by another function, it would be moved once
-    /// more, and each move takes about 5 ns, 1 % of an ask.
-    struct Hook<'a, A: Actor<Msg: Message>, F> {
-        managed: &'a Managed<A>,
+    struct Hook<'a, F> {
+        context: &'a HookContext,
+        lifecycle: &'a Lifecycle,
         #[pin]
-        future: Option<F>,
-        span: Option<Box<Span>>,
+        future: F,
+        turn: Turn,
     }
 }
 
-impl<'a, A: Actor<Msg: Message>, F> Hook<'a, A, F> {
-    #[inline]
-    fn new(managed: &'a Managed<A>) -> Self {
-        Self { managed, future: None, span: None }
-    }
-
-    #[inline]
-    fn begin(&mut self, make: impl FnOnce() -> F) {
-        let Self { managed, future, span } = self;
-        in_span(span.as_deref(), || managed.within(|| *future = Some(make())));
-    }
-
-    fn has_begun(&self) -> bool {
-        self.future.is_some()
-    }
-}
-
-impl<A, F, T> Future for Hook<'_, A, F>
-where
-    A: Actor<Msg: Message>,
-    F: Future<Output = Result<T, ActorProcessingErr>>,
-{
+impl<F: Future<Output = HookResult<T>>, T> Future for Hook<'_, F> {
     type Output = F::Output;
 
     /// Polls the hook. An error or a panic ends the actor.
     #[inline]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
-        let future = this.future.as_pin_mut().expect("a hook is started before it is polled");
-        let poll = || this.managed.within(|| future.poll(cx));
-        this.managed.record(in_span(this.span.as_deref(), poll))
-    }
-}
-
-#[inline(always)]
-fn in_span<R>(span: Option<&Span>, work: impl FnOnce() -> R) -> R {
-    let _entered = span.map(Span::enter);
-    work()
-}
-
-impl<A: Actor<Msg: Message>> Drop for Managed<A> {
-    fn drop(&mut self) {
-        // If the actor is killed while it is idle, no hook is called. This is the only code that
-        // runs at every end.
-        if !self.is_unlinked {
-            self.context.system.record_end();
-        }
-        if let Some(incarnation) = self.incarnation.get() {
-            let is_fenced = self.context.is_fenced();
-            let exit = if is_fenced { Exit::Failed(LEASE_LOST.to_owned()) } else { Exit::Killed };
-            let (why, unread, watchers) = incarnation.finish(exit);
-            self.slot.clear(incarnation);
-            if let Exit::Failed(why) = &why
-                && self.reports_own_failure()
-            {
-                tracing::warn!(target: "umbel", actor = %self.slot.label, %why, "an actor failed");
-            }
-            // Dead letters go to subscribers, whose code may panic. The watchers must be notified
-            // in any case.
-            let _ = contained::run(|| self.slot.unread(unread, &why));
-            // Release the name first: a watcher may start another actor with the same name at once.
-            contained::discard(self.owner.take());
-            for watcher in watchers {
-                let _ = watcher.send(why.clone());
-            }
-            if !why.is_normal() {
-                metrics::counter!(
-                    "umbel_actors_failed_total", "actor" => kind_of::<A>()
-                )
-                .increment(1);
-            }
-        }
+        let polled = this.turn.in_span(|| within(this.context, || this.future.poll(cx)));
+        record(this.context, this.lifecycle, polled)
     }
 }

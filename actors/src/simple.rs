@@ -28,9 +28,9 @@
 //! # }
 //! ```
 //!
-//! Such an actor is a ractor actor inside. It has the same addresses, supervisors, traces and simulation as
-//! one that implements [`ractor::Actor`], and both kinds can be mixed. Use ractor's trait for
-//! full control, for example to handle ractor's supervision events or raw casts.
+//! Such an actor runs on a task of its own. It has the same addresses, supervisors, traces and simulation as
+//! one that implements [`ractor::Actor`], and both kinds can be mixed. Use ractor's trait to
+//! handle ractor's supervision events.
 //!
 //! # Restarts
 //! A supervisor needs a closure that makes the actor anew: declare it by [`System::supervised`].
@@ -56,29 +56,34 @@
 //! # }
 //! ```
 //!
-//! # Batches
-//! An actor of this kind handles up to [`BATCH_MAX`] waiting messages before ractor's loop runs again, which is
-//! two to five times as fast. This changes nothing else. After [`Context::stop`],
-//! [`Address::stop`], a stop by the supervisor, a shutdown of the system or ractor's `drain`, the actor
-//! handles no message but the current one. A kill takes effect at the next `await`.
+//! # The life cycle
+//! The mailbox takes messages from the first line of [`Actor::started`]. After a [`drain`](crate::Address::drain),
+//! the actor handles the messages in it, and after a [`stop`](crate::Address::stop) only the current one. Then its
+//! children stop, and [`Actor::stopped`] runs. A [`kill`](crate::Address::kill) takes effect at the next `await`.
+//! Watchers and the supervisor learn of the end when the actor, its children and its tasks were dropped.
 
-mod adapter;
+mod cell;
+mod children;
 mod context;
+mod inbox;
+mod on_thread;
+mod pool;
+mod running;
+mod start;
 
 use std::future::ready;
 use std::num::NonZeroUsize;
 
 use ractor::ActorProcessingErr;
-use umbel_supervision::ChildSpec;
 
+pub use self::children::RestartPolicy;
 pub use self::context::Context;
-use crate::address::Address;
-use crate::kind::Adapter;
+pub use self::on_thread::OnThread;
+pub use self::pool::Pool;
 use crate::message::Message;
-use crate::system::{ChildOptions, Parent, SpawnError, SpawnOptions, System};
 
-/// Maximum number of messages that an actor of this kind handles in a row, unless
-/// [`SpawnOptions::throughput`] or [`SystemBuilder::throughput`](crate::SystemBuilder::throughput) is set.
+/// A size of batches that suits most actors of ractor's trait. See
+/// [`SpawnOptions::throughput`](crate::SpawnOptions::throughput).
 pub const BATCH_MAX: NonZeroUsize = NonZeroUsize::new(64).expect("64 is not zero");
 
 /// The result of an actor's hook. Any error can be returned with `?`.
@@ -90,6 +95,13 @@ pub type ActorResult = Result<(), ActorProcessingErr>;
 pub trait Actor: Sized + Send + 'static {
     /// The messages that the actor handles.
     type Message: Message;
+
+    /// True if the actor drains its mailbox and stops when its last address is dropped. By default it
+    /// runs until it is stopped.
+    ///
+    /// Its own context, its timers and a [`WeakAddress`](crate::WeakAddress) do not count. An actor
+    /// that is restarted, or whose address has reached a node's registry or another node, runs on.
+    const STOPS_WITH_LAST_ADDRESS: bool = false;
 
     /// Handles a message.
     fn handle(
@@ -109,64 +121,18 @@ pub trait Actor: Sized + Send + 'static {
         let _ = context;
         ready(Ok(()))
     }
-}
 
-impl System {
-    /// Starts an actor without a supervisor. It is stopped when the system shuts down.
+    /// Cleans up after an error or a panic in `started`, `handle` or a task of the actor. Not called
+    /// after a kill. It has 4 s.
     ///
-    /// # Errors
-    /// [`SpawnError`]: the actor was not started, and nothing of it remains.
-    pub async fn start<A: Actor>(&self, actor: A) -> Result<Address<A::Message>, SpawnError> {
-        self.start_under(&self.root(), SpawnOptions::default(), actor).await
-    }
-
-    /// Starts an actor as [`System::start`] does, with options.
-    ///
-    /// # Errors
-    /// [`SpawnError`]: the actor was not started, and nothing of it remains.
-    pub async fn start_with<A: Actor>(
-        &self,
-        options: SpawnOptions,
-        actor: A,
-    ) -> Result<Address<A::Message>, SpawnError> {
-        self.start_under(&self.root(), options, actor).await
-    }
-
-    /// Starts an actor as a child of `parent`. Not an `async fn`, which would copy a large future once more.
-    fn start_under<A: Actor>(
-        &self,
-        parent: &Parent,
-        mut options: SpawnOptions,
-        actor: A,
-    ) -> impl Future<Output = Result<Address<A::Message>, SpawnError>> {
-        options.throughput = self.throughput_or(options.throughput, BATCH_MAX);
-        self.spawn_under(parent, options, Adapter::new(), Box::new(actor))
-    }
-
-    /// Declares an actor for a [`Supervisor`](crate::Supervisor), under a name that is unique in the system.
-    ///
-    /// `make` is called for every start. The returned declaration contains the actor's
-    /// [address](ChildSpec::handle), which stays valid after restarts. If the name is taken, the child does not
-    /// start, and the supervisor reports it.
-    // Not an overload of `child`: a closure for that could then no longer coerce the arguments that it
-    // returns, such as an `Arc<T>` to an `Arc<dyn Trait>`.
-    #[doc(alias = "child")]
-    pub fn supervised<A: Actor>(
-        &self,
-        name: impl Into<String>,
-        make: impl Fn() -> A + Send + Sync + 'static,
-    ) -> ChildSpec<Address<A::Message>> {
-        self.supervised_with(name, ChildOptions::default(), make)
-    }
-
-    /// Declares an actor as [`System::supervised`] does, with options.
-    pub fn supervised_with<A: Actor>(
-        &self,
-        name: impl Into<String>,
-        mut options: ChildOptions,
-        make: impl Fn() -> A + Send + Sync + 'static,
-    ) -> ChildSpec<Address<A::Message>> {
-        options.throughput = self.throughput_or(options.throughput, BATCH_MAX);
-        self.child_with(name, options, move || (Adapter::new(), Box::new(make())))
+    /// The failure may have left `self` half changed. [`Context::take_unread`] recovers the messages
+    /// that the actor has not handled.
+    fn failed(
+        &mut self,
+        why: &str,
+        context: &mut Context<Self>,
+    ) -> impl Future<Output = ActorResult> + Send {
+        let _ = (why, context);
+        ready(Ok(()))
     }
 }

@@ -1,14 +1,20 @@
 //! Messages that are sent later or periodically.
 
+use std::future::pending;
+use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use tokio::task::AbortHandle;
-use tokio::time::MissedTickBehavior;
+use tokio::time::{MissedTickBehavior, interval_at, sleep_until};
 
 use crate::address::Address;
+use crate::clock::after;
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::error::TellError;
 use crate::hooks;
+use crate::lifecycle::{AnyIncarnation, TaskGuard};
+use crate::mailbox::envelope::{Charge, Credit};
 use crate::message::Message;
 use crate::system::System;
 
@@ -17,10 +23,10 @@ use crate::system::System;
 /// [`Timer::cancel`] stops the timer. Dropping the handle leaves it running. The timer ends by
 /// itself after its last message, when the actor has ended for good, or when the system shuts down.
 ///
-/// A timer that an actor starts through its [`Context`](crate::simple::Context) ends with that incarnation. With
-/// ractor's trait, this is so for timers to itself that it starts in `pre_start` or `post_start`, because
-/// these hooks run again after a restart. All other timers continue when the sender or the receiver restarts. If a start hook starts a timer to another actor, keep the
-/// handle in the state, and cancel the timer when the state is dropped.
+/// A timer that an actor starts to itself ends with that incarnation. With ractor's trait, this is so
+/// only in `pre_start` and `post_start`, because these hooks run again after a restart. All other
+/// timers continue when the sender or the receiver restarts. If a start hook starts a timer to
+/// another actor, keep the handle in the state, and cancel the timer when the state is dropped.
 #[derive(Clone, Debug)]
 pub struct Timer {
     task: AbortHandle,
@@ -42,17 +48,13 @@ impl Timer {
 impl System {
     /// Sends `message` after `delay`, measured by tokio's clock. Equivalent to OTP's `send_after`.
     ///
-    /// The timer does not wait for room: if the mailbox is full or the actor is not running, the
-    /// message becomes a [dead letter](DeadLetter).
+    /// A full mailbox does not lose the message: each timer has one place beyond the capacity. If
+    /// the actor is not running, the message becomes a [dead letter](DeadLetter).
     ///
     /// # Panics
     /// Panics outside a tokio runtime.
     pub fn send_after<M: Message>(&self, delay: Duration, to: &Address<M>, message: M) -> Timer {
-        let (system, target) = (self.clone(), to.clone());
-        self.run_for(to, async move {
-            tokio::time::sleep(delay).await;
-            system.fire(&target, message);
-        })
+        Schedule::new(self, to).once(delay, message)
     }
 
     /// Sends the result of `message` every `period`, for the first time after one period.
@@ -60,10 +62,11 @@ impl System {
     ///
     /// A period below one millisecond, the resolution of tokio's timers, counts as one millisecond.
     ///
-    /// If the mailbox is full or the actor is not running, the message becomes a [dead
-    /// letter](DeadLetter). Ticks that the process missed because it was busy are skipped.
+    /// The timer has one place beyond the capacity of a local mailbox. It sends its next message only
+    /// when the actor has taken the last one, so ticks do not pile up behind a busy actor. If the
+    /// actor is not running, the message becomes a [dead letter](DeadLetter).
     ///
-    /// An actor that needs ticks while it runs starts this timer in `pre_start`: the timer ends
+    /// An actor that needs ticks while it runs starts this timer in its start hook: the timer ends
     /// with the incarnation, and the next incarnation starts its own. See [`Timer`].
     ///
     /// # Panics
@@ -72,50 +75,108 @@ impl System {
         &self,
         period: Duration,
         to: &Address<M>,
+        message: impl FnMut() -> M + Send + 'static,
+    ) -> Timer {
+        Schedule::new(self, to).every(period, message)
+    }
+}
+
+/// The receiver of a timer, and the incarnation with which the timer ends.
+pub(crate) struct Schedule<M: Message> {
+    system: System,
+    to: Address<M>,
+    owner: Option<Arc<dyn AnyIncarnation>>,
+    /// True if the receiver is the owner.
+    is_own: bool,
+}
+
+/// The signal that the actor has taken a timer's message, or has lost it.
+#[derive(Default)]
+struct Taken(Notify);
+
+impl Credit for Taken {
+    fn release(&self, _: u32) {
+        self.0.notify_one();
+    }
+}
+
+impl<M: Message> Schedule<M> {
+    fn new(system: &System, to: &Address<M>) -> Self {
+        let head = to.slot().map(|slot| &slot.head);
+        let (owner, is_own) = (hooks::owner_of_timer(head), head.is_some_and(hooks::is_own));
+        Self { system: system.clone(), to: to.uncounted(), owner, is_own }
+    }
+
+    /// Creates a timer of an incarnation to itself.
+    pub(crate) fn to_owner(
+        system: &System,
+        to: &Address<M>,
+        owner: Arc<dyn AnyIncarnation>,
+    ) -> Self {
+        Self { system: system.clone(), to: to.uncounted(), owner: Some(owner), is_own: true }
+    }
+
+    pub(crate) fn once(self, delay: Duration, message: M) -> Timer {
+        let due = after(delay);
+        self.spawn(|timer| async move {
+            sleep_until(due).await;
+            timer.fire(message, None).await;
+        })
+    }
+
+    pub(crate) fn every(
+        self,
+        period: Duration,
         mut message: impl FnMut() -> M + Send + 'static,
     ) -> Timer {
-        let (system, target) = (self.clone(), to.clone());
         let period = period.max(Duration::from_millis(1));
-        self.run_for(to, async move {
-            let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + period, period);
+        let first = after(period);
+        self.spawn(|timer| async move {
+            let (mut ticks, taken) = (interval_at(first, period), Arc::<Taken>::default());
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 ticks.tick().await;
-                system.fire(&target, message());
+                timer.fire(message(), Some(Charge::new(taken.clone(), 0))).await;
+                taken.0.notified().await;
             }
         })
     }
 
-    /// Runs `work` until the actor `to` is gone or the system stops, or until the incarnation ends that
-    /// [owns](hooks::owner_of_timer) the timer.
-    pub(crate) fn run_for<M: Message>(
-        &self,
-        to: &Address<M>,
-        work: impl Future<Output = ()> + Send + 'static,
-    ) -> Timer {
-        let owner = hooks::owner_of_timer(to);
-        let (system, to) = (self.clone(), to.clone());
-        let task = tokio::spawn(async move {
-            let incarnation_ended = async {
-                match owner {
-                    // Nothing is ever sent: `changed` returns when the incarnation drops the sender.
-                    Some(mut owner) => drop(owner.changed().await),
-                    None => std::future::pending().await,
-                }
-            };
+    /// Runs a timer until its owner ends, its receiver is gone, or the system has stopped.
+    fn spawn<F: Future<Output = ()> + Send + 'static>(self, run: impl FnOnce(Self) -> F) -> Timer {
+        let (system, to, owner) = (self.system.clone(), self.to.uncounted(), self.owner.clone());
+        let (is_own, run) = (self.is_own, run(self));
+        let bounded = |run| async move {
+            let gone =
+                async { if to.node().is_some() { pending().await } else { to.until_gone().await } };
             tokio::select! {
                 biased;
                 () = system.stopped() => {}
-                () = to.until_gone() => {}
-                () = incarnation_ended => {}
-                () = work => {}
+                _ = gone => {}
+                () = run => {}
             }
-        });
-        Timer { task: task.abort_handle() }
+        };
+        let task = match owner {
+            Some(owner) if is_own => TaskGuard::new(owner, None).spawn(run),
+            Some(owner) => TaskGuard::new(owner, None).spawn(bounded(run)),
+            None => tokio::spawn(bounded(run)).abort_handle(),
+        };
+        Timer { task }
     }
 
-    fn fire<M: Message>(&self, to: &Address<M>, message: M) {
-        let why = match to.try_tell(message) {
+    async fn fire(&self, message: M, charge: Option<Charge>) {
+        // A timer ends with its owner, and the next incarnation must not get its message.
+        if self.owner.as_ref().is_some_and(|owner| owner.lifecycle().gate.is_closed()) {
+            return pending().await;
+        }
+        let sent = match self.to.slot() {
+            Some(slot) => slot.offer_beyond(message, charge),
+            None => match self.to.try_tell(message) {
+                Err(TellError::Full(message)) => self.to.tell(message).await,
+                sent => sent,
+            },
+        };
+        let why = match sent {
             Ok(()) => return,
             Err(TellError::Full(_)) => "its mailbox was full",
             Err(TellError::Restarting(_)) => "it was being restarted",
@@ -128,6 +189,6 @@ impl System {
             }
         };
         let why = DeadLetterReason::Timer(why);
-        self.dead_letter(DeadLetter::new(to.to_string(), M::NAME, 1, why));
+        self.system.dead_letter(DeadLetter::new(self.to.to_string(), M::NAME, 1, why));
     }
 }

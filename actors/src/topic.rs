@@ -3,9 +3,13 @@
 mod queue;
 
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 
+use futures_util::Stream;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use thiserror::Error;
@@ -34,12 +38,23 @@ struct Shared<T> {
     next: AtomicU64,
     published: AtomicU64,
     lost: AtomicU64,
+    /// Set under the lock of the subscribers when the system has stopped.
+    is_closed: AtomicBool,
 }
 
 enum Subscriber<T> {
     Queue(Arc<Queue<T>>),
     /// Sends one message to an actor. The function returns false when the actor has ended for good.
     Actor(Box<dyn Fn(T) -> bool + Send>, Arc<AtomicU64>),
+}
+
+impl<T> Drop for Subscriber<T> {
+    /// Ends the subscription, so that its reader does not wait for a topic that no longer exists.
+    fn drop(&mut self) {
+        if let Self::Queue(queue) = self {
+            queue.close();
+        }
+    }
 }
 
 /// A subscriber whose queue is full, and the message for it.
@@ -93,6 +108,7 @@ impl<T: Clone + Send + 'static> Topic<T> {
                 next: AtomicU64::new(0),
                 published: AtomicU64::new(0),
                 lost: AtomicU64::new(0),
+                is_closed: AtomicBool::new(false),
             }),
         }
     }
@@ -216,7 +232,8 @@ impl<T: Clone + Send + 'static> Topic<T> {
     ///
     /// The actor's mailbox is the queue. If it is full, or if `map` panics, the new message is
     /// dropped and counted as lost. `map` runs while the topic is locked, and must not publish to
-    /// it.
+    /// it. To lose nothing, [attach](crate::simple::Context::attach) a subscription with
+    /// [`Overflow::Wait`] instead.
     ///
     /// The subscription ends when the handle is dropped, or when the actor has ended for good. It
     /// continues when the actor restarts. An actor that subscribes itself in `pre_start` keeps the
@@ -228,7 +245,7 @@ impl<T: Clone + Send + 'static> Topic<T> {
         map: impl Fn(T) -> M + Send + 'static,
     ) -> Forwarding {
         let lost = Arc::new(AtomicU64::new(0));
-        let (to, missed) = (to.clone(), lost.clone());
+        let (to, missed) = (to.uncounted(), lost.clone());
         let push = move |message| {
             // The subscriber's closure runs in the publisher's task, so its panic must not reach
             // the publisher.
@@ -268,30 +285,44 @@ impl<T: Clone + Send + 'static> AnyTopic for Topic<T> {
             lost: self.shared.lost.load(Ordering::Relaxed),
         }
     }
+
+    fn close(&self) {
+        let mut subscribers = self.shared.subscribers.lock();
+        self.shared.is_closed.store(true, Ordering::Relaxed);
+        let ended = std::mem::take(&mut *subscribers);
+        drop(subscribers);
+        drop(ended);
+    }
 }
 
 impl<T: Clone + Send + 'static> Shared<T> {
     fn add_subscriber(self: &Arc<Self>, subscriber: Subscriber<T>) -> SubscriberGuard {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        self.subscribers.lock().push((id, subscriber));
+        let mut subscribers = self.subscribers.lock();
+        if !self.is_closed.load(Ordering::Relaxed) {
+            subscribers.push((id, subscriber));
+        }
+        drop(subscribers);
         let shared: Weak<dyn Unsubscribe> = Arc::downgrade(&(self.clone() as Arc<dyn Unsubscribe>));
         SubscriberGuard { shared, id }
     }
 }
 
 /// A subscription to a topic, with a queue of unread messages. Dropping it unsubscribes.
+///
+/// It is also a [`Stream`], which an actor can [attach](crate::simple::Context::attach).
 pub struct Subscription<T> {
     queue: Arc<Queue<T>>,
     _guard: SubscriberGuard,
 }
 
 impl<T> Subscription<T> {
-    /// Waits for the next message. Returns `None` if the subscriber was disconnected and has read
-    /// all messages.
+    /// Waits for the next message. Returns `None` when it has read all messages and there will be no
+    /// more: the subscriber was disconnected, the topic was dropped, or its system has shut down.
     ///
     /// This method is cancel safe: no message is lost.
     pub async fn recv(&mut self) -> Option<T> {
-        self.queue.recv().await
+        poll_fn(|cx| self.queue.poll_recv(cx)).await
     }
 
     /// Returns the next message if there is one.
@@ -303,6 +334,14 @@ impl<T> Subscription<T> {
     #[must_use]
     pub fn lost(&self) -> u64 {
         self.queue.lost.load(Ordering::Relaxed)
+    }
+}
+
+impl<T> Stream for Subscription<T> {
+    type Item = T;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
+        self.queue.poll_recv(cx)
     }
 }
 

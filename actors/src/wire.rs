@@ -214,7 +214,7 @@ pub trait Deliver: Any + Send + Sync {
         trace: Option<TraceContext>,
     ) -> Vec<Unanswered>;
 
-    /// Watches the current incarnation of the actor.
+    /// Watches the current incarnation of the actor, or the next one if there is none.
     fn watch(&self) -> Watch;
 
     /// Waits until the actor makes progress: until it is ready to take the next message.
@@ -226,8 +226,8 @@ pub trait Deliver: Any + Send + Sync {
     /// Returns the number of messages in the mailbox.
     fn depth(&self) -> u64;
 
-    /// Returns whether the actor takes messages now. Returns `false` between two incarnations, from
-    /// the moment when the first one fails or stops.
+    /// Returns whether the actor takes messages now. Returns `false` from the moment when one
+    /// incarnation fails, drains or stops until the next one has started.
     fn takes_messages(&self) -> bool {
         true
     }
@@ -323,6 +323,15 @@ pub enum Unanswered {
 }
 
 impl Unanswered {
+    /// Returns the reason for a caller whose request an actor has taken, if the reply was then passed
+    /// on and refused for this reason. The caller must not conclude that its request was not handled.
+    pub(crate) fn passed_on(self) -> Self {
+        match self {
+            Self::NoSuchActor | Self::Restarting | Self::Fenced => Self::Dropped,
+            other => other,
+        }
+    }
+
     /// Returns the reason for a message whose decoding panicked.
     #[must_use]
     pub fn panicked() -> Self {

@@ -1,22 +1,18 @@
-use std::future::poll_fn;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::runtime::Handle;
-use tokio::time::{Instant, Sleep, sleep_until};
+use tokio::time::Instant;
 
-use super::{Address, RemoteActor, Target, Turn};
-use crate::ask::reply::{Reply, ReplyCell};
+use super::{Address, Target, Turn};
+use crate::ask::reply::{Answer, Reply, ReplyCell};
+use crate::clock::time_out;
 use crate::error::{AskError, TellError};
 use crate::hooks;
-use crate::mailbox::envelope::Refused;
-use crate::mailbox::outgoing::Outgoing;
+use crate::mailbox::envelope::PendingAsk;
 use crate::message::Message;
-use crate::owned::Whereabouts;
-use crate::slot::{Offer, Slot};
 
 /// The future of an ask. It sends the request at the first poll, and then waits for the answer.
 /// Dropping it notifies the actor that the caller no longer waits.
@@ -28,7 +24,7 @@ pub(super) struct Ask<'a, M: Message, T, Q> {
     within: Duration,
     /// The function that creates the request. Taken at the first poll.
     request: Option<Q>,
-    /// The cell that receives the answer. `None` once the ask has its outcome.
+    /// The cell that receives the answer, while the request is with a local actor that had room.
     cell: Option<Arc<ReplyCell<T>>>,
     /// The remaining steps, if there is more to do than to wait for the answer. Boxed to keep the
     /// usual ask small.
@@ -54,31 +50,22 @@ where
         if hooks::is_fenced() {
             return Poll::Ready(Err(AskError::Fenced));
         }
-        let cell = &*self.cell.insert(ReplyCell::new(self.within, cx));
-        let mut message = Outgoing::new(request(Reply::local(cell.clone())));
-        match &self.address.target {
-            Target::Local(slot) => match slot.offer(&mut message, cell) {
+        let (address, within, cell) = (self.address, self.within, ReplyCell::new(self.within, cx));
+        let mut message = request(Reply::local(cell.clone()));
+        if let Target::Local(slot) = &address.target {
+            let Err(why) = slot.offer(message, Some(cell.clone())) else {
                 // The cell already has the waker of this poll.
-                Offer::Accepted if !cell.is_settled() => Poll::Pending,
-                Offer::Accepted => self.look(cx),
-                Offer::Gone => Poll::Ready(Err(AskError::Closed)),
-                Offer::Full | Offer::Restarting if slot.is_in_own_hook() => {
-                    Poll::Ready(Err(AskError::AskedItself))
-                }
-                Offer::Full | Offer::Restarting => {
-                    let rest = push(slot, message.back(), cell.clone());
-                    self.go_on(Box::pin(rest), cx)
-                }
-            },
-            Target::Owned(owned) => {
-                let rest = follow(owned, message.back(), cell.clone());
-                self.go_on(Box::pin(rest), cx)
-            }
-            Target::Remote(remote) => {
-                let rest = tell(remote, message.back(), cell.clone());
-                self.go_on(Box::pin(rest), cx)
-            }
+                let is_settled = self.cell.insert(cell).is_settled();
+                return if is_settled { self.look(cx) } else { Poll::Pending };
+            };
+            message = why.into_message();
         }
+        let answer = Answer::of(cell);
+        let rest = async move {
+            address.send_request(message, answer.ask(), within).await?;
+            answer.wait(address.runtime()).await
+        };
+        self.go_on(Box::pin(rest), cx)
     }
 
     fn go_on(
@@ -86,11 +73,7 @@ where
         rest: BoxFuture<'a, Result<T, AskError>>,
         cx: &mut Context<'_>,
     ) -> Poll<Result<T, AskError>> {
-        let outcome = self.rest.insert(rest).as_mut().poll(cx);
-        if outcome.is_ready() {
-            self.give_up();
-        }
-        outcome
+        self.rest.insert(rest).as_mut().poll(cx)
     }
 
     /// Returns the outcome of an ask that did not have to wait. It takes a unit of the task's cooperative
@@ -120,11 +103,9 @@ where
     /// Replaces a timeout by a more precise error if the actor asked itself.
     #[cold]
     fn name_cause(&self, why: AskError) -> AskError {
-        match (why, &self.address.target) {
-            (AskError::TimedOut(_), Target::Local(slot)) if slot.is_in_own_hook() => {
-                AskError::AskedItself
-            }
-            (why, _) => why,
+        match why {
+            AskError::TimedOut(_) if self.address.is_own() => AskError::AskedItself,
+            why => why,
         }
     }
 }
@@ -150,98 +131,43 @@ where
     }
 }
 
-impl<M: Message, T, Q> Ask<'_, M, T, Q> {
-    /// Stops waiting for the answer.
+impl<M: Message, T, Q> Drop for Ask<'_, M, T, Q> {
     #[inline]
-    fn give_up(&mut self) {
-        if let Some(cell) = self.cell.take()
-            && cell.abandon()
-            && let Target::Local(slot) = &self.address.target
-        {
-            slot.mark_abandoned();
+    fn drop(&mut self) {
+        if let Some(cell) = self.cell.take() {
+            cell.abandon();
         }
     }
 }
 
-impl<M: Message, T, Q> Drop for Ask<'_, M, T, Q> {
-    #[inline]
-    fn drop(&mut self) {
-        self.give_up();
-    }
-}
-
-/// Returns a timer of the current runtime, or of `runtime` on a thread without one.
-pub(super) fn time_out(until: Instant, runtime: Option<&Handle>) -> Sleep {
-    let lent = runtime.filter(|_| Handle::try_current().is_err());
-    let _entered = lent.map(Handle::enter);
-    sleep_until(until)
-}
-
-/// Waits for room in an actor's mailbox, and then for the answer. After the request was sent, the
-/// pending asks of the incarnation end the wait at the deadline, or when the actor ends.
-async fn push<M: Message, T: Send + 'static>(
-    slot: &Slot<M>,
-    message: M,
-    cell: Arc<ReplyCell<T>>,
-) -> Result<T, AskError> {
-    let mut message = Outgoing::new(message);
-    let time_out = time_out(cell.until(), slot.runtime());
-    tokio::select! {
-        biased;
-        pushed = slot.push(&mut message, &cell) => match pushed {
-            Ok(()) => {}
-            Err(Refused) => return Err(AskError::Closed),
-        },
-        () = time_out => return Err(AskError::NoRoom(cell.within())),
-    }
-    outcome_of(&cell).await
-}
-
-/// Sends a request over a link and waits for the answer. The timer here is the only one that ends
-/// the wait.
-async fn tell<M: Message, T: Send + 'static>(
-    remote: &RemoteActor,
-    message: M,
-    cell: Arc<ReplyCell<T>>,
-) -> Result<T, AskError> {
-    let within = cell.within();
-    let mut time_out = pin!(time_out(cell.until(), remote.runtime.as_ref()));
-    tokio::select! {
-        biased;
-        sent = remote.tell(message) => sent?,
-        () = time_out.as_mut() => return Err(AskError::NoRoom(within)),
-    }
-    tokio::select! {
-        biased;
-        outcome = outcome_of(&cell) => outcome,
-        () = time_out => Err(AskError::TimedOut(within)),
-    }
-}
-
-/// Sends a request to the holder of an owned actor and waits for the answer.
-async fn follow<M: Message, T: Send + 'static>(
-    owned: &Arc<Whereabouts>,
-    message: M,
-    cell: Arc<ReplyCell<T>>,
-) -> Result<T, AskError> {
-    let within = cell.within();
-    let mut time_out = pin!(time_out(cell.until(), Some(&owned.runtime)));
-    tokio::select! {
-        biased;
-        sent = owned.send(message, &cell, Turn::Ask) => sent.map_err(|why| match why {
+impl<M: Message> Address<M> {
+    /// Sends the request of an ask, and waits for room until its deadline. `within` is its timeout.
+    pub(super) async fn send_request(
+        &self,
+        message: M,
+        ask: Arc<dyn PendingAsk>,
+        within: Duration,
+    ) -> Result<(), AskError> {
+        if hooks::is_fenced() {
+            return Err(AskError::Fenced);
+        }
+        let until = ask.deadline();
+        let sent = match &self.target {
+            Target::Local(slot) => slot.push(message, Some(ask), Some(until)).await,
+            Target::Remote(remote) => remote.tell(message, Some(until)).finish().await,
+            Target::Owned(owned) => tokio::select! {
+                biased;
+                sent = Box::pin(owned.send(message, Some(&ask), Turn::Ask)) => sent,
+                () = time_out(Some(until), self.runtime()) => return Err(AskError::NoRoom(within)),
+            },
+        };
+        sent.map_err(|why| match why {
+            TellError::Full(_) | TellError::Restarting(_) if self.is_own() => AskError::AskedItself,
+            TellError::Full(_) | TellError::Restarting(_) if Instant::now() >= until => {
+                AskError::NoRoom(within)
+            }
             TellError::Restarting(_) => AskError::Restarting,
-            TellError::Full(_) => AskError::AskedItself,
             why => why.into(),
-        })?,
-        () = time_out.as_mut() => return Err(AskError::NoRoom(within)),
+        })
     }
-    tokio::select! {
-        biased;
-        outcome = outcome_of(&cell) => outcome,
-        () = time_out => Err(AskError::TimedOut(within)),
-    }
-}
-
-fn outcome_of<T>(cell: &ReplyCell<T>) -> impl Future<Output = Result<T, AskError>> {
-    poll_fn(|cx| cell.poll(cx).map_err(|why| *why))
 }

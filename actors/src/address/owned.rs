@@ -7,22 +7,25 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
+use umbel_supervision::Backoff;
 
-use super::ask::time_out;
 use super::{Address, Target};
+use crate::clock::{after, time_out};
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::error::TellError;
 use crate::hooks;
 use crate::mailbox::coop_budget::tell_takes_budget;
-use crate::mailbox::outgoing::{Outgoing, Sender, Tell};
+use crate::mailbox::envelope::PendingAsk;
 use crate::message::{Message, RemoteMessage};
 use crate::owned::{Grant, Location, Whereabouts};
-use crate::slot::Offer;
 use crate::watch::{Exit, Watch};
 use crate::wire::Unanswered;
 
 /// Interval between two attempts to reach a holder that has not changed. Its link may return.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The intervals at which a tell with a deadline checks for room.
+const ROOM_CHECK: Backoff = Backoff::exponential(Duration::from_millis(1), RETRY_INTERVAL);
 
 /// The position of a message in relation to those that are held back.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -47,7 +50,7 @@ impl<M: RemoteMessage> Address<M> {
     #[doc(hidden)]
     pub fn bind(&self, grant: Arc<Grant>) {
         if let Target::Local(slot) = &self.target {
-            slot.grant.get_or_init(|| grant);
+            slot.head.grant.get_or_init(|| grant);
         }
     }
 }
@@ -56,7 +59,7 @@ impl<M: Message> Address<M> {
     /// Returns the epoch of a local actor that is owned.
     pub(crate) fn epoch(&self) -> Option<u64> {
         let Target::Local(slot) = &self.target else { return None };
-        slot.grant.get()?.epoch()
+        slot.head.grant.get()?.epoch()
     }
 
     /// Sends a message as [`Address::tell`] does. The future is larger, and saves an allocation if
@@ -70,7 +73,7 @@ impl<M: Message> Address<M> {
         if hooks::is_fenced() {
             return Err(TellError::Fenced(message));
         }
-        whereabouts.send(message, &Tell, Turn::Tell).await
+        whereabouts.send(message, None, Turn::Tell).await
     }
 }
 
@@ -79,7 +82,7 @@ impl Whereabouts {
     pub(super) async fn send<M: Message>(
         self: &Arc<Self>,
         mut message: M,
-        sender: &(impl Sender + Sync),
+        ask: Option<&Arc<dyn PendingAsk>>,
         turn: Turn,
     ) -> Result<(), TellError<M>> {
         // Set up after the first failure, because most messages need neither.
@@ -87,7 +90,7 @@ impl Whereabouts {
         loop {
             let is_next = turn == Turn::HeldBack || self.held_back.is_empty();
             let sent = if is_next {
-                self.attempt(message, sender).await
+                self.attempt(message, ask).await
             } else {
                 Err(TellError::Restarting(message))
             };
@@ -112,7 +115,7 @@ impl Whereabouts {
             tokio::select! {
                 biased;
                 _ = watch::Receiver::changed(location) => {}
-                () = Box::pin(time_out(*since + waited + RETRY_INTERVAL, Some(&self.runtime))) => {}
+                () = Box::pin(time_out(Some(*since + waited + RETRY_INTERVAL), Some(&self.runtime))) => {}
             }
         }
     }
@@ -124,7 +127,7 @@ impl Whereabouts {
         }
         let (this, until) = (self.clone(), Instant::now() + 2 * self.patience);
         let send = |message| async move {
-            let send = async { this.send(message, &Tell, Turn::HeldBack).await.is_ok() };
+            let send = async { this.send(message, None, Turn::HeldBack).await.is_ok() };
             // The user's `Serialize` or `Drop` must not end the task that sends the others.
             if !matches!(
                 AssertUnwindSafe(timeout_at(until, send)).catch_unwind().await,
@@ -147,25 +150,21 @@ impl Whereabouts {
     async fn attempt<M: Message>(
         &self,
         mut message: M,
-        sender: &(impl Sender + Sync),
+        ask: Option<&Arc<dyn PendingAsk>>,
     ) -> Result<(), TellError<M>> {
         let location = self.get();
         let Location::At(residence) = &location else { return Err(absent(&location, message)) };
         message.set_epoch(residence.epoch());
         let address = residence.address::<M>();
         match address.as_ref().map(|address| &address.target) {
-            Some(Target::Remote(remote)) => remote.tell(message).await,
-            Some(Target::Local(slot)) => {
-                let mut message = Outgoing::new(message);
-                match slot.offer(&mut message, sender) {
-                    Offer::Accepted => Ok(()),
-                    _ if slot.is_in_own_hook() => Err(TellError::Full(message.back())),
-                    _ => {
-                        let pushed = slot.push(&mut message, sender).await;
-                        pushed.map_err(|_| TellError::Restarting(message.back()))
-                    }
+            Some(Target::Remote(remote)) => remote.tell(message, None).finish().await,
+            Some(Target::Local(slot)) => match slot.offer(message, ask.cloned()) {
+                Ok(()) => Ok(()),
+                Err(why) if hooks::is_own(&slot.head) => Err(TellError::Full(why.into_message())),
+                Err(why) => {
+                    slot.push(why.into_message(), ask.cloned(), None).await.map_err(unless_final)
                 }
-            }
+            },
             Some(Target::Owned(_)) | None => Err(TellError::Closed(message)),
         }
     }
@@ -181,11 +180,35 @@ impl Whereabouts {
         let Location::At(residence) = &location else { return Err(absent(&location, message)) };
         let Some(address) = residence.address() else { return Err(TellError::Closed(message)) };
         message.set_epoch(residence.epoch());
-        address.try_tell(message).map_err(|why| match why {
-            // Only the table knows whether the actor starts again.
-            TellError::Closed(message) => TellError::Restarting(message),
-            why => why,
-        })
+        address.try_tell(message).map_err(unless_final)
+    }
+
+    /// Sends a message as soon as there is room, and returns the last error at `until`.
+    pub(super) async fn tell_until<M: Message>(
+        self: &Arc<Self>,
+        mut message: M,
+        until: Instant,
+    ) -> Result<(), TellError<M>> {
+        let mut attempts = 0_u32;
+        loop {
+            message = match self.try_tell(message) {
+                Err(why @ (TellError::Full(_) | TellError::Restarting(_)))
+                    if Instant::now() < until =>
+                {
+                    why.into_message()
+                }
+                sent => return sent,
+            };
+            attempts = attempts.saturating_add(1);
+            time_out(Some(until.min(after(ROOM_CHECK.ceiling(attempts)))), Some(&self.runtime))
+                .await;
+        }
+    }
+
+    /// Returns whether a hook of the actor's holder is running on this thread.
+    pub(super) fn is_own<M: Message>(&self) -> bool {
+        let Location::At(residence) = self.get() else { return false };
+        residence.address::<M>().is_some_and(|address| address.is_own())
     }
 
     /// Watches the actor, or the next one if it is starting or moving.
@@ -223,6 +246,14 @@ fn watch_at<M: Message>(location: &Location) -> Option<Watch> {
         Location::NoOwner | Location::Gone => None,
     };
     Some(address.map_or_else(|| Watch::ended(Exit::NoSuchActor), |address| address.watch()))
+}
+
+/// Turns the end of a holder into a restart: only the table knows whether the actor starts again.
+fn unless_final<M>(why: TellError<M>) -> TellError<M> {
+    match why {
+        TellError::Closed(message) => TellError::Restarting(message),
+        why => why,
+    }
 }
 
 fn absent<M>(location: &Location, message: M) -> TellError<M> {

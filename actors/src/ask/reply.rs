@@ -1,5 +1,6 @@
 //! The reply handle in a request.
 
+mod answer;
 mod cell;
 
 use std::cell::{Cell, RefCell};
@@ -13,10 +14,12 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::time::Instant;
 
+pub(crate) use self::answer::Answer;
 pub(crate) use self::cell::ReplyCell;
 use crate::codec::{self, Limits};
 use crate::error::AskError;
-use crate::mailbox::envelope::RemoteAsk;
+use crate::hooks;
+use crate::mailbox::envelope::{Claim, RemoteAsk, Taker};
 use crate::wire::{self, Answers, Encode, Pending, Unanswered};
 
 /// A handle that answers an [`ask`](crate::Address::ask), once.
@@ -53,13 +56,15 @@ struct RemoteRight<T> {
     until: Option<Instant>,
     /// Set when the reply was used or sent over a link.
     spent: AtomicBool,
+    claim: Claim,
     encode: fn(&T, &mut Vec<u8>, usize) -> Result<(), codec::EncodeError>,
 }
 
 impl<T> RemoteAsk for RemoteRight<T> {
-    fn is_abandoned(&self) -> bool {
-        self.until.is_some_and(|until| until <= Instant::now())
-            || self.answers.is_cancelled(self.correlation)
+    fn take(&self, taker: Taker) -> bool {
+        let is_abandoned = self.until.is_some_and(|until| until <= Instant::now())
+            || self.answers.is_cancelled(self.correlation);
+        self.claim.take(taker) && !is_abandoned
     }
 }
 
@@ -180,6 +185,25 @@ impl<T> Reply<T> {
     }
 }
 
+impl<T: Send + 'static> Reply<T> {
+    /// Creates a reply without an ask, for a unit test that calls a handler itself. The future
+    /// resolves as an [`ask`](crate::Address::ask) does.
+    ///
+    /// ```
+    /// # use umbel::{Reply, tokio};
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() {
+    /// let (reply, answer) = Reply::channel();
+    /// reply.send(42);
+    /// assert_eq!(answer.await, Ok(42));
+    /// # }
+    /// ```
+    pub fn channel() -> (Self, impl Future<Output = Result<T, AskError>> + Send) {
+        let (reply, answer) = Answer::within(crate::ASK_DEADLINE);
+        (reply, answer.wait(None))
+    }
+}
+
 impl<T> Right<T> {
     /// Returns the flag that is set when the reply is sent over a link.
     fn spent(&self) -> &AtomicBool {
@@ -193,6 +217,12 @@ impl<T> Right<T> {
     #[cold]
     fn fail(&self) {
         let why = DROP_REASON.get().unwrap_or(&Unanswered::Dropped).clone();
+        let taker = match self {
+            Self::Local(cell) => cell.claim.taker(),
+            Self::Remote(right) => right.claim.taker(),
+        };
+        // Only the actor that took the request knows that it was not handled.
+        let why = if taker.is_none() || taker == hooks::taker() { why } else { why.passed_on() };
         match self {
             Self::Local(cell) => cell.resolve(|| Err(AskError::unanswered(why, cell.within()))),
             Self::Remote(right) => right.answers.refuse(right.correlation, why),
@@ -248,7 +278,8 @@ impl<'de, T: Serialize + Send + 'static> Deserialize<'de> for Reply<T> {
             let answers = wire.answers(correlation).map_err(D::Error::custom)?;
             let until = answers.until(correlation);
             let (spent, encode) = (AtomicBool::new(false), codec::encode::<T>);
-            let right = RemoteRight { answers, correlation, until, spent, encode };
+            let right =
+                RemoteRight { answers, correlation, until, spent, claim: Claim::default(), encode };
             let right = Arc::new(right);
             if let Some(found) = REMOTE_ASK_COUNT.get() {
                 REMOTE_ASK_COUNT.set(Some(found + 1));
@@ -297,8 +328,7 @@ impl Pending for Relay {
     }
 
     fn fail(&self, why: Unanswered) {
-        // The actor that passed the reply on was fenced, not the caller.
-        let why = if why == Unanswered::Fenced { Unanswered::Dropped } else { why };
+        let why = why.passed_on();
         if !self.done.swap(true, Ordering::AcqRel) {
             self.answers.refuse(self.correlation, why);
         }

@@ -37,7 +37,7 @@ pub struct ActorReading {
     pub kind: &'static str,
     /// Number of messages in the mailbox.
     pub waiting: u64,
-    /// The capacity of the mailbox, or 0 while the actor starts.
+    /// The capacity of the mailbox, or 0 between two incarnations.
     pub capacity: u64,
     /// Number of local senders that wait for room.
     pub senders: u64,
@@ -86,7 +86,7 @@ impl Census {
 
     fn count(&mut self, entry: &mut Entry) {
         let (Gauges { waiting, capacity, senders, steps }, kind) =
-            (entry.slot.gauges(), entry.kind);
+            (entry.gauges(), entry.slot.head().kind);
         let handled = (steps / 2).saturating_sub(entry.steps / 2);
         let is_stuck = steps == entry.steps && steps % 2 == 1;
         let busy_ms = if is_stuck { self.now_ms.saturating_sub(entry.since_ms) } else { 0 };
@@ -102,8 +102,7 @@ impl Census {
         let (orders, max) = if self.prefix.is_some() { (1, HITS_MAX) } else { (3, TOP) };
         for (top, score) in self.top[..orders].iter_mut().zip([queue, handled, busy_ms]) {
             if top.get(max - 1).is_none_or(|(least, _)| score > *least) {
-                let (id, label) = entry.slot.name();
-                let label = label.clone();
+                let (id, label) = (entry.slot.head().id, entry.slot.head().label().into());
                 let actor =
                     ActorReading { id, label, kind, waiting, capacity, senders, handled, busy_ms };
                 top.truncate(max - 1);
@@ -126,8 +125,8 @@ impl Census {
 
 /// Compares with the name that operators see. For an actor without a name that is `Type#id`.
 fn matches(entry: &Entry, prefix: &str) -> bool {
-    let (id, label) = entry.slot.name();
-    if **label != *entry.kind {
+    let (id, label) = (entry.slot.head().id, entry.slot.head().label());
+    if label != entry.slot.head().kind {
         return label.starts_with(prefix);
     }
     match prefix.rsplit_once('#') {

@@ -3,10 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use ractor::{ActorCell, ActorId, ActorStatus};
-
-use crate::message::Message;
-use crate::slot::Slot;
+use crate::slot::AnySlot;
 
 /// The position of an actor that has never started.
 pub(crate) const NOT_LISTED: u32 = u32::MAX;
@@ -23,11 +20,7 @@ pub(crate) struct Running {
 }
 
 pub(super) struct Entry {
-    incarnation: ActorId,
-    /// The actor, if it has no parent in ractor's tree.
-    unlinked: Option<ActorCell>,
     pub(super) slot: Arc<dyn AnySlot>,
-    pub(super) kind: &'static str,
     /// The progress at the last census.
     pub(super) steps: u64,
     /// The time of the first census that saw this progress.
@@ -43,48 +36,25 @@ pub(super) struct Gauges {
     pub(super) steps: u64,
 }
 
-pub(super) trait AnySlot: Send + Sync {
-    fn name(&self) -> (u64, &Arc<str>);
-    fn gauges(&self) -> Gauges;
-}
-
-impl<M: Message> AnySlot for Slot<M> {
-    fn name(&self) -> (u64, &Arc<str>) {
-        (self.id, &self.label)
-    }
-
-    fn gauges(&self) -> Gauges {
-        let current = self.with_current(|current| Gauges {
-            waiting: current.gate.depth(),
-            capacity: current.gate.capacity(),
-            senders: current.gate.senders_waiting(),
-            steps: current.progress.steps(),
-        });
-        current.unwrap_or_else(|| Gauges { waiting: self.depth(), ..Gauges::default() })
+impl Entry {
+    pub(super) fn gauges(&self) -> Gauges {
+        let Some(current) = self.slot.any_incarnation() else {
+            return Gauges { waiting: self.slot.depth(), ..Gauges::default() };
+        };
+        let (gate, steps) = (&current.lifecycle().gate, current.lifecycle().progress.steps());
+        Gauges {
+            waiting: gate.depth(),
+            capacity: gate.capacity(),
+            senders: gate.senders_waiting(),
+            steps,
+        }
     }
 }
 
 impl Running {
     /// Adds an actor, or replaces its former incarnation.
-    pub(crate) fn insert<M: Message>(
-        &mut self,
-        slot: &Arc<Slot<M>>,
-        incarnation: ActorId,
-        unlinked: Option<ActorCell>,
-        kind: &'static str,
-    ) {
-        let entry = Entry {
-            incarnation,
-            unlinked,
-            slot: slot.clone(),
-            kind,
-            steps: STEPS_OF_START,
-            since_ms: 0,
-        };
-        self.put(&slot.position, entry);
-    }
-
-    fn put(&mut self, position: &AtomicU32, entry: Entry) {
+    pub(crate) fn insert(&mut self, slot: Arc<dyn AnySlot>) {
+        let position = &slot.head().position;
         if position.load(Ordering::Relaxed) == NOT_LISTED {
             let free = self.free.pop().unwrap_or_else(|| {
                 self.entries.push(None);
@@ -92,7 +62,8 @@ impl Running {
             });
             position.store(free, Ordering::Relaxed);
         }
-        self.entries[position.load(Ordering::Relaxed) as usize] = Some(entry);
+        let position = position.load(Ordering::Relaxed) as usize;
+        self.entries[position] = Some(Entry { slot, steps: STEPS_OF_START, since_ms: 0 });
     }
 
     pub(crate) fn remove(&mut self, position: &AtomicU32) {
@@ -103,15 +74,8 @@ impl Running {
         }
     }
 
-    /// Returns the actors that have no parent in ractor's tree and have not stopped.
-    pub(crate) fn unlinked(&self) -> impl Iterator<Item = ActorCell> {
-        let unlinked = self.entries.iter().flatten().filter_map(|entry| entry.unlinked.clone());
-        unlinked.filter(|actor| actor.get_status() < ActorStatus::Stopped)
-    }
-
-    /// Returns the id and the label of an incarnation's actor.
-    pub(crate) fn name_of(&self, incarnation: ActorId) -> Option<(u64, &Arc<str>)> {
-        let mut entries = self.entries.iter().flatten();
-        entries.find(|entry| entry.incarnation == incarnation).map(|entry| entry.slot.name())
+    /// Returns all actors.
+    pub(crate) fn slots(&self) -> impl Iterator<Item = &Arc<dyn AnySlot>> {
+        self.entries.iter().flatten().map(|entry| &entry.slot)
     }
 }

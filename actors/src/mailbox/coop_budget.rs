@@ -1,22 +1,65 @@
 //! The points at which a sender or a batch of messages lets other tasks run.
 
 use std::cell::Cell;
-use std::future::poll_fn;
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use tokio::task::coop::poll_proceed;
 use tokio::time::Instant;
 
-use crate::mailbox::envelope::Admission;
+/// The pace of an actor that handles one message after the other. Even if it never waits, it must
+/// not block its thread.
+#[derive(Default)]
+pub(crate) struct Pace {
+    /// Created for the second message in a row, so that a single one reads no clock.
+    budget: Option<CoopBudget>,
+    is_busy: bool,
+    /// The units of the task's budget that are still to be consumed.
+    owed: usize,
+    /// The number of local callers whose requests the actor has handled since it last let them run.
+    callers: usize,
+}
 
-/// The part of tokio's cooperative budget of 128 units that a batch consumes. ractor counts the
-/// first message of a batch itself.
+impl Pace {
+    /// A yield may wake another worker, so a few callers are not worth one.
+    const CALLERS_MIN: usize = 4;
+
+    /// Records that the actor takes a message.
+    #[inline]
+    pub(crate) fn record(&mut self, is_ask: bool) {
+        self.callers += usize::from(is_ask);
+        if std::mem::replace(&mut self.is_busy, true) {
+            self.owed += self.budget.get_or_insert_with(CoopBudget::begin).units();
+        }
+    }
+
+    /// Lets other tasks run before the next message, if it is their turn.
+    #[inline]
+    pub(crate) fn poll(&mut self, cx: &mut Context<'_>, is_batch_used_up: bool) -> Poll<()> {
+        // An answered caller is queued on the actor's worker. If the actor goes on, another worker
+        // steals the callers, and the actor fetches their next requests one by one. Letting them run
+        // first makes asks of 64 callers about 15 % faster. tokio's `yield_now` gains nothing here:
+        // it hides the task from other workers until its own has run out of work.
+        if is_batch_used_up && self.callers >= Self::CALLERS_MIN {
+            self.callers = 0;
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        while self.owed > 0 {
+            ready!(poll_proceed(cx)).made_progress();
+            self.owed -= 1;
+        }
+        Poll::Ready(())
+    }
+}
+
+/// The part of tokio's cooperative budget of 128 units that a row of messages consumes.
 ///
 /// When a task has used its budget, tokio polls epoll and wakes another worker, which finds nothing
 /// to do and sleeps again. With one unit for each small message, this was a fifth of the work of a
 /// node that received them. So each [`Self::BRIEF`] of work takes one unit, and no message takes
 /// more than one. The clock is read once for [`Self::MESSAGES`] messages.
-pub(crate) struct CoopBudget {
+struct CoopBudget {
     since: Instant,
     messages: usize,
 }
@@ -28,15 +71,15 @@ impl CoopBudget {
     /// messages, as an actor without batches does.
     const BRIEF: Duration = Duration::from_micros(10);
 
-    pub(crate) fn begin() -> Self {
+    fn begin() -> Self {
         Self { since: Instant::now(), messages: 0 }
     }
 
     /// Records a handled message. Returns the number of units to consume now.
     #[inline]
-    pub(crate) fn units(&mut self, is_last: bool) -> usize {
+    fn units(&mut self) -> usize {
         self.messages += 1;
-        if self.messages < Self::MESSAGES && !is_last {
+        if self.messages < Self::MESSAGES {
             return 0;
         }
         let now = Instant::now();
@@ -62,41 +105,6 @@ pub(crate) fn tell_takes_budget() -> bool {
     sent == 0
 }
 
-/// The number of local callers whose requests a batch has handled since it last let them run.
-///
-/// An answered caller is queued on the actor's worker. If the actor goes on, another worker steals
-/// the callers, and the actor fetches their next requests one by one. The lock of the backlog then
-/// changes cores for each ask. Letting them run first makes asks of 64 callers about 15 % faster.
-#[derive(Default)]
-pub(crate) struct WokenCallers(usize);
-
-impl WokenCallers {
-    /// A yield may wake another worker, so a few callers are not worth one.
-    const MIN: usize = 4;
-
-    /// Records a handled message.
-    #[inline]
-    pub(crate) fn record(&mut self, admission: Admission) {
-        self.0 += usize::from(admission == Admission::Ask);
-    }
-
-    /// Queues the actor's task behind the callers, if there are enough of them.
-    ///
-    /// tokio's `yield_now` gains nothing here: it hides the task from other workers until its own
-    /// has run out of work.
-    #[inline]
-    pub(crate) fn let_run(&mut self) -> impl Future<Output = ()> {
-        poll_fn(|cx| {
-            if self.0 < Self::MIN {
-                return Poll::Ready(());
-            }
-            self.0 = 0;
-            cx.waker().wake_by_ref();
-            Poll::Pending
-        })
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::time::advance;
@@ -107,9 +115,9 @@ mod tests {
     async fn units(each: Duration) -> usize {
         let mut coop_budget = CoopBudget::begin();
         let mut units = 0;
-        for number in 1..=64 {
+        for _ in 0..64 {
             advance(each).await;
-            units += coop_budget.units(number == 64);
+            units += coop_budget.units();
         }
         units
     }
@@ -119,13 +127,5 @@ mod tests {
         assert_eq!(units(Duration::from_nanos(100)).await, 2);
         assert_eq!(units(Duration::from_micros(1)).await, 8);
         assert_eq!(units(CoopBudget::BRIEF).await, 64);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_batch_that_ends_early_is_counted() {
-        let mut coop_budget = CoopBudget::begin();
-        assert_eq!([coop_budget.units(false), coop_budget.units(false)], [0, 0]);
-        advance(Duration::from_millis(1)).await;
-        assert_eq!(coop_budget.units(true), 3);
     }
 }

@@ -2,71 +2,119 @@
 //!
 //! This module lies below the rest of the crate: it imports nothing but traces.
 
-use std::any::Any;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
-use parking_lot::Mutex;
-use ractor::message::{BoxedDowncastErr, BoxedMessage};
 use tokio::time::Instant;
-use umbel_supervision::__private::contained::Contained;
+use tracing::Span;
+use umbel_supervision::__private::contained;
 
 use crate::trace::{TraceContext, Traces};
 
-/// A message with its metadata: the fields of [`EnvelopeMeta`].
-///
-/// The fields are not nested, so that the compiler can use their padding for a small message.
+/// A message with its metadata.
 pub(crate) struct Envelope<M> {
     pub(crate) message: M,
-    pub(crate) admission: Admission,
-    pub(crate) rare: Option<Box<RareMeta>>,
+    pub(crate) meta: Meta,
 }
 
-/// The metadata of a message that is not in its [`Envelope`] yet.
-pub(crate) struct EnvelopeMeta {
+/// The metadata of a message.
+#[derive(Default)]
+pub(crate) struct Meta {
     pub(crate) admission: Admission,
+    /// The ask of this node whose request the message is.
+    pub(crate) ask: Option<Arc<dyn PendingAsk>>,
     pub(crate) rare: Option<Box<RareMeta>>,
 }
 
 /// How a message was admitted to the mailbox, which decides what is released when it is taken out.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// Cast through ractor, past the gate: there is nothing to release.
+    /// Past the gate, such as a cast through ractor: there is nothing to release.
     #[default]
     Raw,
-    /// Holds a permit of the gate.
+    /// With a permit of the gate.
     Permit,
-    /// Holds a permit of the gate, and is listed in the incarnation's pending asks.
-    Ask,
-    /// Came over a link, whose credit bounds it: holds no permit.
-    Link,
+    /// Beyond the capacity, because something else bounds it: the credit of a link, or a timer.
+    Beyond,
 }
 
 /// Metadata that few messages have. It is boxed to keep all other envelopes small.
 #[derive(Default)]
 pub(crate) struct RareMeta {
-    pub(crate) asks: Option<Asks>,
-    /// The credit of a link. The last message of a batch holds it for all of them.
+    /// The asks in a message from another node.
+    pub(crate) asks: Vec<Arc<dyn RemoteAsk>>,
+    /// Dropped when the actor takes the message. The last message of a link's batch holds the credit
+    /// for all of them.
     pub(crate) charge: Option<Charge>,
+    /// Dropped when the actor has handled the message.
+    pub(crate) job: Option<Box<dyn Send + Sync>>,
     /// The trace that the handler continues.
     pub(crate) trace: Option<TraceContext>,
+    /// The span in which the message was sent.
+    pub(crate) sent_in: Option<Span>,
 }
 
-/// The asks that a message carries, if the incarnation's pending asks do not track them.
-pub(crate) enum Asks {
-    /// An ask of this node that was sent to an earlier incarnation.
-    Local(Arc<dyn PendingAsk>),
-    /// All asks in a message from another node.
-    Remote(Vec<Arc<dyn RemoteAsk>>),
+impl<M> Envelope<M> {
+    /// Drops a message that no actor will take. Its caller, if there is one, learns that.
+    pub(crate) fn discard(self) {
+        // The dropped reply would report that the actor had taken the request.
+        self.meta.ask.iter().for_each(|ask| ask.close());
+        contained::discard(self);
+    }
 }
 
-impl Asks {
-    /// Returns whether there are asks and none of their callers still waits.
-    fn are_abandoned(&self) -> bool {
-        match self {
-            Self::Local(ask) => ask.is_settled(),
-            Self::Remote(asks) => !asks.is_empty() && asks.iter().all(|ask| ask.is_abandoned()),
-        }
+impl Meta {
+    /// Creates the metadata of a message from this node. Calls the user's [`Traces`], so no lock may
+    /// be held.
+    #[inline]
+    pub(crate) fn local(admission: Admission, traces: Option<&Arc<dyn Traces>>) -> Self {
+        let trace = traces.and_then(|traces| current_trace(&**traces));
+        let sent_in = (trace.is_none() && has_spans()).then(Span::current);
+        let rare = (trace.is_some() || sent_in.is_some())
+            .then(|| Box::new(RareMeta { trace, sent_in, ..RareMeta::default() }));
+        Self { admission, ask: None, rare }
+    }
+
+    /// Returns the rare metadata, to add to it.
+    pub(crate) fn rare(&mut self) -> &mut RareMeta {
+        self.rare.get_or_insert_default()
+    }
+}
+
+/// Returns whether messages without a trace get a span.
+#[inline]
+pub(crate) fn has_spans() -> bool {
+    tracing::enabled!(target: "umbel::message", tracing::Level::DEBUG)
+}
+
+/// The fate of a request: it waits, an incarnation has taken it, or none ever will. One atomic step
+/// decides that, so a caller is never told that a request was not handled if it was.
+#[derive(Default)]
+pub(crate) struct Claim(AtomicUsize);
+
+/// The identity of an incarnation: its address in memory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Taker(pub(crate) usize);
+
+impl Claim {
+    const WAITING: usize = 0;
+    const REFUSED: usize = 1;
+
+    /// Takes the request. Returns `false` if it was refused.
+    #[inline]
+    pub(crate) fn take(&self, Taker(taker): Taker) -> bool {
+        self.0.compare_exchange(Self::WAITING, taker, Ordering::AcqRel, Ordering::Acquire).is_ok()
+    }
+
+    /// Refuses the request. Returns `false` if it was taken or refused before.
+    pub(crate) fn refuse(&self) -> bool {
+        self.take(Taker(Self::REFUSED))
+    }
+
+    /// Returns the incarnation that has taken the request.
+    pub(crate) fn taker(&self) -> Option<Taker> {
+        Some(self.0.load(Ordering::Acquire)).filter(|it| *it > Self::REFUSED).map(Taker)
     }
 }
 
@@ -78,22 +126,20 @@ pub(crate) trait PendingAsk: Send + Sync {
     /// Returns the time at which the caller stops waiting.
     fn deadline(&self) -> Instant;
 
-    /// Returns the address of the caller's task, as a hint for a prefetch.
-    fn task(&self) -> usize {
-        0
-    }
+    /// Takes the request. Returns `false` if its caller no longer waits.
+    fn take(&self, taker: Taker) -> bool;
 
     /// Fails the ask because its deadline has passed.
     fn expire(&self);
 
-    /// Fails the ask because the mailbox closed before the actor took the request.
+    /// Fails the ask because the mailbox has closed, unless the actor has taken the request.
     fn close(&self);
 }
 
 /// An ask whose caller is on another node.
 pub(crate) trait RemoteAsk: Send + Sync {
-    /// Returns whether the caller no longer waits for the answer.
-    fn is_abandoned(&self) -> bool;
+    /// Takes the request. Returns `false` if its caller no longer waits.
+    fn take(&self, taker: Taker) -> bool;
 }
 
 /// The credit of a link: the bytes that its peer may still send.
@@ -130,107 +176,9 @@ impl std::fmt::Debug for Charge {
     }
 }
 
-/// The mailbox refused a message. Its sender still holds it.
-#[derive(Debug)]
-pub(crate) struct Refused;
-
-/// An envelope that is both in the mailbox and in the actor's retained mailbox. The first reader
-/// takes it.
-pub(crate) struct SharedEnvelope<M>(Mutex<Option<Envelope<M>>>);
-
-impl<M> SharedEnvelope<M> {
-    pub(crate) fn new(envelope: Envelope<M>) -> Arc<Self> {
-        Arc::new(Self(Mutex::new(Some(envelope))))
-    }
-
-    pub(crate) fn take(&self) -> Option<Envelope<M>> {
-        self.0.lock().take()
-    }
-
-    pub(crate) fn is_taken(&self) -> bool {
-        self.0.lock().is_none()
-    }
-}
-
-/// The value that ractor's mailbox holds for a message of type `M`.
-enum MailboxItem<M> {
-    /// `Contained`, because ractor drops all unread messages in one go: a second panic in a
-    /// message's `Drop` would abort the process.
-    Owned(Envelope<Contained<M>>),
-    Shared(Arc<SharedEnvelope<M>>),
-}
-
-impl<M: Send + 'static> ractor::Message for MailboxItem<M> {}
-
-/// The metadata of a message that was just taken out of a mailbox.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ReceivedMeta {
-    pub(crate) admission: Admission,
-    /// True if the message carries asks and no caller still waits for an answer.
-    pub(crate) is_abandoned: bool,
-    /// True if the message has a trace, which is in [`RECEIVED_TRACE`].
-    has_trace: bool,
-}
-
-impl ReceivedMeta {
-    /// Takes the trace of the message. A second call returns `None`.
-    #[inline]
-    pub(crate) fn trace(self) -> Option<TraceContext> {
-        if self.has_trace { RECEIVED_TRACE.take() } else { None }
-    }
-}
-
-/// The metadata of a message that is being put into a mailbox.
-#[derive(Clone, Copy, Default)]
-struct OutgoingMeta {
-    admission: Admission,
-    /// True if [`OUTGOING_RARE`] is set.
-    has_rare: bool,
-    /// True if the message goes into a [`SharedEnvelope`].
-    is_shared: bool,
-}
-
 thread_local! {
-    /// The metadata of the message that this thread is putting into a mailbox. ractor's
-    /// `box_message` has no parameter for it. No other code runs between `set` and `take`.
-    static OUTGOING: Cell<OutgoingMeta> = const {
-        Cell::new(OutgoingMeta { admission: Admission::Raw, has_rare: false, is_shared: false })
-    };
-    /// The rare metadata of that message.
-    static OUTGOING_RARE: Cell<Option<Box<RareMeta>>> = const { Cell::new(None) };
-    /// The [`SharedEnvelope`] into which that message was put, for its sender.
-    static OUTGOING_SHARED: Cell<Option<Arc<dyn Any + Send + Sync>>> = const { Cell::new(None) };
-    /// The metadata of the message that ractor just took out of a mailbox on this thread.
-    static RECEIVED: Cell<ReceivedMeta> = const {
-        Cell::new(ReceivedMeta { admission: Admission::Raw, is_abandoned: false, has_trace: false })
-    };
-    /// The trace of that message.
-    static RECEIVED_TRACE: Cell<Option<TraceContext>> = const { Cell::new(None) };
     /// The trace of an event from another node, while this thread hands it to subscribers.
     static PUBLISHED_TRACE: RefCell<Option<TraceContext>> = const { RefCell::new(None) };
-}
-
-/// Runs `send`, and gives the message that it puts into a mailbox this metadata.
-#[inline]
-pub(crate) fn with_meta<R>(meta: EnvelopeMeta, send: impl FnOnce() -> R) -> R {
-    with_outgoing(meta, false, send)
-}
-
-#[inline]
-fn with_outgoing<R>(meta: EnvelopeMeta, is_shared: bool, send: impl FnOnce() -> R) -> R {
-    let EnvelopeMeta { admission, rare } = meta;
-    // Access to a thread-local with a destructor costs more than everything else here.
-    let has_rare = rare.is_some();
-    if has_rare {
-        OUTGOING_RARE.set(rare);
-    }
-    OUTGOING.set(OutgoingMeta { admission, has_rare, is_shared });
-    let result = send();
-    OUTGOING.set(OutgoingMeta::default());
-    if has_rare {
-        drop(OUTGOING_RARE.take());
-    }
-    result
 }
 
 /// Runs `hand_out`, and gives the messages that it sends a trace.
@@ -251,97 +199,4 @@ pub fn published<R>(trace: TraceContext, hand_out: impl FnOnce() -> R) -> R {
 /// Returns the trace that a message sent on this thread now continues.
 pub fn current_trace(traces: &dyn Traces) -> Option<TraceContext> {
     PUBLISHED_TRACE.with_borrow(Clone::clone).or_else(|| traces.current())
-}
-
-/// Does the same as [`with_meta`], but puts the message into a [`SharedEnvelope`] and returns it.
-pub(crate) fn with_meta_shared<M: Send + 'static, E>(
-    meta: EnvelopeMeta,
-    send: impl FnOnce() -> Result<(), E>,
-) -> Result<Arc<SharedEnvelope<M>>, E> {
-    let result = with_outgoing(meta, true, send);
-    let envelope = OUTGOING_SHARED.take();
-    result?;
-    let envelope = envelope.expect("a message in a mailbox was packed");
-    Ok(envelope.downcast().expect("the message was packed for a mailbox of its type"))
-}
-
-/// Takes the metadata of the message that ractor just handed to the running handler.
-#[inline]
-pub(crate) fn received() -> ReceivedMeta {
-    RECEIVED.take()
-}
-
-/// Implements `ractor::Message::box_message` for every derived message.
-#[doc(hidden)]
-pub fn pack<M: Send + 'static>(
-    message: M,
-    to: &ractor::ActorId,
-) -> Result<BoxedMessage, BoxedDowncastErr> {
-    let meta = OUTGOING.take();
-    // Checked here, so that the compiler knows below that the message is boxed, and writes it once.
-    if !to.is_local() {
-        return Err(BoxedDowncastErr);
-    }
-    if meta.has_rare || meta.is_shared {
-        return pack_more(message, meta, to);
-    }
-    let message = Contained::new(message);
-    let envelope = Envelope { message, admission: meta.admission, rare: None };
-    ractor::Message::box_message(MailboxItem::Owned(envelope), to)
-}
-
-#[inline(never)]
-fn pack_more<M: Send + 'static>(
-    message: M,
-    OutgoingMeta { admission, has_rare, is_shared }: OutgoingMeta,
-    to: &ractor::ActorId,
-) -> Result<BoxedMessage, BoxedDowncastErr> {
-    let rare = if has_rare { OUTGOING_RARE.take() } else { None };
-    let item = if is_shared {
-        let envelope = SharedEnvelope::new(Envelope { message, admission, rare });
-        OUTGOING_SHARED.set(Some(envelope.clone()));
-        MailboxItem::Shared(envelope)
-    } else {
-        MailboxItem::Owned(Envelope { message: Contained::new(message), admission, rare })
-    };
-    ractor::Message::box_message(item, to)
-}
-
-/// Implements `ractor::Message::from_boxed` for every derived message.
-#[doc(hidden)]
-pub fn unpack<M: Send + 'static>(boxed: BoxedMessage) -> Result<M, BoxedDowncastErr> {
-    match <MailboxItem<M> as ractor::Message>::from_boxed(boxed)? {
-        MailboxItem::Owned(Envelope { message, admission, rare }) => {
-            RECEIVED.set(receive(admission, rare));
-            Ok(message.into_inner())
-        }
-        MailboxItem::Shared(envelope) => Ok(unpack_shared(&envelope)),
-    }
-}
-
-#[inline(never)]
-fn unpack_shared<M>(envelope: &SharedEnvelope<M>) -> M {
-    let Envelope { message, admission, rare } =
-        envelope.take().expect("the next incarnation gets only what this one has not read");
-    RECEIVED.set(receive(admission, rare));
-    message
-}
-
-/// Releases the charge of an envelope and returns its metadata. It does not take the whole envelope:
-/// between a mailbox and the actor, every move of a message costs measurable time.
-#[inline(always)]
-pub(crate) fn receive(admission: Admission, rare: Option<Box<RareMeta>>) -> ReceivedMeta {
-    match rare {
-        None => ReceivedMeta { admission, is_abandoned: false, has_trace: false },
-        Some(rare) => receive_rare(admission, *rare),
-    }
-}
-
-#[inline(never)]
-fn receive_rare(admission: Admission, RareMeta { asks, charge, trace }: RareMeta) -> ReceivedMeta {
-    drop(charge);
-    let is_abandoned = asks.is_some_and(|asks| asks.are_abandoned());
-    let has_trace = trace.is_some();
-    RECEIVED_TRACE.set(trace);
-    ReceivedMeta { admission, is_abandoned, has_trace }
 }

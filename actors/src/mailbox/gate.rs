@@ -11,7 +11,7 @@ const CLOSED: u64 = 1 << 63;
 /// The limit on the number of messages in the mailbox of one incarnation. Senders wait here for
 /// room.
 ///
-/// ractor's own mailbox is unbounded, so the limit is in front of it: a sender takes a permit, and
+/// The queue itself is unbounded, and the limit is in front of it: a sender takes a permit, and
 /// the actor releases it when it takes the message. The permit belongs to the *message* and travels
 /// in its [envelope](crate::mailbox::envelope). Raw casts take no permit and release none.
 ///
@@ -21,41 +21,28 @@ const CLOSED: u64 = 1 << 63;
 ///
 /// The methods that run for each message are `#[inline]`, because the generic code that calls them
 /// is compiled in the user's crate.
+///
+/// The order of the fields keeps `released`, which the actor writes, a cache line away from `taken`,
+/// which the senders write.
 #[derive(Debug)]
 #[repr(C)]
 pub(crate) struct Gate {
-    exits: Exits,
-    /// The number of waiting senders.
-    waiting: AtomicUsize,
-    // These three are rarely used, and keep the fields before them a cache line away from `entries`.
-    room: Notify,
-    capacity: u64,
-    rest_of_line: [u64; 2],
-    entries: Entries,
-}
-
-/// The counters that senders write. They are on another cache line than those of the actor: sharing
-/// one would cost more than everything else here.
-#[derive(Debug)]
-#[repr(C)]
-struct Entries {
-    /// Number of messages that entered without a permit. A link's credit limits them, and they must
-    /// not block senders that wait for a permit.
-    from_links: AtomicU64,
-    /// Number of permits taken so far, and the flag [`CLOSED`].
-    taken: AtomicU64,
-    /// The capacity plus the last value of [`Exits::released`] that a sender has read. While `taken` is
-    /// below it, there is room, and senders read no other cache line.
-    limit_seen: AtomicU64,
-}
-
-/// The counters that the actor writes. A sender writes them, too, if ractor refuses its message.
-#[derive(Debug)]
-struct Exits {
     /// Number of permits released so far.
     released: AtomicU64,
     /// Number of messages without a permit that have left.
-    from_links: AtomicU64,
+    left_beyond: AtomicU64,
+    /// The number of waiting senders.
+    waiting: AtomicUsize,
+    room: Notify,
+    capacity: u64,
+    /// Number of messages that entered without a permit. They must not block senders that wait for
+    /// one.
+    entered_beyond: AtomicU64,
+    /// Number of permits taken so far, and the flag [`CLOSED`].
+    taken: AtomicU64,
+    /// The capacity plus the last value of `released` that a sender has read. While `taken` is below
+    /// it, there is room, and senders read no other cache line.
+    limit_seen: AtomicU64,
 }
 
 /// The reason why a message was not admitted.
@@ -71,13 +58,11 @@ impl Gate {
     pub(crate) fn new(capacity: usize) -> Self {
         let capacity = capacity.max(1) as u64;
         Self {
-            entries: Entries {
-                from_links: AtomicU64::new(0),
-                taken: AtomicU64::new(0),
-                limit_seen: AtomicU64::new(capacity),
-            },
-            exits: Exits { released: AtomicU64::new(0), from_links: AtomicU64::new(0) },
-            rest_of_line: [0; 2],
+            released: AtomicU64::new(0),
+            left_beyond: AtomicU64::new(0),
+            entered_beyond: AtomicU64::new(0),
+            taken: AtomicU64::new(0),
+            limit_seen: AtomicU64::new(capacity),
             waiting: AtomicUsize::new(0),
             capacity,
             room: Notify::new(),
@@ -87,20 +72,20 @@ impl Gate {
     /// Takes a permit if there is a free one.
     #[inline]
     pub(crate) fn try_enter(&self) -> Result<(), EnterError> {
-        let mut taken = self.entries.taken.load(Ordering::Relaxed);
+        let mut taken = self.taken.load(Ordering::Relaxed);
         loop {
             if taken & CLOSED != 0 {
                 return Err(EnterError::Closed);
             }
-            if taken >= self.entries.limit_seen.load(Ordering::Relaxed) {
-                let released = self.exits.released.load(Ordering::SeqCst);
+            if taken >= self.limit_seen.load(Ordering::Relaxed) {
+                let released = self.released.load(Ordering::SeqCst);
                 let limit = released.saturating_add(self.capacity);
-                self.entries.limit_seen.store(limit, Ordering::Relaxed);
+                self.limit_seen.store(limit, Ordering::Relaxed);
                 if taken >= limit {
                     return Err(EnterError::Full);
                 }
             }
-            match self.entries.taken.compare_exchange_weak(
+            match self.taken.compare_exchange_weak(
                 taken,
                 taken + 1,
                 Ordering::AcqRel,
@@ -112,47 +97,47 @@ impl Gate {
         }
     }
 
-    /// Admits messages from a link, whose credit limits them, without permits. Returns `false` if
+    /// Admits messages that something else limits, without permits. Returns `false` if
     /// the gate is closed.
     #[inline]
-    pub(crate) fn enter_from_link(&self, messages: usize) -> bool {
+    pub(crate) fn enter_beyond(&self, messages: usize) -> bool {
         // `SeqCst`, as in `close`, `is_closed` and `depth`. Either this call sees that the gate is
         // closed, or the code that closed it and counts the lost messages counts these, too.
-        self.entries.from_links.fetch_add(messages as u64, Ordering::SeqCst);
+        self.entered_beyond.fetch_add(messages as u64, Ordering::SeqCst);
         if self.is_closed() {
-            self.leave_from_link(messages);
+            self.leave_beyond(messages);
             return false;
         }
         true
     }
 
-    /// Records that messages from a link were taken out, or refused by ractor.
+    /// Records that messages without a permit were taken out or refused.
     #[inline]
-    pub(crate) fn leave_from_link(&self, messages: usize) {
-        self.exits.from_links.fetch_add(messages as u64, Ordering::AcqRel);
+    pub(crate) fn leave_beyond(&self, messages: usize) {
+        self.left_beyond.fetch_add(messages as u64, Ordering::SeqCst);
     }
 
     /// Admits a message that an earlier incarnation had admitted, regardless of the capacity.
     pub(crate) fn readmit(&self, admission: Admission) {
         match admission {
             Admission::Raw => {}
-            Admission::Permit | Admission::Ask => {
-                self.entries.taken.fetch_add(1, Ordering::AcqRel);
+            Admission::Permit => {
+                self.taken.fetch_add(1, Ordering::AcqRel);
             }
-            Admission::Link => {
-                self.entries.from_links.fetch_add(1, Ordering::AcqRel);
+            Admission::Beyond => {
+                self.entered_beyond.fetch_add(1, Ordering::AcqRel);
             }
         }
     }
 
-    /// Records that a message was taken out or refused by ractor, and releases its permit if it has
+    /// Records that a message was taken out or refused, and releases its permit if it has
     /// one.
     #[inline]
     pub(crate) fn leave_as(&self, admission: Admission) {
         match admission {
             Admission::Raw => {}
-            Admission::Permit | Admission::Ask => self.leave(),
-            Admission::Link => self.leave_from_link(1),
+            Admission::Permit => self.leave(),
+            Admission::Beyond => self.leave_beyond(1),
         }
     }
 
@@ -190,11 +175,11 @@ impl Gate {
     pub(crate) fn leave(&self) {
         // `SeqCst` here and where a sender starts to wait: each side writes one word and then reads
         // the other's. With a weaker ordering both could miss the other's write.
-        let released = self.exits.released.fetch_add(1, Ordering::SeqCst) + 1;
+        let released = self.released.fetch_add(1, Ordering::SeqCst) + 1;
         if self.waiting.load(Ordering::SeqCst) > 0 {
             let half_empty = self.taken() - released <= self.capacity / 2;
             // Senders that overtake may keep the mailbox more than half full for ever.
-            if half_empty || released.is_multiple_of(4 * self.capacity) {
+            if half_empty || released.is_multiple_of(self.capacity.saturating_mul(4)) {
                 self.room.notify_one();
             }
         }
@@ -202,6 +187,7 @@ impl Gate {
 
     /// Wakes a waiting sender if there is any room. Called when a handler suspends, because it may
     /// be waiting for a message of that sender.
+    #[inline]
     pub(crate) fn wake_sender(&self) {
         if self.waiting.load(Ordering::SeqCst) > 0 && self.in_use() < self.capacity {
             self.room.notify_one();
@@ -210,7 +196,7 @@ impl Gate {
 
     /// Closes the gate and wakes all waiting senders. Returns whether it was open.
     pub(crate) fn close(&self) -> bool {
-        let was_open = self.entries.taken.fetch_or(CLOSED, Ordering::SeqCst) & CLOSED == 0;
+        let was_open = self.taken.fetch_or(CLOSED, Ordering::SeqCst) & CLOSED == 0;
         if was_open {
             self.room.notify_waiters();
         }
@@ -218,7 +204,12 @@ impl Gate {
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.entries.taken.load(Ordering::SeqCst) & CLOSED != 0
+        self.taken.load(Ordering::SeqCst) & CLOSED != 0
+    }
+
+    /// Returns whether a sender gets no permit before the actor goes on.
+    pub(crate) fn is_blocked(&self) -> bool {
+        self.is_closed() || self.in_use() >= self.capacity
     }
 
     /// Returns the capacity of the mailbox, in messages.
@@ -233,20 +224,20 @@ impl Gate {
 
     /// Returns the number of messages in the mailbox, including those without a permit.
     pub(crate) fn depth(&self) -> u64 {
-        // Read the counter of the exits first: read later, it could exceed that of the entries.
-        let released = self.exits.from_links.load(Ordering::Acquire);
-        self.in_use() + (self.entries.from_links.load(Ordering::SeqCst) - released)
+        // Read the counter of the exits first: read later, it could exceed that of the
+        let released = self.left_beyond.load(Ordering::SeqCst);
+        self.in_use() + (self.entered_beyond.load(Ordering::SeqCst) - released)
     }
 
     /// Returns the number of permits in use.
     fn in_use(&self) -> u64 {
-        let released = self.exits.released.load(Ordering::SeqCst);
+        let released = self.released.load(Ordering::SeqCst);
         self.taken() - released
     }
 
     /// Returns the number of permits taken so far.
     fn taken(&self) -> u64 {
-        self.entries.taken.load(Ordering::SeqCst) & !CLOSED
+        self.taken.load(Ordering::SeqCst) & !CLOSED
     }
 
     fn wake_next_sender(&self) {
@@ -278,13 +269,6 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    #[cfg(target_pointer_width = "64")]
-    fn the_actor_and_the_senders_never_share_a_cache_line() {
-        use std::mem::offset_of;
-        assert!(offset_of!(Gate, entries) - offset_of!(Gate, waiting) >= 64);
-    }
-
     #[tokio::test]
     async fn after_the_last_permit_the_next_sender_waits() {
         let gate = Gate::new(2);
@@ -311,7 +295,7 @@ mod tests {
             assert!(!waiter.await.unwrap());
         }
         assert_eq!(gate.try_enter(), Err(EnterError::Closed));
-        assert!(!gate.enter_from_link(1));
+        assert!(!gate.enter_beyond(1));
     }
 
     #[tokio::test]
@@ -366,11 +350,11 @@ mod tests {
     #[tokio::test]
     async fn messages_from_links_do_not_block_senders() {
         let gate = Gate::new(2);
-        assert!(gate.enter_from_link(100));
+        assert!(gate.enter_beyond(100));
         assert_eq!(gate.try_enter(), Ok(()));
         assert_eq!(gate.depth(), 101);
-        gate.leave_from_link(1);
-        gate.leave_from_link(99);
+        gate.leave_beyond(1);
+        gate.leave_beyond(99);
         assert_eq!(gate.depth(), 1);
     }
 

@@ -1,4 +1,4 @@
-//! Messages that came over links while the actor was restarting.
+//! Messages whose senders could not wait while the actor was restarting.
 
 use std::collections::VecDeque;
 
@@ -14,12 +14,13 @@ use crate::wire::MESSAGE_COSTS_BYTES;
 /// up the credit for all other actors.
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
-/// Messages that came over links while the actor was restarting. The next incarnation gets them in
-/// order.
+/// Messages whose senders could not wait while the actor was restarting. The next incarnation gets
+/// them in order.
 ///
 /// A local sender waits for the next incarnation and keeps its message meanwhile. A link cannot
 /// wait, because that would delay the messages to all other actors. So its messages are buffered
-/// here. They hold the link's credit, as in a mailbox, and this buffer has its own limit.
+/// here. They hold the link's credit, as in a mailbox, and this buffer has its own limit. A start hook
+/// cannot wait either, because the receiver may be a sibling that starts after it.
 ///
 /// Two kinds of messages are buffered without credit: those that an ending actor has refused, and
 /// those of a batch that only partly fits.
@@ -52,7 +53,7 @@ impl<M> RestartBuffer<M> {
     }
 
     /// Delivers a message by calling `send`, or buffers it if the actor is restarting. `bytes` is
-    /// the length of its encoding.
+    /// the length of its encoding, or zero if it is from this node.
     ///
     /// `send` is called under the lock, which [`Self::flush_to`] holds while a new incarnation gets
     /// the buffered messages. So the message neither overtakes them nor stays behind. `send` must
@@ -65,14 +66,14 @@ impl<M> RestartBuffer<M> {
     ) -> Result<(), Rejected<M>> {
         let mut waiting = self.0.lock();
         let Err((envelope, barrier)) = send(envelope) else { return Ok(()) };
-        let bytes = bytes + MESSAGE_COSTS_BYTES as usize;
+        let cost = cost(bytes);
         match barrier {
             Blocked::Gone => Err(Rejected::Gone(envelope)),
-            Blocked::Restarting if waiting.bytes + bytes > WAITING_BYTES_MAX => {
+            Blocked::Restarting if waiting.bytes + cost > WAITING_BYTES_MAX => {
                 Err(Rejected::Full(envelope))
             }
             Blocked::Restarting => {
-                waiting.bytes += bytes;
+                waiting.bytes += cost;
                 waiting.messages.push_back((envelope, bytes));
                 Ok(())
             }
@@ -92,7 +93,7 @@ impl<M> RestartBuffer<M> {
                 waiting.messages.push_front((envelope, bytes));
                 break;
             }
-            waiting.bytes -= bytes;
+            waiting.bytes -= cost(bytes);
         }
         if waiting.messages.is_empty() {
             waiting.messages = VecDeque::new();
@@ -100,10 +101,14 @@ impl<M> RestartBuffer<M> {
         then();
     }
 
-    /// Removes and returns all messages, because there will be no next incarnation.
+    /// Removes and returns all messages with their bytes, because there will be no next incarnation.
     pub(crate) fn close(&self) -> VecDeque<(Envelope<M>, usize)> {
         let mut waiting = self.0.lock();
         waiting.bytes = 0;
         std::mem::take(&mut waiting.messages)
     }
+}
+
+fn cost(bytes: usize) -> usize {
+    bytes + MESSAGE_COSTS_BYTES as usize
 }

@@ -4,15 +4,14 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use umbel_supervision::__private::contained::discard;
 
-use crate::mailbox::envelope::{Admission, Asks, Envelope, PendingAsk, Refused, SharedEnvelope};
+use crate::mailbox::envelope::Envelope;
 use crate::watch::Exit;
 
 /// The unread messages of an actor that keeps them over a restart.
 ///
-/// ractor drops the mailbox with the actor. So each message is in an envelope that is both in
-/// ractor's mailbox and here. The next incarnation gets all messages that are still unread.
+/// Umbel's own loop puts them here when it ends. ractor drops the mailbox with the actor, so each
+/// message to an actor of its trait is in an envelope that is both in that mailbox and here.
 pub(crate) struct RetainedMailbox<M> {
     state: Mutex<State<M>>,
 }
@@ -22,15 +21,27 @@ struct State<M> {
     /// added here after the unread ones were passed on.
     reader: u64,
     /// In the order in which they were sent. May include messages that were already read.
-    unread: VecDeque<Unread<M>>,
+    unread: VecDeque<Arc<SharedEnvelope<M>>>,
     /// The exit of the last incarnation.
     last_exit: Exit,
     closed: bool,
 }
 
-struct Unread<M> {
-    shared: Arc<SharedEnvelope<M>>,
-    ask: Option<Arc<dyn PendingAsk>>,
+/// An envelope that can be in two queues. The first reader takes it.
+pub(crate) struct SharedEnvelope<M>(Mutex<Option<Envelope<M>>>);
+
+impl<M> SharedEnvelope<M> {
+    pub(crate) fn new(envelope: Envelope<M>) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Some(envelope))))
+    }
+
+    pub(crate) fn take(&self) -> Option<Envelope<M>> {
+        self.0.lock().take()
+    }
+
+    fn is_taken(&self) -> bool {
+        self.0.lock().is_none()
+    }
 }
 
 impl<M> RetainedMailbox<M> {
@@ -45,54 +56,39 @@ impl<M> RetainedMailbox<M> {
         })
     }
 
-    /// Makes a new incarnation the reader, and passes it the unread messages by calling `send`.
-    /// Returns the number of the incarnation.
-    ///
-    /// `send` returns the new shared envelope, or the message if the incarnation takes no more. The
-    /// message is then kept for the next one.
-    pub(crate) fn start_incarnation(
-        &self,
-        mut send: impl FnMut(Envelope<M>) -> Result<Arc<SharedEnvelope<M>>, Envelope<M>>,
-    ) -> u64 {
+    /// Makes a new incarnation the reader. Returns its number, and the unread messages.
+    pub(crate) fn start_incarnation(&self) -> (u64, Vec<Envelope<M>>) {
         let mut state = self.state.lock();
         state.reader += 1;
-        for Unread { shared, ask } in std::mem::take(&mut state.unread) {
-            let Some(mut envelope) = shared.take() else { continue };
-            // The ask is in the list of the earlier incarnation, which still tracks its deadline.
-            if envelope.admission == Admission::Ask {
-                envelope.admission = Admission::Permit;
-            }
-            if let Some(ask) = &ask {
-                let rare = envelope.rare.get_or_insert_default();
-                rare.asks = Some(Asks::Local(ask.clone()));
-            }
-            let shared = send(envelope).unwrap_or_else(SharedEnvelope::new);
-            state.unread.push_back(Unread { shared, ask });
-        }
-        state.reader
+        (state.reader, state.unread.drain(..).filter_map(|shared| shared.take()).collect())
     }
 
     /// Sends one message to an incarnation by calling `send`, which returns the shared envelope.
-    /// Fails if another incarnation is the reader by now.
+    /// Returns the message if another incarnation is the reader by now.
     ///
     /// `send` is called under the lock, so that a new incarnation finds everything that was sent to
     /// the previous one. No code of the user runs there.
     pub(crate) fn send(
         &self,
         reader: u64,
-        ask: Option<Arc<dyn PendingAsk>>,
-        send: impl FnOnce() -> Result<Arc<SharedEnvelope<M>>, Refused>,
-    ) -> Result<(), Refused> {
+        envelope: Envelope<M>,
+        send: impl FnOnce(Envelope<M>) -> Result<Arc<SharedEnvelope<M>>, Envelope<M>>,
+    ) -> Result<(), Envelope<M>> {
         let mut state = self.state.lock();
         if state.reader != reader || state.closed {
-            return Err(Refused);
+            return Err(envelope);
         }
-        let shared = send()?;
-        while state.unread.front().is_some_and(|first| first.shared.is_taken()) {
+        let shared = send(envelope)?;
+        while state.unread.front().is_some_and(|first| first.is_taken()) {
             state.unread.pop_front();
         }
-        state.unread.push_back(Unread { shared, ask });
+        state.unread.push_back(shared);
         Ok(())
+    }
+
+    /// Keeps messages that an incarnation has not taken.
+    pub(crate) fn keep(&self, unread: impl IntoIterator<Item = Envelope<M>>) {
+        self.state.lock().unread.extend(unread.into_iter().map(SharedEnvelope::new));
     }
 
     /// Records how an incarnation ended.
@@ -102,7 +98,7 @@ impl<M> RetainedMailbox<M> {
 
     /// Returns the number of unread messages.
     pub(crate) fn len(&self) -> u64 {
-        self.state.lock().unread.iter().filter(|unread| !unread.shared.is_taken()).count() as u64
+        self.state.lock().unread.iter().filter(|unread| !unread.is_taken()).count() as u64
     }
 
     /// Drops all messages and fails their asks, because there will be no next incarnation. Returns
@@ -113,18 +109,7 @@ impl<M> RetainedMailbox<M> {
             state.closed = true;
             (std::mem::take(&mut state.unread), state.last_exit.clone())
         };
-        let mut count = 0;
-        for Unread { shared, ask } in unread {
-            if let Some(envelope) = shared.take() {
-                count += 1;
-                // Fail the ask before the message is dropped: its reply would report that the actor
-                // dropped it.
-                if let Some(ask) = ask {
-                    ask.close();
-                }
-                discard(envelope);
-            }
-        }
-        (count, last_exit)
+        let unread = unread.into_iter().filter_map(|shared| shared.take());
+        (unread.map(Envelope::discard).count() as u64, last_exit)
     }
 }

@@ -1,27 +1,39 @@
 use std::fmt;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use ractor::ActorCell;
+use futures_util::{Stream, StreamExt};
+use tokio::task::AbortHandle;
 
 use super::Actor;
-use crate::address::Address;
+use super::inbox::Inbox;
+use crate::address::{Address, AddressKey};
+use crate::error::TellError;
+use crate::lifecycle::{AnyIncarnation, Request, TaskGuard};
+use crate::mailbox::envelope::Admission;
 use crate::message::Message;
-use crate::system::{Children, SpawnError, SpawnOptions, System};
-use crate::timer::Timer;
+use crate::slot::{Incarnation, Slot, SlotHead};
+use crate::system::System;
+use crate::timer::{Schedule, Timer};
 use crate::watch::Exit;
 
 /// An actor's access to itself and its system, in its hooks.
 ///
-/// Timers, watches, pending work and children that are started here end with this incarnation of the actor.
+/// Timers, watches, pending work, streams and children that are started here end with this incarnation of the actor.
 pub struct Context<A: Actor> {
     address: Address<A::Message>,
     system: System,
-    pub(super) children: Children,
+    pub(crate) inbox: Inbox<A::Message>,
 }
 
 impl<A: Actor> Context<A> {
-    pub(super) fn new(address: Address<A::Message>, system: System, cell: ActorCell) -> Self {
-        Self { address, system, children: Children::of(cell) }
+    pub(crate) fn new(
+        system: System,
+        slot: Arc<Slot<A::Message>>,
+        incarnation: Arc<Incarnation<A::Message>>,
+    ) -> Self {
+        Self { address: Address::local_uncounted(slot), system, inbox: Inbox::new(incarnation) }
     }
 
     /// Returns the actor's own address.
@@ -50,37 +62,68 @@ impl<A: Actor> Context<A> {
     ///
     /// A supervisor restarts a permanent child after this, and counts the restart.
     pub fn stop(&self) {
-        self.address.stop();
+        self.inbox.incarnation.request(Request::Stop);
     }
 
-    /// Sends `message` to the actor itself after `delay`. [`System::send_after`] sends to any actor.
-    pub fn send_after(&self, delay: Duration, message: A::Message) -> Timer {
-        self.system.send_after(delay, &self.address, message)
-    }
-
-    /// Sends a message to the actor itself every `period`, the first one after one period.
+    /// Sends `message` to the actor itself, behind the waiting ones, even if the mailbox is full.
     ///
-    /// A message for which the mailbox has no room becomes a [dead letter](crate::DeadLetter).
+    /// Nothing limits such messages, so send one for each step of a long task, and not all at once.
+    /// If the actor drains or stops, the message becomes a [dead letter](crate::DeadLetter).
+    pub fn send_to_self(&self, message: A::Message) {
+        self.inbox.incarnation.send_or_lose(message);
+    }
+
+    /// Sends `message` to the actor itself after `delay`, even if the mailbox is full.
+    /// [`System::send_after`] sends to any actor.
+    pub fn send_after(&self, delay: Duration, message: A::Message) -> Timer {
+        self.schedule().once(delay, message)
+    }
+
+    /// Sends a message to the actor itself every `period`, the first one after one period, even if
+    /// the mailbox is full. The next one is sent only when the actor has taken the last one.
     pub fn send_interval(
         &self,
         period: Duration,
         message: impl FnMut() -> A::Message + Send + 'static,
     ) -> Timer {
-        self.system.send_interval(period, &self.address, message)
+        self.schedule().every(period, message)
     }
 
-    /// Sends a message to the actor itself when the current incarnation of `other` has ended.
+    /// Makes the actor handle `message` whenever it has had no message for `period`. Replaces an
+    /// earlier idle timeout. The messages of timers count like all others.
+    pub fn set_idle_timeout(
+        &mut self,
+        period: Duration,
+        message: impl FnMut() -> A::Message + Send + 'static,
+    ) {
+        self.inbox.set_idle_timeout(Some((period, Box::new(message))));
+    }
+
+    /// Removes the idle timeout.
+    pub fn clear_idle_timeout(&mut self) {
+        self.inbox.set_idle_timeout(None);
+    }
+
+    /// Sends a message to the actor itself when the current incarnation of `other` has ended, or the
+    /// next one if it has none. The message arrives after those that `other` has sent to this actor.
     pub fn watch<M: Message>(
         &self,
         other: &Address<M>,
         message: impl FnOnce(Exit) -> A::Message + Send + 'static,
     ) {
-        self.pipe_to_self(other.watch(), message);
+        self.pipe(Some(other.key()), other.watch(), message);
     }
 
-    /// Runs `work` beside the actor, and sends its result to the actor as a message.
+    /// Ends all watches of `other`. A message that one of them has already sent still arrives.
+    pub fn unwatch<M: Message>(&self, other: &Address<M>) {
+        self.inbox.incarnation.lifecycle.unwatch(other.key());
+    }
+
+    /// Runs `work` beside the actor, and sends its result to the actor as a message, even if the
+    /// mailbox is full.
     ///
-    /// The actor handles other messages meanwhile. `work` is cancelled when the actor ends.
+    /// The actor handles other messages meanwhile. If `work` panics, the actor fails. `work` is
+    /// cancelled when the actor ends, and a drain does not wait for it.
     pub fn pipe_to_self<W>(
         &self,
         work: W,
@@ -89,23 +132,102 @@ impl<A: Actor> Context<A> {
         W: Future + Send + 'static,
         W::Output: Send,
     {
-        let myself = self.address.clone();
-        self.system.run_for(&self.address, async move {
-            // An error means that the actor has ended.
-            let _ = myself.tell(message(work.await)).await;
-        });
+        self.pipe(None, work, message);
     }
 
-    /// Starts an actor as a child of this one.
+    /// Sends each item of `stream` to the actor itself, and `None` after the last one.
     ///
-    /// The child is stopped before this actor's [`stopped`](Actor::stopped) is called, and killed if this actor
-    /// fails. If the child ends earlier, this actor goes on; [`watch`](Self::watch) notifies it.
+    /// The stream is not read while the mailbox is full. It is dropped when the actor ends, or when
+    /// the returned handle aborts it. An item that was read and not handled is a
+    /// [dead letter](crate::DeadLetter). If the stream panics, the actor fails.
+    pub fn attach<S>(
+        &self,
+        stream: S,
+        mut message: impl FnMut(Option<S::Item>) -> A::Message + Send + 'static,
+    ) -> AbortHandle
+    where
+        S: Stream + Send + 'static,
+    {
+        let myself = self.inbox.incarnation.clone();
+        self.task(None).spawn(async move {
+            let (mut stream, mut has_more) = (pin!(stream), true);
+            while has_more && !myself.lifecycle.gate.is_closed() {
+                let next = {
+                    let item = stream.next().await;
+                    has_more = item.is_some();
+                    message(item)
+                };
+                send_item(&myself, next, has_more).await;
+            }
+        })
+    }
+
+    /// Puts a message aside until [`Context::unstash`], because the actor cannot handle it yet. When
+    /// the actor ends, stashed messages are treated as unread ones.
     ///
     /// # Errors
-    /// [`SpawnError`]: the child was not started, and nothing of it remains.
-    pub async fn start<B: Actor>(&self, child: B) -> Result<Address<B::Message>, SpawnError> {
-        let parent = self.children.parent().await?;
-        self.system.start_under(parent, SpawnOptions::default(), child).await
+    /// [`TellError::Full`] returns the message if the stash holds as many as the mailbox can.
+    pub fn stash(&mut self, message: A::Message) -> Result<(), TellError<A::Message>> {
+        self.inbox.stash(message)
+    }
+
+    /// Makes the actor handle all stashed messages next, in the order in which they were stashed.
+    pub fn unstash(&mut self) {
+        self.inbox.unstash();
+    }
+
+    /// Takes the stashed and the unread messages, so that [`Actor::failed`] or [`Actor::stopped`] can
+    /// pass them on. They then count as handled.
+    ///
+    /// Unread requests from this node are not among them: their callers have got
+    /// [`AskError::Closed`](crate::AskError::Closed), and can ask again.
+    pub fn take_unread(&mut self) -> Vec<A::Message> {
+        self.inbox.take_unread()
+    }
+
+    pub(super) fn head(&self) -> &SlotHead {
+        &self.address.slot().expect("an actor's own address is local").head
+    }
+
+    /// Adds a task or a thread to this incarnation.
+    pub(super) fn task(&self, watched: Option<AddressKey>) -> TaskGuard {
+        TaskGuard::new(self.inbox.incarnation.clone(), watched)
+    }
+
+    fn schedule(&self) -> Schedule<A::Message> {
+        Schedule::to_owner(&self.system, &self.address, self.inbox.incarnation.clone())
+    }
+
+    fn pipe<W: Future + Send + 'static>(
+        &self,
+        watched: Option<AddressKey>,
+        work: W,
+        message: impl FnOnce(W::Output) -> A::Message + Send + 'static,
+    ) {
+        let myself = self.inbox.incarnation.clone();
+        self.task(watched).spawn(async move {
+            let message = message(work.await);
+            // The actor refuses it only if it is ending, which would have cancelled the work.
+            drop(myself.send_beyond(myself.envelope(message, Admission::Beyond)));
+        });
+    }
+}
+
+/// Sends the next message of a stream when the mailbox has room. If it has an item, reports its loss.
+async fn send_item<M: Message>(to: &Incarnation<M>, message: M, has_item: bool) {
+    /// Reports the item if the task is cancelled while it waits, too.
+    struct Unsent<'a, M: Message>(Option<&'a Incarnation<M>>);
+
+    impl<M: Message> Drop for Unsent<'_, M> {
+        fn drop(&mut self) {
+            self.0.iter().for_each(|to| to.lose_late());
+        }
+    }
+
+    let mut unsent = Unsent(has_item.then_some(to));
+    tokio::task::coop::consume_budget().await;
+    if to.lifecycle.gate.enter().await && to.send_with_permit(message, None).is_ok() {
+        unsent.0 = None;
     }
 }
 

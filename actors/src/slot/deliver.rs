@@ -6,35 +6,70 @@
 use std::any::Any;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
 
-use super::Slot;
+use super::{AnySlot, Slot};
 use crate::ask::reply;
-use crate::codec::Limits;
-use crate::mailbox::envelope::{Admission, Asks, Charge, Envelope, RareMeta};
+use crate::codec::{DecodeError, Limits};
+use crate::lifecycle::{AnyIncarnation, Phase, Request};
+use crate::mailbox::envelope::{Admission, Charge, Envelope, Meta, RareMeta};
 use crate::mailbox::restart_buffer::{Blocked, Rejected};
 use crate::message::{Codec, Message};
 use crate::trace::TraceContext;
-use crate::watch::{Exit, Watch};
+use crate::watch::Watch;
 use crate::wire::{Deliver, Unanswered};
 
+/// The arguments of [`Deliver::deliver`].
+pub(crate) struct Delivery<'a> {
+    pub(crate) batch: &'a [&'a [u8]],
+    pub(crate) schema: u32,
+    pub(crate) limits: Limits,
+    pub(crate) charge: Charge,
+    pub(crate) trace: Option<TraceContext>,
+}
+
 impl<M: Message> Slot<M> {
-    /// Returns the codec for messages of this schema, or the reason why the actor does not take
-    /// them.
-    fn codec(&self, schema: u32) -> Result<&'static Codec<M>, Unanswered> {
-        let Some(codec) = &M::CODEC else {
-            return Err(Unanswered::Undecodable(format!("`{}` does not cross nodes", M::NAME)));
+    /// Decodes messages of the type `T`, converts them, and puts them into the mailbox. Returns the
+    /// reason for each that could not be delivered.
+    pub(crate) fn deliver_as<T: Message>(
+        &self,
+        Delivery { batch, schema, limits, charge, mut trace }: Delivery<'_>,
+        convert: impl Fn(T) -> M,
+    ) -> Vec<Unanswered> {
+        let codec = match codec::<T>(schema) {
+            Ok(_) if self.head.is_gone() => return vec![Unanswered::NoSuchActor; batch.len()],
+            Ok(codec) => codec,
+            Err(why) => return vec![why; batch.len()],
         };
-        if schema != M::FINGERPRINT {
-            return Err(Unanswered::Undecodable(format!(
-                "the sender's definition of the message differs from `{}` here",
-                M::NAME
-            )));
+        let (mut undelivered, mut bad) = (Vec::new(), Vec::new());
+        let mut decoded = VecDeque::with_capacity(batch.len());
+        for (place, bytes) in batch.iter().enumerate() {
+            match decode(|| (codec.decode)(bytes, limits).map(&convert), trace.take()) {
+                Ok(envelope) => decoded.push_back(envelope),
+                Err(why) => {
+                    undelivered.push(why);
+                    bad.push(place);
+                }
+            }
         }
-        if self.is_gone() { Err(Unanswered::NoSuchActor) } else { Ok(codec) }
+        let good = decoded.len();
+        let Some(last) = decoded.back_mut() else { return undelivered };
+        last.meta.rare().charge = Some(charge);
+        // The link's credit limits these messages. Waiting for room would stall the whole lane.
+        if let Some(incarnation) = self.current.load().get() {
+            incarnation.send_all_beyond(&mut decoded);
+        }
+        if !decoded.is_empty() {
+            let places = (0..batch.len()).filter(|place| !bad.contains(place));
+            let left = places.skip(good - decoded.len()).zip(decoded);
+            let taken =
+                left.map(|(place, left)| self.deliver_while_restarting(left, batch[place].len()));
+            undelivered.extend(taken.filter_map(Result::err));
+        }
+        undelivered
     }
 
     #[cold]
@@ -43,41 +78,53 @@ impl<M: Message> Slot<M> {
         envelope: Envelope<M>,
         bytes: usize,
     ) -> Result<(), Unanswered> {
-        let taken = self.restart_buffer.deliver(envelope, bytes, |envelope| {
-            let envelope = match self.current.load().get() {
-                Some(incarnation) => match incarnation.push_from_link(envelope) {
-                    Ok(()) => return Ok(()),
-                    Err(back) => back,
-                },
-                None => envelope,
-            };
-            let gone = self.gone.load(Ordering::Acquire);
-            Err((envelope, if gone { Blocked::Gone } else { Blocked::Restarting }))
-        });
-        let (envelope, why) = match taken {
+        let (envelope, why) = match self.buffer(envelope, bytes.max(1)) {
             Ok(()) => return Ok(()),
-            Err(Rejected::Full(envelope)) => (envelope, Unanswered::Restarting),
-            Err(Rejected::Gone(envelope)) => (envelope, Unanswered::NoSuchActor),
+            Err(Rejected::Full(envelope)) => (envelope, &Unanswered::Restarting),
+            Err(Rejected::Gone(envelope)) => (envelope, &Unanswered::NoSuchActor),
         };
         // A panic in the message's `Drop` does not change the reason.
         let _ = guarded(|| drop(envelope));
-        Err(why)
+        Err(why.clone())
     }
+
+    /// Keeps a message for the next incarnation, unless one takes it by now. `bytes` is the length
+    /// of its encoding, or zero if it is from this node.
+    pub(super) fn buffer(&self, envelope: Envelope<M>, bytes: usize) -> Result<(), Rejected<M>> {
+        self.restart_buffer.deliver(envelope, bytes, |mut envelope| {
+            if let Some(incarnation) = self.current.load().get() {
+                let Err(refused) = incarnation.send_beyond(envelope) else { return Ok(()) };
+                envelope = refused;
+            }
+            Err((envelope, if self.may_start() { Blocked::Restarting } else { Blocked::Gone }))
+        })
+    }
+}
+
+/// Returns the codec for messages of this schema, or the reason why they are not of the type `T`.
+fn codec<T: Message>(schema: u32) -> Result<&'static Codec<T>, Unanswered> {
+    let Some(codec) = &T::CODEC else {
+        return Err(Unanswered::Undecodable(format!("`{}` does not cross nodes", T::NAME)));
+    };
+    if schema != T::FINGERPRINT {
+        return Err(Unanswered::Undecodable(format!(
+            "the sender's definition of the message differs from `{}` here",
+            T::NAME
+        )));
+    }
+    Ok(codec)
 }
 
 /// Decodes a message that came over a link.
 fn decode<M>(
-    codec: &Codec<M>,
-    bytes: &[u8],
-    limits: Limits,
+    decode: impl FnOnce() -> Result<M, DecodeError>,
     trace: Option<TraceContext>,
 ) -> Result<Envelope<M>, Unanswered> {
-    let (decoded, asks) = guarded(|| reply::collect_asks(|| (codec.decode)(bytes, limits)))?;
+    let (decoded, asks) = guarded(|| reply::collect_asks(decode))?;
     let message = decoded.map_err(|why| Unanswered::Undecodable(why.to_string()))?;
-    let asks = (!asks.is_empty()).then(|| Asks::Remote(asks));
-    let has_rare = asks.is_some() || trace.is_some();
-    let rare = has_rare.then(|| Box::new(RareMeta { asks, charge: None, trace }));
-    Ok(Envelope { message, admission: Admission::Link, rare })
+    let has_rare = !asks.is_empty() || trace.is_some();
+    let rare = has_rare.then(|| Box::new(RareMeta { asks, trace, ..RareMeta::default() }));
+    Ok(Envelope { message, meta: Meta { admission: Admission::Beyond, ask: None, rare } })
 }
 
 /// Runs code of the user, a `Deserialize` or a `Drop`. The peer's data may make it panic, which
@@ -88,7 +135,7 @@ fn guarded<R>(work: impl FnOnce() -> R) -> Result<R, Unanswered> {
 
 impl<M: Message> Deliver for Slot<M> {
     fn id(&self) -> u64 {
-        self.id
+        self.head.id
     }
 
     fn schema(&self) -> (&'static str, u32) {
@@ -101,61 +148,26 @@ impl<M: Message> Deliver for Slot<M> {
         schema: u32,
         limits: Limits,
         charge: Charge,
-        mut trace: Option<TraceContext>,
+        trace: Option<TraceContext>,
     ) -> Vec<Unanswered> {
-        let codec = match self.codec(schema) {
-            Ok(codec) => codec,
-            Err(why) => return vec![why; batch.len()],
-        };
-        let (mut undelivered, mut bad) = (Vec::new(), Vec::new());
-        let mut decoded = VecDeque::with_capacity(batch.len());
-        for (place, bytes) in batch.iter().enumerate() {
-            match decode(codec, bytes, limits, trace.take()) {
-                Ok(envelope) => decoded.push_back(envelope),
-                Err(why) => {
-                    undelivered.push(why);
-                    bad.push(place);
-                }
-            }
-        }
-        let good = decoded.len();
-        let Some(last) = decoded.back_mut() else { return undelivered };
-        last.rare.get_or_insert_default().charge = Some(charge);
-        // The link's credit limits these messages. Waiting for room would stall the whole lane.
-        if let Some(incarnation) = self.current.load().get() {
-            incarnation.push_batch_from_link(&mut decoded);
-        }
-        if !decoded.is_empty() {
-            let places = (0..batch.len()).filter(|place| !bad.contains(place));
-            let left = places.skip(good - decoded.len()).zip(decoded);
-            let taken =
-                left.map(|(place, left)| self.deliver_while_restarting(left, batch[place].len()));
-            undelivered.extend(taken.filter_map(Result::err));
-        }
-        undelivered
+        self.deliver_as(Delivery { batch, schema, limits, charge, trace }, |message: M| message)
     }
 
     fn watch(&self) -> Watch {
-        match self.incarnation() {
-            Some(incarnation) => incarnation.watch(),
-            None => Watch::ended(Exit::NoSuchActor),
-        }
+        self.head.watch()
     }
 
     fn gets_on(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             loop {
-                let changed = self.changed.notified();
-                tokio::pin!(changed);
-                changed.as_mut().enable();
-                let current = self.current.get();
-                let Some(current) = current else {
+                let changed = pin!(self.head.changed.notified());
+                let Some(current) = self.incarnation() else {
                     changed.await;
                     continue;
                 };
                 tokio::select! {
                     biased;
-                    () = current.progress.wait() => return,
+                    () = current.lifecycle.progress.wait() => return,
                     // The next incarnation may make progress.
                     () = changed => {}
                 }
@@ -164,29 +176,26 @@ impl<M: Message> Deliver for Slot<M> {
     }
 
     fn depth(&self) -> u64 {
-        self.depth()
+        AnySlot::depth(self)
     }
 
     fn takes_messages(&self) -> bool {
-        self.takes_messages()
+        self.current.load().get().is_some_and(|current| {
+            let lifecycle = &current.lifecycle;
+            lifecycle.state().phase() == Phase::Running && !lifecycle.gate.is_closed()
+        })
     }
 
     fn on_takes_messages_changed(&self, then: Arc<dyn Fn() + Send + Sync>) {
-        self.listeners.add(then);
+        self.head.add_listener(then);
     }
 
     fn kill(&self) -> bool {
-        self.current.load().get().map(|current| current.actor.kill()).is_some()
+        self.incarnation().map(|current| current.request(Request::Kill)).is_some()
     }
 
     fn on_gone(&self, then: Box<dyn FnOnce() + Send>) {
-        let mut on_gone = self.on_gone.lock();
-        if !self.gone.load(Ordering::Acquire) {
-            on_gone.push(then);
-        } else {
-            drop(on_gone);
-            then();
-        }
+        self.head.on_gone(then);
     }
 
     fn as_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync> {

@@ -1,304 +1,334 @@
 //! One incarnation of an actor.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
-use parking_lot::Mutex;
-use ractor::{ActorRef, MessagingErr};
+use metrics::Counter;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
-use umbel_supervision::__private::contained;
+use tracing::Span;
+use umbel_supervision::__private::SHUTDOWN;
 
-use super::Slot;
-use super::listeners::Listeners;
+use super::{Reader, Slot, SlotHead};
 use crate::ask::pending_asks::PendingAsks;
+use crate::ask::reply;
+use crate::dead_letter::DeadLetterReason;
+use crate::hooks;
+use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Phase, Request};
+use crate::mailbox::MailboxOptions;
 use crate::mailbox::backlog::Backlog;
-use crate::mailbox::envelope::{
-    Admission, Envelope, EnvelopeMeta, PendingAsk, RareMeta, Refused, current_trace, with_meta,
-    with_meta_shared,
-};
-use crate::mailbox::gate::Gate;
-use crate::mailbox::outgoing::{Outgoing, Sender};
-use crate::mailbox::progress::Progress;
-use crate::mailbox::retained_mailbox::RetainedMailbox;
-use crate::managed::Mailbox;
+use crate::mailbox::envelope::{Admission, Envelope, Meta, RareMeta, has_spans};
+use crate::mailbox::ractor_mailbox::RactorMailbox;
 use crate::message::Message;
-use crate::prefetch::Prefetch;
+use crate::system::System;
 use crate::trace::Traces;
-use crate::watch::{Exit, Watch};
+use crate::watch::Exit;
+use crate::wire::Unanswered;
 
-/// An incarnation of an actor, from its start to its end.
-///
-/// Its size matters: in fresh memory, more than half of a start is spent in the kernel. ractor
-/// allocates 11 KB for an actor, and this crate 1 KB more.
-///
-/// The order of the fields matters, too. For each message, the actor writes `progress` and the start of `gate`, and a
-/// sender writes the end of `gate` and the start of `backlog`. The fields after that are only read.
-#[repr(C)]
+/// An incarnation of an actor, from its start to its end: its state and its mailbox.
 pub(crate) struct Incarnation<M: Message> {
-    pub(crate) progress: Progress,
-    pub(crate) gate: Gate,
-    /// The messages behind the head, if the actor handles messages in batches.
-    pub(crate) backlog: Option<Backlog<M>>,
-    pub(crate) actor: ActorRef<M>,
+    pub(crate) lifecycle: Lifecycle,
+    pub(crate) backlog: Backlog<Envelope<M>>,
+    /// The mailbox in front of the backlog, if the actor is of ractor's trait.
+    pub(crate) ractor: Option<Box<RactorMailbox<M>>>,
     /// The runtime that the actor runs on.
     pub(super) runtime: Handle,
     /// Created for the first ask. `None` if the mailbox was closed before that.
     pending_asks: OnceLock<Option<Arc<PendingAsks>>>,
-    pub(crate) traces: Option<Arc<dyn Traces>>,
-    /// The retained mailbox, and the number of this incarnation in it.
-    retained: Option<(Arc<RetainedMailbox<M>>, u64)>,
-    /// Set when the actor was stopped through its address. ractor does not reveal a stop of its
-    /// own.
-    stop_requested: AtomicBool,
-    /// The functions of the slot to call when this incarnation closes.
-    listeners: Listeners,
-    ending: Mutex<Ending>,
+    traces: Option<Arc<dyn Traces>>,
+    handled: Counter,
+    slot: Weak<Slot<M>>,
 }
 
+/// The values that are kept while the actor handles a message.
 #[derive(Default)]
-struct Ending {
-    /// The reason, as soon as it is known. The incarnation may end later.
-    exit: Option<Exit>,
-    has_ended: bool,
-    watchers: Vec<oneshot::Sender<Exit>>,
+pub(crate) struct Turn {
+    span: Option<Box<Span>>,
+    _job: Option<Box<dyn Send + Sync>>,
 }
 
 impl<M: Message> Incarnation<M> {
     /// Creates an incarnation, and sends it the retained messages of earlier ones.
-    pub(crate) fn new(actor: ActorRef<M>, mailbox: &Mailbox, slot: &Slot<M>) -> Arc<Self> {
-        let gate = Gate::new(mailbox.capacity);
-        let retained = slot.retained.as_ref().map(|retained| {
-            let send = |Envelope { message, admission, rare }| {
-                gate.readmit(admission);
-                let meta = EnvelopeMeta { admission, rare };
-                let mut message = Outgoing::new(message);
-                with_meta_shared(meta, || cast(&actor, &mut message)).map_err(|_| {
-                    gate.leave_as(admission);
-                    Envelope { message: message.back(), admission, rare: None }
-                })
-            };
-            (retained.clone(), retained.start_incarnation(send))
-        });
-        // All retained messages are in ractor's mailbox, so there is no backlog.
-        let throughput = mailbox.throughput.filter(|_| retained.is_none());
-        let backlog = throughput.and_then(Backlog::new);
-        let traces = slot.system.upgrade().and_then(|system| system.traces().cloned());
-        Arc::new(Self {
-            actor,
-            gate,
-            backlog,
+    pub(super) fn new(
+        system: &System,
+        slot: &Arc<Slot<M>>,
+        options: MailboxOptions,
+        reader: Reader<M>,
+    ) -> Arc<Self> {
+        let started = slot.retained.as_ref().map(|retained| retained.start_incarnation());
+        let (number, unread) = started.unwrap_or_default();
+        let (cell, ractor) = match reader {
+            Reader::Own(cell) => (cell, None),
+            Reader::Ractor(actor) => {
+                let retained = slot.retained.clone().map(|retained| (retained, number));
+                let batch_max = if retained.is_some() { 1 } else { options.throughput.get() };
+                (
+                    Some(actor.get_cell()),
+                    Some(Box::new(RactorMailbox { actor, batch_max, retained })),
+                )
+            }
+        };
+        let kind = slot.head.kind;
+        metrics::counter!("umbel_actors_started_total", "actor" => kind).increment(1);
+        let incarnation = Arc::new(Self {
+            lifecycle: Lifecycle::new(options.capacity, cell, hooks::starter()),
+            backlog: Backlog::new(),
+            ractor,
             runtime: Handle::current(),
             pending_asks: OnceLock::new(),
-            progress: Progress::default(),
-            traces,
-            retained,
-            stop_requested: AtomicBool::new(false),
-            ending: Mutex::default(),
-            listeners: slot.listeners.clone(),
-        })
+            traces: system.traces().cloned(),
+            handled: metrics::counter!("umbel_messages_handled_total", "actor" => kind),
+            slot: Arc::downgrade(slot),
+        });
+        for envelope in unread {
+            incarnation.lifecycle.gate.readmit(envelope.meta.admission);
+            if let (Err(refused), Some(retained)) = (incarnation.send(envelope), &slot.retained) {
+                retained.keep([refused]);
+            }
+        }
+        incarnation
     }
 
-    /// Returns the pending asks, or `None` if the mailbox was closed before the first ask.
+    /// Puts a message from this node into an envelope. No lock may be held.
     #[inline]
-    pub(crate) fn pending_asks(&self) -> Option<&Arc<PendingAsks>> {
-        self.pending_asks.get_or_init(|| Some(PendingAsks::new(self.runtime.clone()))).as_ref()
+    pub(crate) fn envelope(&self, message: M, admission: Admission) -> Envelope<M> {
+        Envelope { meta: Meta::local(admission, self.traces.as_ref()), message }
     }
 
-    /// Stops this incarnation after the current message.
-    pub(crate) fn stop(&self) {
-        // ractor has to know of the stop before the batch ends because of the flag.
-        self.actor.stop(None);
-        self.end_batch();
-    }
-
-    /// Ends the current batch after the current message, because ractor was asked to stop the actor.
-    pub(crate) fn end_batch(&self) {
-        self.stop_requested.store(true, Ordering::Release);
-    }
-
-    /// Returns whether the current batch has to end so that ractor can stop the actor.
-    pub(crate) fn is_stop_requested(&self) -> bool {
-        self.stop_requested.load(Ordering::Acquire)
-    }
-
-    /// Puts a message into the mailbox. The caller has taken a permit for it.
+    /// Puts a message into the mailbox. The gate has admitted it. Returns it if the mailbox has
+    /// closed meanwhile.
     #[inline]
-    pub(super) fn push(
-        &self,
-        message: &mut Outgoing<M>,
-        sender: &impl Sender,
-    ) -> Result<(), Refused> {
-        sender.send(self, message).inspect_err(|_| self.gate.leave())
+    pub(crate) fn send(&self, envelope: Envelope<M>) -> Result<(), Envelope<M>> {
+        let sent = match &self.ractor {
+            None => self.backlog.push(envelope),
+            Some(ractor) => ractor.send(&self.backlog, envelope),
+        };
+        sent.inspect_err(|refused| self.refused(refused.meta.admission))
     }
 
-    /// Puts a message that came over a link into the mailbox, without a permit. Returns it if this
-    /// incarnation takes no more messages.
-    pub(super) fn push_from_link(&self, envelope: Envelope<M>) -> Result<(), Envelope<M>> {
-        if !self.gate.enter_from_link(1) {
+    /// Sends a request as [`Self::send`] does, and lets its ask fail at its deadline.
+    pub(super) fn send_request(&self, envelope: Envelope<M>) -> Result<(), Envelope<M>> {
+        let asks = self.pending_asks.get_or_init(|| Some(PendingAsks::new(self.runtime.clone())));
+        let Some((asks, ask)) = asks.as_ref().zip(envelope.meta.ask.clone()) else {
+            self.refused(envelope.meta.admission);
+            return Err(envelope);
+        };
+        self.send(envelope).map(|()| asks.add(ask))
+    }
+
+    /// Puts a message into the mailbox without a permit. Returns it if the mailbox is closed.
+    pub(crate) fn send_beyond(&self, envelope: Envelope<M>) -> Result<(), Envelope<M>> {
+        if !self.lifecycle.gate.enter_beyond(1) {
+            self.stop_if_drained();
             return Err(envelope);
         }
-        let Envelope { message, admission, rare } = envelope;
-        let mut message = Outgoing::new(message);
-        self.send(EnvelopeMeta { admission, rare }, None, &mut message).map_err(|_| {
-            self.gate.leave_from_link(1);
-            Envelope { message: message.back(), admission, rare: None }
+        self.send(envelope)
+    }
+
+    /// Puts messages into the mailbox without permits. Those that it does not take stay in `batch`.
+    pub(super) fn send_all_beyond(&self, batch: &mut VecDeque<Envelope<M>>) {
+        if !self.lifecycle.gate.enter_beyond(batch.len()) {
+            return self.stop_if_drained();
+        }
+        match &self.ractor {
+            None => self.backlog.push_all(batch),
+            Some(ractor) => ractor.send_all(&self.backlog, batch),
+        }
+        batch.iter().for_each(|refused| self.refused(refused.meta.admission));
+    }
+
+    /// Puts a message before all waiting ones. Returns it if the mailbox is closed, or if it holds as
+    /// many urgent messages as its capacity.
+    pub(super) fn send_urgent(&self, message: M) -> Result<(), M> {
+        let gate = &self.lifecycle.gate;
+        let envelope = self.envelope(message, Admission::Beyond);
+        if !gate.enter_beyond(1) {
+            return Err(envelope.message);
+        }
+        self.backlog.push_urgent(envelope, gate.capacity() as usize).map_err(|refused| {
+            gate.leave_beyond(1);
+            refused.message
         })
     }
 
-    /// Puts a batch of messages that came over a link into the mailbox, without permits. Messages
-    /// that this incarnation does not take stay in `batch`.
-    pub(super) fn push_batch_from_link(&self, batch: &mut VecDeque<Envelope<M>>) {
-        let Some(backlog) = &self.backlog else {
-            while let Some(envelope) = batch.pop_front() {
-                if let Err(back) = self.push_from_link(envelope) {
-                    return batch.push_front(back);
-                }
-            }
-            return;
-        };
-        if self.gate.enter_from_link(batch.len()) {
-            backlog.push_batch(batch, |envelope| self.send_head(envelope));
-            if !batch.is_empty() {
-                self.gate.leave_from_link(batch.len());
-            }
+    /// Sends a message that its sender cannot get back. If the mailbox is closed, the message
+    /// becomes a dead letter.
+    pub(crate) fn send_or_lose(&self, message: M) {
+        if let Err(refused) = self.send_beyond(self.envelope(message, Admission::Beyond)) {
+            refused.discard();
+            self.lose_late();
         }
     }
 
-    /// Returns the metadata of a message from this node. Calls the user's [`Traces`], so no lock
-    /// may be held.
+    /// Reports a message that came after the mailbox had closed.
+    pub(crate) fn lose_late(&self) {
+        if let Some(slot) = self.slot.upgrade() {
+            let exit = self.lifecycle.failure().map_or(Exit::Stopped, Exit::Failed);
+            slot.head.lose(1, || DeadLetterReason::Unread(exit));
+        }
+    }
+
+    /// Takes back the admission of a message that the mailbox has refused.
+    #[cold]
+    fn refused(&self, admission: Admission) {
+        self.lifecycle.gate.leave_as(admission);
+        // ractor's own `drain` is noticed only here. The accepted messages are still handled.
+        self.close_gate();
+        self.stop_if_drained();
+    }
+
+    fn close_gate(&self) {
+        if self.lifecycle.gate.close()
+            && let Some(slot) = self.slot.upgrade()
+        {
+            slot.head.call_listeners();
+        }
+    }
+
+    /// Stops an actor of ractor's trait that drains and has taken its last message.
     #[inline]
-    pub(crate) fn meta(&self, admission: Admission) -> EnvelopeMeta {
-        let trace = self.traces.as_ref().and_then(|traces| current_trace(&**traces));
-        let rare = trace.map(|it| Box::new(RareMeta { trace: Some(it), ..RareMeta::default() }));
-        EnvelopeMeta { admission, rare }
-    }
-
-    /// Puts a message into the mailbox. `ask` is kept with it if the mailbox is retained.
-    pub(crate) fn send(
-        &self,
-        meta: EnvelopeMeta,
-        ask: Option<Arc<dyn PendingAsk>>,
-        message: &mut Outgoing<M>,
-    ) -> Result<(), Refused> {
-        match (&self.retained, &self.backlog) {
-            (Some((retained, number)), _) => retained
-                .send(*number, ask, || with_meta_shared(meta, || cast(&self.actor, message))),
-            (None, Some(backlog)) => {
-                self.send_behind(backlog, meta, Prefetch::default(), message).map(drop)
-            }
-            (None, None) => with_meta(meta, || cast(&self.actor, message)),
+    pub(crate) fn stop_if_drained(&self) {
+        if self.ractor.is_some()
+            && self.lifecycle.state().phase() == Phase::Draining
+            && self.lifecycle.gate.is_closed()
+            && self.lifecycle.gate.depth() == 0
+        {
+            self.stop_ractor();
         }
     }
 
-    /// Puts a message into the backlog, or into ractor's mailbox if it is the head. Returns the
-    /// number of earlier asks.
-    #[inline(always)]
-    pub(crate) fn send_behind(
-        &self,
-        backlog: &Backlog<M>,
-        meta: EnvelopeMeta,
-        prefetch: Prefetch,
-        message: &mut Outgoing<M>,
-    ) -> Result<u64, Refused> {
-        backlog.push(meta, prefetch, message, |meta, message| {
-            with_meta(meta, || cast(&self.actor, message))
-        })
+    fn stop_ractor(&self) {
+        let reason = self.lifecycle.state().has(Event::Dismissed).then(|| SHUTDOWN.to_owned());
+        self.ractor.iter().for_each(|ractor| ractor.actor.stop(reason.clone()));
     }
 
-    /// Puts the head of the backlog into ractor's mailbox.
-    pub(crate) fn send_head(&self, envelope: Envelope<M>) -> Result<(), M> {
-        let Envelope { message, admission, rare } = envelope;
-        let mut message = Outgoing::new(message);
-        with_meta(EnvelopeMeta { admission, rare }, || cast(&self.actor, &mut message))
-            .map_err(|_| message.back())
+    /// Records that the actor takes a message out of its mailbox. Returns `None` and drops the
+    /// message if it is a request whose callers no longer wait.
+    #[inline]
+    pub(crate) fn take(&self, Envelope { message, meta }: Envelope<M>) -> Option<(M, Turn)> {
+        let Meta { admission, ask, rare } = meta;
+        self.lifecycle.gate.leave_as(admission);
+        let taker = hooks::taker_of(&self.lifecycle);
+        let is_awaited = ask.is_none_or(|ask| ask.take(taker))
+            && rare.as_ref().is_none_or(|rare| {
+                rare.asks.is_empty() || rare.asks.iter().filter(|ask| ask.take(taker)).count() > 0
+            });
+        if !is_awaited {
+            self.skip(message);
+            return None;
+        }
+        self.handled.increment(1);
+        let turn = if rare.is_some() || has_spans() { self.turn(rare) } else { Turn::default() };
+        Some((message, turn))
     }
 
-    /// Closes the mailbox. Unread messages will not be handled, unless they are retained for the
-    /// next incarnation, and their callers get an error.
-    pub(crate) fn close(&self) {
-        let was_open = self.gate.close();
-        if self.retained.is_none()
+    #[cold]
+    fn skip(&self, message: M) {
+        if let Some(slot) = self.slot.upgrade() {
+            let kind = slot.head.kind;
+            metrics::counter!("umbel_questions_skipped_total", "actor" => kind).increment(1);
+        }
+        reply::drop_with_reason(&Unanswered::Expired, message);
+    }
+
+    #[inline(never)]
+    fn turn(&self, rare: Option<Box<RareMeta>>) -> Turn {
+        let mut rare = rare.map_or_else(RareMeta::default, |rare| *rare);
+        let slot = (rare.trace.is_some() || has_spans()).then(|| self.slot.upgrade()).flatten();
+        let span = slot.and_then(|slot| span(&slot.head, self.traces.as_ref(), &rare));
+        Turn { span, _job: rare.job.take() }
+    }
+
+    /// Keeps the unread messages for the next incarnation, or drops them. Returns the number of
+    /// those that are lost.
+    pub(super) fn dispose_of_unread(&self, slot: &Slot<M>, exit: &Exit) -> u64 {
+        let unread = self.backlog.take_all();
+        if let Some(retained) = &slot.retained {
+            retained.record_exit(exit);
+            retained.keep(unread);
+            return 0;
+        }
+        let dropped = unread.into_iter().map(Envelope::discard).count() as u64;
+        // ractor drops its own mailbox, so only the gate knows how many messages were in it.
+        if self.ractor.is_some() { self.lifecycle.gate.depth() } else { dropped }
+    }
+}
+
+impl<M: Message> AnyIncarnation for Incarnation<M> {
+    fn lifecycle(&self) -> &Lifecycle {
+        &self.lifecycle
+    }
+
+    fn request(&self, request: Request) {
+        // ractor has to know of a stop before a batch ends because of it.
+        match (request, &self.ractor) {
+            (Request::Stop, Some(_)) => self.stop_ractor(),
+            (Request::Kill, Some(ractor)) => ractor.actor.kill(),
+            _ => {}
+        }
+        self.lifecycle.record(Event::Asked(request));
+        if request != Request::Stop {
+            self.close_gate();
+            match &self.ractor {
+                None => self.backlog.close(),
+                Some(_) => self.stop_if_drained(),
+            }
+        }
+        self.lifecycle.wake();
+    }
+
+    /// The callers of unread requests get an error, unless the actor keeps its unread messages.
+    fn close(&self) {
+        if self.lifecycle.record(Event::Closed).has(Event::Closed) {
+            return;
+        }
+        let slot = self.slot.upgrade();
+        let was_open = self.lifecycle.gate.close();
+        self.backlog.close();
+        if slot.as_ref().is_none_or(|slot| slot.retained.is_none())
             && let Some(asks) = self.pending_asks.get_or_init(|| None)
         {
             asks.close();
         }
-        if was_open {
-            self.listeners.call();
+        if was_open && let Some(slot) = slot {
+            slot.head.call_listeners();
         }
-    }
-
-    /// Records the reason of the end, unless there is one already, and closes the mailbox.
-    pub(crate) fn set_exit(&self, why: Exit) {
-        let why = why.cut();
-        self.ending.lock().exit.get_or_insert(why);
-        self.close();
-    }
-
-    /// Ends the incarnation. Returns the reason, the number of lost messages, and the watchers to
-    /// notify after the cleanup.
-    pub(crate) fn finish(&self, unless_known: Exit) -> (Exit, u64, Vec<oneshot::Sender<Exit>>) {
-        self.close();
-        let mut ending = self.ending.lock();
-        ending.has_ended = true;
-        let why = ending.exit.get_or_insert(unless_known).clone();
-        let unread = match &self.retained {
-            None => self.gate.depth(),
-            Some((retained, _)) => {
-                retained.record_exit(&why);
-                0
-            }
-        };
-        let watchers = std::mem::take(&mut ending.watchers);
-        drop(ending);
-        // The callers got their errors when the mailbox closed. The messages may have a `Drop` of
-        // the user's.
-        self.backlog.iter().flat_map(Backlog::close).for_each(contained::discard);
-        (why, unread, watchers)
-    }
-
-    pub(super) fn watch(&self) -> Watch {
-        let mut ending = self.ending.lock();
-        if ending.has_ended {
-            return Watch::ended(ending.exit.clone().unwrap_or(Exit::NoSuchActor));
-        }
-        let (sender, ended) = oneshot::channel();
-        // Remove dropped watches before the list would grow.
-        if ending.watchers.len() == ending.watchers.capacity() {
-            ending.watchers.retain(|watcher| !watcher.is_closed());
-        }
-        ending.watchers.push(sender);
-        Watch::new(ended, Exit::Killed)
     }
 }
 
-#[inline]
-fn cast<M: Message>(actor: &ActorRef<M>, message: &mut Outgoing<M>) -> Result<(), Refused> {
-    actor.send_message(message.take()).map_err(|why| match why {
-        MessagingErr::SendErr(back) => {
-            *message = Outgoing::new(back);
-            Refused
-        }
-        MessagingErr::ChannelClosed | MessagingErr::InvalidActorType => {
-            unreachable!("a local actor accepts its own message type")
-        }
-    })
+impl Turn {
+    /// Runs a part of the handler in the span of its message.
+    #[inline(always)]
+    pub(crate) fn in_span<R>(&self, work: impl FnOnce() -> R) -> R {
+        let _entered = self.span.as_deref().map(Span::enter);
+        work()
+    }
 }
 
-#[cfg(test)]
-mod tests {
-    use std::mem::offset_of;
-
-    use super::*;
-
-    #[test]
-    fn the_fields_that_one_side_writes_for_each_message_are_neighbours() {
-        #[derive(crate::Message)]
-        struct Ping;
-        let gate = offset_of!(Incarnation<Ping>, gate);
-        assert_eq!(gate, size_of::<Progress>());
-        assert_eq!(gate + size_of::<Gate>(), offset_of!(Incarnation<Ping>, backlog));
-        assert!(offset_of!(Incarnation<Ping>, backlog) < offset_of!(Incarnation<Ping>, actor));
+/// Creates the span of a message. It is a root that only links to the sender's span, so the spans of
+/// a conversation do not nest.
+///
+/// If the message has a trace, the span has the level info instead of debug. So a tracer can record
+/// it without starting a trace for each tick of a timer. A recorded span costs 1 to 2 µs.
+fn span(head: &SlotHead, traces: Option<&Arc<dyn Traces>>, rare: &RareMeta) -> Option<Box<Span>> {
+    let (actor, message) = (head.label(), head.message);
+    let span = match &rare.trace {
+        None => {
+            tracing::debug_span!(target: "umbel::message", parent: None, "handle", %actor, message)
+        }
+        Some(_) => tracing::info_span!(
+            target: "umbel::message",
+            parent: None,
+            "handle",
+            otel.name = %format_args!("handle {message}"),
+            %actor,
+            message,
+        ),
+    };
+    if let Some(sent_in) = &rare.sent_in {
+        span.follows_from(sent_in);
     }
+    if let (Some(trace), Some(traces)) = (&rare.trace, traces) {
+        traces.go_on(&span, trace);
+    }
+    (!span.is_disabled()).then(|| Box::new(span))
 }

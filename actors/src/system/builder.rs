@@ -1,7 +1,7 @@
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use parking_lot::{Mutex, RwLock};
 use ractor::ActorRuntime;
@@ -59,9 +59,8 @@ impl SystemBuilder {
         self
     }
 
-    /// Sets the number of messages that an actor handles in one batch, if its own
-    /// [`SpawnOptions::throughput`](crate::SpawnOptions::throughput) is not set. Default: 64 for a
-    /// [simple actor](crate::simple), and one for an actor with ractor's trait.
+    /// Sets the number of messages that an actor of ractor's trait handles in one batch, if its own
+    /// [`SpawnOptions::throughput`](crate::SpawnOptions::throughput) is not set. Default: one.
     pub fn throughput(mut self, messages: NonZeroUsize) -> Self {
         self.throughput = Some(messages);
         self
@@ -128,7 +127,9 @@ impl SystemBuilder {
                 exports: RwLock::default(),
                 topics: Mutex::default(),
                 dead_letters: Topic::new("umbel.dead-letters"),
-                stopping: Arc::default(),
+                stopping: AtomicBool::new(false),
+                is_hurried: AtomicBool::new(false),
+                losses: Mutex::default(),
                 stopped: watch::Sender::new(false),
                 end_events: EndEvents::default(),
             }),

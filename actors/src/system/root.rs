@@ -1,16 +1,16 @@
-//! The parent of all actors that are started without a supervisor.
+//! The top of a system's tree in ractor.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use tokio::sync::{Mutex, oneshot};
-use umbel_supervision::__private::contained;
+use umbel_supervision::__private::{chain, contained};
 
 /// Maximum number of ended actors whose events the root has not processed. Above it, the next spawn
 /// waits.
 const UNPROCESSED_MAX: usize = 1024;
 
-/// The parent of a system's actors without a supervisor, or of the children of one actor. It keeps
+/// The parent of a system's trees, and of its actors of ractor's trait without a supervisor. It keeps
 /// running when a child fails.
 pub(super) struct Root;
 
@@ -51,9 +51,9 @@ impl Actor for Root {
 }
 
 /// Drops an event about a child that its parent does not restart, and logs a failure.
-pub(crate) fn discard_event(event: SupervisionEvent) {
+fn discard_event(event: SupervisionEvent) {
     if let SupervisionEvent::ActorFailed(actor, why) = &event {
-        let why = contained::text(|| why.to_string());
+        let why = chain(&**why);
         tracing::warn!(target: "umbel", actor = %actor.get_id(), %why, "an actor failed");
     }
     // Contained, because the event holds the actor's error, whose `Drop` may panic.

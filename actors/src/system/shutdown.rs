@@ -1,106 +1,96 @@
 //! The shutdown of a system.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::fmt;
 use std::io;
+use std::iter::successors;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ractor::ActorCell;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use umbel_supervision::__private::time_to_drain;
+use umbel_supervision::SupervisorRef;
 
-use super::System;
+use super::turns::turns;
+use super::{Losses, ShutdownReport, SpawnError, System};
+use crate::clock::after;
 use crate::hooks;
+use crate::inspect::AnyTopic;
+use crate::lifecycle::{Phase, Request};
 use crate::signal::Signal;
+use crate::slot::{AnySlot, Place, SlotHead};
 
-/// The outcome of a shutdown.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct ShutdownReport {
-    /// Number of actors and supervision trees directly under the system's root that stopped when
-    /// asked. A tree counts as one.
-    pub stopped: usize,
-    /// Actors that did not stop in time and were killed. An actor is named by its address, a child
-    /// of a tree by its path of names, joined by `/`.
-    pub killed: Vec<String>,
-    /// Number of actors that were killed without being asked to stop, because the deadline had
-    /// passed.
-    pub unasked: usize,
-    /// The signal that started the shutdown, if any.
-    pub signal: Option<Signal>,
-}
-
-impl ShutdownReport {
-    /// Returns whether every actor stopped without being killed.
-    #[must_use]
-    pub fn is_clean(&self) -> bool {
-        self.killed.is_empty() && self.unasked == 0
-    }
-}
-
-impl fmt::Display for ShutdownReport {
-    /// Formats the report as a single line.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} stopped", self.stopped)?;
-        if !self.killed.is_empty() {
-            write!(f, "; killed because they did not stop in time: {}", self.killed.join(", "))?;
-        }
-        if self.unasked > 0 {
-            write!(f, "; {} killed before it was their turn", self.unasked)?;
-        }
-        Ok(())
-    }
-}
-
-/// The time that an actor without a supervisor has to stop during a shutdown: OTP's default for a
-/// worker.
+/// The time that an actor without a supervisor has to stop during a shutdown, from the last message
+/// that it has taken: OTP's default for a worker.
 pub const SHUTDOWN_PER_ACTOR: Duration = Duration::from_secs(5);
 
-/// Maximum time to wait for a killed actor, which may be in a loop that never awaits.
+/// Maximum time to wait for killed actors, which may be in loops that never await.
 const KILL_TAKES: Duration = Duration::from_millis(200);
+
+/// The interval at which a shutdown checks whether actors that drain make progress.
+const PROGRESS_CHECK: Duration = Duration::from_millis(250);
+
+type Actor = Arc<dyn AnySlot>;
+
+/// A part of the system directly under its root.
+enum Part {
+    Actor(Actor),
+    Tree(SupervisorRef),
+}
 
 /// An actor that awaits the shutdown in one of its own hooks. It cannot stop before that hook
 /// returns.
 struct Caller {
-    actor: ActorCell,
+    /// The id of the highest actor above it, or its own.
+    top: u64,
+    cell: ActorCell,
     /// Ends the wait, with the report so far.
     turn: oneshot::Sender<ShutdownReport>,
 }
 
 impl Caller {
-    /// Returns whether the caller is `actor` or one of its descendants.
-    fn is_under(&self, actor: &ActorCell) -> bool {
-        std::iter::successors(Some(self.actor.clone()), ActorCell::try_get_supervisor)
-            .any(|above| above == *actor)
+    /// Returns whether the caller is `part` or one of its descendants.
+    fn is_under(&self, part: &Part) -> bool {
+        match part {
+            Part::Actor(actor) => actor.head().id == self.top,
+            Part::Tree(tree) => successors(Some(self.cell.clone()), ActorCell::try_get_supervisor)
+                .any(|above| above == tree.cell()),
+        }
     }
 }
 
 impl System {
-    /// Stops all actors, the youngest first, and returns by `deadline`.
+    /// Drains and stops all actors, the youngest first, and returns by `deadline`. The report names
+    /// everything that was lost.
     ///
-    /// Each actor has [`SHUTDOWN_PER_ACTOR`] to stop, and a supervision tree has all the remaining
-    /// time. Actors that are still running then are killed. Actors are stopped one after the other,
-    /// those under a supervisor in its order. If several may hang, choose a deadline of more than
-    /// [`SHUTDOWN_PER_ACTOR`] for each. Each killed actor that blocks its thread can delay the return
-    /// by 200 ms.
+    /// Each actor handles the messages in its mailbox, so an older actor gets what a younger one
+    /// sends in its last hook. Actors of one type that were started in a row stop together. So do
+    /// those of several types that were started in turns, if each type has at least 64. A supervision
+    /// tree stops in its own order, and has all the remaining time.
+    ///
+    /// Drains end after three quarters of `deadline`, so that the last hooks still run. An actor is
+    /// killed at the deadline, or if it neither takes a message nor ends within
+    /// [`SHUTDOWN_PER_ACTOR`]. Killed actors that block their threads can delay the return by 200 ms.
     ///
     /// The shutdown continues if the wait is cancelled.
     ///
     /// An actor can await the shutdown in one of its own hooks. The wait then ends when it is the
     /// turn of that actor, or of its supervision tree, to stop, and the report covers the actors
-    /// that were stopped before. The hook has [`SHUTDOWN_PER_ACTOR`] to return, after which
-    /// `post_stop` runs. Older actors stop only later, so do not end the process in the hook: end
-    /// it in `main`, after [`stopped`](Self::stopped).
+    /// that were stopped before. The hook has [`SHUTDOWN_PER_ACTOR`] to return. Older actors stop
+    /// only later, so do not end the process in the hook: end it in `main`, after
+    /// [`stopped`](Self::stopped).
     ///
     /// # Panics
     /// Panics outside a tokio runtime.
     pub async fn shutdown(&self, deadline: Duration) -> ShutdownReport {
         self.inner.stopping.store(true, Ordering::Release);
         let (turn, its_turn) = oneshot::channel();
-        let caller = self.calling_actor().map(|actor| Caller { actor, turn });
-        let work = tokio::spawn(self.clone().stop_all(Instant::now() + deadline, caller));
+        let top = hooks::with(|current| current.slot.head().top());
+        let caller = self.calling_actor().zip(top).map(|(cell, top)| Caller { top, cell, turn });
+        let work = tokio::spawn(self.clone().stop_all(deadline, caller));
         tokio::select! {
             biased;
             report = work => report.unwrap_or_default(),
@@ -143,77 +133,113 @@ impl System {
         Ok(ShutdownReport { signal: Some(signal), ..report })
     }
 
-    async fn stop_all(self, end: Instant, mut caller: Option<Caller>) -> ShutdownReport {
-        let mut report = ShutdownReport::default();
-        let mut killed = BTreeSet::new();
-        loop {
-            // A child may have been starting when the flag was set, so repeat until there is none.
-            let mut children = self.top_level();
-            children.retain(|child| !killed.contains(&child.get_id()));
-            if children.is_empty() {
-                break;
+    async fn stop_all(self, deadline: Duration, caller: Option<Caller>) -> ShutdownReport {
+        let (drains_end, end) = (after(time_to_drain(deadline)), after(deadline));
+        let hurry = async {
+            sleep_until(drains_end).await;
+            self.end_drains();
+            std::future::pending().await
+        };
+        let mut report = tokio::select! {
+            biased;
+            report = hurry => report,
+            report = self.stop_in_turns(end, caller) => report,
+        };
+        self.root().stop(None);
+        let _ = self.root().wait(None).await;
+        let left: Vec<_> = self.running().slots().cloned().collect();
+        let _ = timeout(KILL_TAKES, async {
+            for actor in left {
+                actor.until_vacant().await;
             }
-            children.sort_by_key(|child| std::cmp::Reverse(child.get_id()));
-            for child in children {
-                killed.insert(child.get_id());
-                if let Some(caller) = caller.take_if(|caller| caller.is_under(&child)) {
-                    // The caller may have stopped waiting.
-                    let _ = caller.turn.send(report.clone());
-                }
-                self.stop_child(child, end, &mut report).await;
-            }
+        })
+        .await;
+        self.inner.losses.lock().add_to(&mut report);
+        if !report.is_clean() {
+            let report = report.summary();
+            tracing::warn!(target: "umbel", system = self.name(), %report, "the shutdown lost work");
         }
-        self.inner.root.stop(None);
-        let _ = self.inner.root.wait(None).await;
+        let topics: Vec<_> = self.inner.topics.lock().values().cloned().collect();
+        topics.iter().for_each(|topic| topic.close());
+        self.inner.dead_letters.close();
         self.inner.stopped.send_replace(true);
         report
     }
 
-    async fn stop_child(&self, child: ActorCell, end: Instant, report: &mut ShutdownReport) {
-        let id = child.get_id();
-        let tree = self.inner.supervisors.lock().get(id).cloned();
-        if let Some(tree) = tree {
-            let stopped = tree.stop_within(end.saturating_duration_since(Instant::now())).await;
-            report.stopped += usize::from(stopped.is_clean());
-            report.killed.extend(stopped.overdue.iter().map(ToString::to_string));
-            report.unasked += stopped.unasked;
-            return;
-        }
-        let in_turn = Instant::now() < end;
-        child.stop(None);
-        if timeout_at(end.min(Instant::now() + SHUTDOWN_PER_ACTOR), child.wait(None)).await.is_ok()
-        {
-            report.stopped += 1;
-            return;
-        }
-        if in_turn {
-            report.killed.push(self.name_of(id));
-        } else {
-            report.unasked += 1;
-        }
-        child.kill();
-        // A kill takes effect at the actor's next await point, which it may never reach.
-        let _ = child.wait(Some(KILL_TAKES)).await;
+    /// Makes all actors that drain, now or later, stop after their current message.
+    fn end_drains(&self) {
+        self.inner.is_hurried.store(true, Ordering::SeqCst);
+        let all: Vec<_> = self.running().slots().filter_map(|it| it.any_incarnation()).collect();
+        let draining = all.iter().filter(|it| it.lifecycle().state().phase() >= Phase::Draining);
+        draining.for_each(|incarnation| incarnation.request(Request::Stop));
     }
 
-    /// Returns the name of a running actor. It searches all of them, so calling it for each would
-    /// make a shutdown quadratic.
-    fn name_of(&self, actor: ractor::ActorId) -> String {
-        let running = self.inner.running.lock();
-        let found = running.name_of(actor);
-        found.map_or_else(|| actor.to_string(), |(id, label)| format!("{label}/{id}"))
+    async fn stop_in_turns(&self, end: Instant, mut caller: Option<Caller>) -> ShutdownReport {
+        let mut report = ShutdownReport::default();
+        let is_top_level = |actor: &&Actor| matches!(actor.head().place, Place::TopLevel);
+        let mut actors: Vec<_> = self.running().slots().filter(is_top_level).cloned().collect();
+        let mut seen = BTreeSet::new();
+        // No actor can start any more, but a tree may have been starting: repeat until there is none.
+        loop {
+            let trees: Vec<_> = self.inner.supervisors.lock().running().cloned().collect();
+            let trees = trees.into_iter().filter(|(_, tree)| seen.insert(tree.cell().get_id()));
+            let parts = youngest_first(trees, std::mem::take(&mut actors));
+            if parts.is_empty() {
+                return report;
+            }
+            let kind = |part: &Part| part.actor().map(|actor| actor.head().kind);
+            for turn in turns(&parts.iter().map(kind).collect::<Vec<_>>()) {
+                let turn = turn.iter().map(|place| &parts[*place]);
+                if let Some(caller) =
+                    caller.take_if(|it| turn.clone().any(|part| it.is_under(part)))
+                {
+                    // The caller may have stopped waiting.
+                    let _ = caller.turn.send(report.clone());
+                }
+                match turn.clone().next() {
+                    Some(Part::Tree(tree)) => stop_tree(tree, end, &mut report).await,
+                    _ => {
+                        stop_together(turn.filter_map(Part::actor).collect(), end, &mut report)
+                            .await
+                    }
+                }
+            }
+        }
     }
 
-    /// Returns the actor in whose hook the caller runs, if it belongs to this system. The caller
+    /// Returns the cell of the actor in whose hook the caller runs, if it belongs to this system. An
+    /// actor without a cell has that of its nearest ancestor, or of the system's root. The caller
     /// must not wait for the end of that actor.
     #[doc(hidden)]
     #[must_use]
     pub fn calling_actor(&self) -> Option<ActorCell> {
-        let (actor, system) = hooks::running_actor()?;
-        Arc::ptr_eq(&system.inner, &self.inner).then_some(actor)
+        hooks::with(|current| {
+            Arc::ptr_eq(&current.system.inner, &self.inner).then(|| current.cell().clone())
+        })?
     }
 
-    /// Returns whether a shutdown has started. No new actor can be started then.
+    /// Returns an error if a shutdown has started.
+    pub(crate) fn check_running(&self) -> Result<(), SpawnError> {
+        if self.is_stopping() {
+            Err(SpawnError::ShuttingDown(self.inner.name.clone()))
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns whether a shutdown has no time left for drains.
+    pub(crate) fn is_hurried(&self) -> bool {
+        self.inner.is_hurried.load(Ordering::SeqCst)
+    }
+
+    /// Adds a loss to the report, if a shutdown has started.
+    pub(crate) fn record_loss(&self, record: impl FnOnce(&mut Losses)) {
+        if self.is_stopping() {
+            record(&mut self.inner.losses.lock());
+        }
+    }
+
+    /// Returns whether a shutdown has started. Only children of running actors can be started then.
     #[must_use]
     pub fn is_stopping(&self) -> bool {
         self.inner.stopping.load(Ordering::Acquire)
@@ -225,4 +251,77 @@ impl System {
         // The wait cannot fail, because `self` holds the sender.
         let _ = stopped.wait_for(|stopped| *stopped).await;
     }
+}
+
+impl Part {
+    fn actor(&self) -> Option<&Actor> {
+        match self {
+            Self::Actor(actor) => Some(actor),
+            Self::Tree(_) => None,
+        }
+    }
+}
+
+/// Sorts actors and trees. Each tree comes with the id of the first actor that is younger, and the
+/// oldest comes first.
+fn youngest_first(
+    trees: impl Iterator<Item = (u64, SupervisorRef)>,
+    actors: Vec<Actor>,
+) -> Vec<Part> {
+    let trees = trees.enumerate().map(|(place, (next, tree))| ((next, place), Part::Tree(tree)));
+    let actors = actors.into_iter().map(|it| ((it.head().id, usize::MAX), Part::Actor(it)));
+    let mut parts: Vec<_> = trees.chain(actors).collect();
+    parts.sort_unstable_by_key(|(age, _)| Reverse(*age));
+    parts.into_iter().map(|(_, part)| part).collect()
+}
+
+async fn stop_tree(tree: &SupervisorRef, end: Instant, report: &mut ShutdownReport) {
+    let stopped = tree.stop_within(end.saturating_duration_since(Instant::now())).await;
+    report.stopped += usize::from(stopped.is_clean());
+    report.killed.extend(stopped.overdue.iter().map(ToString::to_string));
+    report.unasked += stopped.unasked;
+}
+
+/// Drains actors side by side, and kills those that do not stop in time.
+async fn stop_together(mut actors: Vec<&Actor>, end: Instant, report: &mut ShutdownReport) {
+    let is_left = |actor: &&Actor| !actor.head().is_gone();
+    let (all, is_in_time) = (actors.len(), Instant::now() < end);
+    if is_in_time {
+        actors.iter().for_each(|actor| actor.dismiss(Request::Drain));
+        let (mut kill_at, mut steps) = (end.min(after(SHUTDOWN_PER_ACTOR)), steps_of(&actors));
+        while timeout_at(kill_at.min(after(PROGRESS_CHECK)), all_gone(&actors)).await.is_err()
+            && Instant::now() < kill_at
+        {
+            let before = std::mem::replace(&mut steps, steps_of(&actors));
+            if steps.iter().zip(before).any(|(now, before)| now.is_some() && *now != before) {
+                kill_at = end.min(after(SHUTDOWN_PER_ACTOR));
+            }
+        }
+    }
+    actors.retain(is_left);
+    report.stopped += all - actors.len();
+    actors.iter().for_each(|actor| actor.dismiss(Request::Kill));
+    if !is_in_time {
+        report.unasked += actors.len();
+    } else if !actors.is_empty() {
+        report.killed.extend(actors.iter().map(|actor| actor.head().to_string()));
+        // A kill takes effect at the actor's next await point, which it may never reach.
+        let _ = timeout_at(end.min(after(KILL_TAKES)), all_gone(&actors)).await;
+    }
+}
+
+async fn all_gone(actors: &[&Actor]) {
+    for actor in actors {
+        actor.head().until(SlotHead::is_gone).await;
+    }
+}
+
+/// Returns the progress of each actor that still drains.
+fn steps_of(actors: &[&Actor]) -> Vec<Option<u64>> {
+    let steps = |actor: &&Actor| {
+        let incarnation = actor.any_incarnation()?;
+        let lifecycle = incarnation.lifecycle();
+        (lifecycle.state().phase() == Phase::Draining).then(|| lifecycle.progress.steps())
+    };
+    actors.iter().map(steps).collect()
 }

@@ -3,11 +3,13 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::Overflow;
@@ -21,7 +23,7 @@ pub(super) const STALLED_AFTER: Duration = Duration::from_secs(2);
 /// The unread messages of one subscriber, and its overflow policy.
 pub(super) struct Queue<T> {
     state: Mutex<State<T>>,
-    arrived: Notify,
+    arrived: AtomicWaker,
     pub(super) lost: AtomicU64,
     capacity: usize,
     overflow: Overflow,
@@ -79,7 +81,7 @@ impl<T> Queue<T> {
                 charged: 0,
                 is_watched: false,
             }),
-            arrived: Notify::new(),
+            arrived: AtomicWaker::new(),
             lost: AtomicU64::new(0),
             capacity,
             overflow,
@@ -118,7 +120,7 @@ impl<T> Queue<T> {
         }
         state.messages.push_back(Item { message, held: Held::Nothing });
         drop(state);
-        self.arrived.notify_one();
+        self.arrived.wake();
         oldest.map_or(Pushed::Taken, |oldest| Pushed::Replaced(oldest.message))
     }
 
@@ -146,7 +148,7 @@ impl<T> Queue<T> {
         state.charged += usize::from(matches!(held, Held::Credit { .. }));
         state.messages.push_back(Item { message, held });
         drop(state);
-        self.arrived.notify_one();
+        self.arrived.wake();
         Pushed::Taken
     }
 
@@ -182,13 +184,14 @@ impl<T> Queue<T> {
         Ok(message)
     }
 
-    pub(super) async fn recv(&self) -> Option<T> {
-        loop {
-            match self.pop() {
-                Ok(message) => return Some(message),
-                Err(true) => return None,
-                Err(false) => self.arrived.notified().await,
-            }
+    pub(super) fn poll_recv(&self, cx: &Context<'_>) -> Poll<Option<T>> {
+        let next = self.pop().or_else(|_| {
+            self.arrived.register(cx.waker());
+            self.pop()
+        });
+        match next {
+            Err(false) => Poll::Pending,
+            next => Poll::Ready(next.ok()),
         }
     }
 
@@ -208,7 +211,7 @@ impl<T> Queue<T> {
         drop(state);
         drop(given_back);
         self.room.close();
-        self.arrived.notify_one();
+        self.arrived.wake();
     }
 }
 

@@ -150,9 +150,13 @@ async fn check(case: Case) {
     for _ in 0..case.unread {
         holder.try_tell(Order::Hold(Bomb)).unwrap();
     }
+    // A simple actor has a cell only under a supervisor.
+    let has_cell = case.is_supervised || !umbel_testkit::rerun::is_active();
     match case.end {
-        End::Stop => cell.stop(None),
-        End::Kill => cell.kill(),
+        End::Stop if has_cell => cell.stop(None),
+        End::Kill if has_cell => cell.kill(),
+        End::Stop => assert!(holder.stop()),
+        End::Kill => assert!(holder.kill()),
         End::Fail | End::Panic => {}
     }
     let end = end.await;

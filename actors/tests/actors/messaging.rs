@@ -6,8 +6,8 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
 use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, Address, AskError, DeadLetterReason, Exit, Message,
-    Myself, Reply, SpawnError, SpawnOptions, System, TellError,
+    Actor, ActorProcessingErr, ActorRef, Address, AskError, ChildOptions, DeadLetterReason, Exit,
+    Message, Myself, Reply, SpawnError, SpawnOptions, Strategy, Supervisor, System, TellError,
 };
 use umbel_testkit::either::Either;
 
@@ -147,7 +147,14 @@ async fn tell_waits_for_room_and_loses_nothing() {
 
 #[tokio::test]
 async fn raw_casts_neither_take_nor_release_permits() {
-    let (_system, notebook, pace) = notebook(4).await;
+    // A simple actor has a cell only under a supervisor.
+    let (system, pace) = (crate::builder("test").start(), Arc::new(Semaphore::new(0)));
+    let options = ChildOptions { mailbox_capacity: Some(4), ..ChildOptions::default() };
+    let paced = pace.clone();
+    let make = move || (Notebook { pace: paced.clone(), stop_takes: Duration::ZERO }, ());
+    let child = system.child_either_with("notebook", options, make);
+    let notebook = child.handle().clone();
+    system.supervise(Supervisor::new("tree", Strategy::OneForOne).child(child)).await.unwrap();
     notebook.tell(Note::ToMyself(10)).await.unwrap();
     pace.add_permits(2);
     while notebook.ask(Note::Read).await.unwrap().len() < 2 {}
@@ -371,7 +378,7 @@ async fn a_cancelled_timer_sends_nothing_and_a_timer_ends_with_its_actor() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shutdown_stops_the_youngest_actor_first_and_kills_late_ones() {
+async fn a_shutdown_stops_actors_of_one_type_together_and_kills_late_ones() {
     let system = crate::builder("test").start();
     let first = system.spawn_either(Notebook::fast(), ()).await.unwrap();
     let stuck = system.spawn_either(Notebook::fast(), ()).await.unwrap();
@@ -392,8 +399,8 @@ async fn a_shutdown_stops_the_youngest_actor_first_and_kills_late_ones() {
     let report = system.shutdown(Duration::from_secs(10)).await;
     assert_eq!((report.stopped, report.killed.len()), (2, 1));
     assert_eq!(ended.recv().await.unwrap(), ("last", Exit::Stopped));
-    assert_eq!(ended.recv().await.unwrap(), ("stuck", Exit::Killed));
     assert_eq!(ended.recv().await.unwrap(), ("first", Exit::Stopped));
+    assert_eq!(ended.recv().await.unwrap(), ("stuck", Exit::Killed));
     let late = system.spawn_either(Notebook::fast(), ()).await;
     assert!(matches!(late, Err(SpawnError::ShuttingDown(_))));
     system.stopped().await;

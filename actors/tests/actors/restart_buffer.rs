@@ -306,7 +306,7 @@ async fn a_batch_that_a_draining_actor_refuses_waits_for_the_restart() {
         }
         let account = Arc::<Account>::default();
         assert_eq!(bench.deliver_batch(&[write(0, 1), write(1, 1), write(2, 1)], &account), []);
-        assert_eq!(bench.address.depth(), Some(0), "no message is in the mailbox");
+        assert!(bench.address.is_restarting(), "the mailbox has taken no message");
         tokio::time::sleep(A_WHILE + 2 * AWAY).await;
         assert_eq!(*bench.written.lock(), [DRAINS, 0, 1, 2]);
         assert_eq!(account.released(), 3);

@@ -116,16 +116,15 @@ async fn an_actor_that_stops_itself_handles_no_further_message() {
 }
 
 #[tokio::test]
-async fn a_stop_from_outside_takes_effect_after_the_current_message() {
-    for stop in ["address", "supervisor", "system"] {
+async fn a_stop_takes_effect_after_the_current_message_and_a_drain_after_the_mailbox() {
+    let stops = [("address", 1), ("cell", 1), ("drain", 4), ("supervisor", 4), ("system", 4)];
+    for (stop, handled) in stops {
         let (worker, mut events, gate) = Worker::new();
         let system = System::new("test");
         let child = system.supervised("worker", move || worker.again());
         let address = child.handle().clone();
-        let tree = system
-            .supervise(Supervisor::new("tree", Strategy::OneForOne).child(child))
-            .await
-            .unwrap();
+        let tree = system.supervise(Supervisor::new("tree", Strategy::OneForOne)).await.unwrap();
+        let cell = tree.start_child(child).await.unwrap();
         address.try_tell(Work::Wait).unwrap();
         assert_eq!(next(&mut events).await, "started");
         assert_eq!(next(&mut events).await, "waits");
@@ -137,6 +136,8 @@ async fn a_stop_from_outside_takes_effect_after_the_current_message() {
             tokio::spawn(async move {
                 match stop {
                     "address" => drop(address.stop()),
+                    "cell" => cell.stop(None),
+                    "drain" => drop(address.drain()),
                     "supervisor" => drop(tree.terminate_child("worker").await),
                     _ => drop(system.shutdown(Duration::from_secs(60)).await),
                 }
@@ -147,7 +148,7 @@ async fn a_stop_from_outside_takes_effect_after_the_current_message() {
             tokio::task::yield_now().await;
         }
         gate.add_permits(1);
-        assert_eq!(next(&mut events).await, "stopped after 1", "by its {stop}");
+        assert_eq!(next(&mut events).await, format!("stopped after {handled}"), "{stop}");
         stopping.await.unwrap();
     }
 }
@@ -167,7 +168,7 @@ async fn a_stop_while_a_batch_yields_takes_effect_before_the_next_message() {
 }
 
 #[tokio::test]
-async fn a_drain_takes_effect_after_the_current_message_and_the_rest_is_unread() {
+async fn after_a_drain_of_its_cell_an_actor_handles_its_mailbox_and_stops() {
     let (worker, mut events, gate) = Worker::new();
     let system = System::new("test");
     let mut letters = system.dead_letters();
@@ -182,9 +183,30 @@ async fn a_drain_takes_effect_after_the_current_message_and_the_rest_is_unread()
         cell.drain().unwrap();
         gate.add_permits(1);
     });
-    assert_eq!(answer, Err(AskError::Closed));
-    assert_eq!(next(&mut events).await, "stopped after 1");
-    assert_eq!(letters.recv().await.unwrap().count, 2);
+    assert_eq!(answer, Ok(2));
+    assert_eq!(next(&mut events).await, "stopped after 3");
+    assert_eq!(letters.try_recv(), None);
+}
+
+#[tokio::test]
+async fn an_idle_actor_follows_a_stop_a_drain_and_a_kill_of_its_cell() {
+    for (end, exit) in [("stop", Exit::Stopped), ("drain", Exit::Stopped), ("kill", Exit::Killed)] {
+        let (worker, _events, _) = Worker::new();
+        let system = System::new("test");
+        let child = system.supervised("worker", move || worker.again());
+        let address = child.handle().clone();
+        let tree = system.supervise(Supervisor::new("tree", Strategy::OneForOne)).await.unwrap();
+        let cell = tree.start_child(child).await.unwrap();
+        assert_eq!(address.ask(Work::Count).await, Ok(1));
+        let ended = address.watch();
+        match end {
+            "stop" => cell.stop(None),
+            "drain" => cell.drain().unwrap(),
+            _ => cell.kill(),
+        }
+        assert_eq!(ended.await, exit, "{end}");
+        assert_eq!(address.ask(Work::Count).await, Ok(1), "{end}: it was restarted");
+    }
 }
 
 #[tokio::test(start_paused = true)]

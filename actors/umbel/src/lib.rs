@@ -137,15 +137,15 @@
 //! ```
 //!
 //! # ractor
-//! Every actor is one of [ractor]'s inside. Programs that know ractor, or that need full control, implement its trait
+//! Supervisors are actors of [ractor]. Programs that know ractor can implement its trait
 //! [`ractor::Actor`] and start such actors by [`System::spawn`]. Their messages derive [`Message`], too: Umbel switches
 //! on ractor's feature `cluster`, without which ractor would take any type as a message. The page `docs/guides/from-ractor.md` in
 //! the repository has an example, and compares the two traits.
 
 pub use self::actors::{
     Actor, ActorResult, Address, AskError, Backoff, ChildSpec, Context, Exit, Message, Probe,
-    Reply, Restart, Signal, SpawnError, Strategy, Subscription, Supervisor, SupervisorRef, System,
-    TellError, Timer, Topic, ractor, supervision,
+    Recipient, Reply, Restart, Signal, SpawnError, Strategy, Subscription, Supervisor,
+    SupervisorRef, System, TellError, Timer, Topic, ractor, supervision,
 };
 #[cfg(feature = "cluster")]
 pub use self::cluster::Node;

@@ -82,6 +82,8 @@ impl<A: Actor<Msg: Message>> Simple<A> {
         Self { hooks, arguments: Some(arguments), state: None }
     }
 
+    /// Returns the actor's cell. Without a supervisor it is that of the system's root, which is good
+    /// only for [`Myself`](umbel_actors::Myself).
     fn myself(context: &Context<Self>) -> ActorRef<A::Msg> {
         context.system().calling_actor().unwrap().into()
     }

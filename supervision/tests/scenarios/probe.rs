@@ -147,7 +147,8 @@ async fn a_stopping_child_is_not_probed() {
         let all = tokio::runtime::Handle::current().metrics().num_alive_tasks();
         all - crate::fixture::Environment::idle_tasks()
     };
-    assert_eq!(tasks(), 3, "the supervisor, the child, and its probes");
+    let child = crate::fixture::Environment::tasks_per_child();
+    assert_eq!(tasks(), 2 + child, "the supervisor, the child, and its probes");
     let asked = Instant::now();
     root.terminate_child("it").await.unwrap();
     assert_eq!(asked.elapsed(), 3600 * SECOND);

@@ -1,4 +1,3 @@
-use std::convert::Infallible;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
@@ -9,6 +8,9 @@ use tokio::time::{advance, sleep};
 
 use super::list::CAPACITY_MIN;
 use super::*;
+use crate::mailbox::envelope::{Claim, Taker};
+
+const ACTOR: Taker = Taker(64);
 
 const WAITS: u8 = 0;
 const ANSWERED: u8 = 1;
@@ -18,12 +20,13 @@ const CLOSED: u8 = 3;
 struct TestAsk {
     until: Instant,
     outcome: AtomicU8,
+    claim: Claim,
 }
 
 impl TestAsk {
     fn within(millis: u64) -> Arc<Self> {
         let until = Instant::now() + Duration::from_millis(millis);
-        Arc::new(Self { until, outcome: AtomicU8::new(WAITS) })
+        Arc::new(Self { until, outcome: AtomicU8::new(WAITS), claim: Claim::default() })
     }
 
     fn finish(&self, outcome: u8) {
@@ -44,21 +47,27 @@ impl PendingAsk for TestAsk {
         self.until
     }
 
+    fn take(&self, taker: Taker) -> bool {
+        self.claim.take(taker)
+    }
+
     fn expire(&self) {
         self.finish(EXPIRED);
     }
 
     fn close(&self) {
-        self.finish(CLOSED);
+        if self.claim.refuse() {
+            self.finish(CLOSED);
+        }
     }
 }
 
 fn add(pending: &Arc<PendingAsks>, ask: &Arc<TestAsk>) {
-    pending.add(ask, || Ok::<(), Infallible>(())).unwrap();
+    pending.add(ask.clone());
 }
 
 fn listed(pending: &PendingAsks) -> usize {
-    pending.stripes.iter().map(|stripe| stripe.state.lock().asks.len()).sum()
+    pending.state.lock().asks.len()
 }
 
 /// Gives the expiry task time to do everything that is due.
@@ -94,37 +103,14 @@ async fn closing_fails_only_the_asks_whose_request_was_not_taken() {
     for ask in &asks {
         add(&pending, ask);
     }
-    pending.take();
+    asks[0].take(ACTOR);
     pending.close();
+    assert!(!asks[1].take(ACTOR), "its caller has got an error");
     let outcomes = asks.each_ref().map(|ask| ask.outcome());
     assert_eq!(outcomes, [WAITS, CLOSED, CLOSED], "the first may have been handed on");
     advance(Duration::from_millis(100)).await;
     run_expiry_task().await;
     assert_eq!(asks[0].outcome(), EXPIRED, "and is looked after to its deadline");
-}
-
-#[tokio::test(start_paused = true)]
-async fn asks_in_the_lists_of_all_workers_are_skipped_expired_and_closed() {
-    let pending = PendingAsks::new(Handle::current());
-    // Each list gets an ask that is abandoned, one that expires, one that is taken, and one that is not.
-    let asks = [60_000, 100, 60_000, 60_000].map(|ms| [ms; STRIPES].map(TestAsk::within));
-    for (number, ask) in asks.as_flattened().iter().enumerate() {
-        pending.add_to(number % STRIPES, ask, |_| Ok::<_, Infallible>(number as u64)).unwrap();
-    }
-    let take = || [(); STRIPES].map(|()| pending.take());
-    asks[0].iter().for_each(|ask| ask.finish(ANSWERED));
-    pending.mark_abandoned();
-    assert_eq!(take(), [false; STRIPES]);
-    advance(Duration::from_millis(100)).await;
-    run_expiry_task().await;
-    assert_eq!([take(), take()], [[false; STRIPES], [true; STRIPES]]);
-    pending.close();
-    let outcomes = asks.each_ref().map(|row| row.each_ref().map(|ask| ask.outcome()));
-    assert_eq!(outcomes, [ANSWERED, EXPIRED, WAITS, CLOSED].map(|it| [it; STRIPES]));
-    asks[2].iter().for_each(|ask| ask.finish(ANSWERED));
-    while Arc::strong_count(&pending) > 1 {
-        run_expiry_task().await;
-    }
 }
 
 #[tokio::test]
@@ -137,22 +123,11 @@ async fn an_ask_that_is_added_after_the_close_fails_at_once() {
 }
 
 #[tokio::test]
-async fn an_ask_whose_request_was_refused_is_not_counted() {
-    let pending = PendingAsks::new(Handle::current());
-    let (refused, accepted) = (TestAsk::within(100), TestAsk::within(100));
-    assert_eq!(pending.add(&refused, || Err("the actor stops")), Err("the actor stops"));
-    add(&pending, &accepted);
-    pending.take();
-    pending.close();
-    assert_eq!((refused.outcome(), accepted.outcome()), (WAITS, WAITS));
-}
-
-#[tokio::test]
 async fn the_expiry_task_ends_when_the_actor_has_ended_and_no_caller_waits() {
     let pending = PendingAsks::new(Handle::current());
     let ask = TestAsk::within(60_000);
     add(&pending, &ask);
-    pending.take();
+    ask.take(ACTOR);
     ask.finish(ANSWERED);
     pending.close();
     while Arc::strong_count(&pending) > 1 {
@@ -165,7 +140,7 @@ async fn the_expiry_task_ends_soon_after_the_taken_requests_are_answered() {
     let (pending, begun) = (PendingAsks::new(Handle::current()), Instant::now());
     let ask = TestAsk::within(3_600_000);
     add(&pending, &ask);
-    pending.take();
+    ask.take(ACTOR);
     pending.close();
     run_expiry_task().await;
     assert_eq!(ask.outcome(), WAITS, "its reply may have been handed on");
@@ -182,7 +157,7 @@ async fn answered_asks_do_not_accumulate() {
     for _ in 0..10_000 {
         let ask = TestAsk::within(60_000);
         add(&pending, &ask);
-        pending.take();
+        ask.take(ACTOR);
         ask.finish(ANSWERED);
     }
     assert!(listed(&pending) <= CAPACITY_MIN, "{} are kept", listed(&pending));
@@ -195,33 +170,36 @@ async fn answered_asks_do_not_accumulate_behind_a_few_long_ones() {
     let long = [(); LONG].map(|()| TestAsk::within(60_000));
     for ask in &long {
         add(&pending, ask);
-        pending.take();
+        ask.take(ACTOR);
     }
     for _ in 0..10_000 {
         let ask = TestAsk::within(60_000);
         add(&pending, &ask);
-        pending.take();
+        ask.take(ACTOR);
         ask.finish(ANSWERED);
     }
     // The list doubles only while more than half of it is pending.
     let most = 4 * (LONG + 1) + CAPACITY_MIN;
     assert!(listed(&pending) <= most, "{} are kept", listed(&pending));
     pending.close();
-    assert_eq!(listed(&pending), LONG, "they were taken, and are looked after");
+    assert_eq!(
+        pending.state.lock().asks.pending().len(),
+        LONG,
+        "they were taken, and are looked after"
+    );
 }
 
 proptest! {
     #[test]
     fn no_pending_ask_is_lost_when_others_are_settled(
         acts in vec(prop_oneof![Just(None), any::<Index>().prop_map(Some)], 0..200),
-        first_unread in 0..100u64,
     ) {
         let (mut list, mut asks) = (AskList::default(), Vec::<Arc<TestAsk>>::new());
         for act in acts {
             match act {
                 None => {
                     let ask = TestAsk::within(60_000);
-                    let settled = list.insert(asks.len() as u64, ask.clone());
+                    let settled = list.insert(ask.clone());
                     prop_assert!(settled.is_none_or(|ask| ask.is_settled()));
                     asks.push(ask);
                 }
@@ -229,14 +207,7 @@ proptest! {
                 Some(which) => which.get(&asks).finish(ANSWERED),
             }
         }
-        for (number, ask) in (0..).zip(&asks) {
-            prop_assert_eq!(list.contains(number), !ask.is_settled());
-        }
-        list.take_from(first_unread).iter().for_each(|ask| ask.close());
-        for (number, ask) in (0..).zip(&asks) {
-            prop_assert!(ask.outcome() != CLOSED || number >= first_unread);
-            prop_assert_eq!(list.contains(number), ask.outcome() == WAITS);
-            prop_assert!(ask.outcome() != WAITS || number < first_unread);
-        }
+        list.pending().iter().for_each(|ask| ask.close());
+        prop_assert!(asks.iter().all(|ask| ask.is_settled()));
     }
 }

@@ -3,34 +3,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
-use crate::brief_lock::{BriefGuard, BriefLock};
+use crate::clock::after;
 use crate::codec::{self, Limits};
 use crate::error::AskError;
-use crate::mailbox::envelope::PendingAsk;
+use crate::mailbox::envelope::{Claim, PendingAsk, Taker};
 use crate::wire::{Pending, Unanswered};
 
-/// The deadline of an ask whose timeout exceeds the range of the clock.
-const FAR_OFF: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
-
 /// The shared state of a caller that waits and the reply that answers it.
-///
-/// The caller and the actor often run on different cores. So the fields that both of them write come
-/// first, next to the counter of the `Arc`, and an error is boxed: fewer cache lines change cores.
-#[repr(C)]
 pub(crate) struct ReplyCell<T> {
     /// Set under the lock when the outcome can no longer change.
     settled: AtomicBool,
     abandoned: AtomicBool,
     /// Set when the reply was sent over a link.
     spent: AtomicBool,
-    state: BriefLock<State<T>>,
+    state: Mutex<State<T>>,
     until: Instant,
     within: Duration,
-    /// The address of the caller's task, for a prefetch.
-    task: usize,
+    pub(super) claim: Claim,
 }
 
 struct State<T> {
@@ -44,16 +37,15 @@ impl<T> ReplyCell<T> {
     /// Creates a cell for the task of `cx`. Reading the clock for the deadline takes 5 % of an ask.
     #[inline]
     pub(crate) fn new(within: Duration, cx: &Context<'_>) -> Arc<Self> {
-        let now = Instant::now();
         let waker = Some(cx.waker().clone());
         Arc::new(Self {
             within,
-            task: cx.waker().data().addr(),
-            until: now.checked_add(within).unwrap_or_else(|| now + FAR_OFF),
+            claim: Claim::default(),
+            until: after(within),
             settled: AtomicBool::new(false),
             abandoned: AtomicBool::new(false),
             spent: AtomicBool::new(false),
-            state: BriefLock::new(State { outcome: None, waker, cancel: None }),
+            state: Mutex::new(State { outcome: None, waker, cancel: None }),
         })
     }
 
@@ -97,8 +89,8 @@ impl<T> ReplyCell<T> {
         Poll::Pending
     }
 
-    /// Records that the caller stopped waiting. Returns whether it had no answer yet.
-    pub(crate) fn abandon(&self) -> bool {
+    /// Records that the caller stopped waiting.
+    pub(crate) fn abandon(&self) {
         self.abandoned.store(true, Ordering::Release);
         let mut state = self.state.lock();
         let was_open = !self.is_settled();
@@ -112,7 +104,6 @@ impl<T> ReplyCell<T> {
         if let Some(cancel) = cancel {
             cancel();
         }
-        was_open
     }
 
     /// Sets the answer, unless there is an outcome or the reply was sent over a link.
@@ -141,7 +132,7 @@ impl<T> ReplyCell<T> {
     #[inline]
     fn settle(
         &self,
-        mut state: BriefGuard<'_, State<T>>,
+        mut state: MutexGuard<'_, State<T>>,
         outcome: impl FnOnce() -> Result<T, AskError>,
         gives_up: bool,
     ) -> Option<Box<dyn FnOnce() + Send>> {
@@ -186,8 +177,8 @@ impl<T: Send> PendingAsk for ReplyCell<T> {
         self.until
     }
 
-    fn task(&self) -> usize {
-        self.task
+    fn take(&self, taker: Taker) -> bool {
+        !self.is_abandoned() && self.claim.take(taker)
     }
 
     fn expire(&self) {
@@ -195,7 +186,9 @@ impl<T: Send> PendingAsk for ReplyCell<T> {
     }
 
     fn close(&self) {
-        self.give_up(AskError::Closed);
+        if self.claim.refuse() {
+            self.give_up(AskError::Closed);
+        }
     }
 }
 
@@ -206,6 +199,7 @@ impl<T: DeserializeOwned + Send + 'static> Pending for ReplyCell<T> {
     }
 
     fn fail(&self, why: Unanswered) {
+        let why = if self.claim.taker().is_some() { why.passed_on() } else { why };
         self.resolve(|| Err(AskError::unanswered(why, self.within)));
     }
 

@@ -25,6 +25,11 @@ impl Environment {
         usize::from(rerun::is_active())
     }
 
+    /// Returns the number of tasks of a running child. A simple actor has its loop and its cell.
+    pub fn tasks_per_child() -> usize {
+        1 + usize::from(rerun::is_active())
+    }
+
     /// Returns the part of a snapshot that describes the empty mailbox of a child.
     pub fn empty_mailbox() -> &'static str {
         if rerun::is_active() { ", 0 in mailbox" } else { "" }

@@ -1,0 +1,46 @@
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Waker};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+
+use super::{Reply, ReplyCell};
+use crate::clock::time_out;
+use crate::error::AskError;
+use crate::mailbox::envelope::PendingAsk;
+
+/// The caller's end of an ask that has a timer of its own. Dropping it notifies the actor that the
+/// caller no longer waits.
+pub(crate) struct Answer<T>(Arc<ReplyCell<T>>);
+
+impl<T: Send + 'static> Answer<T> {
+    pub(crate) fn of(cell: Arc<ReplyCell<T>>) -> Self {
+        Self(cell)
+    }
+
+    /// Creates both ends of an ask.
+    pub(crate) fn within(within: Duration) -> (Reply<T>, Self) {
+        let cell = ReplyCell::new(within, &Context::from_waker(Waker::noop()));
+        (Reply::local(cell.clone()), Self(cell))
+    }
+
+    pub(crate) fn ask(&self) -> Arc<dyn PendingAsk> {
+        self.0.clone()
+    }
+
+    /// Waits for the outcome. On a thread without a runtime, uses the timer of `runtime`.
+    pub(crate) async fn wait(self, runtime: Option<&Handle>) -> Result<T, AskError> {
+        tokio::select! {
+            biased;
+            outcome = poll_fn(|cx| self.0.poll(cx)) => outcome.map_err(|why| *why),
+            () = time_out(Some(self.0.until()), runtime) => Err(AskError::TimedOut(self.0.within())),
+        }
+    }
+}
+
+impl<T> Drop for Answer<T> {
+    fn drop(&mut self) {
+        self.0.abandon();
+    }
+}

@@ -1,0 +1,137 @@
+//! The part of an incarnation that does not depend on the type of its messages.
+
+pub(crate) mod cycles;
+mod dependents;
+mod state;
+
+use std::pin::pin;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, Weak};
+use std::task::Waker;
+
+use parking_lot::Mutex;
+use ractor::ActorCell;
+use tokio::sync::Notify;
+
+use self::dependents::Dependents;
+pub(crate) use self::dependents::TaskGuard;
+pub(crate) use self::state::{Event, Phase, Request, State};
+use crate::mailbox::gate::Gate;
+use crate::mailbox::progress::Progress;
+use crate::watch::Exit;
+
+/// The state of an incarnation, the bound of its mailbox, and everything that ends with it.
+pub(crate) struct Lifecycle {
+    state: AtomicU8,
+    pub(crate) progress: Progress,
+    pub(crate) gate: Gate,
+    /// The actor's own cell in ractor, or that of its nearest ancestor which has one.
+    pub(crate) cell: Option<ActorCell>,
+    /// The incarnation in whose hook this one was started. That hook waits for the start.
+    starter: Option<Weak<dyn AnyIncarnation>>,
+    /// Notified when the incarnation is asked to end, and when its last child or task has ended.
+    changed: Notify,
+    inner: Mutex<Inner>,
+}
+
+#[derive(Default)]
+struct Inner {
+    /// The reason of the end, as soon as it is known.
+    exit: Option<Exit>,
+    /// The task that polls the hooks, unless it is ractor's.
+    task: Option<Waker>,
+    /// Boxed, because most actors have none.
+    dependents: Option<Box<Dependents>>,
+}
+
+/// An incarnation with messages of any type.
+pub(crate) trait AnyIncarnation: Send + Sync + 'static {
+    fn lifecycle(&self) -> &Lifecycle;
+
+    /// Asks the incarnation to end.
+    fn request(&self, request: Request);
+
+    /// Closes the mailbox, because the actor takes no more messages.
+    fn close(&self);
+}
+
+impl Lifecycle {
+    pub(crate) fn new(
+        capacity: usize,
+        cell: Option<ActorCell>,
+        starter: Option<Weak<dyn AnyIncarnation>>,
+    ) -> Self {
+        Self {
+            state: AtomicU8::new(0),
+            progress: Progress::default(),
+            gate: Gate::new(capacity),
+            cell,
+            starter,
+            changed: Notify::new(),
+            inner: Mutex::default(),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn state(&self) -> State {
+        State(self.state.load(Ordering::SeqCst))
+    }
+
+    /// Records an event. Returns the state before it.
+    #[inline]
+    pub(crate) fn record(&self, event: Event) -> State {
+        State(self.state.fetch_or(event.bit(), Ordering::SeqCst))
+    }
+
+    /// Makes the hooks see a request that was recorded.
+    pub(crate) fn wake(&self) {
+        let task = self.inner.lock().task.clone();
+        task.into_iter().for_each(Waker::wake);
+        self.changed.notify_waiters();
+    }
+
+    /// Sets the task that [`Self::wake`] wakes.
+    pub(crate) fn set_task(&self, task: Option<&Waker>) {
+        let former = std::mem::replace(&mut self.inner.lock().task, task.cloned());
+        drop(former);
+    }
+
+    /// Records the reason of the end, unless there is one already. Returns the one that holds.
+    pub(crate) fn set_exit(&self, why: Exit) -> Exit {
+        let why = why.cut();
+        self.inner.lock().exit.get_or_insert(why).clone()
+    }
+
+    /// Returns the reason of a failure that was recorded.
+    pub(crate) fn failure(&self) -> Option<String> {
+        match &self.inner.lock().exit {
+            Some(Exit::Failed(why)) => Some(why.clone()),
+            _ => None,
+        }
+    }
+
+    /// Waits until a condition holds that a request or the end of a dependent brings about.
+    pub(crate) async fn until(&self, holds: impl Fn(&Self) -> bool) {
+        loop {
+            let changed = pin!(self.changed.notified());
+            if holds(self) {
+                return;
+            }
+            changed.await;
+        }
+    }
+}
+
+impl dyn AnyIncarnation {
+    /// Fails the incarnation after its current message, for a reason outside its hooks.
+    pub(crate) fn fail(&self, why: String) {
+        self.lifecycle().set_exit(Exit::Failed(why));
+        self.request(Request::Stop);
+    }
+
+    /// Asks the incarnation to end, for its supervisor, its parent or the system.
+    pub(crate) fn dismiss(self: &Arc<Self>, request: Request) {
+        self.lifecycle().record(Event::Dismissed);
+        self.request(request);
+    }
+}

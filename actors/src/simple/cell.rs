@@ -1,0 +1,114 @@
+//! The ractor actor that stands for a simple actor under a supervisor.
+//!
+//! The loop runs on its own task. Inside a hook of ractor it would not see a stop or a drain of the
+//! cell while it waits for a message. The cell passes those on, and ends as the loop has ended.
+
+use std::future::pending;
+use std::sync::{Arc, OnceLock};
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use ractor::{ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, SpawnErr};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+use umbel_supervision::__private::contained::{self, Contained};
+use umbel_supervision::__private::{SHUTDOWN, chain};
+
+use super::ActorResult;
+use super::running::{Abnormal, Outcome};
+use crate::lifecycle::{AnyIncarnation, Event, Request};
+use crate::message::Message;
+use crate::slot::Incarnation;
+
+/// An incarnation that has started, and its loop.
+pub(super) type Started<M> = (Arc<Incarnation<M>>, BoxFuture<'static, Outcome>);
+
+/// A function that starts an incarnation with this cell.
+pub(super) type Start<M> =
+    Box<dyn FnOnce(ActorCell) -> BoxFuture<'static, Result<Started<M>, ActorProcessingErr>> + Send>;
+
+/// Starts an incarnation and its cell. Returns the cell, and the task of the loop.
+pub(super) async fn spawn<M: Message>(
+    start: Start<M>,
+    supervisor: ActorCell,
+) -> Result<(ActorCell, JoinHandle<()>), SpawnErr> {
+    let (sender, mut task) = oneshot::channel();
+    let cell = Cell { incarnation: OnceLock::new() };
+    let (cell, _) = ActorRuntime::spawn_linked(None, cell, (start, sender), supervisor).await?;
+    Ok((cell.get_cell(), task.try_recv().expect("a cell that has started has spawned its loop")))
+}
+
+struct Cell<M: Message> {
+    incarnation: OnceLock<Arc<Incarnation<M>>>,
+}
+
+impl<M: Message> Cell<M> {
+    fn incarnation(&self) -> &Incarnation<M> {
+        self.incarnation.get().expect("ractor calls pre_start before every other hook")
+    }
+}
+
+impl<M: Message> ractor::Actor for Cell<M> {
+    type Msg = M;
+    /// The result of the loop. Its sender is dropped after a kill.
+    type State = oneshot::Receiver<Result<(), String>>;
+    type Arguments = (Start<M>, oneshot::Sender<JoinHandle<()>>);
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<M>,
+        (start, task): Self::Arguments,
+    ) -> Result<Self::State, ActorProcessingErr> {
+        let (incarnation, run) = start(myself.get_cell()).await?;
+        let incarnation = self.incarnation.get_or_init(|| incarnation).clone();
+        let (ended, result) = oneshot::channel();
+        let _ = task.send(tokio::spawn(async move {
+            let result = match run.await {
+                Ok(()) => Ok(()),
+                Err(Abnormal::Failed(why)) => Err(chain(&**Contained::new(why))),
+                Err(Abnormal::Killed) => return myself.kill(),
+            };
+            let _ = ended.send(result);
+            let is_dismissed = incarnation.lifecycle.state().has(Event::Dismissed);
+            myself.stop(is_dismissed.then(|| SHUTDOWN.to_owned()));
+        }));
+        Ok(result)
+    }
+
+    /// Passes a raw cast on.
+    async fn handle(&self, _: ActorRef<M>, message: M, _: &mut Self::State) -> ActorResult {
+        self.incarnation().send_or_lose(message);
+        Ok(())
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        _: ActorRef<M>,
+        event: ractor::SupervisionEvent,
+        _: &mut Self::State,
+    ) -> ActorResult {
+        contained::discard(event);
+        Ok(())
+    }
+
+    async fn post_stop(&self, myself: ActorRef<M>, result: &mut Self::State) -> ActorResult {
+        // ractor does not say why it calls this hook. It refuses a second stop, so if it accepts
+        // this one, the cell was drained.
+        let is_stop = myself.stop_and_wait(None, None).now_or_never().is_some();
+        self.incarnation().request(if is_stop { Request::Stop } else { Request::Drain });
+        match result.await {
+            Ok(result) => Ok(result?),
+            Err(_) => {
+                myself.kill();
+                pending().await
+            }
+        }
+    }
+}
+
+impl<M: Message> Drop for Cell<M> {
+    /// Passes a kill on, for which ractor calls no hook.
+    fn drop(&mut self) {
+        self.incarnation.get().iter().for_each(|incarnation| incarnation.request(Request::Kill));
+    }
+}

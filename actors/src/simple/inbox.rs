@@ -1,0 +1,141 @@
+//! The actor's end of its mailbox.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::{Sleep, sleep_until};
+
+use crate::clock::after;
+use crate::error::TellError;
+use crate::mailbox::backlog::Refill;
+use crate::mailbox::coop_budget::Pace;
+use crate::mailbox::envelope::{Envelope, Meta};
+use crate::message::Message;
+use crate::slot::{Incarnation, Turn};
+
+/// The reader of a mailbox, which decides on the next message. Dropping it gives back all messages
+/// that the actor has not handled.
+pub(crate) struct Inbox<M: Message> {
+    pub(super) incarnation: Arc<Incarnation<M>>,
+    /// In a mutex only so that a context is `Sync` although its messages are not. It is never locked.
+    held: Mutex<Held<M>>,
+    pace: Pace,
+}
+
+struct Held<M> {
+    batch: VecDeque<Envelope<M>>,
+    stash: Vec<M>,
+    idle: Option<Box<IdleTimeout<M>>>,
+}
+
+struct IdleTimeout<M> {
+    period: Duration,
+    message: Box<dyn FnMut() -> M + Send>,
+    timer: Pin<Box<Sleep>>,
+    /// True if the timer was set since the last message.
+    is_set: bool,
+}
+
+impl<M: Message> Inbox<M> {
+    pub(super) fn new(incarnation: Arc<Incarnation<M>>) -> Self {
+        let held = Held { batch: VecDeque::new(), stash: Vec::new(), idle: None };
+        Self { incarnation, held: Mutex::new(held), pace: Pace::default() }
+    }
+
+    /// Returns the next message, or `None` if the actor has to stop.
+    #[inline]
+    pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<(M, Turn)>> {
+        let (incarnation, Held { batch, idle, .. }) = (&*self.incarnation, self.held.get_mut());
+        loop {
+            ready!(self.pace.poll(cx, batch.is_empty()));
+            if !incarnation.lifecycle.state().takes_next() {
+                return Poll::Ready(None);
+            }
+            let Some(next) = incarnation.backlog.pop_urgent().or_else(|| batch.pop_front()) else {
+                match incarnation.backlog.refill(batch, Some(cx.waker())) {
+                    Refill::Filled => continue,
+                    Refill::Closed => return Poll::Ready(None),
+                    Refill::Idle => self.pace = Pace::default(),
+                }
+                let Some(idle) = idle else { return Poll::Pending };
+                return idle.poll(cx).map(|message| Some((message, Turn::default())));
+            };
+            self.pace.record(next.meta.ask.is_some());
+            if let Some(idle) = idle {
+                idle.is_set = false;
+            }
+            if let Some(taken) = incarnation.take(next) {
+                return Poll::Ready(Some(taken));
+            }
+        }
+    }
+
+    pub(super) fn stash(&mut self, message: M) -> Result<(), TellError<M>> {
+        let stash = &mut self.held.get_mut().stash;
+        if stash.len() as u64 >= self.incarnation.lifecycle.gate.capacity() {
+            return Err(TellError::Full(message));
+        }
+        stash.push(message);
+        Ok(())
+    }
+
+    pub(super) fn unstash(&mut self) {
+        let Held { batch, stash, .. } = self.held.get_mut();
+        for message in std::mem::take(stash).into_iter().rev() {
+            batch.push_front(Envelope { message, meta: Meta::default() });
+        }
+    }
+
+    pub(super) fn set_idle_timeout(
+        &mut self,
+        timeout: Option<(Duration, Box<dyn FnMut() -> M + Send>)>,
+    ) {
+        self.held.get_mut().idle = timeout.map(|(period, message)| {
+            // With zero, an idle actor would never let other tasks run.
+            let period = period.max(Duration::from_millis(1));
+            let timer = Box::pin(sleep_until(after(period)));
+            Box::new(IdleTimeout { period, message, timer, is_set: false })
+        });
+    }
+
+    /// Takes all unread messages, except requests whose callers have got an error.
+    pub(super) fn take_unread(&mut self) -> Vec<M> {
+        self.give_back();
+        let (incarnation, batch) = (&*self.incarnation, &mut self.held.get_mut().batch);
+        let mut unread = Vec::new();
+        for next in incarnation.backlog.take_all() {
+            if next.meta.ask.as_ref().is_some_and(|ask| ask.is_settled()) {
+                batch.push_back(next);
+            } else {
+                unread.extend(incarnation.take(next).map(|(message, _)| message));
+            }
+        }
+        unread
+    }
+
+    fn give_back(&mut self) {
+        self.unstash();
+        self.incarnation.backlog.give_back(std::mem::take(&mut self.held.get_mut().batch));
+    }
+}
+
+impl<M> IdleTimeout<M> {
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<M> {
+        if !std::mem::replace(&mut self.is_set, true) {
+            self.timer.as_mut().reset(after(self.period));
+        }
+        ready!(self.timer.as_mut().poll(cx));
+        self.is_set = false;
+        Poll::Ready((self.message)())
+    }
+}
+
+impl<M: Message> Drop for Inbox<M> {
+    fn drop(&mut self) {
+        self.give_back();
+    }
+}

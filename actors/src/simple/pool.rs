@@ -1,0 +1,116 @@
+//! Several actors behind one address.
+
+use std::fmt;
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+use umbel_supervision::Restart;
+
+use super::{Actor, ActorResult, Context, RestartPolicy};
+use crate::address::Address;
+
+/// An actor that passes each message to the next idle one of its workers.
+///
+/// The messages wait in the pool's mailbox, so a slow message delays no other while a worker is
+/// idle. They are not handled in order. The workers are [children](Context::supervise) of the pool,
+/// and are restarted after every end.
+///
+/// ```
+/// # use umbel::{Actor, ActorResult, Context, Message, Reply, System, tokio};
+/// use umbel::actors::Pool;
+///
+/// #[derive(Message)]
+/// struct Square(u64, Reply<u64>);
+///
+/// struct Worker;
+/// # impl Actor for Worker {
+/// #     type Message = Square;
+/// #     async fn handle(&mut self, Square(it, reply): Square, _: &mut Context<Self>) -> ActorResult {
+/// #         reply.send(it * it);
+/// #         Ok(())
+/// #     }
+/// # }
+///
+/// # #[tokio::main(flavor = "current_thread")]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// let pool = System::new("maths").start(Pool::new(4, || Worker)).await?;
+/// assert_eq!(pool.ask(|reply| Square(7, reply)).await?, 49);
+/// # Ok(())
+/// # }
+/// ```
+pub struct Pool<A: Actor> {
+    size: usize,
+    make: Arc<dyn Fn() -> A + Send + Sync>,
+    policy: RestartPolicy,
+    workers: Vec<Address<A::Message>>,
+    /// The numbers of the idle workers. Each is in it at most once.
+    idle: mpsc::UnboundedReceiver<usize>,
+    finished: mpsc::UnboundedSender<usize>,
+}
+
+/// The work of a worker on one message. Dropping it makes the worker idle.
+struct Job(usize, mpsc::UnboundedSender<usize>);
+
+impl<A: Actor> Pool<A> {
+    /// Creates a pool of `size` workers, at least one. `make` is called for each start of a worker.
+    pub fn new(size: usize, make: impl Fn() -> A + Send + Sync + 'static) -> Self {
+        let ((finished, idle), make) = (mpsc::unbounded_channel(), Arc::new(make));
+        let policy = RestartPolicy::default();
+        Self { size: size.max(1), make, policy, workers: Vec::new(), idle, finished }
+    }
+
+    /// Sets the delay before the restart of a worker. Default: none.
+    #[must_use]
+    pub fn backoff(mut self, backoff: umbel_supervision::Backoff) -> Self {
+        self.policy.backoff = backoff;
+        self
+    }
+
+    /// Sets the limit on the restarts of each worker. If it is exceeded, the pool fails. Default: that
+    /// of a [`RestartPolicy`].
+    #[must_use]
+    pub fn intensity(mut self, restarts: u32, period: std::time::Duration) -> Self {
+        self.policy.intensity = umbel_supervision::Intensity { restarts, period };
+        self
+    }
+}
+
+impl<A: Actor> Actor for Pool<A> {
+    type Message = A::Message;
+
+    async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
+        // A message may reach a worker just before it ends.
+        let policy =
+            RestartPolicy { restart: Restart::Permanent, keep_unread: true, ..self.policy.clone() };
+        for number in 0..self.size {
+            let make = self.make.clone();
+            self.workers.push(context.supervise(policy.clone(), move || make()).await?);
+            self.finished.send(number)?;
+        }
+        Ok(())
+    }
+
+    async fn handle(&mut self, message: A::Message, context: &mut Context<Self>) -> ActorResult {
+        let number = self.idle.recv().await.expect("the pool holds a sender");
+        let worker = self.workers[number].slot().expect("a child is local");
+        let job = Box::new(Job(number, self.finished.clone()));
+        if let Err(message) = worker.push_job(message, job).await {
+            // The worker was restarted too often, so the pool fails after this hook.
+            context.send_to_self(message);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Job {
+    fn drop(&mut self) {
+        // The pool may have ended.
+        let _ = self.1.send(self.0);
+    }
+}
+
+impl<A: Actor> fmt::Debug for Pool<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Pool").field("size", &self.size).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,260 @@
+//! The loop of an actor: from its constructor to its last `Drop`.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::task::{self, Poll};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use pin_project_lite::pin_project;
+use ractor::{ActorCell, ActorProcessingErr};
+use umbel_supervision::__private::chain;
+use umbel_supervision::__private::contained::{self, Contained};
+
+use super::{Actor, ActorResult, Context};
+use crate::hooks::HookContext;
+use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Request};
+use crate::mailbox::MailboxOptions;
+use crate::message::Message;
+use crate::owned::LEASE_LOST;
+use crate::slot::{IncarnationGuard, Reader, SlotOwner};
+use crate::system::System;
+use crate::watch::Exit;
+
+/// Time that [`Actor::failed`] may take. It delays the restart.
+const FAILED_WITHIN: Duration = Duration::from_secs(4);
+
+/// The reason why an incarnation did not stop in good order.
+pub(super) enum Abnormal {
+    Failed(ActorProcessingErr),
+    Killed,
+}
+
+pub(super) type Outcome<T = ()> = Result<T, Abnormal>;
+
+/// Everything that an incarnation needs beside its actor.
+pub(super) struct Launch<M: Message> {
+    pub(super) system: System,
+    pub(super) owner: SlotOwner<M>,
+    pub(super) mailbox: MailboxOptions,
+    /// The actor's cell in ractor, or that of its nearest ancestor which has one.
+    pub(super) cell: Option<ActorCell>,
+}
+
+/// An incarnation with its actor. The fields are dropped in this order, and the last one ends it.
+pub(super) struct Running<A: Actor> {
+    /// `None` until the constructor has returned.
+    actor: Option<Contained<A>>,
+    context: Context<A>,
+    pub(super) guard: IncarnationGuard<A::Message>,
+}
+
+impl<A: Actor> Running<A> {
+    /// Begins an incarnation. Its mailbox takes messages from now on.
+    pub(super) fn new(Launch { system, owner, mailbox, cell }: Launch<A::Message>) -> Box<Self> {
+        let slot = (*owner).clone();
+        let guard = IncarnationGuard::new(system.clone(), owner, mailbox, Reader::Own(cell));
+        if guard.is_too_late() || slot.head.is_dismissed() {
+            guard.incarnation().request(Request::Kill);
+        }
+        let context = Context::new(system, slot, guard.incarnation().clone());
+        Box::new(Self { actor: None, context, guard })
+    }
+
+    /// Runs the constructor and `started` on the caller's task. After an error, nothing of the
+    /// incarnation remains.
+    ///
+    /// The future is boxed, because `started` may start an actor of its own type.
+    pub(super) fn start<'a>(
+        mut self: Box<Self>,
+        make: impl Future<Output = Result<A, ActorProcessingErr>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<Box<Self>, ActorProcessingErr>> {
+        Box::pin(async move {
+            let Self { actor, context, guard } = &mut *self;
+            let progress = &guard.incarnation().lifecycle.progress;
+            let started = Guarded::new(guard, async {
+                progress.begin();
+                let actor = actor.insert(Contained::new(make.await?));
+                progress.end();
+                progress.begin();
+                actor.started(context).await?;
+                progress.end();
+                Ok(())
+            });
+            let Err(why) = started.await else {
+                guard.started();
+                return Ok(self);
+            };
+            Err(match Box::pin(self.end(Err(why))).await {
+                Err(Abnormal::Failed(why)) => why,
+                _ => "the actor was killed while it was starting".into(),
+            })
+        })
+    }
+
+    /// Handles messages until the actor has to end, and ends it.
+    pub(super) async fn run(mut self: Box<Self>) -> Outcome {
+        let Self { actor, context, guard } = &mut *self;
+        let actor = actor.as_mut().expect("an actor runs only after its start");
+        let served = Guarded::new(guard, serve(&mut **actor, context, &guard.hooks)).await;
+        self.end(served).await
+    }
+
+    /// Closes the mailbox, runs the last hook, and drops everything of the incarnation.
+    async fn end(mut self: Box<Self>, outcome: Outcome) -> Outcome {
+        let Self { actor, context, guard } = &mut *self;
+        let incarnation = guard.incarnation().clone();
+        let lifecycle = &incarnation.lifecycle;
+        incarnation.close();
+        lifecycle.progress.begin();
+        let outcome = match (with_failure(outcome, lifecycle), actor) {
+            (Ok(()), Some(actor)) => {
+                let stopped = Guarded::new(guard, async {
+                    if lifecycle.has_children() {
+                        Box::pin(lifecycle.stop_children(&guard.hooks.system)).await;
+                    }
+                    actor.stopped(context).await
+                });
+                with_failure(stopped.await, lifecycle)
+            }
+            (Err(Abnormal::Failed(why)), Some(actor)) => {
+                Box::pin(after_failure(&mut **actor, context, guard)).await;
+                Err(Abnormal::Failed(why))
+            }
+            (outcome, _) => outcome,
+        };
+        lifecycle.set_exit(if outcome.is_ok() { Exit::Stopped } else { Exit::Killed });
+        let has_dependents = lifecycle.end_dependents();
+        let Self { actor, context, guard } = *self;
+        drop(actor);
+        contained::discard(context);
+        if has_dependents {
+            lifecycle.until(|it| !it.has_dependents()).await;
+        }
+        drop(guard);
+        outcome
+    }
+}
+
+/// Handles messages until the actor has to stop.
+async fn serve<A: Actor>(
+    actor: &mut A,
+    context: &mut Context<A>,
+    hooks: &HookContext,
+) -> ActorResult {
+    while let Some((message, turn)) = poll_fn(|cx| context.inbox.poll_next(cx)).await {
+        context.inbox.incarnation.lifecycle.progress.begin();
+        {
+            let mut hook = pin!(turn.in_span(|| actor.handle(message, context)));
+            poll_fn(move |cx| turn.in_span(|| hook.as_mut().poll(cx))).await?;
+        }
+        context.inbox.incarnation.lifecycle.progress.end();
+        if hooks.is_fenced() {
+            return Err(LEASE_LOST.into());
+        }
+    }
+    Ok(())
+}
+
+/// Kills the children of a failed actor, and runs its hook for that case.
+async fn after_failure<A: Actor>(
+    actor: &mut A,
+    context: &mut Context<A>,
+    guard: &IncarnationGuard<A::Message>,
+) {
+    let lifecycle = &guard.incarnation().lifecycle;
+    lifecycle.dismiss_children(Request::Kill);
+    let why = lifecycle.failure().unwrap_or_default();
+    let hook = Guarded::new(guard, async {
+        tokio::select! {
+            biased;
+            result = actor.failed(&why, context) => result,
+            () = async { tokio::time::sleep(FAILED_WITHIN).await } => {
+                Err(format!("it has not returned within {FAILED_WITHIN:?}").into())
+            }
+        }
+    });
+    if let Err(Abnormal::Failed(why)) = hook.await {
+        let (actor, text) = (guard.hooks.slot.head().label(), chain(&*why));
+        if text != LEASE_LOST {
+            tracing::warn!(target: "umbel", %actor, why = %text, "the hook `failed` has failed, too");
+        }
+        contained::discard(why);
+    }
+}
+
+/// Turns a normal outcome into the failure that was recorded outside the hooks, if there is one.
+fn with_failure(outcome: Outcome, lifecycle: &Lifecycle) -> Outcome {
+    outcome
+        .and_then(|()| lifecycle.failure().map_or(Ok(()), |why| Err(Abnormal::Failed(why.into()))))
+}
+
+pin_project! {
+    /// Hooks that run in their context. An error, a panic, a kill or the loss of a lease ends them.
+    struct Guarded<'a, F> {
+        #[pin]
+        hooks: Option<F>,
+        poller: Poller<'a>,
+    }
+}
+
+/// The part of [`Guarded`] that does not depend on the hooks.
+struct Poller<'a> {
+    context: &'a HookContext,
+    lifecycle: &'a Lifecycle,
+    /// The task that a request wakes.
+    task: Option<task::Waker>,
+}
+
+impl<'a, F> Guarded<'a, F> {
+    fn new<M: Message>(guard: &'a IncarnationGuard<M>, hooks: F) -> Self {
+        let (context, lifecycle) = (&guard.hooks, &guard.incarnation().lifecycle);
+        Self { hooks: Some(hooks), poller: Poller { context, lifecycle, task: None } }
+    }
+}
+
+impl<F: Future<Output = ActorResult>> Future for Guarded<'_, F> {
+    type Output = Outcome;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Outcome> {
+        let mut this = self.project();
+        let hooks = this.hooks.as_mut().as_pin_mut().expect("hooks are not polled after their end");
+        let polled = this.poller.poll(hooks, cx);
+        if matches!(polled, Poll::Ready(Err(_))) {
+            // An interrupted hook holds values of the user, whose `Drop` may panic.
+            let _ = contained::run(|| this.hooks.set(None));
+        }
+        polled
+    }
+}
+
+impl Poller<'_> {
+    fn poll(
+        &mut self,
+        hooks: Pin<&mut (dyn Future<Output = ActorResult> + '_)>,
+        cx: &mut task::Context<'_>,
+    ) -> Poll<Outcome> {
+        let state = self.lifecycle.state();
+        if state.has(Event::Asked(Request::Kill)) && !self.context.is_fenced() {
+            return Poll::Ready(Err(Abnormal::Killed));
+        }
+        match self.context.run(|| hooks.poll(cx)) {
+            Ok(Poll::Pending) => {}
+            Ok(Poll::Ready(Ok(()))) => return Poll::Ready(Ok(())),
+            Ok(Poll::Ready(Err(why))) => {
+                self.context.fail(chain(&*why));
+                return Poll::Ready(Err(Abnormal::Failed(why)));
+            }
+            Err(panic) => return Poll::Ready(Err(Abnormal::Failed(panic.into()))),
+        }
+        self.lifecycle.gate.wake_sender();
+        if self.task.as_ref().is_none_or(|task| !task.will_wake(cx.waker())) {
+            self.lifecycle.set_task(Some(self.task.insert(cx.waker().clone())));
+            // A request that came before has not woken this task.
+            if self.lifecycle.state() != state {
+                cx.waker().wake_by_ref();
+            }
+        }
+        Poll::Pending
+    }
+}

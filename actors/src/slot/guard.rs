@@ -1,0 +1,127 @@
+//! The beginning and the end of an incarnation.
+
+use std::sync::Arc;
+
+use ractor::{ActorCell, ActorRef};
+use umbel_supervision::__private::contained;
+
+use super::{Incarnation, Place, SlotOwner};
+use crate::dead_letter::DeadLetterReason;
+use crate::hooks::HookContext;
+use crate::lifecycle::{AnyIncarnation, Event};
+use crate::mailbox::MailboxOptions;
+use crate::message::Message;
+use crate::owned::LEASE_LOST;
+use crate::system::System;
+use crate::watch::Exit;
+
+/// The loop that reads the mailbox of an incarnation.
+pub(crate) enum Reader<M> {
+    /// Umbel's own, with the cell of the actor or of its nearest ancestor that has one.
+    Own(Option<ActorCell>),
+    /// That of this actor of ractor's trait.
+    Ractor(ActorRef<M>),
+}
+
+/// The handle by which a loop holds its incarnation. Dropping it ends the incarnation, so it is
+/// dropped after the actor's state.
+pub(crate) struct IncarnationGuard<M: Message> {
+    pub(crate) hooks: HookContext,
+    /// `None` only while the guard is dropped.
+    end: Option<End<M>>,
+}
+
+/// The last step of an incarnation, which runs when this is dropped.
+struct End<M: Message> {
+    incarnation: Arc<Incarnation<M>>,
+    /// `None` only while this is dropped.
+    owner: Option<SlotOwner<M>>,
+}
+
+impl<M: Message> IncarnationGuard<M> {
+    /// Begins an incarnation. From now on its mailbox takes messages, and it can be watched.
+    pub(crate) fn new(
+        system: System,
+        owner: SlotOwner<M>,
+        options: MailboxOptions,
+        reader: Reader<M>,
+    ) -> Self {
+        let incarnation = Incarnation::new(&system, &owner, options, reader);
+        owner
+            .restart_buffer
+            .flush_to(|it| incarnation.send_beyond(it), || owner.current.fill(incarnation.clone()));
+        owner.head.changed.notify_waiters();
+        if !matches!(owner.head.place, Place::Test) {
+            system.running().insert(Arc::clone(&owner) as _);
+        }
+        let hooks = HookContext::new(system, Arc::clone(&owner) as _, incarnation.clone());
+        Self { hooks, end: Some(End { incarnation, owner: Some(owner) }) }
+    }
+
+    #[inline]
+    pub(crate) fn incarnation(&self) -> &Arc<Incarnation<M>> {
+        &self.end.as_ref().expect("the guard is not being dropped").incarnation
+    }
+
+    /// Records that the start hook has returned.
+    pub(crate) fn started(&self) {
+        self.incarnation().lifecycle.record(Event::Started);
+        self.hooks.slot.head().call_listeners();
+    }
+
+    /// Returns whether a shutdown has begun that may have missed this actor.
+    pub(crate) fn is_too_late(&self) -> bool {
+        matches!(self.hooks.slot.head().place, Place::TopLevel) && self.hooks.system.is_stopping()
+    }
+}
+
+impl<M: Message> Drop for IncarnationGuard<M> {
+    fn drop(&mut self) {
+        let Some(end) = self.end.take() else { return };
+        let Incarnation { lifecycle, ractor, runtime, .. } = &*end.incarnation;
+        let is_fenced = self.hooks.is_fenced();
+        lifecycle.set_exit(if is_fenced { Exit::Failed(LEASE_LOST.into()) } else { Exit::Killed });
+        end.incarnation.close();
+        // Umbel's own loop has waited for them, unless its future was dropped.
+        if lifecycle.end_dependents() && ractor.is_none() {
+            runtime.clone().spawn(async move {
+                end.incarnation.lifecycle.until(|it| !it.has_dependents()).await;
+                drop(end);
+            });
+        }
+    }
+}
+
+impl<M: Message> Drop for End<M> {
+    fn drop(&mut self) {
+        let (Some(owner), incarnation) = (self.owner.take(), &self.incarnation) else { return };
+        let (head, lifecycle) = (&owner.head, &incarnation.lifecycle);
+        let exit = lifecycle.set_exit(Exit::Killed);
+        let unread = incarnation.dispose_of_unread(&owner, &exit);
+        lifecycle.set_task(None);
+        let has_started = lifecycle.record(Event::Ended).has(Event::Started);
+        if !exit.is_normal() {
+            metrics::counter!("umbel_actors_failed_total", "actor" => head.kind).increment(1);
+        }
+        if let (Exit::Failed(why), true) = (&exit, has_started) {
+            // A supervisor logs the failures of its children, and the root those of ractor's actors.
+            if incarnation.ractor.is_none() && !matches!(head.place, Place::Supervised) {
+                tracing::warn!(target: "umbel", actor = %head.label(), %why, "an actor failed");
+            }
+            if let Some(system) = head.system.upgrade() {
+                system.record_loss(|losses| losses.add_failed(head, why));
+            }
+        }
+        // Dead letters go to subscribers, whose code may panic.
+        let _ = contained::run(|| head.lose(unread, || DeadLetterReason::Unread(exit.clone())));
+        let watchers = head.take_watchers();
+        // The supervisor may have started the next incarnation.
+        if owner.current.clear(incarnation) {
+            head.changed.notify_waiters();
+        }
+        drop(owner);
+        for watcher in watchers {
+            let _ = watcher.send(exit.clone());
+        }
+    }
+}

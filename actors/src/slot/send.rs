@@ -1,0 +1,218 @@
+//! Sending a message to a local actor, and waiting until it can take one.
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures_util::future::BoxFuture;
+use tokio::time::Instant;
+
+use super::{Incarnation, Slot, SlotHead};
+use crate::clock::time_out;
+use crate::error::TellError;
+use crate::hooks;
+use crate::lifecycle::{AnyIncarnation, Event, Phase, cycles};
+use crate::mailbox::envelope::{Admission, Charge, Envelope, Meta, PendingAsk};
+use crate::mailbox::gate::EnterError;
+use crate::mailbox::restart_buffer::Rejected;
+use crate::message::Message;
+
+/// The ask whose request a message is, or `None` for a tell.
+type Ask = Option<Arc<dyn PendingAsk>>;
+
+impl<M: Message> Slot<M> {
+    /// Sends a message without waiting.
+    #[inline]
+    pub(crate) fn offer(&self, message: M, ask: Ask) -> Result<(), TellError<M>> {
+        let current = self.current.load();
+        let Some(incarnation) = current.get() else { return Err(self.absent(message)) };
+        match incarnation.lifecycle.gate.try_enter() {
+            Ok(()) => incarnation.send_with_permit(message, ask).map_err(|it| self.absent(it)),
+            Err(EnterError::Full) => Err(TellError::Full(message)),
+            Err(EnterError::Closed) => self.offer_to_closed(incarnation, message, ask.is_some()),
+        }
+    }
+
+    /// An actor that drains still accepts its own tells, as in Erlang, and they become dead letters.
+    /// An error would fail the actor, and lose the messages that it was about to handle.
+    #[cold]
+    fn offer_to_closed(
+        &self,
+        incarnation: &Incarnation<M>,
+        message: M,
+        is_ask: bool,
+    ) -> Result<(), TellError<M>> {
+        let is_draining = incarnation.lifecycle.state().phase() == Phase::Draining;
+        if is_ask || !is_draining || !hooks::is_own(&self.head) {
+            return Err(self.absent(message));
+        }
+        incarnation.send_or_lose(message);
+        Ok(())
+    }
+
+    /// Returns the error for a message that no incarnation takes.
+    #[cold]
+    fn absent(&self, message: M) -> TellError<M> {
+        if self.may_start() { TellError::Restarting(message) } else { TellError::Closed(message) }
+    }
+
+    /// Sends the message of a timer, beyond the capacity. `charge` is dropped when the actor takes it.
+    pub(crate) fn offer_beyond(
+        &self,
+        message: M,
+        charge: Option<Charge>,
+    ) -> Result<(), TellError<M>> {
+        let Some(incarnation) = self.incarnation() else { return Err(self.absent(message)) };
+        let mut envelope = incarnation.envelope(message, Admission::Beyond);
+        if charge.is_some() {
+            envelope.meta.rare().charge = charge;
+        }
+        incarnation.send_beyond(envelope).map_err(|refused| self.absent(refused.message))
+    }
+
+    /// Sends a message that goes before the waiting ones, if the actor's loop can do that.
+    pub(crate) fn offer_urgent(&self, message: M) -> Result<(), TellError<M>> {
+        let Some(incarnation) = self.incarnation().filter(|it| it.ractor.is_none()) else {
+            return self.offer(message, None);
+        };
+        incarnation.send_urgent(message).map_err(|message| {
+            let is_closed = incarnation.lifecycle.gate.is_closed();
+            if is_closed { self.absent(message) } else { TellError::Full(message) }
+        })
+    }
+
+    /// Sends a message, and waits for room or for the next incarnation. Returns `Full` or
+    /// `Restarting` at `until`, and if the wait would never end.
+    pub(crate) fn push(
+        &self,
+        mut message: M,
+        ask: Ask,
+        until: Option<Instant>,
+    ) -> BoxFuture<'_, Result<(), TellError<M>>> {
+        Box::pin(async move {
+            loop {
+                let changed = pin!(self.head.changed.notified());
+                let why = match self.offer(message, ask.clone()) {
+                    Err(why @ (TellError::Full(_) | TellError::Restarting(_))) => why,
+                    sent => return sent,
+                };
+                let is_full = matches!(why, TellError::Full(_));
+                let (sender, receiver) = (hooks::incarnation(), self.incarnation());
+                if hooks::is_own(&self.head) {
+                    return Err(why);
+                }
+                let is_starting =
+                    |it: &Arc<dyn AnyIncarnation>| !it.lifecycle().state().has(Event::Started);
+                if !is_full && ask.is_none() && sender.as_ref().is_some_and(is_starting) {
+                    return self.keep(why.into_message());
+                }
+                let ready = async {
+                    match &receiver {
+                        Some(receiver) if is_full => return receiver.lifecycle.gate.enter().await,
+                        None if is_full => {}
+                        _ => changed.await,
+                    }
+                    false
+                };
+                let any_receiver = receiver.clone().map(|it| it as _);
+                let has_permit = tokio::select! {
+                    biased;
+                    has_permit = ready => has_permit,
+                    () = until_hopeless(sender, any_receiver, &self.head, is_full) => return Err(why),
+                    () = time_out(until, self.runtime()) => return Err(why),
+                };
+                message = why.into_message();
+                if let Some(receiver) = receiver.filter(|_| has_permit) {
+                    let Err(refused) = receiver.send_with_permit(message, ask.clone()) else {
+                        return Ok(());
+                    };
+                    message = refused;
+                }
+            }
+        })
+    }
+
+    /// Sends a message, and waits for room and for restarts whatever the sender is. `job` is dropped
+    /// when the actor has handled the message. Returns the message if the actor has ended for good.
+    pub(crate) async fn push_job(&self, message: M, job: Box<dyn Send + Sync>) -> Result<(), M> {
+        let mut meta = Meta::local(Admission::Permit, self.traces().as_ref());
+        meta.rare().job = Some(job);
+        let mut envelope = Envelope { message, meta };
+        loop {
+            let changed = pin!(self.head.changed.notified());
+            if let Some(incarnation) = self.incarnation()
+                && incarnation.lifecycle.gate.enter().await
+            {
+                let Err(refused) = incarnation.send(envelope) else { return Ok(()) };
+                envelope = refused;
+            }
+            if !self.may_start() {
+                return Err(envelope.message);
+            }
+            changed.await;
+        }
+    }
+
+    /// Keeps a message for the next incarnation.
+    fn keep(&self, message: M) -> Result<(), TellError<M>> {
+        let meta = Meta::local(Admission::Beyond, self.traces().as_ref());
+        self.buffer(Envelope { message, meta }, 0).map_err(|why| match why {
+            Rejected::Full(refused) => TellError::Full(refused.message),
+            Rejected::Gone(refused) => TellError::Closed(refused.message),
+        })
+    }
+
+    fn traces(&self) -> Option<Arc<dyn crate::trace::Traces>> {
+        self.head.system.upgrade()?.traces().cloned()
+    }
+
+    /// Lets an actor that stops with its last address run on, because other nodes know its address.
+    pub(crate) fn pin(&self) {
+        if let Some(addresses) = &self.head.addresses {
+            addresses.fetch_or(1 << (usize::BITS - 1), Ordering::Relaxed);
+        }
+    }
+}
+
+impl<M: Message> Incarnation<M> {
+    /// Puts a message into the mailbox. The caller has taken a permit for it. Returns the message if
+    /// the mailbox has closed meanwhile.
+    #[inline]
+    pub(crate) fn send_with_permit(&self, message: M, ask: Ask) -> Result<(), M> {
+        let mut envelope = self.envelope(message, Admission::Permit);
+        let sent = match ask {
+            None => self.send(envelope),
+            Some(_) => {
+                envelope.meta.ask = ask;
+                self.send_request(envelope)
+            }
+        };
+        sent.map_err(|refused| refused.message)
+    }
+}
+
+/// Returns when a hook of `sender` must not wait any longer for the actor `to`, because that actor
+/// may be waiting for the hook. Never returns for a sender outside all hooks.
+async fn until_hopeless(
+    sender: Option<Arc<dyn AnyIncarnation>>,
+    receiver: Option<Arc<dyn AnyIncarnation>>,
+    to: &SlotHead,
+    is_full: bool,
+) {
+    let Some(sender) = sender else { return pending().await };
+    let deadlock = async {
+        let Some(receiver) = receiver else { return pending().await };
+        if cycles::until_deadlock(sender.clone(), receiver).await {
+            tracing::warn!(
+                target: "umbel", from = hooks::describe(), %to,
+                "a message was not sent: the actors wait for room in each other's mailboxes",
+            );
+        }
+    };
+    tokio::select! {
+        biased;
+        () = sender.lifecycle().until(|it| !it.state().waits_for_restarts()), if !is_full => {}
+        () = deadlock => {}
+    }
+}

@@ -1,0 +1,96 @@
+//! The outcome of a shutdown.
+
+use std::fmt;
+
+use crate::signal::Signal;
+use crate::slot::SlotHead;
+
+/// Maximum number of failed actors that a report names, and of killed children of actors.
+const NAMES_MAX: usize = 1_000;
+
+/// The outcome of a shutdown.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ShutdownReport {
+    /// Number of actors and supervision trees directly under the system's root that stopped when
+    /// asked. A tree counts as one.
+    pub stopped: usize,
+    /// Actors that did not stop in time and were killed. An actor is named by its address, a child
+    /// of a tree by its path of names, joined by `/`.
+    pub killed: Vec<String>,
+    /// Number of actors that were killed without being asked to stop, because the deadline had
+    /// passed.
+    pub unasked: usize,
+    /// The first 1,000 actors that failed during the shutdown, each with its address and the reason.
+    pub failed: Vec<String>,
+    /// Number of accepted messages that were not handled. Each is in a
+    /// [dead letter](crate::DeadLetter).
+    pub lost_messages: u64,
+    /// The signal that started the shutdown, if any.
+    pub signal: Option<Signal>,
+}
+
+/// The losses since a shutdown has started, anywhere in the system.
+#[derive(Default)]
+pub(crate) struct Losses {
+    pub(crate) messages: u64,
+    failed: Vec<String>,
+    killed: Vec<String>,
+}
+
+impl ShutdownReport {
+    /// Returns whether every actor handled its messages, and stopped without a failure or a kill.
+    #[must_use]
+    pub fn is_clean(&self) -> bool {
+        self.killed.is_empty()
+            && self.unasked == 0
+            && self.failed.is_empty()
+            && self.lost_messages == 0
+    }
+
+    /// Returns the numbers of the losses, for the log.
+    pub(super) fn summary(&self) -> String {
+        let (killed, failed) = (self.killed.len() + self.unasked, self.failed.len());
+        format!("{killed} killed, {failed} failed, {} messages not handled", self.lost_messages)
+    }
+}
+
+impl fmt::Display for ShutdownReport {
+    /// Formats the report as a single line.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} stopped", self.stopped)?;
+        if !self.killed.is_empty() {
+            write!(f, "; killed because they did not stop in time: {}", self.killed.join(", "))?;
+        }
+        if self.unasked > 0 {
+            write!(f, "; {} killed before it was their turn", self.unasked)?;
+        }
+        if !self.failed.is_empty() {
+            write!(f, "; failed: {}", self.failed.join(", "))?;
+        }
+        if self.lost_messages > 0 {
+            write!(f, "; accepted messages that were not handled: {}", self.lost_messages)?;
+        }
+        Ok(())
+    }
+}
+
+impl Losses {
+    pub(crate) fn add_failed(&mut self, actor: &SlotHead, why: &str) {
+        if self.failed.len() < NAMES_MAX {
+            self.failed.push(format!("{actor} ({why})"));
+        }
+    }
+
+    pub(crate) fn add_killed(&mut self, child: &SlotHead) {
+        if self.killed.len() < NAMES_MAX {
+            self.killed.push(child.to_string());
+        }
+    }
+
+    pub(super) fn add_to(&self, report: &mut ShutdownReport) {
+        report.lost_messages = self.messages;
+        report.failed.clone_from(&self.failed);
+        report.killed.extend_from_slice(&self.killed);
+    }
+}
