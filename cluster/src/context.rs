@@ -42,7 +42,7 @@ use crate::topics::{Losses, Sink};
 /// Raise `max` when a change to the protocol, or to its limits, would make an older node
 /// misinterpret a message; see the test `each_protocol_version_has_its_constants`. A feature that
 /// both ends must support checks the version that the two nodes agreed on.
-pub(crate) const PROTOCOL: VersionRange = VersionRange { min: 1, max: 2 };
+pub(crate) const PROTOCOL: VersionRange = VersionRange { min: 1, max: 3 };
 
 /// Interval at which tasks that wait for a lane check it again.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -16,9 +16,7 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
-use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, Address, Exit, Message, Myself, Reply, Timer,
-};
+use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Myself, Reply, Timer};
 use umbel_observe::__private::Peering;
 use umbel_protocol::{
     Control, Endpoint, Held, Hello, InterestInput, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers,
@@ -69,8 +67,8 @@ pub(crate) enum Coordinate {
     Control(LinkId, ControlMessage, OwnedSemaphorePermit),
     /// A lane has closed.
     LaneEnded(LinkId, LinkEnd),
-    /// An actor of this node that a peer watches has stopped.
-    WatchedEnded(LinkId, u64, Exit),
+    /// An actor of this node that a peer watches has ended, and its watch needs no more work.
+    WatchedEnded(LinkId, u64),
     /// The result of dialling a replacement for a lane's connection.
     Renewed(LinkId, Lane, Result<Admitted, DialError>),
     /// The timer of [`Turn::schedule_check`] has fired.
@@ -197,7 +195,9 @@ impl Drop for Links {
     fn drop(&mut self) {
         for (id, link) in std::mem::take(&mut self.up) {
             self.context.remove_link(&link.peer.id);
-            link.peer.clear_link(id);
+            if let Some(cleared) = link.peer.clear_link(id) {
+                cleared.data.own_watches.close();
+            }
             link.tear_down();
         }
     }
@@ -296,9 +296,9 @@ impl Turn<'_> {
             }
             Coordinate::Control(link, message, _permit) => self.control(link, message),
             Coordinate::LaneEnded(link, why) => self.step(PeersInput::LinkDown { link, why }),
-            Coordinate::WatchedEnded(link, token, exit) => {
+            Coordinate::WatchedEnded(link, token) => {
                 if let Some(link) = self.links.up.get_mut(&link) {
-                    link.watched_ended(token, exit);
+                    link.unwatch(token);
                 }
             }
             Coordinate::Tick => {
@@ -589,7 +589,12 @@ impl Turn<'_> {
             observer.link_ended(id, why);
         }
         context.remove_link(id);
-        context.peer(id).clear_link(link_id);
+        // After a goodbye, messages still arrive. The link's farewell completes the watches then.
+        if let Some(cleared) = context.peer(id).clear_link(link_id)
+            && !matches!(why, LinkEnd::Leaving | LinkEnd::Goodbye)
+        {
+            cleared.data.own_watches.close();
+        }
         self.links.extensions.peer_down(id);
         let updated = context
             .registry(RegistryInput::PeerDown { peer: id.clone() })

@@ -13,6 +13,7 @@ mod host;
 mod inbound;
 mod outbox;
 mod send_pauses;
+mod watches;
 mod write_buffer;
 
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,9 @@ pub(crate) use bulk::{Bulk, BulkThread};
 pub(crate) use control::{ControlEnd, ControlLane, ControlMessage, ControlReader, ControlSender};
 pub(crate) use data::{DataLane, LaneBounds};
 pub(crate) use driver::LaneEnd;
-pub(crate) use frame::{FRAME_BYTES_MAX, FrameError, Place, next_field, read_frames, skip_field};
+pub(crate) use frame::{
+    ENDED_SINCE, FRAME_BYTES_MAX, FrameError, Place, next_field, read_frames, skip_field,
+};
 pub(crate) use host::{LaneHost, Publication};
 pub(crate) use send_pauses::Target;
 

@@ -1,15 +1,13 @@
 //! An incarnation of another node, as addresses see it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use umbel_actors::wire::{ActorPath, Encode, Route, RouteError, Wire};
 use umbel_actors::{Exit, Watch};
-use umbel_protocol::{Control, LinkId, NodeId};
+use umbel_protocol::{LinkId, NodeId};
 
 use crate::lane::{ControlSender, DataLane, OpenAsks, Place, Target, Unsent};
 
@@ -21,7 +19,6 @@ pub(crate) const WATCHES_MAX: usize = 1 << 16;
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
     link: ArcSwapOption<PeerLink>,
-    watches: Mutex<Watches>,
 }
 
 /// The sending side of a link that is up.
@@ -33,41 +30,20 @@ pub(crate) struct PeerLink {
     pub(crate) wire: Arc<dyn Wire>,
 }
 
-#[derive(Default)]
-struct Watches {
-    next: u64,
-    waiting: BTreeMap<u64, oneshot::Sender<Exit>>,
-    /// Number of watches at which those that are no longer awaited are removed.
-    sweep_at: usize,
-}
-
 impl Peer {
     pub(crate) fn new(id: NodeId) -> Arc<Self> {
-        Arc::new(Self { id, link: ArcSwapOption::empty(), watches: Mutex::default() })
+        Arc::new(Self { id, link: ArcSwapOption::empty() })
     }
 
     pub(crate) fn set_link(&self, link: PeerLink) {
         self.link.store(Some(Arc::new(link)));
     }
 
-    /// Removes the link if it is the current one, and completes all watches with
-    /// [`Exit::NodeDown`].
-    pub(crate) fn clear_link(&self, id: LinkId) {
-        let held = self.link.load();
-        if held.as_ref().is_some_and(|held| held.id == id) {
-            self.link.store(None);
-            let waiting = std::mem::take(&mut self.watches.lock().waiting);
-            for (_, waiting) in waiting {
-                let _ = waiting.send(Exit::NodeDown);
-            }
-        }
-    }
-
-    pub(crate) fn ended(&self, token: u64, exit: Exit) {
-        let waiting = self.watches.lock().waiting.remove(&token);
-        if let Some(waiting) = waiting {
-            let _ = waiting.send(exit);
-        }
+    /// Removes and returns the link if it is the current one.
+    pub(crate) fn clear_link(&self, id: LinkId) -> Option<Arc<PeerLink>> {
+        let held = self.link.load_full().filter(|held| held.id == id)?;
+        self.link.store(None);
+        Some(held)
     }
 
     pub(crate) fn try_publish(
@@ -127,26 +103,9 @@ impl Route for Peer {
     }
 
     fn watch(&self, to: &ActorPath) -> Watch {
-        let (waiting, ended) = oneshot::channel();
-        let watch = Watch::new(ended, Exit::NodeDown);
-        let mut watches = self.watches.lock();
-        // Read the link under the lock of the watches. A link that goes down concurrently then
-        // either finds this watch, or is already gone here.
-        let link = self.link.load();
-        let Some(link) = link.as_ref() else { return watch };
-        if watches.waiting.len() >= watches.sweep_at.max(64) {
-            let idle = watches.waiting.iter().filter(|(_, waiting)| waiting.is_closed());
-            let idle: Vec<_> = idle.map(|(token, _)| *token).collect();
-            for token in idle {
-                watches.waiting.remove(&token);
-                link.control.send(&Control::Unwatch { token });
-            }
-            watches.sweep_at = 2 * watches.waiting.len();
+        match self.link.load().as_ref() {
+            Some(link) => link.data.own_watches.open(to.actor, &link.control),
+            None => Watch::new(oneshot::channel().1, Exit::NodeDown),
         }
-        watches.next += 1;
-        let token = watches.next;
-        watches.waiting.insert(token, waiting);
-        link.control.send(&Control::Watch { actor: to.actor, token });
-        watch
     }
 }

@@ -112,6 +112,7 @@ fn wrapped(payload: &[u8]) -> Vec<Vec<u8>> {
     let answer = frame(&[&[2, 0, 0][..], payload].concat());
     let publication = frame(&[&[6, 0, 1, b't', 7, 0, 0, 0][..], payload].concat());
     let refusal = frame(&[&[3, 0][..], payload].concat());
+    let ended = frame(&[&[11, 1][..], payload].concat());
     vec![
         payload.to_vec(),
         frame(payload),
@@ -119,6 +120,7 @@ fn wrapped(payload: &[u8]) -> Vec<Vec<u8>> {
         answer,
         publication,
         refusal,
+        ended,
         greeting(payload),
     ]
 }
@@ -169,6 +171,7 @@ fn inputs() -> Vec<(&'static str, Vec<u8>)> {
         ("answers to unknown asks", frame(&[2, 0, 0x7f, 1, 2]).repeat(4096)),
         ("refusals of unknown asks", frame(&[3, 0x7f, 1, 2]).repeat(4096)),
         ("cancellations of unknown asks", frame(&[5, 0x7f]).repeat(4096)),
+        ("ends of unknown watches", frame(&[11, 0x7f, 0]).repeat(4096)),
         ("a duplicate correlation id", message(&[5, 5], &[7, 2, 5, 5])),
         ("a correlation id that is in use", message(&[5], &[7, 1, 5]).repeat(2)),
         ("a correlation id out of bounds", frame(&[1, 1, 1, 7, 0, 0, 0, 1, 0xff, 0xff, 0x7f])),

@@ -27,7 +27,7 @@ pub enum Control {
     Registry(RegistryMessage),
     /// A part or a change of the topics that the sender has subscribers for.
     Interest(InterestMessage),
-    /// Watches an actor of the receiver. When it ends, the receiver sends one [`Control::Ended`].
+    /// Watches an actor of the receiver. When it ends, the receiver reports one [`Ended`].
     Watch {
         /// The watched actor's id on the receiver.
         actor: u64,
@@ -40,6 +40,9 @@ pub enum Control {
         token: u64,
     },
     /// A watched actor has ended, or did not exist.
+    ///
+    /// From protocol version 3 on, only [`Ended::TooManyWatches`] is sent in this message. The
+    /// other reasons take the data lane, where they follow the actor's messages.
     Ended {
         /// The watch's token.
         token: u64,

@@ -19,7 +19,8 @@ use super::bulk::BulkDial;
 use super::lane_connection::LaneConnection;
 use crate::context::NodeContext;
 use crate::lane::{
-    Bulk, BulkThread, ControlEnd, ControlLane, ControlReader, ControlSender, DataLane, LaneEnd,
+    Bulk, BulkThread, ControlEnd, ControlLane, ControlReader, ControlSender, DataLane, ENDED_SINCE,
+    LaneEnd,
 };
 use crate::peer::{Peer, PeerLink, WATCHES_MAX};
 use crate::task::{spawn_owned, spawn_owned_on};
@@ -35,6 +36,7 @@ const CONTROL_QUEUE_MAX: usize = 4;
 /// A link that is up: its lanes, their tasks, and the peer's watches on actors of this node.
 pub(super) struct Link {
     id: LinkId,
+    protocol: u16,
     pub(super) peer: Arc<Peer>,
     pub(super) control: ControlSender,
     data: Arc<DataLane>,
@@ -45,7 +47,7 @@ pub(super) struct Link {
     pub(super) connections: BTreeMap<Lane, LaneConnection>,
     /// The endpoint that was dialled, if this node dialled the link.
     pub(super) dialled: Option<Endpoint>,
-    /// Tasks that wait for watched actors to stop, by the peer's tokens.
+    /// Tasks that wait for watched actors to stop and report their ends, by the peer's tokens.
     watched: BTreeMap<u64, AbortOnDropHandle<()>>,
     /// The time of the last control message.
     pub(super) heard_at: Instant,
@@ -106,6 +108,7 @@ impl Link {
         let (connections, watched) = (BTreeMap::new(), BTreeMap::new());
         Self {
             id,
+            protocol: streams.protocol,
             peer,
             control,
             data,
@@ -214,6 +217,7 @@ impl Link {
         self.data.bulk.close_after_peer();
         let Self { data: lane, tasks, thread, .. } = self;
         let Tasks { data, control_reader, control_writer, bulk } = tasks;
+        let watches = WatchesGuard(lane.clone());
         spawn_owned(async move {
             let done = async {
                 let _ = control_reader.await;
@@ -223,7 +227,7 @@ impl Link {
             };
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, done).await;
             // The bulk lane needs its thread until here.
-            drop(thread);
+            drop((watches, thread));
         })
     }
 
@@ -234,30 +238,41 @@ impl Link {
         self.data.bulk.close();
         let Self { data: lane, tasks, thread, .. } = self;
         let Tasks { data, control_reader, control_writer, bulk } = tasks;
+        let watches = WatchesGuard(lane.clone());
         spawn_owned(async move {
             let bulk = end_of_bulk(&lane, bulk);
             let done = async { tokio::join!(data, control_reader, control_writer, bulk) };
             let _ = tokio::time::timeout(CLOSE_TIMEOUT, done).await;
-            drop(thread);
+            drop((watches, thread));
         })
     }
 
-    /// Starts to watch an actor for the peer. `own` is notified when the actor stops.
+    /// Starts to watch an actor for the peer. `own` is notified after the end has been reported.
+    ///
+    /// A report that waits still counts as a watch, so [`WATCHES_MAX`] limits these reports too.
     pub(super) fn watch(
         &mut self,
         actor: Option<Arc<dyn Deliver>>,
         token: u64,
         own: &Address<Coordinate>,
     ) {
-        let refuse = |why| self.control.send(&Control::Ended { token, why });
-        let Some(actor) = actor else { return refuse(Ended::NoSuchActor) };
         if self.watched.len() >= WATCHES_MAX {
-            return refuse(Ended::TooManyWatches);
+            return self.control.send(&Control::Ended { token, why: Ended::TooManyWatches });
         }
-        let (id, own, watch) = (self.id, own.clone(), actor.watch());
+        let (id, own, watch) = (self.id, own.clone(), actor.map(|actor| actor.watch()));
+        let (protocol, control, data) = (self.protocol, self.control.clone(), self.data.clone());
         let watch = spawn_owned(async move {
-            let exit = watch.await;
-            let _ = own.tell(Coordinate::WatchedEnded(id, token, exit)).await;
+            let why = match watch {
+                Some(watch) => ended(watch.await),
+                // The actor may have just ended, so this report also follows its messages.
+                None => Ended::NoSuchActor,
+            };
+            if protocol >= ENDED_SINCE {
+                data.report_end(token, &why).await;
+            } else {
+                control.send(&Control::Ended { token, why });
+            }
+            let _ = own.tell(Coordinate::WatchedEnded(id, token)).await;
         });
         self.watched.insert(token, watch);
     }
@@ -267,16 +282,18 @@ impl Link {
         self.watched.remove(&token);
     }
 
-    /// Reports to the peer that an actor it watches has stopped.
-    pub(super) fn watched_ended(&mut self, token: u64, exit: Exit) {
-        if self.watched.remove(&token).is_some() {
-            self.control.send(&Control::Ended { token, why: ended(exit) });
-        }
-    }
-
     /// Completes a watch of this node on an actor of the peer.
     pub(super) fn ended(&self, token: u64, why: Ended) {
-        self.peer.ended(token, exit(why));
+        self.data.own_watches.ended(token, why);
+    }
+}
+
+/// A guard that completes the remaining watches of this node when a farewell ends or is aborted.
+struct WatchesGuard(Arc<DataLane>);
+
+impl Drop for WatchesGuard {
+    fn drop(&mut self) {
+        self.0.own_watches.close();
     }
 }
 
@@ -346,15 +363,5 @@ fn ended(exit: Exit) -> Ended {
         Exit::NoSuchActor => Ended::NoSuchActor,
         Exit::TooManyWatches => Ended::TooManyWatches,
         _ => Ended::Killed,
-    }
-}
-
-fn exit(ended: Ended) -> Exit {
-    match ended {
-        Ended::Stopped => Exit::Stopped,
-        Ended::Failed(why) => Exit::Failed(why.as_str().to_owned()),
-        Ended::Killed => Exit::Killed,
-        Ended::NoSuchActor => Exit::NoSuchActor,
-        Ended::TooManyWatches => Exit::TooManyWatches,
     }
 }

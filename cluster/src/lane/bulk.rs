@@ -2,6 +2,7 @@
 
 mod delivery;
 mod driver;
+mod flush;
 mod grants;
 mod incoming;
 mod outgoing;
@@ -20,6 +21,7 @@ use umbel_actors::wire::{RouteError, Unanswered, Waits};
 use umbel_actors::{DeadLetter, DeadLetterReason};
 
 use self::driver::Driver;
+use self::flush::Tickets;
 use self::grants::Grants;
 use self::outgoing::{Cancelled, Outgoing, OutgoingMessage};
 use self::part::{Account, Part};
@@ -93,6 +95,7 @@ pub(crate) struct Bulk {
     credit: Semaphore,
     messages: Arc<Grants>,
     answers: Arc<Grants>,
+    tickets: Tickets,
     /// The number of large messages with asks that are queued or in transfer. It is usually zero,
     /// so most cancelled asks need no search here.
     with_asks: AtomicUsize,
@@ -128,6 +131,7 @@ impl Bulk {
             messages: Arc::new(Grants::new(lane.clone(), Account::Messages)),
             answers: Arc::new(Grants::new(lane.clone(), Account::Answers)),
             lane,
+            tickets: Tickets::default(),
             with_asks: AtomicUsize::new(0),
             is_wanted: AtomicBool::new(false),
             wanted: Notify::new(),
@@ -180,8 +184,8 @@ impl Bulk {
     /// Queues a large answer.
     pub(super) fn answer(&self, head: Vec<u8>, payload: Vec<u8>, asks: Vec<u64>) {
         let asking = usize::from(!asks.is_empty());
-        let payload = Arc::new(payload);
-        let message = OutgoingMessage { head, payload, asks, flow: None, after: 0 };
+        let (payload, _ticket) = (Arc::new(payload), self.tickets.issue());
+        let message = OutgoingMessage { head, payload, asks, flow: None, after: 0, _ticket };
         self.change(|state| {
             // If the lane is closed, no caller is waiting for the answer any more.
             if !state.closed {
@@ -443,7 +447,8 @@ impl WaitingMessage {
         let (flow, after) = (Flow::current(target), self.lane.outbox.charged());
         self.lane.send_pauses.pause_flow(flow.clone());
         bulk.with_asks.fetch_add(usize::from(!asks.is_empty()), Ordering::AcqRel);
-        state.outgoing.send(OutgoingMessage { head, payload, asks, flow: Some(flow), after });
+        let (flow, _ticket) = (Some(flow), bulk.tickets.issue());
+        state.outgoing.send(OutgoingMessage { head, payload, asks, flow, after, _ticket });
         let waker = state.waker.take();
         drop(state);
         if let Some(waker) = waker {

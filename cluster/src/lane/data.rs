@@ -1,6 +1,7 @@
 //! The lane for messages between actors.
 
 mod answers;
+mod ends;
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -23,6 +24,7 @@ use super::host::LaneHost;
 use super::inbound::{Inbound, WINDOW_BYTES};
 use super::outbox::{LaneClosed, Outbox};
 use super::send_pauses::{SendPauses, Target};
+use super::watches::OwnWatches;
 use crate::transport::ByteStream;
 
 /// A data lane: the state that its senders, its readers and its task share.
@@ -39,6 +41,7 @@ pub(crate) struct DataLane {
     pub(super) send_pauses: SendPauses,
     pub(super) own_asks: OwnAsks,
     pub(super) peers_asks: PeersAsks,
+    pub(crate) own_watches: OwnWatches,
     pub(super) inbound: Arc<Inbound>,
     pub(super) frame_bytes_max: usize,
     pub(super) limits: Limits,
@@ -98,6 +101,7 @@ impl DataLane {
             send_pauses: SendPauses::default(),
             own_asks: OwnAsks::default(),
             peers_asks: PeersAsks::default(),
+            own_watches: OwnWatches::default(),
             inbound: Arc::new(Inbound::new(me.clone())),
             frame_bytes_max: bounds.frame_bytes_max,
             limits: Limits::default(),

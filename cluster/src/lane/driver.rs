@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use thiserror::Error;
 use tokio::io::{AsyncRead, ReadBuf};
 use umbel_actors::wire::{self, Charge, Deliver, Unanswered, Wire};
-use umbel_actors::{DeadLetter, DeadLetterReason, TraceContext};
+use umbel_actors::{DeadLetter, DeadLetterReason, TraceContext, codec};
 
 use super::asks::BadAsk;
 use super::bulk::TransferError;
@@ -296,6 +296,11 @@ impl Driver {
             Frame::Resume { actor } => lane.send_pauses.resume(actor),
             Frame::BulkWanted => {
                 lane.bulk.note_wanted();
+            }
+            Frame::Ended { token, why } => {
+                let why = codec::decode(why, lane.limits)
+                    .map_err(|_| LaneEnd::Malformed(FrameError::Ended))?;
+                lane.own_watches.ended(token, why);
             }
         }
         Ok(())

@@ -15,6 +15,7 @@
 //! | 8 pause | `var` actor: send it nothing until it is resumed |
 //! | 9 resume | `var` actor |
 //! | 10 bulk wanted | empty: asks the side that dialled to open the bulk lane |
+//! | 11 ended | `var` token of a watch, reason; from protocol version 3 on |
 //!
 //! Flags: 1 means that correlation ids follow (their count in one byte, then each as `var`). 2
 //! means that header fields follow (`var` total length, then for each field a tag byte, `var`
@@ -45,6 +46,9 @@ pub(crate) const FRAME_BYTES_MAX: usize = 1 << 20;
 /// The size of the length field before each frame, in bytes.
 pub(crate) const LENGTH_BYTES: usize = 4;
 
+/// The first protocol version with the frame [`Frame::Ended`].
+pub(crate) const ENDED_SINCE: u16 = 3;
+
 /// The maximum number of asks in one message.
 pub(crate) const ASKS_PER_MESSAGE_MAX: usize = 255;
 
@@ -58,6 +62,7 @@ const UNDELIVERED: u8 = 7;
 const PAUSE: u8 = 8;
 const RESUME: u8 = 9;
 const BULK_WANTED: u8 = 10;
+const ENDED: u8 = 11;
 
 /// A frame in the read buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +111,10 @@ pub(crate) enum Frame<'a> {
         actor: u64,
     },
     BulkWanted,
+    Ended {
+        token: u64,
+        why: &'a [u8],
+    },
 }
 
 /// The reason why bytes are not a valid frame. The connection cannot continue, because the two ends
@@ -128,6 +137,8 @@ pub(crate) enum FrameError {
     Number,
     #[error("a topic name that is not valid UTF-8")]
     Topic,
+    #[error("the end of an actor with an invalid reason")]
+    Ended,
 }
 
 /// Returns the length of the first frame in `bytes`, without its length field, or `None` if the
@@ -177,6 +188,7 @@ impl<'a> Frame<'a> {
             PAUSE => Self::Pause { actor: var(rest)? },
             RESUME => Self::Resume { actor: var(rest)? },
             BULK_WANTED => Self::BulkWanted,
+            ENDED => Self::Ended { token: var(rest)?, why: rest },
             kind => return Err(FrameError::UnknownKind(kind)),
         })
     }
@@ -304,6 +316,13 @@ pub(crate) fn resume(into: &mut Vec<u8>, actor: u64) -> usize {
 
 pub(crate) fn bulk_wanted(into: &mut Vec<u8>) -> usize {
     frame(into, BULK_WANTED, |_| {})
+}
+
+pub(crate) fn ended(into: &mut Vec<u8>, token: u64, why: &[u8]) -> usize {
+    frame(into, ENDED, |into| {
+        put_var(into, token);
+        into.extend_from_slice(why);
+    })
 }
 
 pub(super) fn byte(rest: &mut &[u8]) -> Result<u8, FrameError> {

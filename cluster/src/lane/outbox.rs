@@ -25,6 +25,8 @@ pub(crate) struct Outbox {
     /// Bytes that the receiver has granted since the lane opened.
     granted: AtomicU64,
     room: Notify,
+    /// Notified when the lane's task takes a long queue.
+    shortened: Notify,
     backlog_max: usize,
 }
 
@@ -54,6 +56,7 @@ impl Outbox {
             charged: AtomicU64::new(0),
             granted: AtomicU64::new(0),
             room: Notify::new(),
+            shortened: Notify::new(),
             backlog_max,
         }
     }
@@ -132,6 +135,22 @@ impl Outbox {
         self.state.lock().buffer.len() > self.backlog_max
     }
 
+    /// Waits until the queue is at most half of its limit. Exempt frames that come in bursts and
+    /// cannot be refused wait here, so that they neither overflow the queue nor displace answers.
+    pub(crate) async fn wait_for_short_queue(&self) {
+        loop {
+            let shortened = self.shortened.notified();
+            if !self.is_long(self.bytes()) {
+                return;
+            }
+            shortened.await;
+        }
+    }
+
+    fn is_long(&self, bytes: usize) -> bool {
+        bytes > self.backlog_max / 2
+    }
+
     /// Swaps the queued frames with `empty` and returns `true`. If there are none, registers
     /// `waker` and returns `false`.
     pub(crate) fn take(&self, empty: &mut Vec<u8>, waker: &Waker) -> bool {
@@ -146,6 +165,9 @@ impl Outbox {
         }
         if empty.capacity() > KEPT_BYTES {
             *empty = Vec::new();
+        }
+        if self.is_long(state.buffer.len()) {
+            self.shortened.notify_waiters();
         }
         state.taken_bytes += state.buffer.len() as u64;
         std::mem::swap(&mut state.buffer, empty);

@@ -1,5 +1,8 @@
 //! Watching actors on other nodes: each watch reports why the actor stopped.
 
+mod order;
+mod valve;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::super::send_pauses::Flow;
+use super::flush::Ticket;
 use super::part::{CHUNK_BYTES, Part};
 use super::{WINDOW_BYTES, charge_of};
 
@@ -37,6 +38,8 @@ pub(super) struct OutgoingMessage {
     pub(super) flow: Option<Flow>,
     /// The number of data lane bytes that must be delivered before this message.
     pub(super) after: u64,
+    /// The ticket that delays a flush until this message has an outcome.
+    pub(super) _ticket: Ticket,
 }
 
 #[derive(Debug)]
@@ -67,6 +70,11 @@ impl Outgoing {
     pub(super) fn answer(&mut self, message: OutgoingMessage) {
         self.answers.push_back(message);
         self.admit_answers();
+    }
+
+    /// Removes and returns the answers that wait for credit.
+    pub(super) fn take_waiting_answers(&mut self) -> VecDeque<OutgoingMessage> {
+        std::mem::take(&mut self.answers)
     }
 
     /// Returns the number of payload bytes that are held until they are written.
@@ -180,11 +188,13 @@ impl Outgoing {
 #[cfg(test)]
 mod tests {
     use super::super::super::frame::{LENGTH_BYTES, first_length};
+    use super::super::flush::Tickets;
     use super::*;
 
     fn message(bytes: usize, asks: &[u64]) -> OutgoingMessage {
         let (head, payload) = (b"head".to_vec(), Arc::new(vec![7; bytes]));
-        OutgoingMessage { head, payload, asks: asks.to_vec(), flow: None, after: 0 }
+        let _ticket = Tickets::default().issue();
+        OutgoingMessage { head, payload, asks: asks.to_vec(), flow: None, after: 0, _ticket }
     }
 
     fn parts(bytes: &[u8]) -> Vec<Part<'_>> {

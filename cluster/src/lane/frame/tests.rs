@@ -81,6 +81,9 @@ fn the_other_frames_round_trip() {
     bytes.clear();
     bulk_wanted(&mut bytes);
     assert_eq!(Frame::read(body(&bytes)), Ok(Frame::BulkWanted));
+    bytes.clear();
+    ended(&mut bytes, 9, b"why");
+    assert_eq!(Frame::read(body(&bytes)), Ok(Frame::Ended { token: 9, why: b"why" }));
 }
 
 #[test]
@@ -137,6 +140,7 @@ fn the_encoding_of_frames_never_changes() {
         ("pause", bytes(&|into| pause(into, 300)), r"\x03\x00\x00\x00\x08\xac\x02"),
         ("resume", bytes(&|into| resume(into, 300)), r"\x03\x00\x00\x00\t\xac\x02"),
         ("bulk wanted", bytes(&|into| bulk_wanted(into)), r"\x01\x00\x00\x00\n"),
+        ("ended", bytes(&|into| ended(into, 300, b"why")), r"\x06\x00\x00\x00\x0b\xac\x02why"),
     ]);
 }
 

@@ -1,0 +1,28 @@
+//! The reports about the end of actors that the peer watches.
+
+use umbel_actors::codec;
+use umbel_protocol::Ended;
+
+use super::DataLane;
+use crate::lane::frame;
+
+impl DataLane {
+    /// Reports the end of an actor, behind all messages and answers that this node has queued for
+    /// the peer. The protocol version of the link must know the frame.
+    ///
+    /// The report needs no credit, so a full mailbox does not delay it. The caller must drop the
+    /// future when the link closes.
+    pub(crate) async fn report_end(&self, token: u64, why: &Ended) {
+        if !self.bulk.flush().await {
+            // Large messages may be lost. The link closes, and the watch ends with `NodeDown`.
+            return;
+        }
+        self.outbox.wait_for_short_queue().await;
+        let mut bytes = Vec::new();
+        codec::encode(why, &mut bytes, self.frame_bytes_max)
+            .expect("a reason fits into the smallest frame");
+        self.exempt(|buffer| {
+            frame::ended(buffer, token, &bytes);
+        });
+    }
+}
