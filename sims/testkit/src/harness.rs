@@ -303,21 +303,24 @@ pub fn run(options: &Options, mut cases: Vec<Case>) {
         println!("{}", serde_json::to_string(&sample.to_data()).expect("a sample is plain data"));
         return;
     }
+    let selects = |only: &String, case: &Case| case.line().contains(only);
+    for only in &options.only {
+        if !cases.iter().any(|case| selects(only, case)) {
+            eprintln!("error: no case matches --only {only:?}");
+            exit(2);
+        }
+    }
+    if !options.only.is_empty() {
+        cases.retain(|case| options.only.iter().any(|only| selects(only, case)));
+    }
     let mut subjects: Vec<(String, Vec<Case>)> = Vec::new();
     for case in cases {
         let subject = case.subject();
-        if options.only.as_ref().is_some_and(|only| !case.line().contains(only)) {
-            continue;
-        }
         // Group it with its peers. The groups keep the order of the cases.
         match subjects.iter_mut().find(|(known, _)| *known == subject) {
             Some((_, peers)) => peers.push(case),
             None => subjects.push((subject, vec![case])),
         }
-    }
-    if subjects.is_empty() {
-        eprintln!("error: no case matches --only {:?}", options.only.as_deref().unwrap_or(""));
-        exit(2);
     }
     let mut results = Vec::new();
     for (subject, peers) in subjects {

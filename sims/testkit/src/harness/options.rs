@@ -14,7 +14,8 @@ pub struct Options {
     pub(super) json: bool,
     quick: bool,
     rounds: Option<usize>,
-    pub(super) only: Option<String>,
+    /// The texts that select cases. Without any, all cases run.
+    pub(super) only: Vec<String>,
     /// Runs one round of the case with this line and number of operations, for another process.
     pub(super) alone: Option<(String, u64)>,
     /// The given options that only this benchmark has.
@@ -54,7 +55,7 @@ impl Options {
             json: false,
             quick: false,
             rounds: None,
-            only: None,
+            only: Vec::new(),
             alone: None,
             own: Vec::new(),
         };
@@ -71,7 +72,7 @@ impl Options {
                     options.rounds =
                         Some(number.ok_or(format!("--rounds needs a number, not {rounds:?}"))?);
                 }
-                "--only" => options.only = Some(value()?),
+                "--only" => options.only.push(value()?),
                 ALONE => {
                     let (line, ops) = (value()?, value()?);
                     let ops = ops.parse().map_err(|_| format!("{ops:?} is not a number"))?;
@@ -107,6 +108,7 @@ usage: cargo bench ... -- [OPTIONS]
                  cpu_ns, ratio (umbel's rate divided by this peer's, median of all rounds)
   --quick        short run to check that everything works; its figures mean little
   --rounds N     number of rounds (default: 5, with --quick 3); the median round is reported
-  --only TEXT    run only cases whose line (`ask callers=64 umbel`) contains TEXT
+  --only TEXT    run only cases whose line (`ask callers=64 umbel`) contains TEXT; repeat the
+                 option to run the cases of several texts
   --help         print this help text
 ";
