@@ -1,21 +1,31 @@
-//! Compares `tell`, `ask` and `spawn` on one node with plain ractor actors and plain tokio
-//! channels. The package in `peers` compares other actor libraries.
+//! Compares `tell`, `ask` and `spawn` and three workloads of many actors with plain ractor actors and
+//! plain tokio channels, on one node. The package in `peers` compares other actor libraries.
 //!
 //! Each case uses its peer as its documentation recommends, so the peers do not do the same work.
 //! umbel's mailbox is bounded, and its ask has a deadline. ractor's mailbox and tokio's unbounded
 //! channel have neither, unless a parameter states otherwise.
 
+mod host;
 mod peer;
+mod ractor_host;
 mod ractor_peer;
+mod tokio_host;
 mod tokio_peer;
+mod umbel_host;
 mod umbel_peer;
+mod workload;
 
 use peer::{ask, spawn, tell};
+use ractor_host::RactorHost;
 use ractor_peer::{Ractor, RactorLinked, RactorWithTimeout};
 use serde_json::json;
+use tokio_host::TokioHost;
 use tokio_peer::{Bounded, Tokio};
+use umbel_actors::System;
+use umbel_host::OfRactorHost;
 use umbel_peer::{OfRactor, Umbel};
 use umbel_testkit::harness::{self, Case, Options};
+use workload::Workload;
 
 fn main() {
     let options = Options::from_args(
@@ -63,5 +73,13 @@ fn main() {
         Case::new("spawn", "tokio", json!({}), ops, spawn::<Tokio>),
     ];
     cases.extend(spawns.map(Case::apart));
+    for workload in Workload::ALL {
+        cases.extend([
+            workload.on::<System>("umbel"),
+            workload.on::<OfRactorHost>("umbel").variant(json!({ "trait": "ractor" })),
+            workload.on::<RactorHost>("ractor"),
+            workload.on::<TokioHost>("tokio"),
+        ]);
+    }
     harness::run(&options, cases);
 }

@@ -35,7 +35,7 @@ fn runtime() -> Runtime {
 }
 
 /// Runs `work` as a task, and so on a worker thread and not on the one that blocks.
-fn measure<F>(work: F) -> Sample
+pub(crate) fn measure<F>(work: F) -> Sample
 where
     F: Future<Output = Sample> + Send + 'static,
 {

@@ -6,25 +6,41 @@
 //!
 //! The cases of Erlang need `escript` (Debian: `erlang-base`). Without it they are left out.
 
+mod actix_host;
 mod actix_peer;
 mod erlang;
+#[path = "../../local/host.rs"]
+mod host;
+mod kameo_host;
 mod kameo_peer;
 #[path = "../../local/peer.rs"]
 mod peer;
-#[allow(dead_code, reason = "some variants are compared only in `local.rs`")]
+#[path = "../../local/ractor_host.rs"]
+mod ractor_host;
+#[allow(dead_code, reason = "some variants are compared only in `local`")]
 #[path = "../../local/ractor_peer.rs"]
 mod ractor_peer;
-#[allow(dead_code, reason = "some variants are compared only in `local.rs`")]
+#[allow(dead_code, reason = "some variants are compared only in `local`")]
+#[path = "../../local/umbel_host.rs"]
+mod umbel_host;
+#[allow(dead_code, reason = "some variants are compared only in `local`")]
 #[path = "../../local/umbel_peer.rs"]
 mod umbel_peer;
+#[path = "../../local/workload.rs"]
+mod workload;
 
+use actix_host::ActixHost;
 use actix_peer::Actix;
+use kameo_host::KameoHost;
 use kameo_peer::{Kameo, Unbounded};
 use peer::{ask, spawn, tell};
+use ractor_host::RactorHost;
 use ractor_peer::Ractor;
 use serde_json::json;
+use umbel_actors::System;
 use umbel_peer::Umbel;
 use umbel_testkit::harness::{self, Case, Options};
+use workload::Workload;
 
 fn main() {
     let options = Options::from_args(
@@ -77,5 +93,19 @@ fn main() {
         Case::new("spawn", "actix", json!({}), ops, spawn::<Actix>),
     ];
     cases.extend(spawns.map(Case::apart));
+    for workload in Workload::ALL {
+        cases.extend([
+            workload.on::<System>("umbel"),
+            workload.on::<RactorHost>("ractor"),
+            workload.on::<KameoHost>("kameo"),
+            workload.on::<ActixHost>("actix"),
+        ]);
+        if has_erlang {
+            for send in ["cast", "send"] {
+                let run = move |ops| erlang::run_workload(workload.name(), send, ops);
+                cases.push(workload.case("erlang", run).variant(json!({ "by": send })));
+            }
+        }
+    }
     harness::run(&options, cases);
 }
