@@ -49,12 +49,18 @@ pub mod pages {
     #[cfg(target_os = "linux")]
     #[doc = include_str!("../docs/guides/code.md")]
     pub mod code {}
+    #[doc = include_str!("../docs/guides/ending-actors.md")]
+    pub mod ending_actors {}
     #[doc = include_str!("../docs/guides/from-ractor.md")]
     pub mod from_ractor {}
     #[doc = include_str!("../docs/guides/http-and-databases.md")]
     pub mod http_and_databases {}
+    #[doc = include_str!("../docs/guides/mailboxes.md")]
+    pub mod mailboxes {}
     #[doc = include_str!("../docs/guides/modules.md")]
     pub mod modules {}
+    #[doc = include_str!("../docs/guides/other-code.md")]
+    pub mod other_code {}
     #[doc = include_str!("../docs/guides/ownership.md")]
     pub mod ownership {}
     #[cfg(target_os = "linux")]
