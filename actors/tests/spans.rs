@@ -1,13 +1,16 @@
-//! Spans of messages. This test has a file of its own, because `tracing` caches for the whole
+//! Spans of messages. These tests have a file of their own, because `tracing` caches for the whole
 //! process whether a span is enabled, and another test could have disabled it first.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use tokio::sync::mpsc;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
+use tracing_subscriber::Registry;
+use tracing_subscriber::registry::LookupSpan;
 use umbel_actors::simple::{self, ActorResult, Context};
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message, System};
+use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Myself, System};
 
 #[derive(Message)]
 struct Nothing;
@@ -78,4 +81,60 @@ fn each_message_has_one_span_if_spans_are_enabled() {
             }
         });
     });
+}
+
+#[derive(Message)]
+struct Ball(u32, Address<Ball>);
+
+/// An actor of either trait that sends a ball back in a span of its own. At the last one, it reports
+/// the names of the spans around it.
+struct Player(mpsc::UnboundedSender<Vec<&'static str>>);
+
+impl Player {
+    fn play(&self, Ball(left, other): Ball, myself: Address<Ball>) -> ActorResult {
+        let span = tracing::info_span!("play").entered();
+        if left > 0 {
+            return Ok(other.try_tell(Ball(left - 1, myself))?);
+        }
+        let names = span.with_subscriber(|(id, dispatch)| {
+            let span = dispatch.downcast_ref::<Registry>().unwrap().span(id).unwrap();
+            span.scope().map(|span| span.name()).filter(|name| *name != "Actor").collect()
+        });
+        Ok(self.0.send(names.unwrap())?)
+    }
+}
+
+impl Actor for Player {
+    type Msg = Ball;
+    type State = ();
+    type Arguments = ();
+
+    async fn pre_start(&self, _: ActorRef<Ball>, (): ()) -> ActorResult {
+        Ok(())
+    }
+
+    async fn handle(&self, myself: ActorRef<Ball>, ball: Ball, (): &mut ()) -> ActorResult {
+        self.play(ball, myself.address())
+    }
+}
+
+impl simple::Actor for Player {
+    type Message = Ball;
+
+    async fn handle(&mut self, ball: Ball, context: &mut Context<Self>) -> ActorResult {
+        self.play(ball, context.address().clone())
+    }
+}
+
+#[tokio::test]
+async fn the_spans_of_a_conversation_do_not_nest() {
+    let _subscriber = tracing::subscriber::set_default(Registry::default());
+    let (system, (last, mut spans)) = (System::new("test"), mpsc::unbounded_channel());
+    let player = || Player(last.clone());
+    let simple = [system.start(player()).await, system.start(player()).await];
+    let of_ractor = [system.spawn(player(), ()).await, system.spawn(player(), ()).await];
+    for [one, other] in [simple, of_ractor] {
+        one.unwrap().tell(Ball(20, other.unwrap())).await.unwrap();
+        assert_eq!(spans.recv().await.unwrap(), ["play", "handle"]);
+    }
 }

@@ -2,20 +2,29 @@
 //!
 //! One program: building one for each file takes several times as long.
 
+mod addresses;
 mod bursts;
+mod children;
+mod context;
 mod coop_budget;
 mod counters;
 mod deadlines;
+mod drains;
 mod drops;
+mod ends;
 mod errors;
+mod full_mailboxes;
 mod hooks;
 mod journal;
 mod journal_memory;
 mod messaging;
 mod probes;
+mod ractor_drains;
 mod restart_buffer;
 mod restarts;
+mod scripted;
 mod simple;
+mod starts;
 mod storage;
 mod threads;
 mod throughput;
