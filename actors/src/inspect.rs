@@ -76,7 +76,4 @@ pub struct TopicReading {
 pub trait AnyTopic: Any + Send + Sync {
     /// Returns the counters.
     fn read(&self) -> TopicReading;
-
-    /// Ends all subscriptions, because the system has stopped.
-    fn close(&self);
 }

@@ -123,7 +123,7 @@ pub trait Actor: Sized + Send + 'static {
     }
 
     /// Cleans up after an error or a panic in `started`, `handle` or a task of the actor. Not called
-    /// after a kill. It has 4 s.
+    /// after a kill, or after an error in `stopped`. It has 4 s.
     ///
     /// The failure may have left `self` half changed. [`Context::take_unread`] recovers the messages
     /// that the actor has not handled.

@@ -22,7 +22,7 @@ use crate::inspect::{AnyTopic, Running, View};
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
 use crate::slot::{AnySlot, Place, Slot, SlotHead, SlotOwner};
-use crate::topic::{Subscription, Topic, TopicTypeError};
+use crate::topic::{Subscribers, Subscription, Topic, TopicTypeError};
 use crate::trace::Traces;
 use crate::wire::Deliver;
 
@@ -78,6 +78,8 @@ struct Inner {
     names: Mutex<BTreeMap<Arc<str>, Arc<dyn AnySlot>>>,
     exports: RwLock<HashMap<u64, Arc<dyn Deliver>>>,
     topics: Mutex<BTreeMap<Arc<str>, Arc<dyn AnyTopic>>>,
+    /// The subscribers of all topics, or `None` when the system has stopped.
+    subscribers: Mutex<Option<Vec<Weak<dyn Subscribers>>>>,
     dead_letters: Topic<DeadLetter>,
     stopping: AtomicBool,
     /// Set when a shutdown has no time left for drains.
@@ -187,10 +189,29 @@ impl System {
     /// Returns a [`TopicTypeError`] if the topic carries messages of another type.
     pub fn topic<T: Clone + Send + 'static>(&self, name: &str) -> Result<Topic<T>, TopicTypeError> {
         let mut topics = self.inner.topics.lock();
-        let topic = topics.entry(name.into()).or_insert_with(|| Arc::new(Topic::<T>::new(name)));
+        let topic =
+            topics.entry(name.into()).or_insert_with(|| Arc::new(self.unlisted_topic::<T>(name)));
         let topic = (&**topic as &dyn Any).downcast_ref::<Topic<T>>();
         let wanted = type_name::<T>();
         topic.cloned().ok_or_else(|| TopicTypeError { topic: name.to_owned(), wanted })
+    }
+
+    /// Creates a topic that [`System::topic`] does not find. Its subscriptions end with the system.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unlisted_topic<T: Clone + Send + 'static>(&self, name: &str) -> Topic<T> {
+        let topic = Topic::new(name);
+        match &mut *self.inner.subscribers.lock() {
+            Some(all) => {
+                // Remove dropped topics before the list would grow.
+                if all.len() == all.capacity() {
+                    all.retain(|topic| topic.strong_count() > 0);
+                }
+                all.push(topic.downgrade());
+            }
+            None => topic.downgrade().upgrade().iter().for_each(|it| it.close()),
+        }
+        topic
     }
 
     /// Returns whether [`System::topic`] was called with this name.

@@ -269,6 +269,11 @@ impl<T: Clone + Send + 'static> Topic<T> {
         self.shared.subscribers.lock().len()
     }
 
+    /// Returns the subscribers, without keeping the topic.
+    pub(crate) fn downgrade(&self) -> Weak<dyn Subscribers> {
+        Arc::downgrade(&self.shared) as _
+    }
+
     /// Adds to the number of lost messages that operators see.
     #[doc(hidden)]
     pub fn count_lost(&self, messages: u64) {
@@ -285,14 +290,6 @@ impl<T: Clone + Send + 'static> AnyTopic for Topic<T> {
             lost: self.shared.lost.load(Ordering::Relaxed),
         }
     }
-
-    fn close(&self) {
-        let mut subscribers = self.shared.subscribers.lock();
-        self.shared.is_closed.store(true, Ordering::Relaxed);
-        let ended = std::mem::take(&mut *subscribers);
-        drop(subscribers);
-        drop(ended);
-    }
 }
 
 impl<T: Clone + Send + 'static> Shared<T> {
@@ -303,7 +300,7 @@ impl<T: Clone + Send + 'static> Shared<T> {
             subscribers.push((id, subscriber));
         }
         drop(subscribers);
-        let shared: Weak<dyn Unsubscribe> = Arc::downgrade(&(self.clone() as Arc<dyn Unsubscribe>));
+        let shared: Weak<dyn Subscribers> = Arc::downgrade(&(self.clone() as Arc<dyn Subscribers>));
         SubscriberGuard { shared, id }
     }
 }
@@ -366,11 +363,23 @@ impl Forwarding {
     }
 }
 
-trait Unsubscribe: Send + Sync {
+/// The subscribers of a topic with messages of any type.
+pub(crate) trait Subscribers: Send + Sync {
     fn unsubscribe(&self, id: u64);
+
+    /// Ends all subscriptions, also later ones, because the system has stopped.
+    fn close(&self);
 }
 
-impl<T: Send> Unsubscribe for Shared<T> {
+impl<T: Send> Subscribers for Shared<T> {
+    fn close(&self) {
+        let mut subscribers = self.subscribers.lock();
+        self.is_closed.store(true, Ordering::Relaxed);
+        let ended = std::mem::take(&mut *subscribers);
+        drop(subscribers);
+        drop(ended);
+    }
+
     fn unsubscribe(&self, id: u64) {
         let mut subscribers = self.subscribers.lock();
         let removed = subscribers
@@ -383,7 +392,7 @@ impl<T: Send> Unsubscribe for Shared<T> {
 }
 
 struct SubscriberGuard {
-    shared: Weak<dyn Unsubscribe>,
+    shared: Weak<dyn Subscribers>,
     id: u64,
 }
 

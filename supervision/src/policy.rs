@@ -35,6 +35,9 @@ pub enum Restart {
 pub enum Shutdown {
     /// The child is asked to stop: it finishes the current message and runs `post_stop`. It is
     /// killed if it has not ended within this time. The default for actors, with OTP's 5 s.
+    ///
+    /// A child that was declared through a system first drains its mailbox, for at most three
+    /// quarters of this time.
     Timeout(Duration),
     /// The child is killed at once. Its `post_stop` does not run.
     BrutalKill,

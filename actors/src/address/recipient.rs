@@ -2,6 +2,7 @@
 
 use std::any::{Any, TypeId};
 use std::fmt;
+use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,7 +105,8 @@ impl<T: Message> Recipient<T> {
         answer.wait(self.0.runtime()).await
     }
 
-    /// Watches the actor, as [`Address::watch`] does.
+    /// Watches the actor, as [`Address::watch`] does. An actor passes the watch to
+    /// [`pipe_to_self`](crate::simple::Context::pipe_to_self).
     pub fn watch(&self) -> Watch {
         self.0.watch()
     }
@@ -310,6 +312,16 @@ impl<T: Message> PartialEq for Recipient<T> {
 }
 
 impl<T: Message> Eq for Recipient<T> {}
+
+impl<T: Message> Hash for Recipient<T> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match self.0.key() {
+            AddressKey::Local(id, _) => id.hash(state),
+            AddressKey::Remote(path) => path.hash(state),
+            AddressKey::Owned(name) => name.hash(state),
+        }
+    }
+}
 
 impl<T: Message> fmt::Debug for Recipient<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

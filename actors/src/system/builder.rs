@@ -109,6 +109,7 @@ impl SystemBuilder {
         };
         let (root, _) =
             ActorRuntime::spawn_instant(None, Root, ()).expect("an unnamed actor always starts");
+        let dead_letters = Topic::new("umbel.dead-letters");
         System {
             inner: Arc::new(Inner {
                 name: self.name,
@@ -126,7 +127,8 @@ impl SystemBuilder {
                 names: Mutex::default(),
                 exports: RwLock::default(),
                 topics: Mutex::default(),
-                dead_letters: Topic::new("umbel.dead-letters"),
+                subscribers: Mutex::new(Some(vec![dead_letters.downgrade()])),
+                dead_letters,
                 stopping: AtomicBool::new(false),
                 is_hurried: AtomicBool::new(false),
                 losses: Mutex::default(),

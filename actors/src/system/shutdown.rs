@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io;
 use std::iter::successors;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use ractor::ActorCell;
@@ -18,7 +18,6 @@ use super::turns::turns;
 use super::{Losses, ShutdownReport, SpawnError, System};
 use crate::clock::after;
 use crate::hooks;
-use crate::inspect::AnyTopic;
 use crate::lifecycle::{Phase, Request};
 use crate::signal::Signal;
 use crate::slot::{AnySlot, Place, SlotHead};
@@ -159,9 +158,8 @@ impl System {
             let report = report.summary();
             tracing::warn!(target: "umbel", system = self.name(), %report, "the shutdown lost work");
         }
-        let topics: Vec<_> = self.inner.topics.lock().values().cloned().collect();
-        topics.iter().for_each(|topic| topic.close());
-        self.inner.dead_letters.close();
+        let topics = self.inner.subscribers.lock().take().unwrap_or_default();
+        topics.iter().filter_map(Weak::upgrade).for_each(|topic| topic.close());
         self.inner.stopped.send_replace(true);
         report
     }

@@ -82,8 +82,8 @@ async fn serve(config: &Config, file: &Path, events: Events) -> Result<(), Failu
     let left = tokio::select! {
         report = node.leave(leave_deadline) => {
             if report.is_clean() { Ok(()) } else {
-                let message = format!("not all actors stopped within {leave_deadline:?}: {report}");
-                Err(Failure::new(message, "allow more time with `bounds.leave_deadline`"))
+                let message = format!("the node lost work while it stopped within {leave_deadline:?}: {report}");
+                Err(Failure::new(message, "if it ran out of time, allow more with `bounds.leave_deadline`"))
             }
         }
         signal = signals.next() => Err(Failure::Ended(signal.exit_status())),

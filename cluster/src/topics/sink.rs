@@ -49,8 +49,8 @@ impl<T: RemoteMessage + Clone> TypedSink<T> {
         let wire = Arc::new(PublicWire(context.clone()));
         let (series, published) = (context.system.random() as u32, AtomicU64::new(0));
         let sink = Self {
+            here: context.system.unlisted_topic(name),
             context,
-            here: Topic::new(name),
             wire,
             series,
             published,

@@ -1,9 +1,12 @@
 //! Subscriptions and forwardings of a cluster topic.
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::Stream;
 use umbel_actors::{Forwarding, Subscription};
 use umbel_protocol::{ReplicaError, Topic as TopicName};
 
@@ -52,7 +55,8 @@ pub struct ClusterSubscription<T> {
 }
 
 impl<T> ClusterSubscription<T> {
-    /// Waits for the next message. Returns `None` after the subscriber was disconnected.
+    /// Waits for the next message. Returns `None` after the subscriber was disconnected, or the
+    /// node's system has shut down.
     ///
     /// Cancel safe: no message is lost.
     pub async fn recv(&mut self) -> Option<T> {
@@ -87,6 +91,14 @@ impl<T> ClusterSubscription<T> {
     /// Call this before you ask another node to publish something.
     pub async fn wait_until_known(&self, deadline: Duration) -> bool {
         self.interest.context.wait_until_interest_is_known(deadline).await
+    }
+}
+
+impl<T> Stream for ClusterSubscription<T> {
+    type Item = T;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
+        Pin::new(&mut self.queue).poll_next(cx)
     }
 }
 
