@@ -2,3 +2,5 @@
 
 pub(crate) mod pending_asks;
 pub(crate) mod reply;
+
+use crate::sync;

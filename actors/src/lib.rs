@@ -67,11 +67,14 @@ mod managed;
 mod message;
 mod myself;
 mod owned;
+#[cfg(test)]
+mod races;
 mod rendezvous;
 mod signal;
 pub mod simple;
 mod slot;
 pub mod storage;
+mod sync;
 mod system;
 pub mod testing;
 mod timer;

@@ -1,6 +1,7 @@
 //! The bounded mailbox of an actor: its bound, its messages, and what it keeps during a restart.
 
 pub(crate) mod backlog;
+pub(crate) mod claim;
 pub(crate) mod coop_budget;
 pub(crate) mod envelope;
 pub(crate) mod gate;
@@ -10,6 +11,8 @@ pub(crate) mod restart_buffer;
 pub(crate) mod retained_mailbox;
 
 use std::num::NonZeroUsize;
+
+use crate::sync;
 
 /// The options of an actor's mailbox.
 #[derive(Clone, Copy, Debug)]

@@ -5,13 +5,11 @@ mod list;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use tokio::runtime::Handle;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 use umbel_supervision::Backoff;
 
 use self::list::AskList;
+use super::sync::{Handle, Mutex, Notify, sleep_until};
 use crate::mailbox::envelope::PendingAsk;
 
 /// The delay after which the expiry task of a closed actor checks whether the remaining asks are
@@ -105,4 +103,4 @@ impl PendingAsks {
 }
 
 #[cfg(test)]
-mod tests;
+super::sync::unit_tests! { mod tests; }

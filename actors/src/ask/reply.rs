@@ -19,7 +19,9 @@ pub(crate) use self::cell::ReplyCell;
 use crate::codec::{self, Limits};
 use crate::error::AskError;
 use crate::hooks;
-use crate::mailbox::envelope::{Claim, RemoteAsk, Taker};
+use crate::mailbox::claim::Claim;
+use crate::mailbox::envelope::{RemoteAsk, Taker};
+use crate::sync;
 use crate::wire::{self, Answers, Encode, Pending, Unanswered};
 
 /// A handle that answers an [`ask`](crate::Address::ask), once.

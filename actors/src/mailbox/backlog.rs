@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 use std::mem;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::Waker;
 
-use parking_lot::Mutex;
+use super::sync::{AtomicBool, Mutex};
 
 /// Maximum size of each of the two buffers that an idle actor keeps. Without them, the senders of
 /// each batch would grow a new buffer several times while they hold the lock.

@@ -4,7 +4,6 @@
 
 use std::cell::RefCell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::time::Instant;
 use tracing::Span;
@@ -88,35 +87,9 @@ pub(crate) fn has_spans() -> bool {
     tracing::enabled!(target: "umbel::message", tracing::Level::DEBUG)
 }
 
-/// The fate of a request: it waits, an incarnation has taken it, or none ever will. One atomic step
-/// decides that, so a caller is never told that a request was not handled if it was.
-#[derive(Default)]
-pub(crate) struct Claim(AtomicUsize);
-
 /// The identity of an incarnation: its address in memory.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Taker(pub(crate) usize);
-
-impl Claim {
-    const WAITING: usize = 0;
-    const REFUSED: usize = 1;
-
-    /// Takes the request. Returns `false` if it was refused.
-    #[inline]
-    pub(crate) fn take(&self, Taker(taker): Taker) -> bool {
-        self.0.compare_exchange(Self::WAITING, taker, Ordering::AcqRel, Ordering::Acquire).is_ok()
-    }
-
-    /// Refuses the request. Returns `false` if it was taken or refused before.
-    pub(crate) fn refuse(&self) -> bool {
-        self.take(Taker(Self::REFUSED))
-    }
-
-    /// Returns the incarnation that has taken the request.
-    pub(crate) fn taker(&self) -> Option<Taker> {
-        Some(self.0.load(Ordering::Acquire)).filter(|it| *it > Self::REFUSED).map(Taker)
-    }
-}
 
 /// An ask whose caller is on this node.
 pub(crate) trait PendingAsk: Send + Sync {

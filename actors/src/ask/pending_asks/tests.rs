@@ -8,7 +8,8 @@ use tokio::time::{advance, sleep};
 
 use super::list::CAPACITY_MIN;
 use super::*;
-use crate::mailbox::envelope::{Claim, Taker};
+use crate::mailbox::claim::Claim;
+use crate::mailbox::envelope::Taker;
 
 const ACTOR: Taker = Taker(64);
 

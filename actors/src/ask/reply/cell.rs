@@ -1,16 +1,17 @@
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
+use super::Claim;
+use super::sync::{AtomicBool, Mutex, MutexGuard};
 use crate::clock::after;
 use crate::codec::{self, Limits};
 use crate::error::AskError;
-use crate::mailbox::envelope::{Claim, PendingAsk, Taker};
+use crate::mailbox::envelope::{PendingAsk, Taker};
 use crate::wire::{Pending, Unanswered};
 
 /// The shared state of a caller that waits and the reply that answers it.
