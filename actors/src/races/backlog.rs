@@ -106,6 +106,16 @@ fn an_urgent_message_that_arrives_while_another_is_taken_goes_before_the_batch()
     });
 }
 
+#[test]
+fn urgent_messages_keep_their_order() {
+    check(4, || {
+        let backlog = Rc::new(Backlog::new());
+        let sender = spawn(&backlog, |backlog| [1, 2].map(|it| backlog.push_urgent(it, 2)));
+        assert_eq!(Vec::from_iter(messages(&backlog).take(2)), [1, 2]);
+        assert_eq!(sender.join(), [Ok(()); 2]);
+    });
+}
+
 /// An actor of ractor's trait. The sender that gets the head runs the actor until it is idle.
 struct Actor {
     backlog: Backlog<u8>,
