@@ -26,8 +26,8 @@ fn waiting_sender(gate: &Arc<Gate>) -> Thread<bool> {
 }
 
 /// Returns the future of a sender that is already waiting.
-fn first_sender(gate: &Gate) -> Pin<Box<impl Future<Output = bool>>> {
-    let mut sender = Box::pin(gate.enter());
+fn queued_sender(gate: Arc<Gate>) -> Pin<Box<impl Future<Output = bool>>> {
+    let mut sender = Box::pin(async move { gate.enter().await });
     assert_eq!(sender.as_mut().now_or_never(), None);
     sender
 }
@@ -58,12 +58,13 @@ fn a_permit_that_is_released_while_a_sender_begins_to_wait_wakes_it() {
 
 #[test]
 fn when_half_of_the_permits_are_free_one_sender_wakes_the_next() {
-    check(3, || {
+    check(2, || {
         let gate = full(4);
-        let (first, second) = (first_sender(&gate), waiting_sender(&gate));
+        let senders = [gate.clone(), gate.clone()].map(queued_sender);
+        let senders = senders.map(|sender| spawn(&(), |()| block_on(sender)));
         gate.leave();
         gate.leave();
-        assert!(block_on(first) && second.join());
+        assert_eq!(senders.map(Thread::join), [true; 2]);
         assert_eq!(gate.try_enter(), Err(EnterError::Full));
     });
 }
@@ -96,7 +97,7 @@ fn a_sender_that_was_overtaken_gets_the_next_permit() {
 fn a_sender_that_stops_waiting_passes_its_wake_up_on() {
     check(2, || {
         let gate = full(1);
-        let (first, second) = (first_sender(&gate), waiting_sender(&gate));
+        let (first, second) = (queued_sender(gate.clone()), waiting_sender(&gate));
         let actor = spawn(&gate, |gate| gate.leave());
         drop(first);
         assert!(second.join());
