@@ -5,8 +5,8 @@ mod dependents;
 mod state;
 
 use std::pin::pin;
+use std::sync::Weak;
 use std::sync::atomic::{AtomicU8, Ordering};
-use std::sync::{Arc, Weak};
 use std::task::Waker;
 
 use parking_lot::Mutex;
@@ -21,10 +21,12 @@ use crate::mailbox::progress::Progress;
 use crate::watch::Exit;
 
 /// The state of an incarnation, the bound of its mailbox, and everything that ends with it.
+///
+/// The gate comes last, for the order of the fields of an [`Incarnation`](crate::slot::Incarnation).
+#[repr(C)]
 pub(crate) struct Lifecycle {
     state: AtomicU8,
     pub(crate) progress: Progress,
-    pub(crate) gate: Gate,
     /// The actor's own cell in ractor, or that of its nearest ancestor which has one.
     pub(crate) cell: Option<ActorCell>,
     /// The incarnation in whose hook this one was started. That hook waits for the start.
@@ -32,6 +34,7 @@ pub(crate) struct Lifecycle {
     /// Notified when the incarnation is asked to end, and when its last child or task has ended.
     changed: Notify,
     inner: Mutex<Inner>,
+    pub(crate) gate: Gate,
 }
 
 #[derive(Default)]
@@ -127,11 +130,5 @@ impl dyn AnyIncarnation {
     pub(crate) fn fail(&self, why: String) {
         self.lifecycle().set_exit(Exit::Failed(why));
         self.request(Request::Stop);
-    }
-
-    /// Asks the incarnation to end, for its supervisor, its parent or the system.
-    pub(crate) fn dismiss(self: &Arc<Self>, request: Request) {
-        self.lifecycle().record(Event::Dismissed);
-        self.request(request);
     }
 }

@@ -2,6 +2,7 @@
 
 mod current;
 mod deliver;
+mod drains;
 mod guard;
 mod head;
 mod incarnation;
@@ -16,6 +17,7 @@ use tokio::runtime::Handle;
 
 use self::current::Current;
 pub(crate) use self::deliver::Delivery;
+pub(crate) use self::drains::while_draining;
 pub(crate) use self::guard::{IncarnationGuard, Reader};
 pub(crate) use self::head::{Place, SlotHead};
 pub(crate) use self::incarnation::{Incarnation, Turn};
@@ -75,7 +77,9 @@ impl<M: Message> Slot<M> {
 
     /// Returns whether another incarnation may start.
     fn may_start(&self) -> bool {
-        !self.head.is_gone() && (self.head.is_restarted() || self.current.first().is_none())
+        // The first incarnation may have begun since the caller found none.
+        let is_new = || self.current.first().is_none_or(|it| !it.lifecycle.gate.is_closed());
+        !self.head.is_gone() && (self.head.is_restarted() || is_new())
     }
 
     /// Returns the runtime on which the actor runs, or `None` if it was never started.
@@ -119,7 +123,7 @@ impl dyn AnySlot {
     pub(crate) fn dismiss(&self, request: Request) {
         self.head().dismiss();
         if let Some(incarnation) = self.any_incarnation() {
-            incarnation.dismiss(self.head().in_time(request));
+            self.head().dismiss_incarnation(&incarnation, request);
         }
     }
 

@@ -15,16 +15,31 @@ type Actor = Arc<dyn AnyIncarnation>;
 /// The intervals at which a cycle is checked again while one of its mailboxes has room.
 const CHECK: Backoff = Backoff::exponential(Duration::from_millis(1), Duration::from_secs(1));
 
-/// Records that a hook of `sender` waits to send to `receiver`, until the future is dropped. Returns
-/// if that wait would never end, because `receiver` waits for `sender` in turn. The result is true
+/// The event for which a hook waits before it can send a message.
+#[derive(Clone)]
+pub(crate) struct Awaited {
+    pub(crate) receiver: Actor,
+    /// True for room in the receiver's mailbox, and false for its end and its successor.
+    pub(crate) is_room: bool,
+}
+
+impl Awaited {
+    /// Returns whether the wait lasts until the receiver goes on. Otherwise it is about to end.
+    fn lasts(&self) -> bool {
+        !self.is_room || self.receiver.lifecycle().gate.is_full()
+    }
+}
+
+/// Records that a hook of `sender` waits to send a message, until the future is dropped. Returns
+/// if that wait would never end, because the receiver waits for `sender` in turn. The result is true
 /// for the first cycle that `sender` closes.
-pub(crate) async fn until_deadlock(sender: Actor, receiver: Actor) -> bool {
+pub(crate) async fn until_deadlock(sender: Actor, awaited: Awaited) -> bool {
     // A hook that starts an actor waits for whatever that start waits for.
     let senders: Vec<_> = successors(Some(sender), starter).collect();
-    let _waits: Vec<_> = senders.iter().map(|sender| Wait::new(sender, &receiver)).collect();
+    let _waits: Vec<_> = senders.iter().map(|sender| Wait::new(sender, &awaited)).collect();
     let mut checks = 0_u32;
-    while !leads_to(&receiver, &senders, |actor| actor.lifecycle().gate.is_blocked()) {
-        if !leads_to(&receiver, &senders, |_| true) {
+    while !leads_to(&awaited, &senders, Awaited::lasts) {
+        if !leads_to(&awaited, &senders, |_| true) {
             // The wait that closes a cycle later is the one that checks it.
             pending::<()>().await;
         }
@@ -41,17 +56,17 @@ fn starter(actor: &Actor) -> Option<Actor> {
     lifecycle.starter.as_ref().filter(|_| !lifecycle.state().has(Event::Started))?.upgrade()
 }
 
-/// Returns whether waits lead from `first` to one of `goals`, through actors that `count`.
-fn leads_to(first: &Actor, goals: &[Actor], count: impl Fn(&Actor) -> bool) -> bool {
+/// Returns whether waits that `count` lead from `first` to one of `goals`.
+fn leads_to(first: &Awaited, goals: &[Actor], count: fn(&Awaited) -> bool) -> bool {
     let (mut open, mut seen) = (vec![first.clone()], HashSet::new());
-    while let Some(actor) = open.pop() {
-        if !count(&actor) || !seen.insert(Arc::as_ptr(&actor).addr()) {
+    while let Some(next) = open.pop() {
+        if !count(&next) || !seen.insert(Arc::as_ptr(&next.receiver).addr()) {
             continue;
         }
-        if goals.iter().any(|goal| Arc::ptr_eq(goal, &actor)) {
+        if goals.iter().any(|goal| Arc::ptr_eq(goal, &next.receiver)) {
             return true;
         }
-        open.extend(actor.lifecycle().read(|it| it.receivers.clone()));
+        open.extend(next.receiver.lifecycle().read(|it| it.awaited.clone()));
     }
     false
 }
@@ -59,21 +74,23 @@ fn leads_to(first: &Actor, goals: &[Actor], count: impl Fn(&Actor) -> bool) -> b
 /// The record that one actor waits for another.
 struct Wait<'a> {
     sender: &'a Actor,
-    receiver: &'a Actor,
+    awaited: &'a Awaited,
 }
 
 impl<'a> Wait<'a> {
-    fn new(sender: &'a Actor, receiver: &'a Actor) -> Self {
-        sender.lifecycle().change(|it| it.receivers.push(receiver.clone()));
-        Self { sender, receiver }
+    fn new(sender: &'a Actor, awaited: &'a Awaited) -> Self {
+        sender.lifecycle().change(|it| it.awaited.push(awaited.clone()));
+        Self { sender, awaited }
     }
 }
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
+        let Awaited { receiver, is_room } = self.awaited;
+        let is_this = |it: &Awaited| Arc::ptr_eq(&it.receiver, receiver) && it.is_room == *is_room;
         self.sender.lifecycle().change(|it| {
-            let place = it.receivers.iter().position(|it| Arc::ptr_eq(it, self.receiver));
-            it.receivers.swap_remove(place.expect("a wait is recorded until it is dropped"));
+            let place = it.awaited.iter().position(is_this);
+            it.awaited.swap_remove(place.expect("a wait is recorded until it is dropped"));
         });
     }
 }

@@ -14,12 +14,13 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
 use umbel_supervision::__private::{contained, time_to_drain};
 
+use super::cycles::Awaited;
 use super::{AnyIncarnation, Event, Lifecycle, Request};
 use crate::address::AddressKey;
-use crate::slot::AnySlot;
+use crate::slot::{AnySlot, while_draining};
 use crate::system::System;
 
-/// Time that the children of an actor have to stop, before they are killed.
+/// Time that the children of an actor have to stop, from the last message that one of them has taken.
 const STOP_WITHIN: Duration = Duration::from_secs(4);
 
 /// The number of a task, after the actor that it watches, if it is a watch.
@@ -32,8 +33,8 @@ pub(super) struct Dependents {
     /// A task has no handle while it is being spawned, or if it is a thread.
     tasks: BTreeMap<TaskKey, Option<AbortHandle>>,
     tasks_spawned: u64,
-    /// The actors to which a hook waits to send a message.
-    pub(super) receivers: Vec<Arc<dyn AnyIncarnation>>,
+    /// The waits of the running hook.
+    pub(super) awaited: Vec<Awaited>,
     /// True if a cycle of waits was logged.
     pub(super) has_warned: bool,
 }
@@ -85,12 +86,18 @@ impl Lifecycle {
     /// Stops all children together, and waits for their ends. They drain their mailboxes, unless
     /// this incarnation was asked to stop without that. Late ones are killed.
     pub(crate) async fn stop_children(&self, system: &System) {
-        let begun = Instant::now();
+        let mut begun = Instant::now();
         let is_hurried = |it: &Self| it.state().has(Event::Asked(Request::Stop));
         if !is_hurried(self) {
-            self.dismiss_children(Request::Drain);
+            let children = self.dismiss_children(Request::Drain);
             let drained = self.until(|it| !it.has_children() || is_hurried(it));
-            let _ = timeout_at(begun + time_to_drain(STOP_WITHIN), drained).await;
+            // Their progress is also this actor's, for which another one may be waiting.
+            let on_progress = || {
+                self.progress.end();
+                self.progress.begin();
+            };
+            begun =
+                while_draining(&children, time_to_drain(STOP_WITHIN), drained, on_progress).await;
         }
         self.dismiss_children(Request::Stop);
         let _ = timeout_at(begun + STOP_WITHIN, self.until(|it| !it.has_children())).await;

@@ -5,7 +5,7 @@ use std::mem;
 use std::sync::atomic::Ordering;
 use std::task::Waker;
 
-use super::sync::{AtomicBool, Mutex};
+use super::sync::{AtomicBool, Mutex, MutexGuard};
 
 /// Maximum size of each of the two buffers that an idle actor keeps. Without them, the senders of
 /// each batch would grow a new buffer several times while they hold the lock.
@@ -34,7 +34,7 @@ struct State<T> {
 /// The result of [`Backlog::refill`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refill {
-    /// The batch has messages.
+    /// The batch has messages, or there is an urgent one.
     Filled,
     /// There is no message, and the next sender wakes the actor.
     Idle,
@@ -50,49 +50,36 @@ impl<T> Backlog<T> {
     }
 
     /// Adds a message, and wakes the actor. Returns the message if the backlog is closed.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push(&self, message: T) -> Result<(), T> {
-        self.add(message, |state, message| {
-            state.waiting.push_back(message);
-            Ok(())
-        })
+        let mut state = self.state.lock();
+        if state.is_closed {
+            return Err(message);
+        }
+        state.waiting.push_back(message);
+        wake(state);
+        Ok(())
     }
 
     /// Moves all messages out of `batch`, and wakes the actor. They stay if the backlog is closed.
     pub(crate) fn push_all(&self, batch: &mut VecDeque<T>) {
-        let _ = self.add(batch, |state, batch| {
+        let mut state = self.state.lock();
+        if !state.is_closed {
             state.waiting.append(batch);
-            Ok(())
-        });
+            wake(state);
+        }
     }
 
     /// Adds an urgent message, and wakes the actor. Returns the message if the backlog is closed, or
     /// if `max` urgent messages are waiting.
     pub(crate) fn push_urgent(&self, message: T, max: usize) -> Result<(), T> {
-        self.add(message, |state, message| {
-            if state.urgent.len() >= max {
-                return Err(message);
-            }
-            state.urgent.push_back(message);
-            self.has_urgent.store(true, Ordering::Release);
-            Ok(())
-        })
-    }
-
-    #[inline]
-    fn add<V>(
-        &self,
-        value: V,
-        add: impl FnOnce(&mut State<T>, V) -> Result<(), V>,
-    ) -> Result<(), V> {
         let mut state = self.state.lock();
-        if state.is_closed {
-            return Err(value);
+        if state.is_closed || state.urgent.len() >= max {
+            return Err(message);
         }
-        add(&mut state, value)?;
-        let waker = state.waker.take();
-        drop(state);
-        waker.into_iter().for_each(Waker::wake);
+        state.urgent.push_back(message);
+        self.has_urgent.store(true, Ordering::Release);
+        wake(state);
         Ok(())
     }
 
@@ -142,8 +129,7 @@ impl<T> Backlog<T> {
     #[inline]
     pub(crate) fn refill(&self, batch: &mut VecDeque<T>, waker: Option<&Waker>) -> Refill {
         let mut state = self.state.lock();
-        if let Some(urgent) = state.urgent.pop_front() {
-            batch.push_back(urgent);
+        if !state.urgent.is_empty() {
             return Refill::Filled;
         }
         if !state.waiting.is_empty() {
@@ -176,20 +162,27 @@ impl<T> Backlog<T> {
     pub(crate) fn close(&self) {
         let mut state = self.state.lock();
         state.is_closed = true;
-        let waker = state.waker.take();
-        drop(state);
-        waker.into_iter().for_each(Waker::wake);
+        wake(state);
     }
 
     /// Removes and returns all messages.
     pub(crate) fn take_all(&self) -> VecDeque<T> {
         let mut state = self.state.lock();
-        let (mut all, mut waiting) = (mem::take(&mut state.urgent), mem::take(&mut state.waiting));
-        drop(state);
-        all.append(&mut waiting);
+        let mut all = mem::take(&mut state.waiting);
+        mem::take(&mut state.urgent).into_iter().rev().for_each(|urgent| all.push_front(urgent));
         all
     }
 }
 
+/// Releases the lock, and wakes the actor if it is idle.
+#[inline(always)]
+fn wake<T>(mut state: MutexGuard<'_, State<T>>) {
+    let waker = state.waker.take();
+    drop(state);
+    if let Some(waker) = waker {
+        waker.wake();
+    }
+}
+
 #[cfg(test)]
-mod tests;
+super::sync::unit_tests! { mod tests; }

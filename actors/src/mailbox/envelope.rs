@@ -6,7 +6,8 @@ use std::cell::RefCell;
 use std::sync::Arc;
 
 use tokio::time::Instant;
-use tracing::Span;
+use tracing::level_filters::LevelFilter;
+use tracing::{Level, Span};
 use umbel_supervision::__private::contained;
 
 use crate::trace::{TraceContext, Traces};
@@ -68,11 +69,8 @@ impl Meta {
     /// be held.
     #[inline]
     pub(crate) fn local(admission: Admission, traces: Option<&Arc<dyn Traces>>) -> Self {
-        let trace = traces.and_then(|traces| current_trace(&**traces));
-        let sent_in = (trace.is_none() && has_spans()).then(Span::current);
-        let rare = (trace.is_some() || sent_in.is_some())
-            .then(|| Box::new(RareMeta { trace, sent_in, ..RareMeta::default() }));
-        Self { admission, ask: None, rare }
+        let may_be_traced = traces.is_some() || LevelFilter::current() >= Level::DEBUG;
+        Self { admission, ask: None, rare: if may_be_traced { traced(traces) } else { None } }
     }
 
     /// Returns the rare metadata, to add to it.
@@ -81,10 +79,21 @@ impl Meta {
     }
 }
 
+/// Returns the trace or the span that a message continues which is sent now.
+fn traced(traces: Option<&Arc<dyn Traces>>) -> Option<Box<RareMeta>> {
+    let trace = traces.and_then(|traces| current_trace(&**traces));
+    let sent_in = (trace.is_none() && has_spans()).then(Span::current);
+    (trace.is_some() || sent_in.is_some())
+        .then(|| Box::new(RareMeta { trace, sent_in, ..RareMeta::default() }))
+}
+
 /// Returns whether messages without a trace get a span.
 #[inline]
 pub(crate) fn has_spans() -> bool {
-    tracing::enabled!(target: "umbel::message", tracing::Level::DEBUG)
+    fn is_enabled() -> bool {
+        tracing::enabled!(target: "umbel::message", Level::DEBUG)
+    }
+    LevelFilter::current() >= Level::DEBUG && is_enabled()
 }
 
 /// The identity of an incarnation: its address in memory.

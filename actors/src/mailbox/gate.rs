@@ -206,9 +206,9 @@ impl Gate {
         self.taken.load(Ordering::SeqCst) & CLOSED != 0
     }
 
-    /// Returns whether a sender gets no permit before the actor goes on.
-    pub(crate) fn is_blocked(&self) -> bool {
-        self.is_closed() || self.in_use() >= self.capacity
+    /// Returns whether senders wait here until the actor takes a message.
+    pub(crate) fn is_full(&self) -> bool {
+        !self.is_closed() && self.in_use() >= self.capacity
     }
 
     /// Returns the capacity of the mailbox, in messages.

@@ -29,6 +29,7 @@ pub(crate) struct RactorMailbox<M> {
 
 impl<M: ractor::Message> RactorMailbox<M> {
     /// Sends a message. Returns it if ractor refuses it, because the actor drains or stops.
+    #[inline(never)]
     pub(crate) fn send(
         &self,
         backlog: &Backlog<Envelope<M>>,

@@ -55,7 +55,7 @@ impl<M: Message> Inbox<M> {
             if !incarnation.lifecycle.state().takes_next() {
                 return Poll::Ready(None);
             }
-            let Some(next) = incarnation.backlog.pop_urgent().or_else(|| batch.pop_front()) else {
+            let Some(next) = incarnation.pop_urgent().or_else(|| batch.pop_front()) else {
                 match incarnation.backlog.refill(batch, Some(cx.waker())) {
                     Refill::Filled => continue,
                     Refill::Closed => return Poll::Ready(None),

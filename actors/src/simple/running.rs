@@ -115,7 +115,7 @@ impl<A: Actor> Running<A> {
                     }
                     actor.stopped(context).await
                 });
-                with_failure(stopped.await, lifecycle)
+                stopped.await
             }
             (Err(Abnormal::Failed(why)), Some(actor)) => {
                 Box::pin(after_failure(&mut **actor, context, guard)).await;
@@ -124,6 +124,8 @@ impl<A: Actor> Running<A> {
             (outcome, _) => outcome,
         };
         lifecycle.set_exit(if outcome.is_ok() { Exit::Stopped } else { Exit::Killed });
+        // A task may have failed meanwhile. From now on the exit no longer changes.
+        let outcome = with_failure(outcome, lifecycle);
         let has_dependents = lifecycle.end_dependents();
         let Self { actor, context, guard } = *self;
         drop(actor);

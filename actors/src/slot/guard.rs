@@ -19,7 +19,7 @@ use crate::watch::Exit;
 pub(crate) enum Reader<M> {
     /// Umbel's own, with the cell of the actor or of its nearest ancestor that has one.
     Own(Option<ActorCell>),
-    /// That of this actor of ractor's trait.
+    /// The loop of this actor of ractor's trait.
     Ractor(ActorRef<M>),
 }
 

@@ -12,7 +12,7 @@ use umbel_supervision::__private::contained;
 
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::inspect::NOT_LISTED;
-use crate::lifecycle::{AnyIncarnation, Request};
+use crate::lifecycle::{AnyIncarnation, Event, Request};
 use crate::owned::Grant;
 use crate::system::WeakSystem;
 use crate::watch::{Exit, Watch};
@@ -138,10 +138,19 @@ impl SlotHead {
         self.changed.notify_waiters();
     }
 
-    /// Returns the request, or a stop instead of a drain for which a shutdown has no time left.
-    pub(crate) fn in_time(&self, request: Request) -> Request {
-        let is_late = || self.system.upgrade().is_some_and(|system| system.is_hurried());
-        if request == Request::Drain && is_late() { Request::Stop } else { request }
+    /// Asks an incarnation of the actor to end, for its supervisor, its parent or the system. A drain
+    /// for which a shutdown has no time left becomes a stop.
+    pub(crate) fn dismiss_incarnation(
+        &self,
+        incarnation: &Arc<dyn AnyIncarnation>,
+        request: Request,
+    ) {
+        incarnation.lifecycle().record(Event::Dismissed);
+        incarnation.request(request);
+        // Read after the request: either this or the shutdown sees the other.
+        if request == Request::Drain && self.system.upgrade().is_some_and(|it| it.is_hurried()) {
+            incarnation.request(Request::Stop);
+        }
     }
 
     /// Waits until a condition holds that the actor's dismissal or its end brings about.

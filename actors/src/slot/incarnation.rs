@@ -1,6 +1,7 @@
 //! One incarnation of an actor.
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use metrics::Counter;
@@ -25,17 +26,23 @@ use crate::watch::Exit;
 use crate::wire::Unanswered;
 
 /// An incarnation of an actor, from its start to its end: its state and its mailbox.
+///
+/// For each message, the actor uses the fields up to the start of the gate, and a sender those from
+/// the end of the gate on. This order keeps the two sides on different cache lines.
+#[repr(C)]
 pub(crate) struct Incarnation<M: Message> {
+    handled: Counter,
+    /// Set before the first urgent message. Until then the actor does not look for one.
+    has_had_urgent: AtomicBool,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) backlog: Backlog<Envelope<M>>,
     /// The mailbox in front of the backlog, if the actor is of ractor's trait.
     pub(crate) ractor: Option<Box<RactorMailbox<M>>>,
-    /// The runtime that the actor runs on.
-    pub(super) runtime: Handle,
+    traces: Option<Arc<dyn Traces>>,
     /// Created for the first ask. `None` if the mailbox was closed before that.
     pending_asks: OnceLock<Option<Arc<PendingAsks>>>,
-    traces: Option<Arc<dyn Traces>>,
-    handled: Counter,
+    /// The runtime that the actor runs on.
+    pub(super) runtime: Handle,
     slot: Weak<Slot<M>>,
 }
 
@@ -71,6 +78,7 @@ impl<M: Message> Incarnation<M> {
         metrics::counter!("umbel_actors_started_total", "actor" => kind).increment(1);
         let incarnation = Arc::new(Self {
             lifecycle: Lifecycle::new(options.capacity, cell, hooks::starter()),
+            has_had_urgent: AtomicBool::new(false),
             backlog: Backlog::new(),
             ractor,
             runtime: Handle::current(),
@@ -96,13 +104,17 @@ impl<M: Message> Incarnation<M> {
 
     /// Puts a message into the mailbox. The gate has admitted it. Returns it if the mailbox has
     /// closed meanwhile.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn send(&self, envelope: Envelope<M>) -> Result<(), Envelope<M>> {
+        let admission = envelope.meta.admission;
         let sent = match &self.ractor {
             None => self.backlog.push(envelope),
             Some(ractor) => ractor.send(&self.backlog, envelope),
         };
-        sent.inspect_err(|refused| self.refused(refused.meta.admission))
+        if sent.is_err() {
+            self.refused(admission);
+        }
+        sent
     }
 
     /// Sends a request as [`Self::send`] does, and lets its ask fail at its deadline.
@@ -144,10 +156,17 @@ impl<M: Message> Incarnation<M> {
         if !gate.enter_beyond(1) {
             return Err(envelope.message);
         }
+        self.has_had_urgent.store(true, Ordering::Relaxed);
         self.backlog.push_urgent(envelope, gate.capacity() as usize).map_err(|refused| {
             gate.leave_beyond(1);
             refused.message
         })
+    }
+
+    /// Returns the next urgent message.
+    #[inline]
+    pub(crate) fn pop_urgent(&self) -> Option<Envelope<M>> {
+        if self.has_had_urgent.load(Ordering::Relaxed) { self.backlog.pop_urgent() } else { None }
     }
 
     /// Sends a message that its sender cannot get back. If the mailbox is closed, the message
@@ -203,7 +222,7 @@ impl<M: Message> Incarnation<M> {
 
     /// Records that the actor takes a message out of its mailbox. Returns `None` and drops the
     /// message if it is a request whose callers no longer wait.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn take(&self, Envelope { message, meta }: Envelope<M>) -> Option<(M, Turn)> {
         let Meta { admission, ask, rare } = meta;
         self.lifecycle.gate.leave_as(admission);
@@ -267,7 +286,12 @@ impl<M: Message> AnyIncarnation for Incarnation<M> {
         }
         self.lifecycle.record(Event::Asked(request));
         if request != Request::Stop {
-            self.close_gate();
+            // A listener may be the one that kills, under its lock. `close` calls it soon.
+            if request == Request::Kill {
+                self.lifecycle.gate.close();
+            } else {
+                self.close_gate();
+            }
             match &self.ractor {
                 None => self.backlog.close(),
                 Some(_) => self.stop_if_drained(),
@@ -282,14 +306,14 @@ impl<M: Message> AnyIncarnation for Incarnation<M> {
             return;
         }
         let slot = self.slot.upgrade();
-        let was_open = self.lifecycle.gate.close();
+        self.lifecycle.gate.close();
         self.backlog.close();
         if slot.as_ref().is_none_or(|slot| slot.retained.is_none())
             && let Some(asks) = self.pending_asks.get_or_init(|| None)
         {
             asks.close();
         }
-        if was_open && let Some(slot) = slot {
+        if let Some(slot) = slot {
             slot.head.call_listeners();
         }
     }

@@ -12,26 +12,30 @@ use super::{Incarnation, Slot, SlotHead};
 use crate::clock::time_out;
 use crate::error::TellError;
 use crate::hooks;
-use crate::lifecycle::{AnyIncarnation, Event, Phase, cycles};
+use crate::lifecycle::cycles::{self, Awaited};
+use crate::lifecycle::{AnyIncarnation, Event, Phase};
 use crate::mailbox::envelope::{Admission, Charge, Envelope, Meta, PendingAsk};
 use crate::mailbox::gate::EnterError;
 use crate::mailbox::restart_buffer::Rejected;
 use crate::message::Message;
+use crate::trace::Traces;
 
 /// The ask whose request a message is, or `None` for a tell.
 type Ask = Option<Arc<dyn PendingAsk>>;
 
 impl<M: Message> Slot<M> {
     /// Sends a message without waiting.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn offer(&self, message: M, ask: Ask) -> Result<(), TellError<M>> {
         let current = self.current.load();
         let Some(incarnation) = current.get() else { return Err(self.absent(message)) };
-        match incarnation.lifecycle.gate.try_enter() {
-            Ok(()) => incarnation.send_with_permit(message, ask).map_err(|it| self.absent(it)),
-            Err(EnterError::Full) => Err(TellError::Full(message)),
-            Err(EnterError::Closed) => self.offer_to_closed(incarnation, message, ask.is_some()),
-        }
+        let is_ask = ask.is_some();
+        let refused = match incarnation.lifecycle.gate.try_enter() {
+            Ok(()) => incarnation.send_with_permit(message, ask),
+            Err(EnterError::Full) => return Err(TellError::Full(message)),
+            Err(EnterError::Closed) => Err(message),
+        };
+        refused.or_else(|message| self.offer_to_closed(incarnation, message, is_ask))
     }
 
     /// An actor that drains still accepts its own tells, as in Erlang, and they become dead letters.
@@ -163,7 +167,7 @@ impl<M: Message> Slot<M> {
         })
     }
 
-    fn traces(&self) -> Option<Arc<dyn crate::trace::Traces>> {
+    fn traces(&self) -> Option<Arc<dyn Traces>> {
         self.head.system.upgrade()?.traces().cloned()
     }
 
@@ -178,7 +182,7 @@ impl<M: Message> Slot<M> {
 impl<M: Message> Incarnation<M> {
     /// Puts a message into the mailbox. The caller has taken a permit for it. Returns the message if
     /// the mailbox has closed meanwhile.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn send_with_permit(&self, message: M, ask: Ask) -> Result<(), M> {
         let mut envelope = self.envelope(message, Admission::Permit);
         let sent = match ask {
@@ -203,7 +207,7 @@ async fn until_hopeless(
     let Some(sender) = sender else { return pending().await };
     let deadlock = async {
         let Some(receiver) = receiver else { return pending().await };
-        if cycles::until_deadlock(sender.clone(), receiver).await {
+        if cycles::until_deadlock(sender.clone(), Awaited { receiver, is_room: is_full }).await {
             tracing::warn!(
                 target: "umbel", from = hooks::describe(), %to,
                 "a message was not sent: the actors wait for room in each other's mailboxes",

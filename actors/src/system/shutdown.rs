@@ -20,7 +20,7 @@ use crate::clock::after;
 use crate::hooks;
 use crate::lifecycle::{Phase, Request};
 use crate::signal::Signal;
-use crate::slot::{AnySlot, Place, SlotHead};
+use crate::slot::{AnySlot, Place, SlotHead, while_draining};
 
 /// The time that an actor without a supervisor has to stop during a shutdown, from the last message
 /// that it has taken: OTP's default for a worker.
@@ -28,9 +28,6 @@ pub const SHUTDOWN_PER_ACTOR: Duration = Duration::from_secs(5);
 
 /// Maximum time to wait for killed actors, which may be in loops that never await.
 const KILL_TAKES: Duration = Duration::from_millis(200);
-
-/// The interval at which a shutdown checks whether actors that drain make progress.
-const PROGRESS_CHECK: Duration = Duration::from_millis(250);
 
 type Actor = Arc<dyn AnySlot>;
 
@@ -197,8 +194,12 @@ impl System {
                 match turn.clone().next() {
                     Some(Part::Tree(tree)) => stop_tree(tree, end, &mut report).await,
                     _ => {
-                        stop_together(turn.filter_map(Part::actor).collect(), end, &mut report)
-                            .await
+                        stop_together(
+                            turn.filter_map(Part::actor).cloned().collect(),
+                            end,
+                            &mut report,
+                        )
+                        .await
                     }
                 }
             }
@@ -281,20 +282,14 @@ async fn stop_tree(tree: &SupervisorRef, end: Instant, report: &mut ShutdownRepo
 }
 
 /// Drains actors side by side, and kills those that do not stop in time.
-async fn stop_together(mut actors: Vec<&Actor>, end: Instant, report: &mut ShutdownReport) {
-    let is_left = |actor: &&Actor| !actor.head().is_gone();
+async fn stop_together(mut actors: Vec<Actor>, end: Instant, report: &mut ShutdownReport) {
+    let is_left = |actor: &Actor| !actor.head().is_gone();
     let (all, is_in_time) = (actors.len(), Instant::now() < end);
     if is_in_time {
         actors.iter().for_each(|actor| actor.dismiss(Request::Drain));
-        let (mut kill_at, mut steps) = (end.min(after(SHUTDOWN_PER_ACTOR)), steps_of(&actors));
-        while timeout_at(kill_at.min(after(PROGRESS_CHECK)), all_gone(&actors)).await.is_err()
-            && Instant::now() < kill_at
-        {
-            let before = std::mem::replace(&mut steps, steps_of(&actors));
-            if steps.iter().zip(before).any(|(now, before)| now.is_some() && *now != before) {
-                kill_at = end.min(after(SHUTDOWN_PER_ACTOR));
-            }
-        }
+        let _ =
+            timeout_at(end, while_draining(&actors, SHUTDOWN_PER_ACTOR, all_gone(&actors), || ()))
+                .await;
     }
     actors.retain(is_left);
     report.stopped += all - actors.len();
@@ -308,18 +303,8 @@ async fn stop_together(mut actors: Vec<&Actor>, end: Instant, report: &mut Shutd
     }
 }
 
-async fn all_gone(actors: &[&Actor]) {
+async fn all_gone(actors: &[Actor]) {
     for actor in actors {
         actor.head().until(SlotHead::is_gone).await;
     }
-}
-
-/// Returns the progress of each actor that still drains.
-fn steps_of(actors: &[&Actor]) -> Vec<Option<u64>> {
-    let steps = |actor: &&Actor| {
-        let incarnation = actor.any_incarnation()?;
-        let lifecycle = incarnation.lifecycle();
-        (lifecycle.state().phase() == Phase::Draining).then(|| lifecycle.progress.steps())
-    };
-    actors.iter().map(steps).collect()
 }

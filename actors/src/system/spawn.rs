@@ -165,7 +165,7 @@ impl Control {
 
     fn dismiss(&self, actor: &ActorCell, request: Request) {
         match self.incarnation(actor) {
-            Some(incarnation) => incarnation.dismiss(self.0.head().in_time(request)),
+            Some(incarnation) => self.0.head().dismiss_incarnation(&incarnation, request),
             None if request == Request::Kill => actor.kill(),
             None => actor.stop(Some(SHUTDOWN.to_owned())),
         }

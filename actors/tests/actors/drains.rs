@@ -93,17 +93,17 @@ async fn a_mailbox_drains_for_three_quarters_of_the_time_and_the_rest_is_reporte
 }
 
 #[tokio::test(start_paused = true)]
-async fn children_drain_with_their_parent() {
+async fn children_drain_with_their_parent_as_long_as_they_make_progress() {
     let (system, log) = (System::new("test"), Log::default());
     let child = log.actor();
     let parent = log.actor().on_started(code!(|context| {
         let child = context.start(child).await?;
         for _ in 0..10 {
-            child.tell(Do::Work(MILLISECOND)).await?;
+            child.tell(Do::Work(2 * SECOND)).await?;
         }
     }));
     system.start(parent).await.unwrap();
-    assert!(system.shutdown(10 * SECOND).await.is_clean());
+    assert!(system.shutdown(60 * SECOND).await.is_clean());
     assert_eq!(log.count("worked"), 10);
 }
 

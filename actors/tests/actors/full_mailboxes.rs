@@ -120,3 +120,36 @@ async fn urgent_messages_go_first_and_have_a_capacity_of_their_own() {
     settle(&actor).await;
     assert_eq!(log.lines(), ["worked", "first", "second", "one", "two"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_goodbye_waits_for_a_full_actor_that_has_only_just_been_refused() {
+    let (system, log) = (System::new("test"), Log::default());
+    let sender = system.start_with(capacity(1), log.actor()).await.unwrap();
+    let back = sender.clone();
+    let leaving = log.actor().on_stopped(code!(|_| back.tell(note("bye")).await?));
+    let leaving = system.start_with(capacity(1), leaving).await.unwrap();
+    block(&leaving).await;
+    let to = leaving.clone();
+    sender.tell(Do::Run(code!(|_| drop(to.tell(note("refused")).await)))).await.unwrap();
+    sender.tell(note("queued")).await.unwrap();
+    leaving.stop();
+    sleep(60 * SECOND).await;
+    assert_eq!(log.lines(), ["worked", "queued", "bye"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_drain_from_another_thread_never_fails_an_actor_that_tells_itself() {
+    let system = System::new("test");
+    for _ in 0..300 {
+        let actor = system.start(Log::default().actor()).await.unwrap();
+        let (ended, (begun, has_begun)) = (actor.watch(), tokio::sync::oneshot::channel());
+        let flood = code!(|context| {
+            begun.send(()).unwrap();
+            (0..200).try_for_each(|_| context.address().try_tell(note("again")))?
+        });
+        actor.tell(Do::Run(flood)).await.unwrap();
+        has_begun.await.unwrap();
+        actor.drain();
+        assert_eq!(ended.await, umbel_actors::Exit::Stopped);
+    }
+}

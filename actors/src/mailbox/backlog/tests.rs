@@ -5,8 +5,6 @@ use std::task::Wake;
 use proptest::prelude::*;
 
 use super::*;
-// `races` compiles this file, too, and its own backlog works only inside a check.
-use crate::mailbox::backlog::{Backlog, Refill};
 
 /// A waker that counts how often it was woken.
 #[derive(Default)]

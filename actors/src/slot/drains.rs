@@ -1,0 +1,44 @@
+//! The progress of actors that drain side by side.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, timeout_at};
+
+use super::AnySlot;
+use crate::clock::after;
+use crate::lifecycle::Phase;
+
+/// The interval at which the progress is checked.
+const CHECK: Duration = Duration::from_millis(250);
+
+/// Waits for `done` while at least one of the actors goes on with its drain. Gives up when none has
+/// done that for `patience`. Returns the time of the last progress, for which it also calls
+/// `on_progress`.
+pub(crate) async fn while_draining(
+    actors: &[Arc<dyn AnySlot>],
+    patience: Duration,
+    done: impl Future<Output = ()>,
+    on_progress: impl Fn(),
+) -> Instant {
+    let (mut done, mut last) = (std::pin::pin!(done), Instant::now());
+    let mut steps: Vec<_> = actors.iter().map(steps_of).collect();
+    while timeout_at(after(CHECK).min(last + patience), &mut done).await.is_err() {
+        let before = std::mem::replace(&mut steps, actors.iter().map(steps_of).collect());
+        if steps.iter().zip(before).any(|(now, before)| now.is_some() && *now != before) {
+            last = Instant::now();
+            on_progress();
+        } else if last.elapsed() >= patience {
+            break;
+        }
+    }
+    last
+}
+
+/// Returns the progress of an actor that drains, or waits for the drains of its children.
+fn steps_of(actor: &Arc<dyn AnySlot>) -> Option<u64> {
+    let incarnation = actor.any_incarnation()?;
+    let lifecycle = incarnation.lifecycle();
+    let drains = lifecycle.state().phase() == Phase::Draining || lifecycle.has_children();
+    drains.then(|| lifecycle.progress.steps())
+}
