@@ -54,6 +54,7 @@ extern crate self as umbel_actors;
 
 mod address;
 mod ask;
+mod audit;
 mod buggify;
 mod clock;
 pub mod codec;
@@ -122,6 +123,9 @@ pub mod __private {
         pub use ractor;
     }
 
+    pub mod audit {
+        pub use crate::audit::{Audit, Step};
+    }
     pub mod inspect {
         pub use crate::inspect::*;
     }

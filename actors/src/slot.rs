@@ -1,5 +1,6 @@
 //! The local target of an address, which outlives the incarnations of its actor.
 
+mod audited;
 mod current;
 mod deliver;
 mod drains;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
+pub(crate) use self::audited::{Position, Receipt};
 use self::current::Current;
 pub(crate) use self::deliver::Delivery;
 pub(crate) use self::drains::while_draining;

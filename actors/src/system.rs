@@ -15,6 +15,7 @@ use tokio::sync::watch;
 use umbel_supervision::{StartError, Supervisor, SupervisorRef};
 
 use crate::address::Address;
+use crate::audit::Auditor;
 use crate::buggify::Points;
 use crate::clock::Clock;
 use crate::dead_letter::DeadLetter;
@@ -69,6 +70,7 @@ struct Inner {
     rng: Mutex<StdRng>,
     traces: Option<Arc<dyn Traces>>,
     points: Points,
+    auditor: Option<Arc<Auditor>>,
     next_id: AtomicU64,
     root: ActorCell,
     /// Supervisors directly under the root. They may take longer to stop than an actor.
@@ -135,6 +137,10 @@ impl System {
     #[must_use]
     pub fn buggify(&self, point: &'static str) -> bool {
         self.inner.points.strikes(point)
+    }
+
+    pub(crate) fn auditor(&self) -> Option<&Arc<Auditor>> {
+        self.inner.auditor.as_ref()
     }
 
     /// Returns the top of the system's tree in ractor.
@@ -293,6 +299,7 @@ impl System {
         let identity = (self.next_id(), WeakSystem(Arc::downgrade(&self.inner)));
         let mut head = SlotHead::new(identity, (type_name::<A>(), M::NAME), place);
         head.name = name.map(Arc::from);
+        head.is_audited = self.inner.auditor.is_some();
         head
     }
 

@@ -74,6 +74,7 @@ impl Host {
         let seed = self.seed();
         let system = System::builder(self.name().as_str()).clock(self.clock.clone()).seed(seed);
         let system = system.buggify(Points(self.shared.clone(), self.place));
+        let system = system.audit(self.shared.audits().open(self.place.machine));
         let mut config = NodeConfig::default();
         if seed.is_multiple_of(4) {
             // Connections are replaced all the time.

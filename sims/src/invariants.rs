@@ -8,6 +8,7 @@ mod down_is_final;
 mod executed_as_told;
 mod executed_once;
 mod intensity;
+mod life_cycle;
 mod lives_grow;
 mod living_entries;
 mod no_leftovers;
@@ -30,6 +31,8 @@ use self::down_is_final::DownIsFinal;
 use self::executed_as_told::ExecutedAsTold;
 use self::executed_once::ExecutedOnce;
 use self::intensity::Intensity;
+use self::life_cycle::LifeCycle;
+pub(crate) use self::life_cycle::{Audits, WAITS_END};
 use self::lives_grow::LivesGrow;
 use self::living_entries::LivingEntries;
 use self::no_leftovers::NoLeftovers;
@@ -84,6 +87,7 @@ impl Invariants {
             Box::new(NoOrphans::default()),
             Box::new(LivingEntries::default()),
             Box::new(TasksEnd),
+            Box::new(LifeCycle),
             Box::new(ExecutedAsTold::default()),
             Box::new(ExecutedOnce::default()),
             Box::new(OldServes::default()),

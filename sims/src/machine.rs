@@ -216,6 +216,7 @@ impl Machine {
         } else {
             self.disk.process_kill();
         }
+        self.shared.audits().close(self.number);
         // Drop the node before the runtime, so that no task drops the last handle of the node.
         drop(process.node);
         // Does not wait for threads that the process may have started.

@@ -11,6 +11,7 @@ use crate::ambient::{Breach, Runtimes, take_breaches};
 use crate::chance::Chance;
 use crate::fault::{Fault, Planned};
 use crate::host::Host;
+use crate::invariants::WAITS_END;
 use crate::judge::Judge;
 use crate::machine::{Machine, Program, panicked};
 use crate::mutant::Mutant;
@@ -110,10 +111,24 @@ impl<'a> Run<'a> {
             }
             if well_since.is_some_and(|since| self.now >= since + STAYS) {
                 self.judge.settle(self.now, &self.standings(), Some(&self.shared));
+                self.outlast_waits();
                 break;
             }
         }
         self.end(well_since)
+    }
+
+    /// Runs on until each hook that now waits to send a message has stopped waiting.
+    fn outlast_waits(&mut self) {
+        let (mut waits, within) = (self.shared.audits().waits(), self.world.settles_within);
+        let deadline = self.now + within;
+        while let Some(wait) = waits.first().filter(|_| self.judge.violations().is_empty()) {
+            if self.now >= deadline {
+                return self.report(WAITS_END, format!("{wait} has not ended within {within:?}"));
+            }
+            self.step();
+            waits = &waits & &self.shared.audits().waits();
+        }
     }
 
     fn end(mut self, well_since: Option<Duration>) -> Outcome {

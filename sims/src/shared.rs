@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::invariants::Audits;
 use crate::mutant::Mutant;
 use crate::network::{Network, Place};
 use crate::record::{Record, Recorded};
@@ -20,6 +21,7 @@ pub(crate) struct Shared {
     records: Mutex<Vec<Recorded>>,
     oracles: Mutex<BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>>,
     faults_over: AtomicBool,
+    audits: Audits,
 }
 
 impl Shared {
@@ -30,6 +32,7 @@ impl Shared {
             records: Mutex::default(),
             oracles: Mutex::default(),
             faults_over: AtomicBool::new(false),
+            audits: Audits::default(),
         })
     }
 
@@ -39,6 +42,10 @@ impl Shared {
 
     pub(crate) fn network(&self) -> MutexGuard<'_, Network> {
         self.network.lock()
+    }
+
+    pub(crate) fn audits(&self) -> &Audits {
+        &self.audits
     }
 
     pub(crate) fn now(&self) -> Duration {

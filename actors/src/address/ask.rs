@@ -60,10 +60,10 @@ where
             };
             message = why.into_message();
         }
-        let answer = Answer::of(cell);
+        let (ask, answer) = (Arc::as_ptr(&cell).addr(), Answer::of(cell));
         let rest = async move {
             address.send_request(message, answer.ask(), within).await?;
-            answer.wait(address.runtime()).await
+            answer.wait(address.runtime()).await.inspect_err(|why| address.audit_error(ask, why))
         };
         self.go_on(Box::pin(rest), cx)
     }
@@ -95,14 +95,15 @@ where
     #[inline(always)]
     fn look(&mut self, cx: &mut Context<'_>) -> Poll<Result<T, AskError>> {
         let cell = self.cell.as_ref().expect("an ask is not polled after it has completed");
-        let outcome = ready!(cell.poll(cx));
+        let (ask, outcome) = (Arc::as_ptr(cell).addr(), ready!(cell.poll(cx)));
         self.cell = None;
-        Poll::Ready(outcome.map_err(|why| self.name_cause(*why)))
+        Poll::Ready(outcome.map_err(|why| self.name_cause(ask, *why)))
     }
 
     /// Replaces a timeout by a more precise error if the actor asked itself.
     #[cold]
-    fn name_cause(&self, why: AskError) -> AskError {
+    fn name_cause(&self, ask: usize, why: AskError) -> AskError {
+        self.address.audit_error(ask, &why);
         match why {
             AskError::TimedOut(_) if self.address.is_own() => AskError::AskedItself,
             why => why,
@@ -141,6 +142,10 @@ impl<M: Message, T, Q> Drop for Ask<'_, M, T, Q> {
 }
 
 impl<M: Message> Address<M> {
+    fn audit_error(&self, ask: usize, why: &AskError) {
+        self.slot().iter().for_each(|slot| slot.head.audit_error(ask, why));
+    }
+
     /// Sends the request of an ask, and waits for room until its deadline. `within` is its timeout.
     pub(super) async fn send_request(
         &self,

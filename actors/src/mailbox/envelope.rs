@@ -53,6 +53,8 @@ pub(crate) struct RareMeta {
     pub(crate) trace: Option<TraceContext>,
     /// The span in which the message was sent.
     pub(crate) sent_in: Option<Span>,
+    /// The number of the message in the audit of a simulation.
+    pub(crate) number: Option<u64>,
 }
 
 impl<M> Envelope<M> {

@@ -15,7 +15,7 @@ use crate::mailbox::backlog::Refill;
 use crate::mailbox::coop_budget::Pace;
 use crate::mailbox::envelope::{Envelope, Meta};
 use crate::message::Message;
-use crate::slot::{Incarnation, Turn};
+use crate::slot::{Incarnation, Position, Receipt, Turn};
 
 /// The reader of a mailbox, which decides on the next message. Dropping it gives back all messages
 /// that the actor has not handled.
@@ -86,7 +86,9 @@ impl<M: Message> Inbox<M> {
     pub(super) fn unstash(&mut self) {
         let Held { batch, stash, .. } = self.held.get_mut();
         for message in std::mem::take(stash).into_iter().rev() {
-            batch.push_front(Envelope { message, meta: Meta::default() });
+            let mut meta = Meta::default();
+            self.incarnation.receipt(&mut meta, Position::Any).iter().for_each(Receipt::report);
+            batch.push_front(Envelope { message, meta });
         }
     }
 

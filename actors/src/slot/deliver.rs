@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use super::{AnySlot, Slot};
+use super::{AnySlot, Position, Receipt, Slot};
 use crate::ask::reply;
 use crate::codec::{DecodeError, Limits};
 use crate::lifecycle::{AnyIncarnation, Phase, Request};
@@ -90,14 +90,21 @@ impl<M: Message> Slot<M> {
 
     /// Keeps a message for the next incarnation, unless one takes it by now. `bytes` is the length
     /// of its encoding, or zero if it is from this node.
-    pub(super) fn buffer(&self, envelope: Envelope<M>, bytes: usize) -> Result<(), Rejected<M>> {
+    pub(super) fn buffer(
+        &self,
+        mut envelope: Envelope<M>,
+        bytes: usize,
+    ) -> Result<(), Rejected<M>> {
+        let receipt = self.head.receipt(&mut envelope.meta, Position::Last);
         self.restart_buffer.deliver(envelope, bytes, |mut envelope| {
             if let Some(incarnation) = self.current.load().get() {
                 let Err(refused) = incarnation.send_beyond(envelope) else { return Ok(()) };
                 envelope = refused;
             }
             Err((envelope, if self.may_start() { Blocked::Restarting } else { Blocked::Gone }))
-        })
+        })?;
+        receipt.iter().for_each(Receipt::report);
+        Ok(())
     }
 }
 

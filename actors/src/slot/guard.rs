@@ -6,8 +6,9 @@ use ractor::{ActorCell, ActorRef};
 use umbel_supervision::__private::contained;
 
 use super::{Incarnation, Place, SlotOwner};
+use crate::audit::Step;
 use crate::dead_letter::DeadLetterReason;
-use crate::hooks::HookContext;
+use crate::hooks::{self, HookContext};
 use crate::lifecycle::{AnyIncarnation, Event};
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
@@ -47,6 +48,8 @@ impl<M: Message> IncarnationGuard<M> {
         reader: Reader<M>,
     ) -> Self {
         let incarnation = Incarnation::new(&system, &owner, options, reader);
+        let (taker, kind) = (hooks::taker_of(&incarnation.lifecycle), owner.head.kind);
+        owner.head.audit(|| Step::Begun { incarnation: taker.0, kind });
         owner
             .restart_buffer
             .flush_to(|it| incarnation.send_beyond(it), || owner.current.fill(incarnation.clone()));
@@ -100,6 +103,8 @@ impl<M: Message> Drop for End<M> {
         let unread = incarnation.dispose_of_unread(&owner, &exit);
         lifecycle.set_task(None);
         let has_started = lifecycle.record(Event::Ended).has(Event::Started);
+        let has_dependents = || incarnation.ractor.is_none() && lifecycle.has_dependents();
+        head.audit(|| Step::Ended { has_dependents: has_dependents() });
         if !exit.is_normal() {
             metrics::counter!("umbel_actors_failed_total", "actor" => head.kind).increment(1);
         }

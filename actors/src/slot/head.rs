@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use umbel_supervision::__private::contained;
 
+use crate::audit::Step;
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::inspect::NOT_LISTED;
 use crate::lifecycle::{AnyIncarnation, Event, Request};
@@ -36,6 +37,8 @@ pub(crate) struct SlotHead {
     pub(crate) addresses: Option<AtomicUsize>,
     /// The number of [owners](super::SlotOwner).
     pub(super) owners: AtomicUsize,
+    /// True if the system has an audit.
+    pub(crate) is_audited: bool,
     is_dismissed: AtomicBool,
     is_gone: AtomicBool,
     /// Notified when an incarnation begins or ends, and when the actor is dismissed or gone.
@@ -92,6 +95,7 @@ impl SlotHead {
             grant: OnceLock::new(),
             addresses: None,
             owners: AtomicUsize::new(0),
+            is_audited: false,
             is_dismissed: AtomicBool::new(false),
             is_gone: AtomicBool::new(false),
             changed: Notify::new(),
@@ -181,6 +185,7 @@ impl SlotHead {
     }
 
     pub(super) fn take_watchers(&self) -> Vec<oneshot::Sender<Exit>> {
+        self.audit(|| Step::Notified);
         let mut observers = self.observers.lock();
         observers.as_mut().map(|it| std::mem::take(&mut it.watchers)).unwrap_or_default()
     }
@@ -227,6 +232,7 @@ impl SlotHead {
         };
         // Dead letters go to subscribers, whose code may panic.
         let _ = contained::run(clean_up);
+        self.audit(|| Step::Gone);
         self.changed.notify_waiters();
         for callback in observers.into_iter().flat_map(|observers| observers.on_gone) {
             let _ = contained::run(callback);
@@ -241,6 +247,7 @@ impl SlotHead {
         if count > 0
             && let Some(system) = self.system.upgrade()
         {
+            self.audit(|| Step::Lost(count));
             system.record_loss(|losses| losses.messages += count);
             system.dead_letter(DeadLetter::new(self.label(), self.message, count, why()));
         }

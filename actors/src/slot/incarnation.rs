@@ -9,7 +9,7 @@ use tokio::runtime::Handle;
 use tracing::Span;
 use umbel_supervision::__private::SHUTDOWN;
 
-use super::{Reader, Slot, SlotHead};
+use super::{Position, Reader, Receipt, Slot, SlotHead};
 use crate::ask::pending_asks::PendingAsks;
 use crate::ask::reply;
 use crate::dead_letter::DeadLetterReason;
@@ -41,9 +41,11 @@ pub(crate) struct Incarnation<M: Message> {
     traces: Option<Arc<dyn Traces>>,
     /// Created for the first ask. `None` if the mailbox was closed before that.
     pending_asks: OnceLock<Option<Arc<PendingAsks>>>,
+    /// True if the system has an audit.
+    pub(super) is_audited: bool,
     /// The runtime that the actor runs on.
     pub(super) runtime: Handle,
-    slot: Weak<Slot<M>>,
+    pub(super) slot: Weak<Slot<M>>,
 }
 
 /// The values that are kept while the actor handles a message.
@@ -86,6 +88,7 @@ impl<M: Message> Incarnation<M> {
             traces: system.traces().cloned(),
             handled: metrics::counter!("umbel_messages_handled_total", "actor" => kind),
             slot: Arc::downgrade(slot),
+            is_audited: slot.head.is_audited,
         });
         for envelope in unread {
             incarnation.lifecycle.gate.readmit(envelope.meta.admission);
@@ -106,6 +109,17 @@ impl<M: Message> Incarnation<M> {
     /// closed meanwhile.
     #[inline(always)]
     pub(crate) fn send(&self, envelope: Envelope<M>) -> Result<(), Envelope<M>> {
+        if self.is_audited { self.put_audited(envelope) } else { self.put(envelope) }
+    }
+
+    #[cold]
+    fn put_audited(&self, mut envelope: Envelope<M>) -> Result<(), Envelope<M>> {
+        let receipt = self.receipt(&mut envelope.meta, Position::Last);
+        self.put(envelope).map(|()| receipt.iter().for_each(Receipt::report))
+    }
+
+    #[inline(always)]
+    fn put(&self, envelope: Envelope<M>) -> Result<(), Envelope<M>> {
         let admission = envelope.meta.admission;
         let sent = match &self.ractor {
             None => self.backlog.push(envelope),
@@ -141,10 +155,13 @@ impl<M: Message> Incarnation<M> {
         if !self.lifecycle.gate.enter_beyond(batch.len()) {
             return self.stop_if_drained();
         }
+        let receipts: Vec<_> =
+            batch.iter_mut().map_while(|it| self.receipt(&mut it.meta, Position::Last)).collect();
         match &self.ractor {
             None => self.backlog.push_all(batch),
             Some(ractor) => ractor.send_all(&self.backlog, batch),
         }
+        receipts.iter().rev().skip(batch.len()).rev().for_each(Receipt::report);
         batch.iter().for_each(|refused| self.refused(refused.meta.admission));
     }
 
@@ -152,7 +169,8 @@ impl<M: Message> Incarnation<M> {
     /// many urgent messages as its capacity.
     pub(super) fn send_urgent(&self, message: M) -> Result<(), M> {
         let gate = &self.lifecycle.gate;
-        let envelope = self.envelope(message, Admission::Beyond);
+        let mut envelope = self.envelope(message, Admission::Beyond);
+        let receipt = self.receipt(&mut envelope.meta, Position::Any);
         if !gate.enter_beyond(1) {
             return Err(envelope.message);
         }
@@ -160,7 +178,9 @@ impl<M: Message> Incarnation<M> {
         self.backlog.push_urgent(envelope, gate.capacity() as usize).map_err(|refused| {
             gate.leave_beyond(1);
             refused.message
-        })
+        })?;
+        receipt.iter().for_each(Receipt::report);
+        Ok(())
     }
 
     /// Returns the next urgent message.
@@ -181,6 +201,7 @@ impl<M: Message> Incarnation<M> {
     /// Reports a message that came after the mailbox had closed.
     pub(crate) fn lose_late(&self) {
         if let Some(slot) = self.slot.upgrade() {
+            self.receipt(&mut Meta::default(), Position::Any).iter().for_each(Receipt::report);
             let exit = self.lifecycle.failure().map_or(Exit::Stopped, Exit::Failed);
             slot.head.lose(1, || DeadLetterReason::Unread(exit));
         }
@@ -232,6 +253,7 @@ impl<M: Message> Incarnation<M> {
                 rare.asks.is_empty() || rare.asks.iter().filter(|ask| ask.take(taker)).count() > 0
             });
         if !is_awaited {
+            self.audit_taken(rare.as_deref(), true);
             self.skip(message);
             return None;
         }
@@ -251,6 +273,7 @@ impl<M: Message> Incarnation<M> {
 
     #[inline(never)]
     fn turn(&self, rare: Option<Box<RareMeta>>) -> Turn {
+        self.audit_taken(rare.as_deref(), false);
         let mut rare = rare.map_or_else(RareMeta::default, |rare| *rare);
         let slot = (rare.trace.is_some() || has_spans()).then(|| self.slot.upgrade()).flatten();
         let span = slot.and_then(|slot| span(&slot.head, self.traces.as_ref(), &rare));

@@ -205,6 +205,7 @@ async fn until_hopeless(
     is_full: bool,
 ) {
     let Some(sender) = sender else { return pending().await };
+    let _audited = hooks::with(|hook| hook.slot.head().audit_wait());
     let deadlock = async {
         let Some(receiver) = receiver else { return pending().await };
         if cycles::until_deadlock(sender.clone(), Awaited { receiver, is_room: is_full }).await {

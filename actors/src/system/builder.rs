@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use super::root::{EndEvents, Root};
 use super::{Inner, MAILBOX_CAPACITY, System};
+use crate::audit::{Audit, Auditor};
 use crate::buggify::{Buggify, Points};
 use crate::clock::{Clock, WallClock};
 use crate::topic::Topic;
@@ -26,6 +27,7 @@ pub struct SystemBuilder {
     seed: Option<u64>,
     traces: Option<Arc<dyn Traces>>,
     points: Points,
+    auditor: Option<Arc<Auditor>>,
 }
 
 impl fmt::Debug for SystemBuilder {
@@ -49,6 +51,7 @@ impl SystemBuilder {
             seed: None,
             traces: None,
             points: Points::default(),
+            auditor: None,
         }
     }
 
@@ -91,6 +94,13 @@ impl SystemBuilder {
         self
     }
 
+    /// Sets the receiver of the steps of all actors, for a simulation. Default: none.
+    #[doc(hidden)]
+    pub fn audit(mut self, audit: impl Audit) -> Self {
+        self.auditor = Some(Arc::new(Auditor::new(audit)));
+        self
+    }
+
     /// Starts the system.
     ///
     /// # Panics
@@ -119,6 +129,7 @@ impl SystemBuilder {
                 rng: Mutex::new(rng),
                 traces: self.traces,
                 points: self.points,
+                auditor: self.auditor,
                 next_id: AtomicU64::new(1),
                 root: root.get_cell(),
                 supervisors: Mutex::default(),
