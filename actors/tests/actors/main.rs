@@ -18,6 +18,7 @@ mod hooks;
 mod journal;
 mod journal_memory;
 mod messaging;
+mod model;
 mod probes;
 mod ractor_drains;
 mod restart_buffer;
