@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
-use ractor::ActorCell;
+use ractor::{ActorCell, SpawnErr};
 use rand::RngCore;
 use rand::rngs::StdRng;
 use tokio::sync::watch;
@@ -75,6 +75,8 @@ struct Inner {
     root: ActorCell,
     /// Supervisors directly under the root. They may take longer to stop than an actor.
     supervisors: Mutex<Trees>,
+    /// Each tree that is starting has a receiver. A shutdown sends `true` to cancel the starts.
+    tree_starts: watch::Sender<bool>,
     running: Mutex<Running>,
     views: Mutex<Vec<(&'static str, Weak<dyn View>)>>,
     names: Mutex<BTreeMap<Arc<str>, Arc<dyn AnySlot>>>,
@@ -170,11 +172,20 @@ impl System {
     ///
     /// # Errors
     /// Returns a [`StartError`] that names the child that failed to start. The children before it
-    /// are stopped again.
+    /// are stopped again. Also returns one if a shutdown cannot wait for the start. The children are
+    /// then killed.
     pub async fn supervise(&self, supervisor: Supervisor) -> Result<SupervisorRef, StartError> {
         let next_actor = self.inner.next_id.load(Ordering::Relaxed);
-        let started =
-            supervisor.seed_unless_set(self.random()).start_linked(self.inner.root.clone()).await?;
+        let (name, mut cancelled) = (supervisor.name().into(), self.inner.tree_starts.subscribe());
+        let start = supervisor.seed_unless_set(self.random()).start_linked(self.inner.root.clone());
+        let started = tokio::select! {
+            biased;
+            _ = cancelled.wait_for(|is_cancelled| *is_cancelled) => {
+                let source = SpawnErr::StartupFailed("the system is shutting down".into());
+                return Err(StartError::Spawn { supervisor: name, source });
+            }
+            started = start => started?,
+        };
         self.inner.supervisors.lock().insert(next_actor, started.clone());
         Ok(started)
     }

@@ -62,6 +62,12 @@ impl Supervisor {
         Self { dynamic: true, ..Self::new(name, Strategy::OneForOne) }
     }
 
+    /// Returns the name of the supervisor.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     /// Sets the restart limit. If more than `restarts` restarts are needed within `period`, the
     /// supervisor stops its children in reverse order and fails. The time that children take to
     /// stop does not count, see [`Intensity`]. Default: 1 restart in 5 s, as in OTP.

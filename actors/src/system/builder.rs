@@ -133,6 +133,7 @@ impl SystemBuilder {
                 next_id: AtomicU64::new(1),
                 root: root.get_cell(),
                 supervisors: Mutex::default(),
+                tree_starts: watch::Sender::new(false),
                 running: Mutex::default(),
                 views: Mutex::default(),
                 names: Mutex::default(),

@@ -65,7 +65,8 @@ impl System {
     /// Each actor handles the messages in its mailbox, so an older actor gets what a younger one
     /// sends in its last hook. Actors of one type that were started in a row stop together. So do
     /// those of several types that were started in turns, if each type has at least 64. A supervision
-    /// tree stops in its own order, and has all the remaining time.
+    /// tree stops in its own order, and has all the remaining time. One that is still starting stops
+    /// last, or is killed if its start takes another [`SHUTDOWN_PER_ACTOR`].
     ///
     /// Drains end after three quarters of `deadline`, so that the last hooks still run. An actor is
     /// killed at the deadline, or if it neither takes a message nor ends within
@@ -179,7 +180,7 @@ impl System {
             let trees: Vec<_> = self.inner.supervisors.lock().running().cloned().collect();
             let trees = trees.into_iter().filter(|(_, tree)| seen.insert(tree.cell().get_id()));
             let parts = youngest_first(trees, std::mem::take(&mut actors));
-            if parts.is_empty() {
+            if parts.is_empty() && !self.await_tree_starts(end, &mut report).await {
                 return report;
             }
             let kind = |part: &Part| part.actor().map(|actor| actor.head().kind);
@@ -204,6 +205,21 @@ impl System {
                 }
             }
         }
+    }
+
+    /// Waits for the trees that are starting, and kills the late ones. Returns whether any may have
+    /// started.
+    async fn await_tree_starts(&self, end: Instant, report: &mut ShutdownReport) -> bool {
+        let starts = &self.inner.tree_starts;
+        if starts.is_closed() || *starts.borrow() {
+            starts.send_replace(true);
+            return false;
+        }
+        if timeout_at(end.min(after(SHUTDOWN_PER_ACTOR)), starts.closed()).await.is_err() {
+            report.unasked += starts.receiver_count();
+            starts.send_replace(true);
+        }
+        true
     }
 
     /// Returns the cell of the actor in whose hook the caller runs, if it belongs to this system. An

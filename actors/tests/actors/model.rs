@@ -7,6 +7,7 @@ mod event;
 mod performer;
 mod player;
 mod program;
+mod regressions;
 mod world;
 
 use proptest::prelude::*;
