@@ -38,14 +38,16 @@ pub(crate) struct Managed<A: Actor<Msg: Message>> {
     mailbox: MailboxOptions,
     /// Moved into the guard by `pre_start`.
     owner: Mutex<Option<SlotOwner<A::Msg>>>,
-    guard: OnceLock<IncarnationGuard<A::Msg>>,
+    guard: OnceLock<Arc<IncarnationGuard<A::Msg>>>,
 }
 
 /// The actor's state, and its batch if it handles batches.
-pub(crate) struct State<S, M> {
+pub(crate) struct State<S, M: Message> {
     /// Emptied after `post_stop`, so that the actor's own task drops it, and not its supervisor's.
     state: Contained<S>,
     batch: Option<Box<Batch<M>>>,
+    /// After a kill, ractor hands the state to the supervisor. The incarnation ends when that drops it.
+    guard: Option<Arc<IncarnationGuard<M>>>,
 }
 
 /// The messages that the actor has taken out of its backlog, and has not handled yet.
@@ -137,8 +139,8 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
     ) -> HookResult<Self::State> {
         let owner = self.owner.lock().take().expect("ractor calls pre_start once");
         let (system, reader) = (self.system.clone(), Reader::Ractor(myself.clone()));
-        let guard =
-            self.guard.get_or_init(|| IncarnationGuard::new(system, owner, self.mailbox, reader));
+        let guard = IncarnationGuard::new(system, owner, self.mailbox, reader);
+        let guard = self.guard.get_or_init(|| Arc::new(guard));
         if guard.is_too_late() {
             return Err("the system is shutting down".into());
         }
@@ -147,7 +149,7 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
         guard.started();
         let has_batches = guard.incarnation().ractor.as_ref().is_some_and(|it| it.batch_max > 1);
         let batch = || Box::new(Batch { messages: VecDeque::new(), pace: Pace::default() });
-        Ok(State { state, batch: has_batches.then(batch) })
+        Ok(State { state, batch: has_batches.then(batch), guard: Some(guard.clone()) })
     }
 
     async fn post_start(&self, myself: ActorRef<A::Msg>, state: &mut Self::State) -> HookResult {
@@ -172,7 +174,7 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
             tokio::task::yield_now().await;
         }
         state.state.discard();
-        state.batch = None;
+        (state.batch, state.guard) = (None, None);
         match exit {
             Exit::Failed(why) => result.and(Err(why.into())),
             _ => result,
@@ -183,7 +185,7 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
         &self,
         myself: ActorRef<A::Msg>,
         message: A::Msg,
-        State { state, batch }: &mut Self::State,
+        State { state, batch, .. }: &mut Self::State,
     ) -> impl Future<Output = HookResult> + Send {
         // Must be read first: ractor calls this function right after it has unpacked the message on
         // this thread.

@@ -1,10 +1,11 @@
 //! Plain tests of the bugs that random programs have found.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::sleep;
 use umbel_actors::simple::{Actor, ActorResult, Context};
-use umbel_actors::{Message, Strategy, Supervisor, System};
+use umbel_actors::{ActorProcessingErr, ActorRef, Message, Strategy, Supervisor, System};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -44,4 +45,37 @@ async fn a_shutdown_stops_a_tree_that_is_starting_or_kills_and_reports_it() {
         let (started, report) = tokio::join!(system.supervise(tree), shutdown);
         assert_eq!((started.is_ok(), report.is_clean()), (is_clean, is_clean), "{report}");
     }
+}
+
+/// An actor of ractor's trait whose state is its argument.
+struct Holder;
+
+impl umbel_actors::Actor for Holder {
+    type Msg = Nothing;
+    type State = Arc<()>;
+    type Arguments = Arc<()>;
+
+    async fn pre_start(
+        &self,
+        _: ActorRef<Nothing>,
+        held: Arc<()>,
+    ) -> Result<Arc<()>, ActorProcessingErr> {
+        Ok(held)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_killed_actor_of_ractors_trait_is_reported_after_its_state_was_dropped() {
+    let (system, held) = (System::new("test"), Arc::new(()));
+    let holder = system.spawn(Holder, held.clone()).await.unwrap();
+    // The actor is idle after this.
+    sleep(HOUR).await;
+    let ended = holder.watch();
+    holder.kill();
+    // This task runs after the actor's, and before that of the system's root.
+    let watcher = tokio::spawn(async move {
+        ended.await;
+        Arc::strong_count(&held)
+    });
+    assert_eq!(watcher.await.unwrap(), 1);
 }
