@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use umbel_actors::futures_util::future::BoxFuture;
 use umbel_actors::futures_util::stream;
 use umbel_actors::simple::{ActorResult, Context};
-use umbel_actors::{Address, Backoff, Restart, RestartPolicy, SpawnOptions};
+use umbel_actors::{Address, Backoff, Restart, RestartPolicy, SpawnOptions, Strategy};
 
 use super::event::{Event, Id, Way};
 use super::player::{Cast, Note, Player, RactorPlayer};
@@ -79,10 +79,10 @@ impl<'a> Performer<'a> {
             Op::Yield => tokio::task::yield_now().await,
             Op::Sleep(time) => sleep(ms(time)).await,
             Op::Tell(to, how, script) => self.tell(&self.find(to)?, how, script).await,
-            Op::Burst(to, count) => {
+            Op::Burst(to, count, script) => {
                 let to = self.find(to)?;
                 for _ in 0..count {
-                    self.tell(&to, Tell::Waiting, Vec::new()).await;
+                    self.tell(&to, Tell::Waiting, script.clone()).await;
                 }
             }
             Op::Ask { to, within, cancel, script } => {
@@ -129,6 +129,7 @@ impl<'a> Performer<'a> {
             Target::Role(role) => self.world.actors.lock()[role].clone(),
             Target::Myself => self.myself.clone(),
             Target::Parent => self.parent.clone(),
+            Target::Sender => self.current.as_ref()?.sender.clone(),
         }
     }
 
@@ -144,6 +145,7 @@ impl<'a> Performer<'a> {
             _ => Way::Tell,
         };
         let mut note = Note::new(&self.world, (self.id, *to, way), script);
+        note.sender = self.myself.clone();
         let (message, _waits) = (note.tag.id, self.waits());
         let sent = match how {
             Tell::Waiting => address.tell(note).await,
@@ -168,7 +170,8 @@ impl<'a> Performer<'a> {
         let (id, _waits) = (note.tag.id, self.waits());
         let mut conclusion = self.world.on_drop(Event::Concluded(id, None));
         let mut call = Call { is_running: note.tag.is_with_sender.clone(), ask: None };
-        let request = move |reply| Note { reply: Some((id, reply)), ..note };
+        let request =
+            |reply| Note { reply: Some((id, reply)), sender: self.myself.clone(), ..note };
         call.ask = Some(Box::pin(address.ask_within(ms(times.0), request)));
         let polled = poll_fn(|cx| call.with(|ask| ask.as_mut().unwrap().as_mut().poll(cx)));
         conclusion.1 = Event::Concluded(id, within(times.1, polled).await);
@@ -234,6 +237,9 @@ impl<'a> Performer<'a> {
     }
 
     async fn start(&mut self, role: usize, restart: Option<Restart>) {
+        if self.context.is_none() && restart.is_some() {
+            return drop(self.world.supervise(role..role + 1, Strategy::OneForOne).await);
+        }
         let (system, it) = (&self.world.system, &self.world.roles[role]);
         let parent = self.context.as_ref().and(self.myself.clone()).map(|known| (self.id, known));
         let keep_unread = it.keep_unread && parent.is_some() && restart.is_some();

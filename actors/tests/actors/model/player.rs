@@ -17,6 +17,7 @@ pub struct Note {
     pub script: Script,
     /// The reply, with the number of the request that it answers.
     pub reply: Option<(Id, Reply<Id>)>,
+    pub sender: Option<Known>,
     pub tag: Tag,
 }
 
@@ -56,7 +57,7 @@ impl Note {
         world.log(Event::Offered { message: id, from, to, way });
         let tag =
             Tag { world: world.clone(), id, is_with_sender: Arc::default(), is_handled: false };
-        Self { script, reply: None, tag }
+        Self { script, reply: None, sender: None, tag }
     }
 
     pub fn handled_by(mut self, by: Id) -> Self {

@@ -47,6 +47,8 @@ pub enum Target {
     Role(usize),
     Myself,
     Parent,
+    /// The actor that has sent the current message.
+    Sender,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -86,8 +88,8 @@ pub enum Op {
     Yield,
     Sleep(Ms),
     Tell(Target, Tell, Script),
-    /// Tells this number of empty messages.
-    Burst(Target, usize),
+    /// Tells this number of equal messages.
+    Burst(Target, usize, Script),
     Ask {
         to: Target,
         within: Ms,
@@ -101,7 +103,7 @@ pub enum Op {
     Stash,
     Unstash,
     TakeUnread,
-    /// Starts an actor: in a hook with a context as a child, which `restart` may supervise.
+    /// Starts an actor. With a context it is a child. Without one, `restart` gives it its own tree.
     Start {
         role: usize,
         restart: Option<Restart>,
@@ -126,6 +128,7 @@ fn targets() -> impl Strategy<Value = Target> + Clone {
         8 => (0..ROLES).prop_map(Target::Role),
         1 => Just(Target::Myself),
         2 => Just(Target::Parent),
+        3 => Just(Target::Sender),
     ]
 }
 
@@ -148,7 +151,7 @@ fn ops(inner: BoxedStrategy<Script>) -> BoxedStrategy<Op> {
         2 => Just(Op::Yield),
         8 => times().prop_map(Op::Sleep),
         12 => (targets(), tells, inner.clone()).prop_map(|(to, how, it)| Op::Tell(to, how, it)),
-        4 => (targets(), 1..7_usize).prop_map(|(to, count)| Op::Burst(to, count)),
+        10 => (targets(), 1..7_usize, inner.clone()).prop_map(|(to, n, it)| Op::Burst(to, n, it)),
         6 => (targets(), times(), cancels.clone(), inner.clone())
             .prop_map(|(to, within, cancel, script)| Op::Ask { to, within, cancel, script }),
         5 => (owns, inner).prop_map(|(how, script)| Op::ToSelf(how, script)),

@@ -1,13 +1,14 @@
 //! The world in which a program runs: one thread, and a paused clock.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::{
-    Address, Backoff, ChildOptions, DeadLetter, DeadLetterReason, Subscription, Supervisor,
-    SupervisorRef, System,
+    Address, Backoff, ChildOptions, DeadLetter, DeadLetterReason, Strategy, Subscription,
+    Supervisor, SupervisorRef, System,
 };
 
 use super::event::{Event, Id};
@@ -127,10 +128,15 @@ impl World {
         Performer::client(&self).run(script).await.unwrap();
     }
 
-    async fn start_roles(self: Arc<Self>, Program { tree: (size, strategy), .. }: Program) {
+    /// Starts a tree with these roles.
+    pub async fn supervise(
+        self: &Arc<Self>,
+        roles: Range<usize>,
+        strategy: Strategy,
+    ) -> Option<SupervisorRef> {
         let mut tree = Supervisor::new("tree", strategy).intensity(4, Duration::from_secs(5));
-        for (role, it) in self.roles.iter().enumerate().take(size) {
-            let cast = Cast::new(&self, role, None, it.keep_unread);
+        for (role, it) in roles.map(|role| (role, &self.roles[role])) {
+            let cast = Cast::new(self, role, None, it.keep_unread);
             let options = ChildOptions {
                 mailbox_capacity: Some(it.capacity),
                 keep_unread: it.keep_unread,
@@ -146,10 +152,14 @@ impl World {
             self.actors.lock()[role] = Some((actor, child.handle().clone()));
             tree = tree.child(child.backoff(Backoff::constant(ms(it.backoff))));
         }
+        self.system.supervise(tree).await.ok()
+    }
+
+    async fn start_roles(self: Arc<Self>, Program { tree: (size, strategy), .. }: Program) {
         let id = self.next_id();
         self.log(Event::Waits(id));
-        let tree = self.system.supervise(tree).await;
-        *self.tree.lock() = tree.ok();
+        let tree = self.supervise(0..size, strategy).await;
+        *self.tree.lock() = tree;
         self.log(Event::Waited(id));
         let starts = (size..ROLES).map(|role| Op::Start { role, restart: None, cancel: None });
         self.client(starts.collect()).await;
