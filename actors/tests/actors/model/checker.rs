@@ -22,7 +22,7 @@ type Verdict = Result<(), String>;
 type Rule = fn(&History) -> Verdict;
 
 /// Returns the first rule that the log violates.
-pub fn check(log: &[Event]) -> Verdict {
+pub(crate) fn check(log: &[Event]) -> Verdict {
     let rules: [(&str, Rule); 7] = [
         ("nothing waits for ever", nothing_waits_for_ever),
         ("nothing outlives its incarnation", nothing_outlives_its_incarnation),
@@ -42,7 +42,8 @@ fn nothing_waits_for_ever(history: &History) -> Verdict {
         require!(!span.contains(&settled) && span.end != NEVER, "{by} waits since {}", span.start);
     }
     for (id, watch) in &history.watches {
-        let has_watcher = |at| history.lives.get(&watch.by).is_none_or(|it| it.span.contains(&at));
+        let has_watcher =
+            |at| history.incarnations.get(&watch.by).is_none_or(|it| it.span.contains(&at));
         let has_ended = history.watched(watch).is_some_and(|(_, it)| it.span.end < settled);
         let is_due = has_ended && has_watcher(settled) && watch.cancelled == NEVER;
         require!(!is_due || watch.notified < settled, "watch {id} is not notified");
@@ -53,7 +54,8 @@ fn nothing_waits_for_ever(history: &History) -> Verdict {
         let has_left = letter.first_handled().min(letter.dropped) < settled;
         require!(has_left, "message {id} is still unread");
         // A full mailbox must not lose the message of a timer or of piped work.
-        let is_running = history.lives.get(&letter.from).is_some_and(|it| it.span.end > settled);
+        let is_running =
+            history.incarnations.get(&letter.from).is_some_and(|it| it.span.end > settled);
         let is_owned = matches!(letter.way, Way::Owned | Way::Notice(_));
         require!(!(is_owned && is_running && letter.handled.is_empty()), "message {id} is lost");
     }
@@ -61,22 +63,26 @@ fn nothing_waits_for_ever(history: &History) -> Verdict {
 }
 
 fn nothing_outlives_its_incarnation(history: &History) -> Verdict {
-    for (id, life) in &history.lives {
+    for (id, incarnation) in &history.incarnations {
         let gone = history.gone_at(*id);
-        require!(gone < history.shutdown.end.max(life.span.start), "{id} outlives the shutdown");
-        let mut later = history.lives.range(id + 1..).filter(|(_, it)| it.actor == life.actor);
+        require!(
+            gone < history.shutdown.end.max(incarnation.span.start),
+            "{id} outlives the shutdown"
+        );
+        let mut later =
+            history.incarnations.range(id + 1..).filter(|(_, it)| it.actor == incarnation.actor);
         if let Some((next, it)) = later.next() {
             require!(gone < it.span.start, "something of {id} overlaps {next}");
         }
-        if let Some(parent) = life.parent.map(|parent| &history.lives[&parent]) {
-            let is_late = life.span.start < parent.stopping && gone > parent.stopping;
+        if let Some(parent) = incarnation.parent.map(|parent| &history.incarnations[&parent]) {
+            let is_late = incarnation.span.start < parent.stopping && gone > parent.stopping;
             require!(!is_late, "child {id} runs while its parent is in `stopped`");
         }
     }
     for (id, letter) in &history.letters {
         let Some((_, by)) = letter.handled.first() else { continue };
         let is_owned = matches!(letter.way, Way::Owned | Way::Notice(_));
-        let is_stray = is_owned && *by != letter.from && !history.lives[by].keeps_unread;
+        let is_stray = is_owned && *by != letter.from && !history.incarnations[by].keeps_unread;
         require!(!is_stray, "message {id} of {} reaches the next incarnation", letter.from);
     }
     Ok(())
@@ -188,9 +194,9 @@ fn the_report_is_truthful(history: &History) -> Verdict {
         let is_lost = dead_letters_for(letter).0 > 0 && letter.dropped > during.start;
         require!(!is_lost, "the report is clean, and message {id} is lost");
     }
-    for (id, life) in history.lives.iter().filter(|(_, it)| it.has_started) {
-        require!(!during.contains(&life.fails), "the report is clean, and {id} has failed");
-        let is_cut_off = life.span.end > during.start && !life.has_stopped;
+    for (id, incarnation) in history.incarnations.iter().filter(|(_, it)| it.has_started) {
+        require!(!during.contains(&incarnation.fails), "the report is clean, and {id} has failed");
+        let is_cut_off = incarnation.span.end > during.start && !incarnation.has_stopped;
         require!(!is_cut_off || history.is_disturbed, "the report is clean, and {id} was killed");
     }
     Ok(())

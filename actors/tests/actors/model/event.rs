@@ -3,10 +3,10 @@
 use umbel_actors::{AskError, ShutdownReport};
 
 /// The number of an actor, an incarnation, a client, a message, a watch or a resource. No two share one.
-pub type Id = u32;
+pub(crate) type Id = u32;
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Event {
+pub(crate) enum Event {
     /// The start hook of an incarnation was called. `parent` is an incarnation.
     Began {
         incarnation: Id,
@@ -87,7 +87,7 @@ pub enum Event {
 
 /// The way in which a message is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Way {
+pub(crate) enum Way {
     Tell,
     Urgent,
     Ask,

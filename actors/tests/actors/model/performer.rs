@@ -19,7 +19,7 @@ use super::world::{Known, OnDrop, World, ms};
 /// The number of messages after which an interval is cancelled.
 const TICKS_MAX: u64 = 3;
 
-pub struct Performer<'a> {
+pub(crate) struct Performer<'a> {
     world: Arc<World>,
     /// The client or the incarnation.
     id: Id,
@@ -30,18 +30,22 @@ pub struct Performer<'a> {
 }
 
 impl<'a> Performer<'a> {
-    pub fn client(world: &Arc<World>) -> Self {
+    pub(crate) fn client(world: &Arc<World>) -> Self {
         let (world, id) = (world.clone(), world.next_id());
         Self { world, id, myself: None, parent: None, context: None, current: None }
     }
 
-    pub fn hook(of: &Player, me: Address<Note>, context: Option<&'a mut Context<Player>>) -> Self {
+    pub(crate) fn hook(
+        of: &Player,
+        me: Address<Note>,
+        context: Option<&'a mut Context<Player>>,
+    ) -> Self {
         let Cast { world, actor, parent, .. } = of.cast.clone();
         let (myself, parent) = (Some((actor, me)), parent.map(|(_, known)| known));
         Self { world, id: of.incarnation, myself, parent, context, current: None }
     }
 
-    pub async fn handle(mut self, note: Note) -> ActorResult {
+    pub(crate) async fn handle(mut self, note: Note) -> ActorResult {
         // An idle timeout would otherwise fire for as long as the world waits.
         self.context.iter_mut().for_each(|context| context.clear_idle_timeout());
         let note = self.current.insert(note.handled_by(self.id));
@@ -49,7 +53,7 @@ impl<'a> Performer<'a> {
         self.run(script).await
     }
 
-    pub fn run(mut self, script: Script) -> BoxFuture<'a, ActorResult> {
+    pub(crate) fn run(mut self, script: Script) -> BoxFuture<'a, ActorResult> {
         Box::pin(async move {
             let mut ops = script.into_iter();
             while let Some(op) = ops.next().filter(|_| self.world.admits_op()) {

@@ -13,46 +13,46 @@ use super::world::{Known, OnDrop, World};
 
 /// A message. Its receiver runs the script, and then answers.
 #[derive(Message)]
-pub struct Note {
-    pub script: Script,
+pub(crate) struct Note {
+    pub(crate) script: Script,
     /// The reply, with the number of the request that it answers.
-    pub reply: Option<(Id, Reply<Id>)>,
-    pub sender: Option<Known>,
-    pub tag: Tag,
+    pub(crate) reply: Option<(Id, Reply<Id>)>,
+    pub(crate) sender: Option<Known>,
+    pub(crate) tag: Tag,
 }
 
 /// The identity of a message, which logs its loss.
-pub struct Tag {
+pub(crate) struct Tag {
     world: Arc<World>,
-    pub id: Id,
+    pub(crate) id: Id,
     /// True while the sender's own call runs.
-    pub is_with_sender: Arc<AtomicBool>,
-    pub is_handled: bool,
+    pub(crate) is_with_sender: Arc<AtomicBool>,
+    pub(crate) is_handled: bool,
 }
 
 /// The definition of one actor, for all its incarnations.
 #[derive(Clone)]
-pub struct Cast {
-    pub world: Arc<World>,
-    pub role: usize,
-    pub actor: Id,
+pub(crate) struct Cast {
+    pub(crate) world: Arc<World>,
+    pub(crate) role: usize,
+    pub(crate) actor: Id,
     /// The parent's incarnation, and its actor.
-    pub parent: Option<(Id, Known)>,
+    pub(crate) parent: Option<(Id, Known)>,
     keeps_unread: bool,
 }
 
 /// The state of an incarnation.
-pub struct Player {
-    pub cast: Cast,
-    pub incarnation: Id,
+pub(crate) struct Player {
+    pub(crate) cast: Cast,
+    pub(crate) incarnation: Id,
     _end: Option<OnDrop>,
 }
 
 /// An actor of ractor's trait whose state is a [`Player`].
-pub struct RactorPlayer;
+pub(crate) struct RactorPlayer;
 
 impl Note {
-    pub fn new(world: &Arc<World>, (from, to, way): (Id, Id, Way), script: Script) -> Self {
+    pub(crate) fn new(world: &Arc<World>, (from, to, way): (Id, Id, Way), script: Script) -> Self {
         let id = world.next_id();
         world.log(Event::Offered { message: id, from, to, way });
         let tag =
@@ -60,7 +60,7 @@ impl Note {
         Self { script, reply: None, sender: None, tag }
     }
 
-    pub fn handled_by(mut self, by: Id) -> Self {
+    pub(crate) fn handled_by(mut self, by: Id) -> Self {
         self.tag.world.log(Event::Handled { message: self.tag.id, by });
         self.tag.is_handled = true;
         self
@@ -78,7 +78,12 @@ impl Drop for Tag {
 }
 
 impl Cast {
-    pub fn new(world: &Arc<World>, role: usize, parent: Option<(Id, Known)>, keeps: bool) -> Self {
+    pub(crate) fn new(
+        world: &Arc<World>,
+        role: usize,
+        parent: Option<(Id, Known)>,
+        keeps: bool,
+    ) -> Self {
         Self { world: world.clone(), role, actor: world.next_id(), parent, keeps_unread: keeps }
     }
 }
@@ -86,7 +91,7 @@ impl Cast {
 type OwnContext<'a> = Option<&'a mut Context<Player>>;
 
 impl Player {
-    pub fn new(cast: &Cast) -> Self {
+    pub(crate) fn new(cast: &Cast) -> Self {
         Self { cast: cast.clone(), incarnation: cast.world.next_id(), _end: None }
     }
 

@@ -7,42 +7,42 @@ use proptest::sample::select;
 use umbel_actors::{Restart, Strategy as Group};
 
 /// The number of roles in a program.
-pub const ROLES: usize = 4;
+pub(crate) const ROLES: usize = 4;
 
 /// Operations that run one after the other. Those that need a context do nothing without one.
-pub type Script = Vec<Op>;
+pub(crate) type Script = Vec<Op>;
 
 /// A time, in milliseconds.
-pub type Ms = u64;
+pub(crate) type Ms = u64;
 
 #[derive(Clone, Debug)]
-pub struct Program {
-    pub roles: Vec<Role>,
+pub(crate) struct Program {
+    pub(crate) roles: Vec<Role>,
     /// The first roles run under a supervisor with this strategy. The others start without one.
-    pub tree: (usize, Group),
+    pub(crate) tree: (usize, Group),
     /// The scripts that run side by side outside all actors.
-    pub clients: Vec<Script>,
+    pub(crate) clients: Vec<Script>,
     /// The time of the shutdown. Without one, it begins when everything has settled.
-    pub shutdown_at: Option<Ms>,
-    pub deadline: Ms,
+    pub(crate) shutdown_at: Option<Ms>,
+    pub(crate) deadline: Ms,
 }
 
 /// The definition of an actor. Each start of a role makes another actor.
 #[derive(Clone, Debug)]
-pub struct Role {
+pub(crate) struct Role {
     /// The size of the batches, if the actor is of ractor's trait. A child never is.
-    pub ractor: Option<usize>,
-    pub capacity: usize,
-    pub keep_unread: bool,
-    pub backoff: Ms,
+    pub(crate) ractor: Option<usize>,
+    pub(crate) capacity: usize,
+    pub(crate) keep_unread: bool,
+    pub(crate) backoff: Ms,
     /// The scripts of the first starts of the role. Later starts do nothing.
-    pub started: Vec<Script>,
-    pub stopped: Script,
-    pub failed: Script,
+    pub(crate) started: Vec<Script>,
+    pub(crate) stopped: Script,
+    pub(crate) failed: Script,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Target {
+pub(crate) enum Target {
     /// The last actor of this role.
     Role(usize),
     Myself,
@@ -52,7 +52,7 @@ pub enum Target {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Tell {
+pub(crate) enum Tell {
     Waiting,
     Try,
     Within(Ms),
@@ -65,7 +65,7 @@ pub enum Tell {
 
 /// A way in which an actor sends to itself through its context.
 #[derive(Clone, Copy, Debug)]
-pub enum Own {
+pub(crate) enum Own {
     Now,
     After(Ms),
     Interval(Ms),
@@ -76,7 +76,7 @@ pub enum Own {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub(crate) enum End {
     Drain,
     Stop,
     Kill,
@@ -84,7 +84,7 @@ pub enum End {
 
 /// An operation. A script in it is run by the receiver of the message.
 #[derive(Clone, Debug)]
-pub enum Op {
+pub(crate) enum Op {
     Yield,
     Sleep(Ms),
     Tell(Target, Tell, Script),
@@ -167,7 +167,7 @@ fn ops(inner: BoxedStrategy<Script>) -> BoxedStrategy<Op> {
     .boxed()
 }
 
-pub fn programs() -> impl Strategy<Value = Program> {
+pub(crate) fn programs() -> impl Strategy<Value = Program> {
     let scripts = |inner, len| vec(ops(inner), 0..len).boxed();
     let short = scripts(scripts(Just(Vec::new()).boxed(), 3), 4);
     let options =

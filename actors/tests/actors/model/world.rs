@@ -26,14 +26,14 @@ const LONG: Duration = Duration::from_secs(3 * 3600);
 const SHUTDOWN_SLACK: Duration = Duration::from_millis(210);
 
 /// An actor's number and address.
-pub type Known = (Id, Address<Note>);
+pub(crate) type Known = (Id, Address<Note>);
 
-pub struct World {
-    pub system: System,
-    pub roles: Vec<Role>,
-    pub tree: Mutex<Option<SupervisorRef>>,
+pub(crate) struct World {
+    pub(crate) system: System,
+    pub(crate) roles: Vec<Role>,
+    pub(crate) tree: Mutex<Option<SupervisorRef>>,
     /// The last actor of each role.
-    pub actors: Mutex<[Option<Known>; ROLES]>,
+    pub(crate) actors: Mutex<[Option<Known>; ROLES]>,
     state: Mutex<State>,
 }
 
@@ -46,10 +46,10 @@ struct State {
 }
 
 /// An event that is logged when this is dropped.
-pub struct OnDrop(Arc<World>, pub Event);
+pub(crate) struct OnDrop(Arc<World>, pub Event);
 
 /// Runs a program, and returns its log.
-pub fn run(program: &Program) -> Vec<Event> {
+pub(crate) fn run(program: &Program) -> Vec<Event> {
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
         let world = World::new(program);
@@ -75,7 +75,7 @@ pub fn run(program: &Program) -> Vec<Event> {
     })
 }
 
-pub fn ms(time: Ms) -> Duration {
+pub(crate) fn ms(time: Ms) -> Duration {
     Duration::from_millis(time)
 }
 
@@ -89,7 +89,7 @@ impl World {
     }
 
     /// Logs an event, after the dead letters so far. The name of an actor is its number.
-    pub fn log(&self, event: Event) {
+    pub(crate) fn log(&self, event: Event) {
         let mut state = self.state.lock();
         while let Some(DeadLetter { to, count, why, .. }) = state.dead_letters.try_recv() {
             let to = to.split('/').next().unwrap().parse().unwrap();
@@ -99,25 +99,25 @@ impl World {
         state.log.push(event);
     }
 
-    pub fn on_drop(self: &Arc<Self>, event: Event) -> OnDrop {
+    pub(crate) fn on_drop(self: &Arc<Self>, event: Event) -> OnDrop {
         OnDrop(self.clone(), event)
     }
 
-    pub fn next_id(&self) -> Id {
+    pub(crate) fn next_id(&self) -> Id {
         let mut state = self.state.lock();
         state.ids += 1;
         state.ids
     }
 
     /// Counts an operation, and returns whether it may run.
-    pub fn admits_op(&self) -> bool {
+    pub(crate) fn admits_op(&self) -> bool {
         let mut state = self.state.lock();
         state.ops += 1;
         state.ops <= OPS_MAX
     }
 
     /// Counts a start of a role, and returns its script.
-    pub fn start_script(&self, role: usize) -> Script {
+    pub(crate) fn start_script(&self, role: usize) -> Script {
         let starts = &mut self.state.lock().starts[role];
         *starts += 1;
         self.roles[role].started.get(*starts - 1).cloned().unwrap_or_default()
@@ -129,7 +129,7 @@ impl World {
     }
 
     /// Starts a tree with these roles.
-    pub async fn supervise(
+    pub(crate) async fn supervise(
         self: &Arc<Self>,
         roles: Range<usize>,
         strategy: Strategy,

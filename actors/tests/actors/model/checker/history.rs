@@ -7,103 +7,103 @@ use umbel_actors::{AskError, ShutdownReport};
 
 use super::super::event::{Event, Id, Way};
 
-pub type Time = usize;
+pub(crate) type Time = usize;
 
 /// The time of an event that has not happened.
-pub const NEVER: Time = Time::MAX;
+pub(crate) const NEVER: Time = Time::MAX;
 
 #[derive(Default)]
-pub struct History {
-    pub lives: BTreeMap<Id, Life>,
-    pub letters: BTreeMap<Id, Letter>,
-    pub watches: BTreeMap<Id, Watch>,
+pub(crate) struct History {
+    pub(crate) incarnations: BTreeMap<Id, Incarnation>,
+    pub(crate) letters: BTreeMap<Id, Letter>,
+    pub(crate) watches: BTreeMap<Id, Watch>,
     /// The holder of each resource, and the time of its release.
     resources: BTreeMap<Id, (Id, Time)>,
-    pub waits: Vec<(Id, Range<Time>)>,
-    pub dead_letters: Vec<DeadLetters>,
+    pub(crate) waits: Vec<(Id, Range<Time>)>,
+    pub(crate) dead_letters: Vec<DeadLetters>,
     /// True if something other than the shutdown may have killed an actor.
-    pub is_disturbed: bool,
-    pub settled: Option<Time>,
-    pub shutdown: Range<Time>,
-    pub report: ShutdownReport,
-    pub is_in_time: bool,
-    pub finished: Time,
+    pub(crate) is_disturbed: bool,
+    pub(crate) settled: Option<Time>,
+    pub(crate) shutdown: Range<Time>,
+    pub(crate) report: ShutdownReport,
+    pub(crate) is_in_time: bool,
+    pub(crate) finished: Time,
 }
 
 /// An incarnation.
-pub struct Life {
-    pub actor: Id,
-    pub parent: Option<Id>,
-    pub keeps_unread: bool,
-    pub span: Range<Time>,
-    pub has_started: bool,
-    pub stopping: Time,
-    pub has_stopped: bool,
+pub(crate) struct Incarnation {
+    pub(crate) actor: Id,
+    pub(crate) parent: Option<Id>,
+    pub(crate) keeps_unread: bool,
+    pub(crate) span: Range<Time>,
+    pub(crate) has_started: bool,
+    pub(crate) stopping: Time,
+    pub(crate) has_stopped: bool,
     /// The time of its first failure.
-    pub fails: Time,
+    pub(crate) fails: Time,
 }
 
 /// A message.
-pub struct Letter {
-    pub from: Id,
-    pub to: Id,
-    pub way: Way,
-    pub offered: Time,
-    pub is_accepted: bool,
-    pub is_returned: bool,
+pub(crate) struct Letter {
+    pub(crate) from: Id,
+    pub(crate) to: Id,
+    pub(crate) way: Way,
+    pub(crate) offered: Time,
+    pub(crate) is_accepted: bool,
+    pub(crate) is_returned: bool,
     /// Each time that an incarnation has taken it. That happens once more after each stash.
-    pub handled: Vec<(Time, Id)>,
-    pub stashed: usize,
-    pub dropped: Time,
-    pub conclusion: Option<(Time, Option<Result<Id, AskError>>)>,
+    pub(crate) handled: Vec<(Time, Id)>,
+    pub(crate) stashed: usize,
+    pub(crate) dropped: Time,
+    pub(crate) conclusion: Option<(Time, Option<Result<Id, AskError>>)>,
 }
 
-pub struct Watch {
-    pub by: Id,
+pub(crate) struct Watch {
+    pub(crate) by: Id,
     actor: Id,
     since: Time,
-    pub cancelled: Time,
-    pub notified: Time,
+    pub(crate) cancelled: Time,
+    pub(crate) notified: Time,
 }
 
-pub struct DeadLetters {
-    pub at: Time,
-    pub to: Id,
-    pub count: u64,
-    pub is_of_timer: bool,
+pub(crate) struct DeadLetters {
+    pub(crate) at: Time,
+    pub(crate) to: Id,
+    pub(crate) count: u64,
+    pub(crate) is_of_timer: bool,
 }
 
 impl Letter {
-    pub fn first_handled(&self) -> Time {
+    pub(crate) fn first_handled(&self) -> Time {
         self.handled.first().map_or(NEVER, |(at, _)| *at)
     }
 }
 
 impl History {
-    pub fn of(log: &[Event]) -> Self {
+    pub(crate) fn of(log: &[Event]) -> Self {
         let mut history = Self::default();
         log.iter().cloned().enumerate().for_each(|(at, event)| history.add(at, event));
         history
     }
 
     /// Returns the time at which an incarnation, its resources and its descendants were all dropped.
-    pub fn gone_at(&self, id: Id) -> Time {
-        let children = self.lives.iter().filter(|(_, it)| it.parent == Some(id));
+    pub(crate) fn gone_at(&self, id: Id) -> Time {
+        let children = self.incarnations.iter().filter(|(_, it)| it.parent == Some(id));
         let resources = self.resources.values().filter(|(by, _)| *by == id).map(|(_, at)| *at);
         let timers = self.letters.values().filter(|it| it.from == id && it.way == Way::Owned);
         // A message in the mailbox may be kept, so only the creation of one counts.
         let ends = children.map(|(child, _)| self.gone_at(*child)).chain(resources);
-        ends.chain(timers.map(|it| it.offered)).fold(self.lives[&id].span.end, Time::max)
+        ends.chain(timers.map(|it| it.offered)).fold(self.incarnations[&id].span.end, Time::max)
     }
 
     /// Returns the incarnation that was running when a watch began.
-    pub fn watched(&self, watch: &Watch) -> Option<(Id, &Life)> {
-        let mut lives = self.lives.iter().map(|(id, life)| (*id, life));
-        lives.find(|(_, it)| it.actor == watch.actor && it.span.contains(&watch.since))
+    pub(crate) fn watched(&self, watch: &Watch) -> Option<(Id, &Incarnation)> {
+        let mut all = self.incarnations.iter().map(|(id, incarnation)| (*id, incarnation));
+        all.find(|(_, it)| it.actor == watch.actor && it.span.contains(&watch.since))
     }
 
-    fn life(&mut self, id: Id) -> &mut Life {
-        self.lives.get_mut(&id).unwrap()
+    fn incarnation(&mut self, id: Id) -> &mut Incarnation {
+        self.incarnations.get_mut(&id).unwrap()
     }
 
     fn letter(&mut self, id: Id) -> &mut Letter {
@@ -112,10 +112,11 @@ impl History {
 
     fn add(&mut self, at: Time, event: Event) {
         match event {
-            Event::Began { incarnation, actor, parent, keeps_unread } => {
+            Event::Began { incarnation: id, actor, parent, keeps_unread } => {
                 // A child that is started in `stopped` is killed when that hook returns.
-                self.is_disturbed |= parent.is_some_and(|it| self.lives[&it].stopping != NEVER);
-                let life = Life {
+                self.is_disturbed |=
+                    parent.is_some_and(|it| self.incarnations[&it].stopping != NEVER);
+                let incarnation = Incarnation {
                     actor,
                     parent,
                     keeps_unread,
@@ -125,16 +126,16 @@ impl History {
                     has_stopped: false,
                     fails: NEVER,
                 };
-                self.lives.insert(incarnation, life);
+                self.incarnations.insert(id, incarnation);
             }
-            Event::Started(id) => self.life(id).has_started = true,
-            Event::Stopping(id) => self.life(id).stopping = at,
-            Event::Stopped(id) => self.life(id).has_stopped = true,
+            Event::Started(id) => self.incarnation(id).has_started = true,
+            Event::Stopping(id) => self.incarnation(id).stopping = at,
+            Event::Stopped(id) => self.incarnation(id).has_stopped = true,
             Event::Fails(id) => {
-                self.life(id).fails = self.life(id).fails.min(at);
+                self.incarnation(id).fails = self.incarnation(id).fails.min(at);
                 self.is_disturbed = true;
             }
-            Event::Ended(id) => self.life(id).span.end = at,
+            Event::Ended(id) => self.incarnation(id).span.end = at,
             Event::Held { resource, by } => drop(self.resources.insert(resource, (by, NEVER))),
             Event::Released(id) => self.resources.get_mut(&id).unwrap().1 = at,
             Event::Offered { message, from, to, way } => {
