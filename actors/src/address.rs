@@ -104,7 +104,8 @@ impl<M: Message> Address<M> {
     /// - If the receiver is the hook's own actor, or waits for room in that actor's mailbox, directly
     ///   or through others, a full mailbox gives [`TellError::Full`]. This applies to the hook itself
     ///   and not to a task that it spawns.
-    /// - A start hook does not wait for an actor that has no incarnation. Its message is kept.
+    /// - A start hook does not wait for an actor that has no incarnation. Its message is kept. The
+    ///   same applies to a hook in whose mailbox a supervised actor's start hook waits for room.
     /// - An actor that is stopping, or that its supervisor, its parent or the system has asked to
     ///   stop, gets [`TellError::Restarting`] instead of waiting for a restart.
     ///

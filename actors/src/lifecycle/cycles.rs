@@ -2,13 +2,13 @@
 
 use std::collections::HashSet;
 use std::future::pending;
-use std::iter::successors;
+use std::iter::{from_fn, successors};
 use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_supervision::Backoff;
 
-use super::{AnyIncarnation, Event};
+use super::{AnyIncarnation, Event, Lifecycle};
 
 type Actor = Arc<dyn AnyIncarnation>;
 
@@ -37,9 +37,14 @@ pub(crate) async fn until_deadlock(sender: Actor, awaited: Awaited) -> bool {
     // A hook that starts an actor waits for whatever that start waits for.
     let senders: Vec<_> = successors(Some(sender), starter).collect();
     let _waits: Vec<_> = senders.iter().map(|sender| Wait::new(sender, &awaited)).collect();
-    let mut checks = 0_u32;
+    // A supervisor may start other children only after this one. A start without a cell has none.
+    let own = senders[0].lifecycle();
+    let is_start = own.cell.is_some() && !own.state().has(Event::Started);
+    let (mut checks, mut _delays) = (0_u32, Vec::new());
     while !leads_to(&awaited, &senders, Awaited::lasts) {
-        if !leads_to(&awaited, &senders, |_| true) {
+        if is_start {
+            _delays = reached(&awaited, Awaited::lasts).map(Delay::new).collect();
+        } else if !leads_to(&awaited, &senders, |_| true) {
             // The wait that closes a cycle later is the one that checks it.
             pending::<()>().await;
         }
@@ -47,7 +52,13 @@ pub(crate) async fn until_deadlock(sender: Actor, awaited: Awaited) -> bool {
         checks = checks.saturating_add(1);
         tokio::time::sleep(CHECK.ceiling(checks)).await;
     }
-    senders[0].lifecycle().change(|it| !std::mem::replace(&mut it.has_warned, true))
+    own.change(|it| !std::mem::replace(&mut it.has_warned, true))
+}
+
+/// Returns whether a start waits for the running hook. That hook must not wait for another start,
+/// which may come only after the first.
+pub(crate) fn delays_a_start(lifecycle: &Lifecycle) -> bool {
+    !lifecycle.state().has(Event::Started) || lifecycle.read(|it| it.starts_waiting > 0)
 }
 
 /// Returns the actor whose hook waits for the start of this one.
@@ -58,17 +69,35 @@ fn starter(actor: &Actor) -> Option<Actor> {
 
 /// Returns whether waits that `count` lead from `first` to one of `goals`.
 fn leads_to(first: &Awaited, goals: &[Actor], count: fn(&Awaited) -> bool) -> bool {
+    reached(first, count).any(|actor| goals.iter().any(|goal| Arc::ptr_eq(goal, &actor)))
+}
+
+/// Returns the actors to which waits that `count` lead from `first`.
+fn reached(first: &Awaited, count: fn(&Awaited) -> bool) -> impl Iterator<Item = Actor> {
     let (mut open, mut seen) = (vec![first.clone()], HashSet::new());
-    while let Some(next) = open.pop() {
-        if !count(&next) || !seen.insert(Arc::as_ptr(&next.receiver).addr()) {
-            continue;
-        }
-        if goals.iter().any(|goal| Arc::ptr_eq(goal, &next.receiver)) {
-            return true;
-        }
-        open.extend(next.receiver.lifecycle().read(|it| it.awaited.clone()));
+    from_fn(move || {
+        let is_new = |it: &Awaited| count(it) && seen.insert(Arc::as_ptr(&it.receiver).addr());
+        let actor = from_fn(|| open.pop()).find(is_new)?.receiver;
+        open.extend(actor.lifecycle().read(|it| it.awaited.clone()));
+        Some(actor)
+    })
+}
+
+/// The record that an actor delays a start.
+struct Delay(Actor);
+
+impl Delay {
+    fn new(actor: Actor) -> Self {
+        actor.lifecycle().change(|it| it.starts_waiting += 1);
+        actor.lifecycle().changed.notify_waiters();
+        Self(actor)
     }
-    false
+}
+
+impl Drop for Delay {
+    fn drop(&mut self) {
+        self.0.lifecycle().change(|it| it.starts_waiting -= 1);
+    }
 }
 
 /// The record that one actor waits for another.

@@ -35,6 +35,8 @@ pub(super) struct Dependents {
     tasks_spawned: u64,
     /// The waits of the running hook.
     pub(super) awaited: Vec<Awaited>,
+    /// The number of start hooks that wait for room in this mailbox, directly or through others.
+    pub(super) starts_waiting: usize,
     /// True if a cycle of waits was logged.
     pub(super) has_warned: bool,
 }

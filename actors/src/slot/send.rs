@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, select};
 use tokio::time::Instant;
 
 use super::{Incarnation, Slot, SlotHead};
@@ -13,7 +13,7 @@ use crate::clock::time_out;
 use crate::error::TellError;
 use crate::hooks;
 use crate::lifecycle::cycles::{self, Awaited};
-use crate::lifecycle::{AnyIncarnation, Event, Phase};
+use crate::lifecycle::{AnyIncarnation, Phase};
 use crate::mailbox::envelope::{Admission, Charge, Envelope, Meta, PendingAsk};
 use crate::mailbox::gate::EnterError;
 use crate::mailbox::restart_buffer::Rejected;
@@ -106,15 +106,18 @@ impl<M: Message> Slot<M> {
                 if hooks::is_own(&self.head) {
                     return Err(why);
                 }
-                let is_starting =
-                    |it: &Arc<dyn AnyIncarnation>| !it.lifecycle().state().has(Event::Started);
-                if !is_full && ask.is_none() && sender.as_ref().is_some_and(is_starting) {
+                let keeper = sender.clone().filter(|_| !is_full && ask.is_none());
+                if keeper.as_ref().is_some_and(|it| cycles::delays_a_start(it.lifecycle())) {
                     return self.keep(why.into_message());
                 }
                 let ready = async {
-                    match &receiver {
-                        Some(receiver) if is_full => return receiver.lifecycle.gate.enter().await,
-                        None if is_full => {}
+                    match (&receiver, &keeper) {
+                        (Some(it), _) if is_full => return it.lifecycle.gate.enter().await,
+                        (None, _) if is_full => {}
+                        (_, Some(keeper)) => {
+                            let delays = pin!(keeper.lifecycle().until(cycles::delays_a_start));
+                            select(changed, delays).await;
+                        }
                         _ => changed.await,
                     }
                     false

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{ActorProcessingErr, ActorRef, Message, Strategy, Supervisor, System};
 
@@ -78,4 +78,46 @@ async fn the_end_of_a_killed_actor_of_ractors_trait_is_reported_after_its_state_
         Arc::strong_count(&held)
     });
     assert_eq!(watcher.await.unwrap(), 1);
+}
+
+/// An actor that passes each message on, and sends this number of its own when it starts.
+struct Relay {
+    system: System,
+    to: Option<&'static str>,
+    first: usize,
+}
+
+impl Relay {
+    async fn pass(&self) -> ActorResult {
+        let Some(to) = self.to else { return Ok(()) };
+        Ok(self.system.whereis(to).unwrap().tell(Nothing).await?)
+    }
+}
+
+impl Actor for Relay {
+    type Message = Nothing;
+
+    async fn started(&mut self, _: &mut Context<Self>) -> ActorResult {
+        for _ in 0..self.first {
+            self.pass().await?;
+        }
+        Ok(())
+    }
+
+    async fn handle(&mut self, _: Nothing, _: &mut Context<Self>) -> ActorResult {
+        self.pass().await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tree_starts_although_a_start_hook_waits_for_a_sibling_that_tells_a_later_one() {
+    let system = System::builder("test").mailbox_capacity(1).start();
+    let mut tree = Supervisor::new("tree", Strategy::OneForOne);
+    for (name, to, first) in [("a", Some("c"), 0), ("b", Some("a"), 10), ("c", None, 0)] {
+        let own = system.clone();
+        tree =
+            tree.child(system.supervised(name, move || Relay { system: own.clone(), to, first }));
+    }
+    timeout(HOUR, system.supervise(tree)).await.expect("the start hangs").unwrap();
+    assert_eq!(system.shutdown(HOUR).await.stopped, 1);
 }
