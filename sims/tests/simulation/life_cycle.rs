@@ -13,13 +13,16 @@ const HOUR: Duration = Duration::from_secs(3600);
 enum Job {
     Sleep(Duration),
     Answer(Reply<()>),
+    /// Keeps the reply without answering.
+    Keep(Reply<()>),
     /// Sends three jobs of this length.
     Pass(Address<Job>, Duration),
     /// Starts a child and a timer.
     Grow,
 }
 
-struct Worker;
+#[derive(Default)]
+struct Worker(Vec<Reply<()>>);
 
 impl Actor for Worker {
     type Message = Job;
@@ -31,13 +34,14 @@ impl Actor for Worker {
                 sleep(Duration::from_millis(20)).await;
                 reply.send(());
             }
+            Job::Keep(reply) => self.0.push(reply),
             Job::Pass(to, time) => {
                 for _ in 0..3 {
                     to.tell(Job::Sleep(time)).await?;
                 }
             }
             Job::Grow => {
-                context.start(Worker).await?;
+                context.start(Worker::default()).await?;
                 context.send_after(HOUR, Job::Grow);
             }
         }
@@ -47,7 +51,7 @@ impl Actor for Worker {
 
 async fn worker(system: &System) -> Address<Job> {
     let options = umbel::actors::SpawnOptions { mailbox_capacity: Some(1), ..Default::default() };
-    system.start_with(options, Worker).await.unwrap()
+    system.start_with(options, Worker::default()).await.unwrap()
 }
 
 fn world() -> World {
@@ -102,7 +106,8 @@ fn actors_that_end_in_the_middle_of_their_work_violate_nothing() {
                 end(&worker);
                 worker.until_gone().await;
             };
-            let _ = tokio::join!(biased; worker.ask(Job::Answer), worker.ask(Job::Answer), ending);
+            let (kept, answered) = (worker.ask(Job::Keep), || worker.ask(Job::Answer));
+            let _ = tokio::join!(biased; kept, answered(), answered(), ending);
         }
         Ok::<_, Infallible>(())
     });
