@@ -70,6 +70,7 @@ mod on_thread;
 mod pool;
 mod running;
 mod start;
+mod stream;
 
 use std::future::ready;
 use std::num::NonZeroUsize;

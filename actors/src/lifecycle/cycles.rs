@@ -19,14 +19,48 @@ const CHECK: Backoff = Backoff::exponential(Duration::from_millis(1), Duration::
 #[derive(Clone)]
 pub(crate) struct Awaited {
     pub(crate) receiver: Actor,
-    /// True for room in the receiver's mailbox, and false for its end and its successor.
-    pub(crate) is_room: bool,
+    pub(crate) event: Unblock,
+}
+
+/// The event that ends a wait.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Unblock {
+    /// Room in the receiver's mailbox.
+    Room,
+    /// The receiver's end, and its successor.
+    Restart,
+    /// The end of a job of any worker of a pool. The receiver is one of them.
+    Job { are_all_waiting: bool },
 }
 
 impl Awaited {
     /// Returns whether the wait lasts until the receiver goes on. Otherwise it is about to end.
     fn lasts(&self) -> bool {
-        !self.is_room || self.receiver.lifecycle().gate.is_full()
+        match self.event {
+            Unblock::Room => self.receiver.lifecycle().gate.is_full(),
+            Unblock::Restart => true,
+            Unblock::Job { are_all_waiting } => are_all_waiting,
+        }
+    }
+
+    /// Returns the waits of an actor. A pool takes a message only when one of its workers is idle.
+    fn by(actor: &Actor) -> Vec<Self> {
+        let lifecycle = actor.lifecycle();
+        if !lifecycle.read(|it| it.is_pool) {
+            return lifecycle.read(|it| it.awaited.clone());
+        }
+        let workers: Vec<_> = lifecycle.children().iter().map(|it| it.any_incarnation()).collect();
+        let is_waiting = |worker: &Actor| worker.lifecycle().read(|it| !it.awaited.is_empty());
+        let are_all_waiting = workers.iter().all(|it| it.as_ref().is_some_and(is_waiting));
+        let event = Unblock::Job { are_all_waiting };
+        workers.into_iter().flatten().map(|receiver| Self { receiver, event }).collect()
+    }
+}
+
+impl Lifecycle {
+    /// Records that the actor takes a message only when one of its children is idle.
+    pub(crate) fn mark_as_pool(&self) {
+        self.change(|it| it.is_pool = true);
     }
 }
 
@@ -78,7 +112,7 @@ fn reached(first: &Awaited, count: fn(&Awaited) -> bool) -> impl Iterator<Item =
     from_fn(move || {
         let is_new = |it: &Awaited| count(it) && seen.insert(Arc::as_ptr(&it.receiver).addr());
         let actor = from_fn(|| open.pop()).find(is_new)?.receiver;
-        open.extend(actor.lifecycle().read(|it| it.awaited.clone()));
+        open.extend(Awaited::by(&actor));
         Some(actor)
     })
 }
@@ -115,8 +149,8 @@ impl<'a> Wait<'a> {
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
-        let Awaited { receiver, is_room } = self.awaited;
-        let is_this = |it: &Awaited| Arc::ptr_eq(&it.receiver, receiver) && it.is_room == *is_room;
+        let Awaited { receiver, event } = self.awaited;
+        let is_this = |it: &Awaited| Arc::ptr_eq(&it.receiver, receiver) && it.event == *event;
         self.sender.lifecycle().change(|it| {
             let place = it.awaited.iter().position(is_this);
             it.awaited.swap_remove(place.expect("a wait is recorded until it is dropped"));

@@ -37,6 +37,8 @@ pub(super) struct Dependents {
     pub(super) awaited: Vec<Awaited>,
     /// The number of start hooks that wait for room in this mailbox, directly or through others.
     pub(super) starts_waiting: usize,
+    /// True if the children are the workers of a pool.
+    pub(super) is_pool: bool,
     /// True if a cycle of waits was logged.
     pub(super) has_warned: bool,
 }
@@ -78,9 +80,14 @@ impl Lifecycle {
         self.read(|it| !it.children.is_empty() || !it.tasks.is_empty())
     }
 
+    /// Returns the children, the youngest first.
+    pub(super) fn children(&self) -> Vec<Arc<dyn AnySlot>> {
+        self.read(|it| it.children.values().rev().cloned().collect())
+    }
+
     /// Asks all children to end, and returns them.
     pub(crate) fn dismiss_children(&self, request: Request) -> Vec<Arc<dyn AnySlot>> {
-        let children: Vec<_> = self.read(|it| it.children.values().rev().cloned().collect());
+        let children = self.children();
         children.iter().for_each(|child| child.dismiss(request));
         children
     }
@@ -92,7 +99,10 @@ impl Lifecycle {
         let is_hurried = |it: &Self| it.state().has(Event::Asked(Request::Stop));
         if !is_hurried(self) {
             let children = self.dismiss_children(Request::Drain);
-            let drained = self.until(|it| !it.has_children() || is_hurried(it));
+            let is_over = |it: &Self| !it.has_children() || is_hurried(it);
+            // A drain has no deadline, until a supervisor, a parent or the system waits for it.
+            self.until(|it| is_over(it) || it.state().has(Event::Dismissed)).await;
+            let drained = self.until(is_over);
             // Their progress is also this actor's, for which another one may be waiting.
             let on_progress = || {
                 self.progress.end();

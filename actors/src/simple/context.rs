@@ -1,13 +1,13 @@
 use std::fmt;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::{Stream, StreamExt};
+use futures_util::Stream;
 use tokio::task::AbortHandle;
 
 use super::Actor;
 use super::inbox::Inbox;
+use super::stream::feed;
 use crate::address::{Address, AddressKey};
 use crate::error::TellError;
 use crate::lifecycle::{AnyIncarnation, Request, TaskGuard};
@@ -137,29 +137,21 @@ impl<A: Actor> Context<A> {
 
     /// Sends each item of `stream` to the actor itself, and `None` after the last one.
     ///
-    /// The stream is not read while the mailbox is full. It is dropped when the actor ends, or when
+    /// The stream is read at most 16 items ahead of the actor, or as many as the capacity of a smaller
+    /// mailbox. They have their own places, so a busy stream leaves the capacity to other senders.
+    ///
+    /// The stream is no longer read when the actor drains. It is dropped when the actor ends, or when
     /// the returned handle aborts it. An item that was read and not handled is a
     /// [dead letter](crate::DeadLetter). If the stream panics, the actor fails.
     pub fn attach<S>(
         &self,
         stream: S,
-        mut message: impl FnMut(Option<S::Item>) -> A::Message + Send + 'static,
+        message: impl FnMut(Option<S::Item>) -> A::Message + Send + 'static,
     ) -> AbortHandle
     where
         S: Stream + Send + 'static,
     {
-        let myself = self.inbox.incarnation.clone();
-        self.task(None).spawn(async move {
-            let (mut stream, mut has_more) = (pin!(stream), true);
-            while has_more && !myself.lifecycle.gate.is_closed() {
-                let next = {
-                    let item = stream.next().await;
-                    has_more = item.is_some();
-                    message(item)
-                };
-                send_item(&myself, next, has_more).await;
-            }
-        })
+        self.task(None).spawn(feed(self.inbox.incarnation.clone(), stream, message))
     }
 
     /// Puts a message aside until [`Context::unstash`], because the actor cannot handle it yet. When
@@ -210,24 +202,6 @@ impl<A: Actor> Context<A> {
             // The actor refuses it only if it is ending, which would have cancelled the work.
             drop(myself.send_beyond(myself.envelope(message, Admission::Beyond)));
         });
-    }
-}
-
-/// Sends the next message of a stream when the mailbox has room. If it has an item, reports its loss.
-async fn send_item<M: Message>(to: &Incarnation<M>, message: M, has_item: bool) {
-    /// Reports the item if the task is cancelled while it waits, too.
-    struct Unsent<'a, M: Message>(Option<&'a Incarnation<M>>);
-
-    impl<M: Message> Drop for Unsent<'_, M> {
-        fn drop(&mut self) {
-            self.0.iter().for_each(|to| to.lose_late());
-        }
-    }
-
-    let mut unsent = Unsent(has_item.then_some(to));
-    tokio::task::coop::consume_budget().await;
-    if to.lifecycle.gate.enter().await && to.send_with_permit(message, None).is_ok() {
-        unsent.0 = None;
     }
 }
 

@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::mpsc;
-use umbel_supervision::Restart;
+use umbel_supervision::{Backoff, Intensity, Restart};
 
 use super::{Actor, ActorResult, Context, RestartPolicy};
 use crate::address::Address;
+use crate::slot::Slot;
 
 /// An actor that passes each message to the next idle one of its workers.
 ///
@@ -43,12 +45,14 @@ pub struct Pool<A: Actor> {
     make: Arc<dyn Fn() -> A + Send + Sync>,
     policy: RestartPolicy,
     workers: Vec<Address<A::Message>>,
-    /// The numbers of the idle workers. Each is in it at most once.
+    /// The idle worker that gets the next message.
+    next: usize,
+    /// The numbers of the other idle workers. Each is in it at most once.
     idle: mpsc::UnboundedReceiver<usize>,
     finished: mpsc::UnboundedSender<usize>,
 }
 
-/// The work of a worker on one message. Dropping it makes the worker idle.
+/// A worker's message, or its restart. Dropping it makes the worker idle.
 struct Job(usize, mpsc::UnboundedSender<usize>);
 
 impl<A: Actor> Pool<A> {
@@ -56,12 +60,12 @@ impl<A: Actor> Pool<A> {
     pub fn new(size: usize, make: impl Fn() -> A + Send + Sync + 'static) -> Self {
         let ((finished, idle), make) = (mpsc::unbounded_channel(), Arc::new(make));
         let policy = RestartPolicy::default();
-        Self { size: size.max(1), make, policy, workers: Vec::new(), idle, finished }
+        Self { size: size.max(1), make, policy, workers: Vec::new(), next: 0, idle, finished }
     }
 
     /// Sets the delay before the restart of a worker. Default: none.
     #[must_use]
-    pub fn backoff(mut self, backoff: umbel_supervision::Backoff) -> Self {
+    pub fn backoff(mut self, backoff: Backoff) -> Self {
         self.policy.backoff = backoff;
         self
     }
@@ -69,9 +73,35 @@ impl<A: Actor> Pool<A> {
     /// Sets the limit on the restarts of each worker. If it is exceeded, the pool fails. Default: that
     /// of a [`RestartPolicy`].
     #[must_use]
-    pub fn intensity(mut self, restarts: u32, period: std::time::Duration) -> Self {
-        self.policy.intensity = umbel_supervision::Intensity { restarts, period };
+    pub fn intensity(mut self, restarts: u32, period: Duration) -> Self {
+        self.policy.intensity = Intensity { restarts, period };
         self
+    }
+
+    fn worker(&self, number: usize) -> &Arc<Slot<A::Message>> {
+        self.workers[number].slot().expect("a child is local")
+    }
+
+    /// Waits until a running worker is idle, or the pool has to stop. The next message stays in the
+    /// mailbox meanwhile, where it can expire and is counted if it is lost.
+    async fn reserve_worker(&mut self, context: &Context<Self>) {
+        let lifecycle = &context.inbox.incarnation.lifecycle;
+        loop {
+            self.next = tokio::select! {
+                biased;
+                () = lifecycle.until(|it| !it.state().takes_next()) => return,
+                number = self.idle.recv() => number.expect("the pool holds a sender"),
+            };
+            let worker = self.worker(self.next).clone();
+            if !worker.is_restarting() {
+                return;
+            }
+            let restart = Job(self.next, self.finished.clone());
+            context.task(None).spawn(async move {
+                worker.until_restarted().await;
+                drop(restart);
+            });
+        }
     }
 }
 
@@ -87,17 +117,18 @@ impl<A: Actor> Actor for Pool<A> {
             self.workers.push(context.supervise(policy.clone(), move || make()).await?);
             self.finished.send(number)?;
         }
+        context.inbox.incarnation.lifecycle.mark_as_pool();
+        self.reserve_worker(context).await;
         Ok(())
     }
 
     async fn handle(&mut self, message: A::Message, context: &mut Context<Self>) -> ActorResult {
-        let number = self.idle.recv().await.expect("the pool holds a sender");
-        let worker = self.workers[number].slot().expect("a child is local");
-        let job = Box::new(Job(number, self.finished.clone()));
-        if let Err(message) = worker.push_job(message, job).await {
+        let job = Box::new(Job(self.next, self.finished.clone()));
+        if let Err(message) = self.worker(self.next).send_job(message, job) {
             // The worker was restarted too often, so the pool fails after this hook.
             context.send_to_self(message);
         }
+        self.reserve_worker(context).await;
         Ok(())
     }
 }

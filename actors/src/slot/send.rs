@@ -12,7 +12,7 @@ use super::{Incarnation, Slot, SlotHead};
 use crate::clock::time_out;
 use crate::error::TellError;
 use crate::hooks;
-use crate::lifecycle::cycles::{self, Awaited};
+use crate::lifecycle::cycles::{self, Awaited, Unblock};
 use crate::lifecycle::{AnyIncarnation, Phase};
 use crate::mailbox::envelope::{Admission, Charge, Envelope, Meta, PendingAsk};
 use crate::mailbox::gate::EnterError;
@@ -140,22 +140,21 @@ impl<M: Message> Slot<M> {
         })
     }
 
-    /// Sends a message, and waits for room and for restarts whatever the sender is. `job` is dropped
-    /// when the actor has handled the message. Returns the message if the actor has ended for good.
-    pub(crate) async fn push_job(&self, message: M, job: Box<dyn Send + Sync>) -> Result<(), M> {
-        let mut meta = Meta::local(Admission::Permit, self.traces().as_ref());
+    /// Sends a message beyond the capacity, or keeps it for the next incarnation. `job` is dropped
+    /// when the actor has handled it. Returns the message if the actor has ended for good.
+    pub(crate) fn send_job(&self, message: M, job: Box<dyn Send + Sync>) -> Result<(), M> {
+        let mut meta = Meta::local(Admission::Beyond, self.traces().as_ref());
         meta.rare().job = Some(job);
-        let mut envelope = Envelope { message, meta };
+        self.buffer(Envelope { message, meta }, 0)
+            .map_err(|(Rejected::Full(refused) | Rejected::Gone(refused))| refused.message)
+    }
+
+    /// Waits while the actor takes no messages and may be started again.
+    pub(crate) async fn until_restarted(&self) {
         loop {
             let changed = pin!(self.head.changed.notified());
-            if let Some(incarnation) = self.incarnation()
-                && incarnation.lifecycle.gate.enter().await
-            {
-                let Err(refused) = incarnation.send(envelope) else { return Ok(()) };
-                envelope = refused;
-            }
-            if !self.may_start() {
-                return Err(envelope.message);
+            if !self.is_restarting() {
+                return;
             }
             changed.await;
         }
@@ -186,7 +185,7 @@ impl<M: Message> Incarnation<M> {
     /// Puts a message into the mailbox. The caller has taken a permit for it. Returns the message if
     /// the mailbox has closed meanwhile.
     #[inline(always)]
-    pub(crate) fn send_with_permit(&self, message: M, ask: Ask) -> Result<(), M> {
+    fn send_with_permit(&self, message: M, ask: Ask) -> Result<(), M> {
         let mut envelope = self.envelope(message, Admission::Permit);
         let sent = match ask {
             None => self.send(envelope),
@@ -211,7 +210,8 @@ async fn until_hopeless(
     let _audited = hooks::with(|hook| hook.slot.head().audit_wait());
     let deadlock = async {
         let Some(receiver) = receiver else { return pending().await };
-        if cycles::until_deadlock(sender.clone(), Awaited { receiver, is_room: is_full }).await {
+        let event = if is_full { Unblock::Room } else { Unblock::Restart };
+        if cycles::until_deadlock(sender.clone(), Awaited { receiver, event }).await {
             tracing::warn!(
                 target: "umbel", from = hooks::describe(), %to,
                 "a message was not sent: the actors wait for room in each other's mailboxes",

@@ -121,6 +121,63 @@ async fn a_pool_drains_in_a_shutdown() {
     assert_eq!((log.count("worked"), report.is_clean()), (40, true), "{report}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_drain_of_a_pool_waits_for_long_jobs() {
+    let log = Log::default();
+    let pool = System::new("test").start(Pool::new(3, log.maker())).await.unwrap();
+    (0..2).for_each(|_| pool.try_tell(Do::Work(60 * SECOND)).unwrap());
+    pool.drain();
+    pool.until_gone().await;
+    assert_eq!(log.count("worked"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_wait_in_the_mailbox_of_a_busy_pool_where_they_expire_and_are_counted() {
+    let (system, log) = (System::new("test"), Log::default());
+    let (pool, mut letters) =
+        (system.start(Pool::new(1, log.maker())).await.unwrap(), system.dead_letters());
+    pool.tell(Do::Work(10 * SECOND)).await.unwrap();
+    let late = pool
+        .ask_within(SECOND, |reply: Reply<()>| Do::Run(code!(|_| panic!("{reply:?} has expired"))))
+        .await;
+    assert!(late.is_err());
+    (0..5).for_each(|_| pool.try_tell(Do::Work(60 * SECOND)).unwrap());
+    sleep(20 * SECOND).await;
+    pool.kill();
+    pool.until_gone().await;
+    assert_eq!((log.lines(), letters.try_recv().unwrap().count), (vec!["worked".into()], 4));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_in_its_back_off_gets_no_message() {
+    let log = Log::default();
+    let pool = Pool::new(2, log.maker()).backoff(Backoff::constant(60 * SECOND));
+    let pool = System::new("test").start(pool).await.unwrap();
+    pool.tell(Do::Fail).await.unwrap();
+    (0..5).for_each(|_| pool.try_tell(Do::Work(SECOND)).unwrap());
+    sleep(10 * SECOND).await;
+    assert_eq!(log.count("worked"), 5);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cycle_of_full_mailboxes_through_a_pool_fails_a_tell() {
+    let (system, log) = (System::builder("test").mailbox_capacity(2).start(), Log::default());
+    let (pool, failures) = (system.start(Pool::new(2, log.maker())).await.unwrap(), log.clone());
+    let boss = system.start(log.actor()).await.unwrap();
+    let jobs = code!(|context| for _ in 0..20 {
+        let (boss, log) = (context.address().clone(), failures.clone());
+        let job = code!(|_| if boss.tell(note("result")).await.is_err() {
+            log.write("refused");
+        });
+        if pool.tell(Do::Run(job)).await.is_err() {
+            failures.write("refused");
+        }
+    });
+    boss.tell(Do::Run(jobs)).await.unwrap();
+    sleep(60 * SECOND).await;
+    assert_eq!(log.count("result") + log.count("refused"), 20);
+}
+
 #[derive(Message)]
 enum Script {
     Thread(Reply<ThreadId>),

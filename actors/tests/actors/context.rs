@@ -22,7 +22,7 @@ async fn a_stream_is_read_only_as_fast_as_the_actor_handles_it_and_its_end_is_re
     }));
     System::new("test").start_with(capacity(2), reader).await.unwrap();
     sleep(SECOND / 2).await;
-    assert_eq!(read.load(Ordering::Relaxed), 4, "one is handled, two are queued, and one waits");
+    assert_eq!(read.load(Ordering::Relaxed), 3, "one is handled, and two are queued");
     sleep(30 * SECOND).await;
     assert_eq!((log.count("worked"), log.lines().pop().unwrap()), (20, "end".into()));
 }
@@ -37,7 +37,19 @@ async fn when_an_actor_is_killed_each_item_that_was_read_and_not_handled_is_a_de
     sleep(SECOND / 2).await;
     reader.kill();
     reader.until_gone().await;
-    assert_eq!(std::iter::from_fn(|| letters.try_recv()).map(|it| it.count).sum::<u64>(), 3);
+    assert_eq!(std::iter::from_fn(|| letters.try_recv()).map(|it| it.count).sum::<u64>(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_stream_leaves_room_for_other_senders_and_a_shutdown_loses_none_of_its_items() {
+    let (system, log) = (System::new("test"), Log::default());
+    let endless = code!(|context| context.attach(stream::repeat(()), |_| Do::Work(SECOND)));
+    let reader = system.start_with(capacity(100), log.actor().on_started(endless)).await.unwrap();
+    sleep(SECOND / 2).await;
+    assert_eq!(reader.depth(), Some(16));
+    (0..100).for_each(|_| reader.try_tell(note("line")).unwrap());
+    let report = system.shutdown(60 * SECOND).await;
+    assert_eq!((log.count("worked"), log.count("line"), report.is_clean()), (17, 100, true));
 }
 
 #[tokio::test(start_paused = true)]
