@@ -42,7 +42,7 @@ struct Account {
     incarnation: Option<usize>,
     /// The accepted messages that were not taken.
     open: BTreeSet<u64>,
-    /// Those of them that are taken in this order.
+    /// The open messages that are taken in this order.
     queue: VecDeque<u64>,
     /// The number of queued messages that were left behind by a later one.
     passed: u64,
