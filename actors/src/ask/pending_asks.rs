@@ -13,8 +13,10 @@ use super::sync::{Handle, Mutex, Notify, sleep_until};
 use crate::mailbox::envelope::PendingAsk;
 
 /// The delay after which the expiry task of a closed actor checks whether the remaining asks are
-/// answered. It doubles each time. Most asks are answered when the actor's state is dropped.
-const CHECK_AFTER_CLOSE: Backoff = Backoff::exponential(Duration::from_millis(10), Duration::MAX);
+/// answered. Most asks are answered when the actor's state is dropped. The longest delay is the time
+/// by which the task can outlive the last answer, and thereby its system.
+const CHECK_AFTER_CLOSE: Backoff =
+    Backoff::exponential(Duration::from_millis(10), Duration::from_millis(40));
 
 /// The pending asks of one incarnation. They fail when their deadline passes or the incarnation
 /// ends.

@@ -138,18 +138,21 @@ async fn the_expiry_task_ends_when_the_actor_has_ended_and_no_caller_waits() {
 
 #[tokio::test(start_paused = true)]
 async fn the_expiry_task_ends_soon_after_the_taken_requests_are_answered() {
-    let (pending, begun) = (PendingAsks::new(Handle::current()), Instant::now());
-    let ask = TestAsk::within(3_600_000);
-    add(&pending, &ask);
-    ask.take(ACTOR);
-    pending.close();
-    run_expiry_task().await;
-    assert_eq!(ask.outcome(), WAITS, "its reply may have been handed on");
-    ask.finish(ANSWERED);
-    while Arc::strong_count(&pending) > 1 {
-        run_expiry_task().await;
+    for answered_after in [1, 700, 60_000].map(Duration::from_millis) {
+        let pending = PendingAsks::new(Handle::current());
+        let ask = TestAsk::within(3_600_000);
+        add(&pending, &ask);
+        ask.take(ACTOR);
+        pending.close();
+        sleep(answered_after).await;
+        assert_eq!(ask.outcome(), WAITS, "its reply may have been handed on");
+        ask.finish(ANSWERED);
+        let answered = Instant::now();
+        while Arc::strong_count(&pending) > 1 {
+            run_expiry_task().await;
+        }
+        assert!(answered.elapsed() < Duration::from_millis(50), "{:?}", answered.elapsed());
     }
-    assert!(begun.elapsed() < Duration::from_millis(50), "{:?}", begun.elapsed());
 }
 
 #[tokio::test]
