@@ -1,5 +1,6 @@
 //! Children with a restart policy, constructors that fail, pools, and actors on their own threads.
 
+use std::marker::PhantomData;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -185,7 +186,7 @@ enum Script {
 }
 
 /// A state that is not `Send`, and that counts its instances.
-struct Interpreter(Rc<Arc<AtomicU32>>);
+struct Interpreter(Arc<AtomicU32>, PhantomData<Rc<()>>);
 
 impl Drop for Interpreter {
     fn drop(&mut self) {
@@ -201,7 +202,7 @@ async fn an_actor_on_its_own_thread_is_restarted_after_its_state_was_dropped() {
         let count = count.clone();
         let make = move || {
             assert_eq!(count.fetch_add(1, Ordering::SeqCst), 0);
-            Ok(Interpreter(Rc::new(count)))
+            Ok(Interpreter(count, PhantomData))
         };
         OnThread::new(make, |_, message| match message {
             Script::Thread(reply) => {
