@@ -33,7 +33,8 @@
 //! handle ractor's supervision events.
 //!
 //! # Restarts
-//! A supervisor needs a closure that makes the actor anew: declare it by [`System::supervised`].
+//! A supervisor needs a closure that makes the actor anew: declare it by
+//! [`System::supervised`](crate::System::supervised).
 //!
 //! ```
 //! # use umbel::{Actor, ActorResult, Context, Message, System};
