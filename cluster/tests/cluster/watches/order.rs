@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, Address, AskError, Exit, Message, Reply, Watch,
+    Actor, ActorProcessingErr, ActorRef, Address, AskError, Exit, Message, Myself, Reply, Watch,
 };
 use umbel_cluster::{MemoryNetwork, Node, NodeConfig};
 use umbel_protocol::{Identity, Lane};
@@ -70,7 +70,7 @@ impl Actor for Worker {
             Job::Answer(bytes, reply) => reply.send("x".repeat(bytes)),
             Job::Fail(why) => return Err(why.into()),
         }
-        myself.stop(None);
+        myself.address().stop();
         Ok(())
     }
 }
