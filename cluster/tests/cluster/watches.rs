@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Exit, Message, Reply};
+use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Exit, Message, Myself, Reply};
 use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, Node};
 use umbel_protocol::{Identity, Reason};
 use umbel_testkit::either::Either;
@@ -41,7 +41,7 @@ impl Actor for Soldier {
         (): &mut (),
     ) -> Result<(), ActorProcessingErr> {
         match order {
-            Order::Stop => myself.stop(None),
+            Order::Stop => _ = myself.address().stop(),
             Order::Fail(why) => return Err(why.into()),
             Order::Panic(why) => panic!("{why}"),
             Order::Kill => myself.kill(),
