@@ -44,7 +44,7 @@ impl Actor for Soldier {
             Order::Stop => _ = myself.address().stop(),
             Order::Fail(why) => return Err(why.into()),
             Order::Panic(why) => panic!("{why}"),
-            Order::Kill => myself.kill(),
+            Order::Kill => _ = myself.address().kill(),
             Order::Ready(reply) => reply.send(()),
         }
         Ok(())
