@@ -20,7 +20,7 @@ use self::backoff::{Backoff, SplitMix64};
 use self::heartbeats::Heartbeats;
 use self::roster::{Roster, Seed};
 use self::swim::Swim;
-use crate::{Endpoint, Incarnation, LinkId, NodeId, Refusal};
+use crate::{Endpoint, Incarnation, LinkId, NodeId, NodeName, Refusal};
 
 pub use self::config::{PeersConfig, PeersConfigError};
 pub use self::input::PeersInput;
@@ -84,8 +84,10 @@ pub struct Peers {
     first_incarnation: Incarnation,
     /// Time at which this node last began a new incarnation.
     renewed_at: Option<Duration>,
-    /// Time at which this node begins a new incarnation, because this one was declared down.
-    renewal_due: Option<Duration>,
+    /// Time at which this node begins a new incarnation, and the peer whose claim requires it.
+    renewal_due: Option<(Duration, NodeName)>,
+    /// The peer whose claim has led to the latest new incarnation.
+    renewal_accuser: Option<NodeName>,
     /// Time of the latest step.
     now: Duration,
     roster: Roster,
@@ -117,6 +119,7 @@ impl Peers {
             first_incarnation: me.incarnation,
             renewed_at: None,
             renewal_due: None,
+            renewal_accuser: None,
             swim: None,
             me,
             now: Duration::ZERO,
@@ -209,6 +212,24 @@ impl Peers {
         }
     }
 
+    /// Returns the node that claims that a member is suspect or down.
+    ///
+    /// It is this node if this node has missed the member itself. Otherwise it is the peer from
+    /// which the claim came first. That peer may have passed on the claim of another node.
+    ///
+    /// Returns `None` if the member is in another state, or a later incarnation has replaced it.
+    #[must_use]
+    pub fn accuser(&self, member: &NodeId) -> Option<&NodeName> {
+        self.swim.as_ref()?.accuser(member)
+    }
+
+    /// Returns the peer whose claim made this node begin its current incarnation, or `None` in the
+    /// first incarnation.
+    #[must_use]
+    pub fn renewal_accuser(&self) -> Option<&NodeName> {
+        self.renewal_accuser.as_ref()
+    }
+
     fn join(&mut self, cx: &mut StepContext, seeds: Vec<Endpoint>) {
         for endpoint in seeds {
             let roster = &self.roster;
@@ -291,7 +312,8 @@ impl Peers {
         let ends = self.roster.linked().filter_map(|(_, _, link)| link.ends_at);
         let heartbeat = self.heartbeats.next_wakeup();
         let swim = self.swim.as_ref().and_then(Swim::next_wakeup);
-        let timers = [heartbeat, swim, self.renewal_due].into_iter().flatten();
+        let timers =
+            [heartbeat, swim, self.renewal_due.as_ref().map(|(at, _)| *at)].into_iter().flatten();
         handshakes.chain(forget).chain(dial_at).chain(ends).chain(timers).min()
     }
 

@@ -57,18 +57,18 @@ impl Peers {
             self.unlink_ended(cx, &member.node);
             self.learn_of(cx, &member);
         }
-        if output.is_declared_down {
+        if let Some(by) = output.declared_down_by {
             // The failure detector reports this only once, and then stops working. So if it is too
             // early for another incarnation, the node has to come back to it.
-            self.renewal_due = Some(self.earliest_renewal());
+            self.renewal_due = Some((self.earliest_renewal(), by));
             self.renew_if_due(cx);
         }
     }
 
     /// Begins a new incarnation if this one was declared down and the pause has passed.
     pub(super) fn renew_if_due(&mut self, cx: &mut StepContext) {
-        if self.renewal_due.is_some_and(|at| at <= cx.now) {
-            self.renew(cx, self.me.incarnation);
+        if let Some((_, by)) = self.renewal_due.take_if(|(at, _)| *at <= cx.now) {
+            self.renew(cx, self.me.incarnation, &by);
         }
     }
 
@@ -196,7 +196,7 @@ impl Peers {
         let latest = self.latest_incarnation(cx.now);
         if let Some(over) = over.filter(|it| it.life >= self.me.incarnation && it.life <= latest) {
             if self.yields(&dialler.name, over) {
-                self.renew(cx, over.life);
+                self.renew(cx, over.life, &dialler.name);
                 return Err(Refusal::Renewing);
             }
             self.swim(cx, |swim, now| swim.end(now, dialler, false));
@@ -217,7 +217,7 @@ impl Peers {
             return cx.outputs.push(PeersOutput::Superseded { by, known });
         }
         if self.yields(by, over) {
-            return self.renew(cx, over.life);
+            return self.renew(cx, over.life, by);
         }
         // Use the latest known incarnation of the peer, even if this node was never linked with it.
         let latest = |peer: &Peer| peer.reported_incarnation.max(peer.incarnation);
@@ -268,11 +268,12 @@ impl Peers {
 
     /// Begins a new incarnation, later than `over`. Closes all links and forgets which members were
     /// down, as a restart does.
-    fn renew(&mut self, cx: &mut StepContext, over: Incarnation) {
+    fn renew(&mut self, cx: &mut StepContext, over: Incarnation, by: &NodeName) {
         if cx.now < self.earliest_renewal() {
             return;
         }
         self.renewed_at = Some(cx.now);
+        self.renewal_accuser = Some(by.clone());
         let names: Vec<_> = self.roster.peers.keys().cloned().collect();
         for name in &names {
             self.end_link(cx, name, LinkEnd::Renewed);

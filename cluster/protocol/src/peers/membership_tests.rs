@@ -72,6 +72,7 @@ fn an_incarnation_that_others_declared_down_stays_down() {
     harness.gossip(7, &[(node("c", 4), foca::State::Down)]);
     harness.gossip(7, &[(node("c", 4), foca::State::Alive)]);
     assert_eq!(harness.member("c"), Some(MemberState::Down));
+    assert_eq!(harness.peers.accuser(&node("c", 4)), Some(&"a".parse().unwrap()));
     assert!(matches!(harness.hello(hello(node("c", 4), 8)), Err(Refusal::Over(_))));
     assert!(matches!(harness.hello(hello(node("c", 3), 8)), Err(Refusal::Over(_))));
     harness.accept_link(node("c", 5), 9);
@@ -116,6 +117,7 @@ fn a_node_that_learns_that_it_was_declared_down_begins_a_new_incarnation() {
     ];
     assert_eq!(outputs, expected);
     assert_eq!(harness.peers.view().me, me);
+    assert_eq!(harness.peers.renewal_accuser(), Some(&"a".parse().unwrap()));
     assert_eq!(
         harness.hello(hello(node("a", 1), 8)),
         Ok(vec![]),

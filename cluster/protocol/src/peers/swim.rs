@@ -61,6 +61,8 @@ struct MemberRecord {
     /// True if this node has ever linked with this member. Otherwise it is known only from reports.
     was_linked: bool,
     said_goodbye: bool,
+    /// The node that claims that the member is suspect or down.
+    accuser: Option<NodeName>,
 }
 
 #[derive(Debug)]
@@ -77,8 +79,8 @@ pub(crate) struct SwimOutput {
     pub(crate) events: Vec<MemberEvent>,
     /// Members that were already down when this node first heard of them.
     pub(crate) first_seen_down: Vec<Member>,
-    /// True if the other members declared this node down.
-    pub(crate) is_declared_down: bool,
+    /// The peer that has reported that this node is down.
+    pub(crate) declared_down_by: Option<NodeName>,
 }
 
 /// The error for a packet that a correct member does not send.
@@ -199,7 +201,7 @@ impl Swim {
             // incarnation of this node. Ignore them.
             let _ = self.foca.handle_data(packet, &mut effects);
         }
-        Ok(self.finish(now, effects))
+        Ok(self.finish_for(now, effects, &from.name))
     }
 
     /// Runs the timers that are due.
@@ -254,6 +256,11 @@ impl Swim {
     /// Returns the latest incarnation of a node as a member, whether it has ended or not.
     pub(crate) fn member(&self, name: &NodeName) -> Option<&Member> {
         self.table.get(name).map(|known| &known.member)
+    }
+
+    /// Returns the node that claims that a member is suspect or down.
+    pub(crate) fn accuser(&self, member: &NodeId) -> Option<&NodeName> {
+        self.known(member)?.accuser.as_ref()
     }
 
     /// Returns all members except this node, ordered by name.
@@ -341,15 +348,21 @@ impl Swim {
         Ok(new_names.len() <= room)
     }
 
-    fn finish(&mut self, now: Duration, mut effects: Effects) -> SwimOutput {
+    fn finish(&mut self, now: Duration, effects: Effects) -> SwimOutput {
+        let me = self.foca.identity().0.node.name.clone();
+        self.finish_for(now, effects, &me)
+    }
+
+    /// Ends a step whose claims come from the node `by`.
+    fn finish_for(&mut self, now: Duration, mut effects: Effects, by: &NodeName) -> SwimOutput {
         self.refute_suspicions(&mut effects);
         self.schedule(now, &mut effects);
-        let (events, first_seen_down) = self.update_table(now);
+        let (events, first_seen_down) = self.update_table(now, by);
         SwimOutput {
             packets: effects.packets,
             events,
             first_seen_down,
-            is_declared_down: effects.is_declared_down,
+            declared_down_by: effects.is_declared_down.then(|| by.clone()),
         }
     }
 
@@ -373,7 +386,7 @@ impl Swim {
 
     /// Updates the table from the state of foca. Returns the changes, and the members that are new
     /// but already down.
-    fn update_table(&mut self, now: Duration) -> (Vec<MemberEvent>, Vec<Member>) {
+    fn update_table(&mut self, now: Duration, by: &NodeName) -> (Vec<MemberEvent>, Vec<Member>) {
         let (mut events, mut first_seen_down) = (Vec::new(), Vec::new());
         let mut before = std::mem::take(&mut self.table);
         for member in self.foca.iter_membership_state() {
@@ -410,6 +423,11 @@ impl Swim {
             } else if was.is_none() {
                 first_seen_down.push(id.clone());
             }
+            let accuser = match (&was, state) {
+                (Some(was), _) if was.state == state => was.accuser.clone(),
+                (_, MemberState::Suspect | MemberState::Down) => Some(by.clone()),
+                _ => None,
+            };
             let since = was.filter(|was| was.state == state).map_or(now, |was| was.since);
             let member = id.clone();
             let known = MemberRecord {
@@ -420,6 +438,7 @@ impl Swim {
                 suspect_until,
                 was_linked,
                 said_goodbye,
+                accuser,
             };
             self.table.insert(id.node.name.clone(), known);
         }

@@ -103,13 +103,13 @@ fn a_refuted_suspicion_has_no_effect() {
                 continue;
             }
             let output = both[to].received(now, &ids[1 - to], &packet).unwrap();
-            is_declared_down |= output.is_declared_down;
+            is_declared_down |= output.declared_down_by.is_some();
             wire.extend(output.packets.into_iter().map(|(_, packet)| (1 - to, packet)));
         }
         now += Duration::from_millis(100);
         for (at, swim) in both.iter_mut().enumerate() {
             let output = swim.tick(now);
-            is_declared_down |= output.is_declared_down;
+            is_declared_down |= output.declared_down_by.is_some();
             wire.extend(output.packets.into_iter().map(|(_, packet)| (1 - at, packet)));
         }
     }
