@@ -1,10 +1,12 @@
 //! The actor that carries out the decisions of [`Peers`].
 
 mod bulk;
+mod control;
 mod extensions;
 mod lane_connection;
 mod link;
 mod link_error_log;
+mod opening;
 mod renewal;
 mod rides;
 mod sources;
@@ -19,23 +21,21 @@ use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Myself, Reply, Timer};
 use umbel_observe::__private::Peering;
 use umbel_protocol::{
-    Control, Endpoint, Held, Hello, InterestInput, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers,
-    PeersInput, PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, ReplicaError,
-    SeedDropped,
+    Control, Endpoint, Hello, InterestInput, Lane, LinkEnd, LinkId, NodeId, Peers, PeersInput,
+    PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, SeedDropped,
 };
 
-use self::bulk::BulkDial;
 use self::extensions::Extensions;
-use self::lane_connection::Side;
-use self::link::{Link, Streams};
+use self::link::Link;
 use self::link_error_log::LinkErrorLog;
+use self::opening::Opening;
+pub(crate) use self::opening::is_usual;
 use self::rides::Rides;
 use self::sources::Sources;
 use crate::context::NodeContext;
 use crate::extension::{ExtendError, Registration};
-use crate::greeting::{self, Admitted, DialError, Dialled};
-use crate::lane::{BulkThread, ControlMessage, LaneHost};
-use crate::observe;
+use crate::greeting::{Admitted, DialError, Dialled};
+use crate::lane::{BulkThread, ControlMessage};
 use crate::registry::run_health_checks;
 use crate::rider::Rider;
 use crate::task::spawn_owned;
@@ -130,17 +130,6 @@ pub(crate) struct Links {
     _health: AbortOnDropHandle<()>,
 }
 
-#[derive(Default)]
-struct Opening {
-    peer: Option<(NodeId, Option<Endpoint>)>,
-    control: Option<Admitted>,
-    data: Option<Admitted>,
-    /// A bulk lane that the peer has opened early, because the link is already up on its side.
-    bulk: Option<Admitted>,
-    /// The endpoint that was dialled, if this node dialled the link.
-    dialled: Option<Endpoint>,
-}
-
 impl Actor for Coordinator {
     type Msg = Coordinate;
     type State = Links;
@@ -208,22 +197,6 @@ struct Turn<'a> {
     shell: &'a Coordinator,
     own: Address<Coordinate>,
     links: &'a mut Links,
-}
-
-/// Returns whether a refusal is normal and needs no warning.
-///
-/// This is the case for crossing dials, which may leave one node with a link that the other has
-/// already closed, for a node that returns, and for a peer without a rider.
-pub(crate) fn is_usual(refusal: &Refusal) -> bool {
-    matches!(
-        refusal,
-        Refusal::Crossed
-            | Refusal::AlreadyLinked { .. }
-            | Refusal::Over(_)
-            | Refusal::Renewing
-            | Refusal::UnknownLink
-            | Refusal::NoRider
-    )
 }
 
 impl Turn<'_> {
@@ -329,130 +302,6 @@ impl Turn<'_> {
         }
     }
 
-    fn opened(&mut self, link: LinkId) {
-        let Some(opening) = self.links.opening.get(&link) else { return };
-        if let (Some((peer, listen)), Some(control), Some(data)) =
-            (&opening.peer, &opening.control, &opening.data)
-        {
-            let (peer, listen) = (peer.clone(), listen.clone());
-            match self.trust_error(control).or_else(|| self.trust_error(data)) {
-                Some(why) => {
-                    self.links.opening.remove(&link);
-                    self.step(PeersInput::LinkDown { link, why });
-                }
-                None => self.step(PeersInput::LinkUp { link, peer, listen }),
-            }
-        }
-    }
-
-    fn dialled(&mut self, link: LinkId, result: Result<Dialled, DialError>) {
-        self.links.dials.remove(&link);
-        if let Err(why) = &result {
-            *self.shell.context.dial_failure.lock() = Some(why.to_string());
-        }
-        match result {
-            Ok(Dialled { welcome, endpoint, control, data }) => {
-                let peer = Some((welcome.node, welcome.listen));
-                let (control, data, dialled) = (Some(control), Some(data), Some(endpoint));
-                let opening = Opening { peer, control, data, bulk: None, dialled };
-                self.links.opening.insert(link, opening);
-                self.opened(link);
-            }
-            Err(DialError::Refused { by, refusal }) => {
-                if !is_usual(&refusal) {
-                    let why = format!("{by}: {refusal}");
-                    self.shell.context.refusals.note("dial-refused", &why);
-                }
-                self.step(PeersInput::DialRefused { link, by, refusal });
-            }
-            Err(why) => {
-                match &why {
-                    DialError::Transport(transport) if transport.fault().is_some() => {
-                        self.shell.context.refusals.note("dial-certificate", transport);
-                    }
-                    _ => self.links.link_errors.dial_failed(&why),
-                }
-                let reason = Reason::cut(why.to_string());
-                self.step(PeersInput::DialFailed { link, reason });
-            }
-        }
-    }
-
-    fn control(&mut self, id: LinkId, message: ControlMessage) {
-        // Ignore messages that were read before the link was closed.
-        let Some(link) = self.links.up.get_mut(&id) else { return };
-        link.heard_at = Instant::now();
-        let from = link.peer.id.clone();
-        let context = &self.shell.context;
-        let message = match message {
-            ControlMessage::Core(message) => message,
-            ControlMessage::Schemas(message) => {
-                return self.stepped(id, context.schemas_received(from, message));
-            }
-            ControlMessage::Packet(extension, packet)
-                if extension.as_str() == observe::EXTENSION =>
-            {
-                context.observer_packet(&from, &packet);
-                return self.stepped(id, Ok(()));
-            }
-            ControlMessage::Packet(extension, packet) => {
-                self.links.extensions.heard(&from, &extension, packet);
-                return self.stepped(id, Ok(()));
-            }
-        };
-        let stepped = match message {
-            Control::Ping { token } => {
-                link.control.send(&Control::Pong { token });
-                Ok(())
-            }
-            Control::Pong { token } => {
-                link.ponged(token);
-                context.pending_pings.answered(&from, token);
-                Ok(())
-            }
-            Control::Swim(packet) => return self.step(PeersInput::Swim { link: id, packet }),
-            Control::Renew(lane) => {
-                self.renewal_due(id, lane);
-                Ok(())
-            }
-            Control::Parting(why) => {
-                let why = LinkEnd::Parted(why);
-                return self.step(PeersInput::LinkDown { link: id, why });
-            }
-            Control::Goodbye => return self.step(PeersInput::Goodbye { link: id }),
-            Control::Registry(message) => {
-                context.registry(RegistryInput::Received { from, message })
-            }
-            Control::Interest(message) => {
-                context.interest(InterestInput::Received { from, message })
-            }
-            Control::Watch { actor, token } => {
-                link.watch(context.actor(actor), token, &self.own);
-                Ok(())
-            }
-            Control::Unwatch { token } => {
-                link.unwatch(token);
-                Ok(())
-            }
-            Control::Ended { token, why } => {
-                link.ended(token, why);
-                Ok(())
-            }
-        };
-        self.stepped(id, stepped);
-    }
-
-    /// Reports a control message as a sign of life, or closes the link if the message was invalid.
-    fn stepped(&mut self, id: LinkId, stepped: Result<(), ReplicaError>) {
-        match stepped {
-            Ok(()) => self.step(PeersInput::Heard { link: id }),
-            Err(why) => {
-                let why = LinkEnd::Violation(Reason::cut(why.to_string()));
-                self.step(PeersInput::LinkDown { link: id, why });
-            }
-        }
-    }
-
     fn step(&mut self, input: PeersInput) {
         let now = self.links.started.elapsed();
         let entropy = self.shell.context.system.random();
@@ -517,68 +366,6 @@ impl Turn<'_> {
                      clock was set back"
                 );
             }
-        }
-    }
-
-    fn dial(&mut self, link: LinkId, endpoint: Endpoint, expect: Option<NodeName>, held: Held) {
-        let context = self.shell.context.clone();
-        let (transport, own) = (self.shell.transport.clone(), self.own.clone());
-        let dial = spawn_owned(async move {
-            let expect = expect.as_ref();
-            let dialled =
-                greeting::dial(&*transport, &context, link, &endpoint, expect, &held).await;
-            context.simulate_delay("cluster.dial.tell-late").await;
-            let _ = own.tell(Coordinate::Dialled(link, dialled)).await;
-        });
-        self.links.dials.insert(link, dial);
-    }
-
-    fn peer_up(&mut self, id: &NodeId, link: LinkId) {
-        let opening = self.links.opening.remove(&link);
-        let Some(Opening { control: Some(control), data: Some(data), bulk, dialled, .. }) = opening
-        else {
-            unreachable!("`Peers` reports a link as up only after both its lanes are open");
-        };
-        let side = if dialled.is_some() { Side::Dialler } else { Side::Acceptor };
-        let protocol = control.protocol;
-        let (control, control_connection) = self.connection(control, side);
-        let (data, data_connection) = self.connection(data, side);
-        let streams = Streams { control: Box::new(control), data: Box::new(data), protocol };
-        let context = self.shell.context.clone();
-        let peer = context.peer(id);
-        let thread = self.links.bulk_thread.clone();
-        let mut opened = Link::open(link, peer, &context, streams, thread, &self.own);
-        opened
-            .connections
-            .extend([(Lane::Control, control_connection), (Lane::Data, data_connection)]);
-        if let Some(endpoint) = &dialled {
-            let (context, transport) = (context.clone(), self.shell.transport.clone());
-            let (endpoint, peer) = (endpoint.clone(), id.clone());
-            opened.open_bulk_when_wanted(
-                BulkDial { link, peer, endpoint, context, transport },
-                &self.own,
-            );
-        }
-        opened.dialled.clone_from(&dialled);
-        context.add_link(id, opened.control.clone());
-        let takes_packets = opened.control.takes_packets();
-        self.links.up.insert(link, opened);
-        self.links.rides.link_up(link, id.clone(), dialled, &context, &self.shell.transport);
-        if let Some(bulk) = bulk {
-            self.bulk_opened(link, bulk, None);
-        }
-        self.schedule_check();
-        metrics::gauge!("umbel_links").set(self.links.up.len() as f64);
-        tracing::info!(target: "umbel", peer = %id, %link, "linked");
-        if takes_packets {
-            self.links.extensions.peer_up(id);
-        }
-        let updated = context
-            .registry(RegistryInput::PeerUp { peer: id.clone() })
-            .and_then(|()| context.interest(InterestInput::PeerUp { peer: id.clone() }));
-        if let Err(why) = updated {
-            let why = LinkEnd::Violation(Reason::cut(why.to_string()));
-            self.step(PeersInput::LinkDown { link, why });
         }
     }
 

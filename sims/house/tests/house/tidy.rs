@@ -8,7 +8,6 @@ const LINES_MAX: usize = 500;
 
 /// The files that exceed the maximum length, with the reason.
 const LONGER: &[(&str, &str)] = &[
-    ("cluster/src/coordinator.rs", "each thing that it is told, one after the other"),
     ("cluster/src/lane/data/tests.rs", "one promise of the lane after the other"),
     ("cluster/protocol/src/replica/tests.rs", "one rule of the replica after the other"),
     ("cluster/protocol/src/peers/tests.rs", "one rule of the peers after the other"),

@@ -1,0 +1,87 @@
+//! Handles the messages that arrive on control lanes.
+
+use tokio::time::Instant;
+use umbel_protocol::{
+    Control, InterestInput, LinkEnd, LinkId, PeersInput, Reason, RegistryInput, ReplicaError,
+};
+
+use super::Turn;
+use crate::lane::{ControlMessage, LaneHost};
+use crate::observe;
+
+impl Turn<'_> {
+    pub(super) fn control(&mut self, id: LinkId, message: ControlMessage) {
+        // Ignore messages that were read before the link was closed.
+        let Some(link) = self.links.up.get_mut(&id) else { return };
+        link.heard_at = Instant::now();
+        let from = link.peer.id.clone();
+        let context = &self.shell.context;
+        let message = match message {
+            ControlMessage::Core(message) => message,
+            ControlMessage::Schemas(message) => {
+                return self.stepped(id, context.schemas_received(from, message));
+            }
+            ControlMessage::Packet(extension, packet)
+                if extension.as_str() == observe::EXTENSION =>
+            {
+                context.observer_packet(&from, &packet);
+                return self.stepped(id, Ok(()));
+            }
+            ControlMessage::Packet(extension, packet) => {
+                self.links.extensions.heard(&from, &extension, packet);
+                return self.stepped(id, Ok(()));
+            }
+        };
+        let stepped = match message {
+            Control::Ping { token } => {
+                link.control.send(&Control::Pong { token });
+                Ok(())
+            }
+            Control::Pong { token } => {
+                link.ponged(token);
+                context.pending_pings.answered(&from, token);
+                Ok(())
+            }
+            Control::Swim(packet) => return self.step(PeersInput::Swim { link: id, packet }),
+            Control::Renew(lane) => {
+                self.renewal_due(id, lane);
+                Ok(())
+            }
+            Control::Parting(why) => {
+                let why = LinkEnd::Parted(why);
+                return self.step(PeersInput::LinkDown { link: id, why });
+            }
+            Control::Goodbye => return self.step(PeersInput::Goodbye { link: id }),
+            Control::Registry(message) => {
+                context.registry(RegistryInput::Received { from, message })
+            }
+            Control::Interest(message) => {
+                context.interest(InterestInput::Received { from, message })
+            }
+            Control::Watch { actor, token } => {
+                link.watch(context.actor(actor), token, &self.own);
+                Ok(())
+            }
+            Control::Unwatch { token } => {
+                link.unwatch(token);
+                Ok(())
+            }
+            Control::Ended { token, why } => {
+                link.ended(token, why);
+                Ok(())
+            }
+        };
+        self.stepped(id, stepped);
+    }
+
+    /// Reports a control message as a sign of life, or closes the link if the message was invalid.
+    fn stepped(&mut self, id: LinkId, stepped: Result<(), ReplicaError>) {
+        match stepped {
+            Ok(()) => self.step(PeersInput::Heard { link: id }),
+            Err(why) => {
+                let why = LinkEnd::Violation(Reason::cut(why.to_string()));
+                self.step(PeersInput::LinkDown { link: id, why });
+            }
+        }
+    }
+}
