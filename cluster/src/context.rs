@@ -24,7 +24,7 @@ use umbel_protocol::{
 
 use self::interests::Interests;
 pub(crate) use self::interests::Subscribers;
-use self::pending_pings::PendingPings;
+pub(crate) use self::pending_pings::PendingPings;
 
 use crate::config::NodeConfig;
 use crate::extension::{ExtensionName, PacketError};

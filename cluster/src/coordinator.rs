@@ -7,6 +7,8 @@ mod lane_connection;
 mod link;
 mod link_error_log;
 mod opening;
+mod probes;
+mod progress;
 mod renewal;
 mod rides;
 mod sources;
@@ -172,8 +174,9 @@ impl Actor for Coordinator {
         message: Coordinate,
         links: &mut Links,
     ) -> Result<(), ActorProcessingErr> {
-        let mut turn = Turn { shell: self, own: myself.address(), links };
+        let mut turn = Turn { shell: self, own: myself.address(), links, stalled: Vec::new() };
         turn.take(message);
+        turn.end_stalled_links();
         turn.set_timer();
         Ok(())
     }
@@ -197,6 +200,8 @@ struct Turn<'a> {
     shell: &'a Coordinator,
     own: Address<Coordinate>,
     links: &'a mut Links,
+    /// Links that must end after the outputs of the current step are carried out.
+    stalled: Vec<LinkId>,
 }
 
 impl Turn<'_> {
@@ -310,6 +315,27 @@ impl Turn<'_> {
         }
     }
 
+    /// Sends a heartbeat, and notes the link if one of its lanes has stalled.
+    fn ping(&mut self, id: LinkId, token: u64) {
+        let Some(link) = self.links.up.get_mut(&id) else { return };
+        link.ping(token);
+        if link.has_stalled() {
+            self.stalled.push(id);
+        }
+    }
+
+    /// Ends the links with a stalled lane. [`Peers`] dials them again.
+    fn end_stalled_links(&mut self) {
+        while let Some(id) = self.stalled.pop() {
+            let Some((lane, time)) = self.links.up.get(&id).and_then(Link::stalled_lane) else {
+                continue;
+            };
+            metrics::counter!("umbel_lanes_stalled_total", "lane" => lane.to_string()).increment(1);
+            let why = format!("the {lane} lane stalled for {time:?} while pings were answered");
+            self.step(PeersInput::LinkDown { link: id, why: LinkEnd::Broken(Reason::cut(why)) });
+        }
+    }
+
     fn carry_out(&mut self, output: PeersOutput) {
         match output {
             PeersOutput::Dial { link, endpoint, expect, held } => {
@@ -323,11 +349,7 @@ impl Turn<'_> {
                 self.links.verdict = Some(Verdict::Refused(refusal));
             }
             PeersOutput::Close { link, why } => self.close(link, &why),
-            PeersOutput::Ping { link, token } => {
-                if let Some(link) = self.links.up.get_mut(&link) {
-                    link.ping(token);
-                }
-            }
+            PeersOutput::Ping { link, token } => self.ping(link, token),
             PeersOutput::PeerUp { peer, link } => self.peer_up(&peer, link),
             PeersOutput::PeerDown { peer, link, why } => self.peer_down(&peer, link, &why),
             PeersOutput::Swim { link, packet } => {
@@ -403,6 +425,8 @@ impl Turn<'_> {
                 LinkEnd::Untrusted(_) | LinkEnd::Aged | LinkEnd::Replaced { .. } => {
                     link.close_with_reason(Reason::cut(why.to_string()))
                 }
+                // The control lane still works, so the peer can learn the reason.
+                LinkEnd::Broken(why) if link.has_stalled() => link.close_with_reason(why.clone()),
                 _ => return link.tear_down(),
             };
             self.links.farewells.retain(|farewell| !farewell.is_finished());

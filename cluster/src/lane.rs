@@ -20,7 +20,9 @@ use serde::{Deserialize, Serialize};
 
 pub use asks::OpenAsks;
 pub(crate) use bulk::{Bulk, BulkThread};
-pub(crate) use control::{ControlEnd, ControlLane, ControlMessage, ControlReader, ControlSender};
+pub(crate) use control::{
+    ControlEnd, ControlLane, ControlMessage, ControlReader, ControlSender, SentBytes,
+};
 pub(crate) use data::{DataLane, LaneBounds};
 pub(crate) use driver::LaneEnd;
 pub(crate) use frame::{

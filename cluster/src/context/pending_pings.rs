@@ -21,6 +21,11 @@ struct State {
 const FIRST_TOKEN: u64 = 1 << 63;
 
 impl PendingPings {
+    /// Returns whether a ping with this token is a heartbeat, which a node sends once per interval.
+    pub(crate) fn is_heartbeat(token: u64) -> bool {
+        token < FIRST_TOKEN
+    }
+
     /// Returns the token to send to `peer`, and a future that completes when the peer answers or
     /// the link goes down.
     pub(crate) fn expect(&self, peer: &NodeId) -> (u64, impl Future<Output = ()> + use<>) {
@@ -38,7 +43,7 @@ impl PendingPings {
 
     /// Handles the answer of a peer to a ping.
     pub(crate) fn answered(&self, peer: &NodeId, token: u64) {
-        if token >= FIRST_TOKEN
+        if !Self::is_heartbeat(token)
             && let Some(answer) = self.0.lock().expected.remove(&(peer.clone(), token))
         {
             let _ = answer.send(());

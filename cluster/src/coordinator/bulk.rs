@@ -74,7 +74,7 @@ impl Turn<'_> {
         let side = if limit.is_some() { Side::Dialler } else { Side::Acceptor };
         let (stream, connection) = self.connection(admitted, side);
         if let Some(link) = self.links.up.get_mut(&id) {
-            link.open_bulk(Box::new(stream), limit, &self.own);
+            link.open_bulk(stream, limit, &self.own);
             link.connections.insert(Lane::Bulk, connection);
         }
         self.schedule_check();

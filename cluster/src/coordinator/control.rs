@@ -31,10 +31,14 @@ impl Turn<'_> {
                 self.links.extensions.heard(&from, &extension, packet);
                 return self.stepped(id, Ok(()));
             }
+            ControlMessage::Sent(sent) => {
+                link.probes.reported(sent);
+                return self.stepped(id, Ok(()));
+            }
         };
         let stepped = match message {
             Control::Ping { token } => {
-                link.control.send(&Control::Pong { token });
+                link.pinged_by_peer(token);
                 Ok(())
             }
             Control::Pong { token } => {

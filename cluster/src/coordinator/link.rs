@@ -17,14 +17,16 @@ use umbel_protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
 use super::Coordinate;
 use super::bulk::BulkDial;
 use super::lane_connection::LaneConnection;
-use crate::context::NodeContext;
+use super::probes::Probes;
+use super::progress::Progress;
+use crate::context::{NodeContext, PendingPings};
 use crate::lane::{
-    Bulk, BulkThread, ControlEnd, ControlLane, ControlReader, ControlSender, DataLane, ENDED_SINCE,
-    LaneEnd,
+    Bulk, BulkThread, ControlEnd, ControlLane, ControlMessage, ControlReader, ControlSender,
+    DataLane, ENDED_SINCE, LaneEnd,
 };
 use crate::peer::{Peer, PeerLink, WATCHES_MAX};
 use crate::task::{spawn_owned, spawn_owned_on};
-use crate::transport::{ByteStream, break_text};
+use crate::transport::{ByteStream, Renewable, break_text};
 
 /// Maximum time for a link to deliver what was sent before it was closed, including large messages.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,7 +37,7 @@ const CONTROL_QUEUE_MAX: usize = 4;
 
 /// A link that is up: its lanes, their tasks, and the peer's watches on actors of this node.
 pub(super) struct Link {
-    id: LinkId,
+    pub(super) id: LinkId,
     protocol: u16,
     pub(super) peer: Arc<Peer>,
     pub(super) control: ControlSender,
@@ -54,12 +56,16 @@ pub(super) struct Link {
     /// The oldest ping without an answer.
     pinged: Option<(u64, Instant)>,
     round_trip: Option<Duration>,
+    pub(super) probes: Probes,
+    ping_interval: Duration,
+    /// The number of missed pings at which a lane has stalled.
+    missed_max: u32,
 }
 
 /// The first connections of a link.
 pub(super) struct Streams {
     pub(super) control: Box<dyn ByteStream>,
-    pub(super) data: Box<dyn ByteStream>,
+    pub(super) data: Renewable,
     /// The protocol version that the two nodes agreed on.
     pub(super) protocol: u16,
 }
@@ -88,8 +94,10 @@ impl Link {
         let data = DataLane::new(context.clone(), peer.id.name.as_str().into(), &bounds);
         let control = ControlSender::new(streams.protocol);
         let (reader, writer) = ControlLane::new(streams.control).split();
+        let mut probes = Probes::default();
+        let stream = probes.watch(Lane::Data, streams.data);
         let tasks = Tasks {
-            data: spawn_owned(drive(id, data.clone().run(streams.data), own.clone())),
+            data: spawn_owned(drive(id, data.clone().run(stream), own.clone())),
             control_reader: spawn_owned(read_control(id, reader, own.clone())),
             control_writer: spawn_owned({
                 let (own, sender) = (own.clone(), control.clone());
@@ -120,12 +128,36 @@ impl Link {
             heard_at: Instant::now(),
             pinged: None,
             round_trip: None,
+            probes,
+            ping_interval: context.config.peers.ping_interval,
+            missed_max: Progress::missed_max(&context.config.peers),
         }
     }
 
     pub(super) fn ping(&mut self, token: u64) {
         self.pinged.get_or_insert((token, Instant::now()));
+        self.probes.ping();
         self.control.send(&Control::Ping { token });
+    }
+
+    /// Answers a ping. A heartbeat is answered on every lane.
+    pub(super) fn pinged_by_peer(&mut self, token: u64) {
+        self.control.send(&Control::Pong { token });
+        if PendingPings::is_heartbeat(token) {
+            let sent = ControlMessage::Sent(self.probes.answer(&self.data));
+            ControlSender::send_to_all([&self.control], &sent);
+        }
+    }
+
+    /// Returns whether a lane has delivered nothing for so long that the link must end.
+    pub(super) fn has_stalled(&self) -> bool {
+        self.probes.worst().is_some_and(|(_, missed)| missed >= self.missed_max)
+    }
+
+    /// Returns a lane that has missed at least two pings, and the time that they took.
+    pub(super) fn stalled_lane(&self) -> Option<(Lane, Duration)> {
+        let (lane, missed) = self.probes.worst().filter(|(_, missed)| *missed >= 2)?;
+        Some((lane, self.ping_interval.saturating_mul(missed)))
     }
 
     pub(super) fn ponged(&mut self, token: u64) {
@@ -144,6 +176,7 @@ impl Link {
             unsent_bytes: (self.data.bytes() + self.control.bytes()) as u64,
             open_asks: self.data.open_asks().ours as u64,
             paused_actor: self.data.paused_actor(),
+            stalled: self.stalled_lane(),
         }
     }
 
@@ -168,10 +201,11 @@ impl Link {
     /// replaces the old one.
     pub(super) fn open_bulk(
         &mut self,
-        stream: Box<dyn ByteStream>,
+        stream: Renewable,
         limit: Option<u64>,
         own: &Address<Coordinate>,
     ) {
+        let stream = self.probes.watch(Lane::Bulk, stream);
         let running = drive(self.id, Bulk::run(self.data.clone(), stream, limit), own.clone());
         self.tasks.bulk = Some(spawn_owned_on(self.thread.runtime().as_ref(), running));
     }

@@ -103,7 +103,7 @@ impl Turn<'_> {
         let protocol = control.protocol;
         let (control, control_connection) = self.connection(control, side);
         let (data, data_connection) = self.connection(data, side);
-        let streams = Streams { control: Box::new(control), data: Box::new(data), protocol };
+        let streams = Streams { control: Box::new(control), data, protocol };
         let context = self.shell.context.clone();
         let peer = context.peer(id);
         let thread = self.links.bulk_thread.clone();
@@ -119,11 +119,11 @@ impl Turn<'_> {
                 &self.own,
             );
         }
-        opened.dialled.clone_from(&dialled);
+        opened.dialled = dialled;
         context.add_link(id, opened.control.clone());
         let takes_packets = opened.control.takes_packets();
+        self.links.rides.link_up(&mut opened, &context, &self.shell.transport);
         self.links.up.insert(link, opened);
-        self.links.rides.link_up(link, id.clone(), dialled, &context, &self.shell.transport);
         if let Some(bulk) = bulk {
             self.bulk_opened(link, bulk, None);
         }

@@ -12,11 +12,12 @@ use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::Backoff;
 use umbel_protocol::{Endpoint, Held, Hello, Lane, LinkId, NodeId, PeersConfig, Refusal};
 
+use super::link::Link;
 use crate::context::NodeContext;
 use crate::greeting::{self, DialError};
 use crate::rider::{Ride, Rider, RiderError};
 use crate::task::spawn_owned;
-use crate::transport::{ByteStream, Transport};
+use crate::transport::{ByteStream, Meter, Transport};
 
 /// The rider's lanes on the links that are up. A ride ends when its link is removed.
 pub(super) struct Rides {
@@ -27,6 +28,7 @@ pub(super) struct Rides {
 struct LinkRide {
     peer: NodeId,
     dialled_by_us: bool,
+    meter: Meter,
     /// On the node that dialled the link: the task that opens the lane again and again. On the
     /// other: the current ride.
     task: Option<AbortOnDropHandle<()>>,
@@ -42,29 +44,29 @@ impl Rides {
         Self { rider, links: BTreeMap::new() }
     }
 
-    /// Starts to ride on a new link. `dialled` is the endpoint if this node dialled the link.
+    /// Starts to ride on a new link.
     pub(super) fn link_up(
         &mut self,
-        link: LinkId,
-        peer: NodeId,
-        dialled: Option<Endpoint>,
+        up: &mut Link,
         context: &Arc<NodeContext>,
         transport: &Arc<dyn Transport>,
     ) {
         let Some(rider) = &self.rider else { return };
-        let dialled_by_us = dialled.is_some();
-        let task = dialled.map(|endpoint| {
+        let (link, peer, meter) = (up.id, up.peer.id.clone(), up.probes.meter(Lane::Rider));
+        let dialled_by_us = up.dialled.is_some();
+        let task = up.dialled.clone().map(|endpoint| {
             let dialler = Dialler {
                 link,
                 peer: peer.clone(),
                 endpoint,
+                meter: meter.clone(),
                 rider: rider.clone(),
                 context: context.clone(),
                 transport: transport.clone(),
             };
             spawn_owned(dialler.run())
         });
-        self.links.insert(link, LinkRide { peer, dialled_by_us, task });
+        self.links.insert(link, LinkRide { peer, dialled_by_us, meter, task });
     }
 
     /// Decides whether to accept a rider's lane. The link must be up with the same incarnation of
@@ -88,6 +90,7 @@ impl Rides {
         context: &Arc<NodeContext>,
     ) {
         let (Some(rider), Some(state)) = (&self.rider, self.links.get_mut(&link)) else { return };
+        let stream = state.meter.measure(stream);
         let ride = Ride { stream, peer: state.peer.clone(), link, dialled_by_us: false };
         let (rider, context) = (rider.clone(), context.clone());
         state.task = Some(spawn_owned(async move { run_ride(&*rider, ride, &context).await }));
@@ -106,6 +109,7 @@ struct Dialler {
     link: LinkId,
     peer: NodeId,
     endpoint: Endpoint,
+    meter: Meter,
     rider: Arc<dyn Rider>,
     context: Arc<NodeContext>,
     transport: Arc<dyn Transport>,
@@ -147,7 +151,7 @@ impl Dialler {
             &Held::default(),
         )
         .await?;
-        Ok(admitted.stream)
+        Ok(self.meter.measure(admitted.stream))
     }
 }
 

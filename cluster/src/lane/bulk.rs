@@ -203,6 +203,11 @@ impl Bulk {
         });
     }
 
+    /// Queues a grant of nothing, which only shows that the connection works.
+    pub(crate) fn send_sign_of_life(&self) {
+        self.reply(&Part::Credit { account: Account::Messages, granted: 0 });
+    }
+
     /// Handles the cancellation of an ask of this node. Stops the message that contains it, if no
     /// other ask in that message is pending.
     pub(super) fn cancel(&self, ask: u64) {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::task::Poll;
 
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use umbel_actors::codec::{self, DecodeError, EncodeError, Limits};
@@ -26,6 +27,17 @@ pub(crate) enum ControlMessage {
     Schemas(ReplicaMessage<Topic, u32>),
     /// A packet of an extension.
     Packet(ExtensionName, Vec<u8>),
+    /// The second part of the answer to a heartbeat.
+    Sent(SentBytes),
+}
+
+/// The least number of bytes that the sender has queued on each lane since the lane opened. A lane
+/// is absent if it is not open, or if its task has not run since the previous report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct SentBytes {
+    pub(crate) data: Option<u64>,
+    pub(crate) bulk: Option<u64>,
+    pub(crate) rider: Option<u64>,
 }
 
 /// The first protocol version with tagged messages.
@@ -35,6 +47,7 @@ const TAGGED_SINCE: u16 = 2;
 const TAGGED: u8 = 0x7f;
 const SCHEMAS: u8 = 1;
 const PACKET: u8 = 2;
+const SENT: u8 = 3;
 
 /// The maximum size of a message on a control lane: 256 registry entries of 7 KiB, plus some
 /// headroom.
@@ -121,6 +134,10 @@ impl ControlSender {
                 bytes.extend([TAGGED, PACKET]);
                 let encoded = codec::encode(&(extension, packet), &mut bytes, CONTROL_BYTES_MAX);
                 (encoded, TAGGED_SINCE)
+            }
+            ControlMessage::Sent(sent) => {
+                bytes.extend([TAGGED, SENT]);
+                (codec::encode(sent, &mut bytes, CONTROL_BYTES_MAX), TAGGED_SINCE)
             }
         };
         let lanes = lanes.into_iter().filter(|lane| lane.protocol >= since);
@@ -231,6 +248,9 @@ impl ControlReader {
                 }
                 [TAGGED, PACKET, body @ ..] => codec::decode(body, Limits::default())
                     .map(|(extension, packet)| ControlMessage::Packet(extension, packet)),
+                [TAGGED, SENT, body @ ..] => {
+                    codec::decode(body, Limits::default()).map(ControlMessage::Sent)
+                }
                 [TAGGED, tag, ..] => {
                     skip_field(*tag)?;
                     continue;
@@ -299,156 +319,4 @@ impl ControlWriter {
 }
 
 #[cfg(test)]
-mod tests {
-    use umbel_protocol::{
-        Change, Ended, Entry, EntryKey, Health, Incarnation, InterestMessage, Lane, Load, NodeId,
-        Reason, RegistryMessage,
-    };
-
-    use super::*;
-    use crate::extension::PACKET_BYTES_MAX;
-    use crate::frozen::assert_frozen;
-
-    /// Returns what the reader decodes from these messages. Each is a body without its length.
-    async fn read(bodies: &[&[u8]]) -> Result<ControlMessage, ControlEnd> {
-        let frames =
-            bodies.iter().flat_map(|body| [&(body.len() as u32).to_le_bytes(), *body].concat());
-        let stream =
-            tokio::io::join(std::io::Cursor::new(frames.collect::<Vec<u8>>()), tokio::io::sink());
-        ControlLane::new(Box::new(stream)).split().0.next().await
-    }
-
-    #[tokio::test]
-    async fn an_unknown_message_is_skipped_unless_its_tag_is_mandatory() {
-        let pong = [1, 7];
-        let read_on = read(&[&[TAGGED, 0x55, 1, 2, 3], &pong]).await;
-        assert_eq!(read_on.unwrap(), ControlMessage::Core(Control::Pong { token: 7 }));
-        let ended = read(&[&[TAGGED, 0xd5, 1, 2, 3], &pong]).await;
-        assert!(ended.unwrap_err().is_violation());
-    }
-
-    /// Returns the bytes that a lane of this protocol version sends for a message.
-    fn sent(message: &ControlMessage, protocol: u16) -> Vec<u8> {
-        let (lane, mut bytes) = (ControlSender::new(protocol), Vec::new());
-        ControlSender::send_to_all([&lane], message);
-        lane.outbox.take(&mut bytes, std::task::Waker::noop());
-        bytes
-    }
-
-    #[test]
-    fn the_encoding_of_control_messages_never_changes() {
-        let core = |message| sent(&ControlMessage::Core(message), 1);
-        let origin = || NodeId { name: "a".parse().unwrap(), incarnation: Incarnation(300) };
-        let key = || EntryKey { name: "orders".try_into().unwrap(), actor: 7 };
-        let entry = Entry::new("Order".try_into().unwrap()).tag("eu".try_into().unwrap()).unwrap();
-        let entry = entry.detail("rack".try_into().unwrap(), "4".try_into().unwrap()).unwrap();
-        let entry = |health| entry.clone().in_health(health).under_load(Load::of(5));
-        let entries = [Health::Starting, Health::Healthy, Health::Unhealthy, Health::Draining];
-        let entries = entries.map(|health| (key(), entry(health))).to_vec();
-        let snapshot = RegistryMessage::Snapshot {
-            origin: origin(),
-            version: 9,
-            part: 1,
-            last: true,
-            entries,
-        };
-        let topic = || Topic::new("news").unwrap();
-        let changes =
-            vec![Change::Put { key: topic(), value: () }, Change::Remove { key: topic() }];
-        let delta = InterestMessage::Delta { origin: origin(), from: 8, to: 9, changes };
-        let request = InterestMessage::SyncRequest { origin: origin(), have: 8 };
-        let entries = vec![(topic(), 0x0403_0201)];
-        let schemas =
-            ReplicaMessage::Snapshot { origin: origin(), version: 9, part: 1, last: true, entries };
-        let ended = |why| core(Control::Ended { token: 7, why });
-        assert_frozen(&[
-            ("ping", core(Control::Ping { token: 300 }), r"\x04\x00\x00\x00\x00\xfb,\x01"),
-            ("pong", core(Control::Pong { token: 300 }), r"\x04\x00\x00\x00\x01\xfb,\x01"),
-            ("swim", core(Control::Swim(b"packet".to_vec())), r"\x08\x00\x00\x00\x02\x06packet"),
-            (
-                "registry",
-                core(Control::Registry(snapshot)),
-                r"{\x00\x00\x00\x03\x00\x01a\xfb,\x01\t\x01\x01\x04\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x00\x03\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x01\x03\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x02\x03\x06orders\x07\x05Order\x01\x02eu\x01\x04rack\x014\x03\x03",
-            ),
-            (
-                "interest",
-                core(Control::Interest(delta)),
-                r"\x16\x00\x00\x00\x04\x01\x01a\xfb,\x01\x08\t\x02\x00\x04news\x01\x04news",
-            ),
-            (
-                "interest, request",
-                core(Control::Interest(request)),
-                r"\x08\x00\x00\x00\x04\x02\x01a\xfb,\x01\x08",
-            ),
-            (
-                "watch",
-                core(Control::Watch { actor: 300, token: 7 }),
-                r"\x05\x00\x00\x00\x05\xfb,\x01\x07",
-            ),
-            ("unwatch", core(Control::Unwatch { token: 7 }), r"\x02\x00\x00\x00\x06\x07"),
-            ("ended, stopped", ended(Ended::Stopped), r"\x03\x00\x00\x00\x07\x07\x00"),
-            (
-                "ended, failed",
-                ended(Ended::Failed(Reason::cut("why"))),
-                r"\x07\x00\x00\x00\x07\x07\x01\x03why",
-            ),
-            ("ended, killed", ended(Ended::Killed), r"\x03\x00\x00\x00\x07\x07\x02"),
-            ("ended, no such actor", ended(Ended::NoSuchActor), r"\x03\x00\x00\x00\x07\x07\x03"),
-            (
-                "ended, too many watches",
-                ended(Ended::TooManyWatches),
-                r"\x03\x00\x00\x00\x07\x07\x04",
-            ),
-            ("goodbye", core(Control::Goodbye), r"\x01\x00\x00\x00\x08"),
-            ("renew", core(Control::Renew(Lane::Data)), r"\x02\x00\x00\x00\t\x01"),
-            ("parting", core(Control::Parting(Reason::cut("why"))), r"\x05\x00\x00\x00\n\x03why"),
-            (
-                "schemas",
-                sent(&ControlMessage::Schemas(schemas), 2),
-                r"\x16\x00\x00\x00\x7f\x01\x00\x01a\xfb,\x01\t\x01\x01\x01\x04news\xfc\x01\x02\x03\x04",
-            ),
-            (
-                "packet",
-                sent(&ControlMessage::Packet(name("votes"), b"packet".to_vec()), 2),
-                r"\x0f\x00\x00\x00\x7f\x02\x05votes\x06packet",
-            ),
-        ]);
-    }
-
-    fn name(name: &str) -> ExtensionName {
-        ExtensionName::new(name).unwrap()
-    }
-
-    #[tokio::test]
-    async fn a_packet_of_an_extension_arrives_as_it_was_sent() {
-        let packet = ControlMessage::Packet(name("votes"), vec![7; PACKET_BYTES_MAX]);
-        assert_eq!(read(&[&sent(&packet, 2)[4..]]).await.unwrap(), packet);
-    }
-
-    #[test]
-    fn packets_are_refused_while_too_much_is_queued_and_heartbeats_are_not() {
-        let lane = ControlSender::new(2);
-        let send = || lane.send_packet(name("votes"), vec![0; PACKET_BYTES_MAX]);
-        let refused = std::iter::repeat_with(send).find_map(Result::err);
-        assert_eq!(refused, Some(PacketError::Full));
-        let queued = lane.bytes();
-        assert!(queued <= PACKETS_BYTES_MAX + PACKET_BYTES_MAX + 64, "{queued}");
-        lane.send(&Control::Ping { token: 1 });
-        assert!(lane.bytes() > queued);
-        lane.outbox.take(&mut Vec::new(), std::task::Waker::noop());
-        assert_eq!(send(), Ok(()));
-    }
-
-    #[test]
-    fn a_peer_with_protocol_version_1_receives_no_tagged_messages() {
-        let (old, new) = (ControlSender::new(1), ControlSender::new(2));
-        let origin = NodeId { name: "a".parse().unwrap(), incarnation: Incarnation(1) };
-        let schemas = ControlMessage::Schemas(ReplicaMessage::SyncRequest { origin, have: 0 });
-        ControlSender::send_to_all([&old, &new], &schemas);
-        assert!(old.bytes() == 0 && new.bytes() > 0);
-        assert_eq!(old.send_packet(name("votes"), vec![]), Err(PacketError::TooOld));
-        assert_eq!(old.bytes(), 0);
-        ControlSender::send_to_all([&old, &new], &ControlMessage::Core(Control::Goodbye));
-        assert!(old.bytes() > 0);
-    }
-}
+mod tests;

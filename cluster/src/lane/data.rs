@@ -368,6 +368,14 @@ impl DataLane {
         let _ = self.outbox.send_exempt(write);
     }
 
+    /// Queues a frame that only shows that the connection works. Grants are totals, so a grant of
+    /// nothing has no effect in any version of the protocol.
+    pub(crate) fn send_sign_of_life(&self) {
+        self.exempt(|buffer| {
+            frame::credit(buffer, 0);
+        });
+    }
+
     pub(super) fn send_refusal(&self, correlation: u64, why: &Unanswered) {
         if !self.peers_asks.close(correlation) {
             return;

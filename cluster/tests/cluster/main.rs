@@ -22,9 +22,11 @@ mod registry;
 mod riders;
 mod rotation;
 mod shares;
+mod stalled_lanes;
 mod timeouts;
 mod topics;
 mod transport;
+mod valve;
 mod watches;
 
 use umbel_actors::System;

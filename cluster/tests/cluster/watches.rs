@@ -1,7 +1,6 @@
 //! Watching actors on other nodes: each watch reports why the actor stopped.
 
 mod order;
-mod valve;
 
 use std::time::Duration;
 

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 use umbel_actors::__private::inspect::TopicReading;
 use umbel_actors::{System, Watch};
-use umbel_protocol::{Identity, NodeId, PeersConfig, PeersView, Profile, Registry};
+use umbel_protocol::{Identity, Lane, NodeId, PeersConfig, PeersView, Profile, Registry};
 
 /// A node, as its observer needs it.
 pub trait ObservedNode: Send + Sync {
@@ -71,4 +71,6 @@ pub struct LinkReading {
     pub open_asks: u64,
     /// An actor of the peer that has used up its share of the credit.
     pub paused_actor: Option<u64>,
+    /// A lane that has delivered nothing for this long, although the peer answers pings.
+    pub stalled: Option<(Lane, Duration)>,
 }

@@ -16,8 +16,8 @@ use umbel_cluster::{MemoryNetwork, Node, NodeConfig};
 use umbel_protocol::{Identity, Lane};
 use umbel_testkit::either::Either;
 
-use super::valve::Valve;
 use super::{SOON, end, until_watched};
+use crate::valve::Valve;
 
 const SMALL: usize = 1000;
 /// A size that fits into no frame of the data lane.

@@ -1,4 +1,4 @@
-//! A transport on which a test holds back the bytes of one lane.
+//! A transport on which a test holds back the bytes of a lane.
 
 use std::io;
 
@@ -22,8 +22,10 @@ pub(super) struct Valve {
 struct State {
     /// The lane of each connection, in the order of their dials.
     dialled: Vec<Lane>,
-    /// The held lane, and the number of the first connection that is not held.
-    held: Option<(Lane, usize)>,
+    /// The held lanes.
+    held: Vec<Lane>,
+    /// The number of the first connection that is not held.
+    held_before: usize,
 }
 
 impl Valve {
@@ -33,16 +35,23 @@ impl Valve {
 
     /// Holds back the current connection of a lane.
     pub(super) fn hold(&self, lane: Lane) {
-        self.state.send_modify(|state| state.held = Some((lane, state.dialled.len())));
+        self.hold_all(&[lane]);
+    }
+
+    /// Holds back the current connections of these lanes, and releases all others.
+    pub(super) fn hold_all(&self, lanes: &[Lane]) {
+        self.state.send_modify(|state| {
+            (state.held, state.held_before) = (lanes.to_vec(), state.dialled.len());
+        });
     }
 
     /// Holds back all connections of a lane, so that no new one completes its handshake.
     pub(super) fn block(&self, lane: Lane) {
-        self.state.send_modify(|state| state.held = Some((lane, usize::MAX)));
+        self.state.send_modify(|state| (state.held, state.held_before) = (vec![lane], usize::MAX));
     }
 
     pub(super) fn release(&self) {
-        self.state.send_modify(|state| state.held = None);
+        self.hold_all(&[]);
     }
 
     /// Waits until the node dials a replacement for the first connection of a lane.
@@ -70,8 +79,7 @@ impl Valve {
         };
         let receiving = async {
             let (mut state, mut bytes) = (self.state.subscribe(), vec![0; BUFFER_BYTES]);
-            let flows =
-                |state: &State| state.held.is_none_or(|(held, end)| held != lane || number >= end);
+            let flows = |state: &State| !state.held.contains(&lane) || number >= state.held_before;
             loop {
                 let read = from_far.read(&mut bytes).await?;
                 state.wait_for(flows).await.unwrap();

@@ -1,0 +1,78 @@
+//! The proof that the lanes of a link are alive.
+
+use std::collections::BTreeMap;
+
+use umbel_protocol::Lane;
+
+use super::progress::Progress;
+use crate::lane::{DataLane, SentBytes};
+use crate::transport::{ByteStream, Meter};
+
+/// Watches the lanes of a link, except the control lane, whose pings it uses as its clock.
+#[derive(Default)]
+pub(super) struct Probes(BTreeMap<Lane, Probe>);
+
+#[derive(Default)]
+struct Probe {
+    meter: Meter,
+    progress: Progress,
+}
+
+impl Probes {
+    /// Starts to watch a lane. Returns the stream that the lane must use.
+    pub(super) fn watch(&mut self, lane: Lane, stream: impl ByteStream) -> Box<dyn ByteStream> {
+        self.meter(lane).measure(stream)
+    }
+
+    /// Starts to watch a lane whose streams are opened elsewhere. Returns the meter for them.
+    pub(super) fn meter(&mut self, lane: Lane) -> Meter {
+        self.0.entry(lane).or_default().meter.clone()
+    }
+
+    /// Answers a ping of the peer on each lane, and returns the report for the control lane.
+    pub(super) fn answer(&mut self, data: &DataLane) -> SentBytes {
+        let mut written = |lane| {
+            let Probe { meter, progress } = self.0.get_mut(&lane)?;
+            let totals = meter.totals();
+            meter.wake_reader();
+            progress.answer(totals).then_some(totals.written_bytes)
+        };
+        // A sign of life is only queued here. One more byte makes the peer expect it.
+        SentBytes {
+            data: written(Lane::Data).map(|bytes| {
+                data.send_sign_of_life();
+                bytes + 1
+            }),
+            bulk: written(Lane::Bulk).map(|bytes| {
+                data.bulk.send_sign_of_life();
+                bytes + 1
+            }),
+            rider: written(Lane::Rider),
+        }
+    }
+
+    /// Handles the report in the peer's answer to a ping.
+    pub(super) fn reported(&mut self, SentBytes { data, bulk, rider }: SentBytes) {
+        for (lane, sent) in [(Lane::Data, data), (Lane::Bulk, bulk), (Lane::Rider, rider)] {
+            if let (Some(probe), Some(sent)) = (self.0.get_mut(&lane), sent) {
+                probe.progress.reported(sent);
+            }
+        }
+    }
+
+    /// Judges each lane when this node sends a ping.
+    pub(super) fn ping(&mut self) {
+        for Probe { meter, progress } in self.0.values_mut() {
+            if !progress.ping(meter.totals()) {
+                // The next ping then shows whether the lane's task runs.
+                meter.wake_reader();
+            }
+        }
+    }
+
+    /// Returns the lane that has missed the most pings, and their number.
+    pub(super) fn worst(&self) -> Option<(Lane, u32)> {
+        let lanes = self.0.iter().rev().map(|(lane, probe)| (*lane, probe.progress.missed()));
+        lanes.max_by_key(|(_, missed)| *missed)
+    }
+}
