@@ -17,6 +17,10 @@ use crate::transport::{CertificateFault, Proof, Renewable};
 /// them avoids many simultaneous handshakes.
 const ROTATION_SPREAD: Duration = Duration::from_secs(2);
 
+/// Maximum time by which a certificate is checked early, together with others. With a timer for
+/// each connection, the scans of all links would grow with the square of their number.
+const CHECK_EARLY_MAX: Duration = Duration::from_secs(10);
+
 impl Turn<'_> {
     /// Returns how long the peer's certificate is still valid, or what is wrong with it.
     fn check_certificate(&self, proof: Option<&Proof>) -> Result<Duration, CertificateFault> {
@@ -58,7 +62,7 @@ impl Turn<'_> {
         let mut links = std::mem::take(&mut self.links.up);
         for (id, link) in &mut links {
             for (lane, connection) in &mut link.connections {
-                if afresh || now >= connection.lifetime.check_at {
+                if afresh || now + CHECK_EARLY_MAX >= connection.lifetime.check_at {
                     match self.check_certificate(connection.proof.as_ref()) {
                         Ok(lasts) => connection.lifetime.checked(now, lasts),
                         Err(fault) => ends.push((*id, untrusted(fault))),
