@@ -55,6 +55,7 @@ extern crate self as umbel_actors;
 mod address;
 mod ask;
 mod audit;
+mod avoidance;
 mod buggify;
 mod clock;
 pub mod codec;
@@ -125,6 +126,9 @@ pub mod __private {
 
     pub mod audit {
         pub use crate::audit::{Audit, Step};
+    }
+    pub mod avoidance {
+        pub use crate::avoidance::Avoidance;
     }
     pub mod inspect {
         pub use crate::inspect::*;
