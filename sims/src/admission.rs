@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use umbel_derive::DebugAsDisplay;
 
-use crate::fault::{Fault, Planned};
+use crate::fault::Fault;
+use crate::network_fault::NetworkFault;
+use crate::plan::{AnyFault, Plan};
 
 /// Maximum error of a clock's rate: 1 %. The limits of the invariants allow for it.
 pub(crate) const DRIFT_MILLIONTHS_MAX: u64 = 10_000;
@@ -69,16 +71,42 @@ pub enum NotAdmitted {
         /// The fault.
         fault: Fault,
     },
+    /// A [`NetworkFault`] names a machine that does not exist, or is longer than a day.
+    #[error(
+        "fault {number}, {fault:?}, cannot occur: the machines are 0 to {last}, and a fault lasts \
+         {LONGEST_MS_MAX} ms at most"
+    )]
+    Network {
+        /// The number of the fault in the list, from 1.
+        number: usize,
+        /// The fault.
+        fault: NetworkFault,
+        /// The number of the last machine that faults can affect.
+        last: usize,
+    },
 }
 
 /// Checks whether these faults can occur in a world with this many nodes, whose faults end at
 /// `lasts`.
-pub(crate) fn admit(faults: &[Planned], nodes: usize, lasts: Duration) -> Result<(), NotAdmitted> {
+pub(crate) fn admit(plan: &Plan, nodes: usize, lasts: Duration) -> Result<(), NotAdmitted> {
     let Some(last) = nodes.checked_sub(1) else {
-        return if faults.is_empty() { Ok(()) } else { Err(NotAdmitted::NoNodes) };
+        return if plan.0.is_empty() { Ok(()) } else { Err(NotAdmitted::NoNodes) };
     };
-    faults.iter().zip(1..).try_for_each(|(planned, number)| {
-        let (at, fault) = (planned.at(), planned.fault.clone());
+    plan.0.iter().zip(1..).try_for_each(|(entry, number)| {
+        let at = entry.at();
+        let fault = match entry.fault.clone() {
+            AnyFault::Basic(fault) => fault,
+            AnyFault::Network(fault) => {
+                let (a, b) = fault.machines();
+                return if a.max(b) > last || fault.ms() > Some(LONGEST_MS_MAX) {
+                    Err(NotAdmitted::Network { number, fault, last })
+                } else if at >= lasts {
+                    Err(NotAdmitted::TooLate { number, at, lasts })
+                } else {
+                    Ok(())
+                };
+            }
+        };
         match &fault {
             _ if fault.highest() > last => Err(NotAdmitted::NoSuchMachine { number, fault, last }),
             _ if at >= lasts => Err(NotAdmitted::TooLate { number, at, lasts }),
@@ -122,8 +150,8 @@ fn longest_ms(fault: &Fault) -> u64 {
 mod tests {
     use super::*;
 
-    fn admitted(at_ms: u64, fault: Fault) -> Result<(), NotAdmitted> {
-        admit(&[Planned { at_ms, fault }], 3, Duration::from_secs(10))
+    fn admitted(at_ms: u64, fault: impl Into<AnyFault>) -> Result<(), NotAdmitted> {
+        admit(&Plan::new().at(at_ms, fault), 3, Duration::from_secs(10))
     }
 
     #[test]
@@ -134,6 +162,17 @@ mod tests {
         assert_eq!(late.to_string(), "fault 1 comes at 10s, and faults end at 10s");
         let nobody = admitted(0, reset(3)).expect_err("there are three");
         assert!(nobody.to_string().ends_with("of a machine that is not there: they are 0 to 2"));
+    }
+
+    #[test]
+    fn network_faults_have_the_same_limits() {
+        let cut = |b, ms| NetworkFault::PairCut { a: 0, b, ms };
+        assert_eq!(admitted(9_999, cut(2, LONGEST_MS_MAX)), Ok(()));
+        assert!(matches!(admitted(10_000, cut(2, 1)), Err(NotAdmitted::TooLate { .. })));
+        for fault in [cut(3, 1), cut(2, LONGEST_MS_MAX + 1)] {
+            let refused = admitted(1, fault.clone());
+            assert_eq!(refused, Err(NotAdmitted::Network { number: 1, fault, last: 2 }));
+        }
     }
 
     #[test]
@@ -168,9 +207,9 @@ mod tests {
 
     #[test]
     fn faults_in_a_world_without_nodes_are_refused() {
-        let reset = Planned { at_ms: 0, fault: Fault::Reset { a: 0, b: 0 } };
+        let reset = Plan::new().at(0, Fault::Reset { a: 0, b: 0 });
         let lasts = Duration::from_secs(10);
-        assert_eq!(admit(&[], 0, lasts), Ok(()));
-        assert_eq!(admit(&[reset], 0, lasts), Err(NotAdmitted::NoNodes));
+        assert_eq!(admit(&Plan::new(), 0, lasts), Ok(()));
+        assert_eq!(admit(&reset, 0, lasts), Err(NotAdmitted::NoNodes));
     }
 }

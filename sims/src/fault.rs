@@ -8,6 +8,8 @@ use umbel_derive::DebugAsDisplay;
 use crate::chance::Chance;
 
 /// A fault. Machines are numbered from 0. Times are in milliseconds of the world's clock.
+///
+/// [`NetworkFault`](crate::NetworkFault) has further faults of the network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Fault {
@@ -258,7 +260,7 @@ impl Planned {
 /// The faults of a world.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Faults {
-    /// The given number of faults, drawn from the seed over all kinds.
+    /// The given number of faults, drawn from the seed over all variants of [`Fault`].
     Random(usize),
     /// The given faults.
     Planned(Vec<Planned>),

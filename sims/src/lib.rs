@@ -22,7 +22,9 @@
 //! |---|---|
 //! | [`World`] | the nodes, faults and invariants of a simulation |
 //! | [`Host`] | a program's access to its machine |
-//! | [`Fault`], [`Faults`] | faults, and plans of them that can be replayed and edited |
+//! | [`Fault`], [`Faults`] | faults of machines, disks and the network, drawn or listed |
+//! | [`NetworkFault`] | faults of one connection, direction or path, with the retransmissions of TCP |
+//! | [`Plan`] | a list of faults of both kinds, which can be replayed and edited |
 //! | [`Snapshot`], [`Standing`] | the state of all nodes, for invariants |
 //! | [`Outcome`], [`Violation`] | the result of a run |
 //! | [`Disk`] | a disk that loses and tears data, fills up and fails; usable alone |
@@ -59,7 +61,9 @@ mod judge;
 mod machine;
 mod mutant;
 mod network;
+mod network_fault;
 mod outcome;
+mod plan;
 mod progress;
 mod record;
 mod run;
@@ -81,7 +85,9 @@ pub use ambient::{NotInForce, in_force};
 pub use disk::{DISK_BYTES, Disk, FailedSync, Losses, SimStorage};
 pub use fault::{Fault, Faults, NotFaults, Planned};
 pub use host::Host;
+pub use network_fault::{Lane, NetworkFault};
 pub use outcome::{Outcome, Violation};
+pub use plan::{AnyFault, Plan};
 pub use record::{Conclusion, Record, Step};
 pub use scenarios::{Options, Scenario, scenarios};
 pub use snapshot::Snapshot;

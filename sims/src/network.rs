@@ -3,7 +3,9 @@
 #[cfg(test)]
 mod conformance_tests;
 mod connection;
+mod frames;
 mod listener;
+mod loss;
 mod path;
 mod stream;
 #[cfg(test)]
@@ -23,6 +25,7 @@ use crate::trace::Trace;
 pub(crate) use self::connection::Side;
 use self::connection::{Connection, Payload};
 use self::listener::Door;
+use self::loss::Retry;
 pub(crate) use self::path::Condition;
 use self::path::Path;
 pub(crate) use self::transport::SimTransport;
@@ -65,6 +68,8 @@ pub(crate) struct Network {
     paths: BTreeMap<(usize, usize), Path>,
     /// Stalled ends of connections, with the time at which the stall ends.
     stalls: BTreeMap<(u64, Side), Duration>,
+    /// The timers of the ends whose first held packet was lost.
+    retries: BTreeMap<(u64, Side), Retry>,
     due: Vec<Due>,
     sequence: u64,
     /// The rare cases of the code, by machine.
@@ -90,6 +95,7 @@ impl Network {
             connections: BTreeMap::new(),
             paths: BTreeMap::new(),
             stalls: BTreeMap::new(),
+            retries: BTreeMap::new(),
             due: vec![Due::new(); machines],
             sequence: 0,
             rare: BTreeMap::new(),
@@ -151,6 +157,7 @@ impl Network {
         for ((number, side), _) in moving {
             self.release_end(number, side);
         }
+        self.retransmit();
     }
 
     // --- Machines ---------------------------------------------------------------------------------
@@ -208,7 +215,7 @@ impl Network {
         self.paths.entry((from, to)).or_default().spoil(condition);
     }
 
-    /// Repairs all paths.
+    /// Repairs all paths. Lost packets still wait for their timers.
     pub(crate) fn mend(&mut self) {
         self.faulty = false;
         for (number, side) in std::mem::take(&mut self.stalls).into_keys() {
@@ -259,7 +266,7 @@ impl Network {
     pub(crate) fn swallow(&mut self, a: usize, b: usize) {
         for number in self.between(a, b) {
             if let Some(connection) = self.connections.get_mut(&number) {
-                connection.swallows = true;
+                connection.kill(self.now);
             }
         }
     }
@@ -268,16 +275,19 @@ impl Network {
 
     fn post(&mut self, number: u64, to: Side, payload: Payload) {
         let Some(connection) = self.connections.get_mut(&number) else { return };
-        if connection.swallows {
+        if connection.end(to).is_dead() {
             return;
         }
         let Some(way) = connection.way(to) else { return };
         let path = self.paths.get_mut(&way);
         let stalled = self.stalls.contains_key(&(number, to));
-        if stalled || path.as_ref().is_some_and(|path| path.is_cut()) || connection.end(to).holds()
-        {
-            connection.end(to).hold(payload);
-            return;
+        let is_cut = path.as_ref().is_some_and(|path| path.is_cut());
+        if stalled || is_cut || connection.end(to).holds() {
+            return connection.end(to).hold(payload, self.now);
+        }
+        if path.as_ref().is_some_and(|path| path.loses(payload.bytes())) {
+            self.retries.insert((number, to), Retry::of(&payload, self.now));
+            return connection.end(to).hold(payload, self.now);
         }
         // Most packets take some milliseconds. One in fifty meets a queue.
         let chance = connection.end(to).chance();
@@ -328,6 +338,9 @@ impl Network {
     }
 
     fn release_end(&mut self, number: u64, side: Side) {
+        if self.retries.contains_key(&(number, side)) {
+            return;
+        }
         let Some(connection) = self.connections.get_mut(&number) else { return };
         for payload in connection.end(side).take_held() {
             // Data that meets another cut is held again, in the same order.
@@ -358,7 +371,7 @@ impl Network {
         woken: &mut Vec<Waker>,
     ) {
         let Some(connection) = self.connections.get_mut(&number) else { return };
-        if connection.swallows {
+        if connection.end(side).is_dead() {
             return;
         }
         let (now, presence) = (self.now, self.machines[machine]);
@@ -403,7 +416,9 @@ impl Network {
             connection.end(Side::Dialler).take(Payload::Refused);
         }
         let path = to.and_then(|to| self.paths.get(&(from.machine, to)));
-        connection.swallows = path.is_some_and(Path::is_half_open);
+        if path.is_some_and(Path::is_half_open) {
+            connection.kill(self.now);
+        }
         self.connections.insert(number, connection);
         self.post(number, Side::Acceptor, Payload::Knock);
         number
@@ -423,24 +438,10 @@ impl Network {
         if let connection::Written::Bytes(count) = written
             && count > 0
         {
-            let payload = Payload::Bytes(bytes[..count].to_vec());
-            let mutant = self.mutant.filter(|_| count == bytes.len() && is_of_actors(bytes));
-            let drawn = mutant.map(|_| connection.end(side).chance().below(8));
-            match (mutant, drawn) {
-                (Some(Mutant::Repeats), Some(0)) => {
-                    self.post(number, side.other(), payload.clone());
-                    self.post(number, side.other(), payload);
-                }
-                (Some(Mutant::Overtakes), Some(0..4)) => {
-                    let before = self.kept_back.insert((number, side), payload);
-                    before.into_iter().for_each(|one| self.post(number, side.other(), one));
-                }
-                _ => {
-                    self.post(number, side.other(), payload);
-                    let after = self.kept_back.remove(&(number, side));
-                    after.into_iter().for_each(|one| self.post(number, side.other(), one));
-                }
+            if side == Side::Dialler && connection.lane.is_none() {
+                connection.lane = frames::lane_of(bytes);
             }
+            self.send(number, side, bytes, count);
         }
         written
     }
@@ -490,11 +491,4 @@ impl Network {
             self.connections.remove(&number);
         }
     }
-}
-
-/// Returns whether the bytes are whole frames with messages of actors. What a mutant changes must
-/// still be frames.
-fn is_of_actors(bytes: &[u8]) -> bool {
-    let mark = b"/talker";
-    bytes.windows(mark.len()).any(|window| window == mark)
 }

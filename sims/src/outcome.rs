@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::decisions::Decisions;
 use crate::fault::Planned;
+use crate::plan::Plan;
 use crate::trace::Trace;
 use crate::twice::SAME_EVERY_TIME;
 
@@ -40,7 +41,7 @@ pub struct Outcome {
     pub settled_after_seconds: Option<f64>,
     /// The violations.
     pub violations: Vec<Violation>,
-    /// The faults, in order.
+    /// The faults of the type [`Fault`](crate::Fault), in order. [`Outcome::plan`] returns all.
     #[serde(skip)]
     pub faults: Vec<Planned>,
     /// All events, if they were requested.
@@ -58,6 +59,18 @@ const LAST_LINES: usize = 10;
 const LINE_CHARS_MAX: usize = 240;
 
 impl Outcome {
+    /// Returns all faults of the run, for [`World::plan`](crate::World::plan).
+    ///
+    /// They are read from [`Outcome::replay`]. If that has no list, they are [`Outcome::faults`].
+    #[must_use]
+    pub fn plan(&self) -> Plan {
+        // Programs construct outcomes, so the struct cannot get a field for the plan.
+        let listed = self.replay.as_deref().and_then(|line| {
+            line.get(line.rfind(r#"[{"at_ms""#)?..=line.rfind(']')?)?.parse().ok()
+        });
+        listed.unwrap_or_else(|| self.faults.clone().into())
+    }
+
     /// Returns whether the run was repeated and the two runs differ.
     #[must_use]
     pub fn has_parted(&self) -> bool {
@@ -105,8 +118,7 @@ impl fmt::Display for Outcome {
         )?;
         writeln!(f, "  {what}")?;
         if ![Decisions::NAME, "leases"].contains(&scenario.as_str()) {
-            let faults = serde_json::to_string(&self.faults).map_err(|_| fmt::Error)?;
-            writeln!(f, "faults: {faults}")?;
+            writeln!(f, "faults: {}", self.plan())?;
         }
         for line in self.last_lines() {
             match line.char_indices().nth(LINE_CHARS_MAX) {

@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 
 use crate::ambient::{Breach, Runtimes, take_breaches};
 use crate::chance::Chance;
-use crate::fault::{Fault, Planned};
+use crate::fault::Fault;
 use crate::host::Host;
 use crate::invariants::WAITS_END;
 use crate::judge::Judge;
@@ -17,6 +17,7 @@ use crate::machine::{Machine, Program, panicked};
 use crate::mutant::Mutant;
 use crate::network::{Condition, Network};
 use crate::outcome::Outcome;
+use crate::plan::{AnyFault, Plan};
 use crate::progress::Progress;
 use crate::shared::Shared;
 use crate::standing::Standing;
@@ -40,7 +41,7 @@ pub(crate) struct Run<'a> {
     now: Duration,
     /// The machines under faults, followed by the machines of the clients.
     machines: Vec<Machine>,
-    plan: Vec<Planned>,
+    plan: Plan,
     /// The machines that will be started again, by time.
     restarts: BTreeSet<(Duration, usize)>,
     /// The downtime of machines whose nodes are leaving.
@@ -53,7 +54,7 @@ pub(crate) struct Run<'a> {
 
 impl<'a> Run<'a> {
     pub(crate) fn new(world: &'a World, runtimes: &'a mut Runtimes, progress: Progress) -> Self {
-        let plan = world.planned();
+        let plan = world.all_planned();
         let machines = world.programs.len() + world.clients.len();
         let network = Network::new(machines, world.seed, world.keep_lines).mutant(world.mutant);
         let shared = Shared::new(network, world.mutant);
@@ -88,7 +89,7 @@ impl<'a> Run<'a> {
             machine.start(self.runtimes);
         }
         let plan = self.plan.clone();
-        let mut plan = plan.iter().peekable();
+        let mut plan = plan.0.iter().peekable();
         while self.now < self.world.lasts && self.judge.violations().is_empty() {
             self.shared.network().set_now(self.now);
             while let Some(planned) = plan.next_if(|planned| planned.at() <= self.now) {
@@ -148,7 +149,7 @@ impl<'a> Run<'a> {
             settled_after_seconds: well_since.map(|at| (at - self.world.lasts).as_secs_f64()),
             violations: self.judge.into_violations(),
             replay: self.world.replay_line(&self.plan),
-            faults: self.plan,
+            faults: self.plan.basic(),
             lines: trace.take_lines(),
         }
     }
@@ -229,8 +230,12 @@ impl<'a> Run<'a> {
 
     // --- Faults -----------------------------------------------------------------------------------
 
-    fn befall(&mut self, fault: &Fault) {
+    fn befall(&mut self, fault: &AnyFault) {
         self.shared.network().note(format_args!("{fault:?}"));
+        let fault = match fault {
+            AnyFault::Basic(fault) => fault,
+            AnyFault::Network(fault) => return self.shared.network().befall(fault),
+        };
         let until = |ms: &u64| self.now + Duration::from_millis(*ms);
         match fault {
             Fault::Kill { node, down_ms } => {

@@ -16,7 +16,7 @@ use std::fmt;
 
 #[cfg(all(unix, feature = "command"))]
 pub(crate) use self::standard::all_answer;
-use crate::admission::{NotAdmitted, admit};
+use crate::admission::NotAdmitted;
 use crate::decisions::{self, Decisions};
 use crate::fault::{Faults, Planned};
 use crate::mutant::Mutant;
@@ -49,7 +49,8 @@ enum Kind {
 /// Options of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// The faults to use instead of those drawn from the seed.
+    /// The faults to use instead of the [`Fault`](crate::Fault)s that are drawn from the seed. To
+    /// replace faults of all kinds, pass a plan to the world of [`Scenario::world`].
     pub faults: Option<Vec<Planned>>,
     /// True to keep [`Outcome::lines`].
     pub keep_lines: bool,
@@ -160,17 +161,24 @@ impl Scenario {
     /// # Errors
     /// Returns the first fault that cannot occur, and the reason.
     pub fn admits(&self, seed: u64, faults: &[Planned]) -> Result<(), NotAdmitted> {
-        let Kind::World { world, .. } = self.kind else {
+        self.world(seed)?.faults(Faults::Planned(faults.to_vec())).admits()
+    }
+
+    /// Returns the world of one seed, with the planted bug.
+    ///
+    /// # Errors
+    /// Returns [`NotAdmitted::Drawn`] for a scenario of state machines alone, which has no world.
+    pub fn world(&self, seed: u64) -> Result<World, NotAdmitted> {
+        let Kind::World { world, planted, .. } = self.kind else {
             return Err(NotAdmitted::Drawn { scenario: self.name });
         };
-        let world = world(seed);
-        admit(faults, world.programs.len(), world.lasts)
+        Ok(planted.into_iter().fold(world(seed), World::mutant))
     }
 
     /// Runs one seed. If it fails, reduces its faults to the fewest and mildest that still fail.
     #[must_use]
     pub fn run(&self, seed: u64, options: &Options) -> Outcome {
-        match self.world(seed, options) {
+        match self.world_with(seed, options) {
             Some(world) => world.run(),
             None => {
                 let outcome = self.run_machines(seed, options.keep_lines);
@@ -182,7 +190,7 @@ impl Scenario {
     /// Runs one seed without reducing a failure.
     #[must_use]
     pub fn run_once(&self, seed: u64, options: &Options) -> Outcome {
-        match self.world(seed, options) {
+        match self.world_with(seed, options) {
             Some(world) => world.run_once(),
             None => self.run_machines(seed, options.keep_lines),
         }
@@ -191,18 +199,14 @@ impl Scenario {
     /// Runs one seed twice without reducing a failure: see [`World::run_twice`].
     #[must_use]
     pub fn run_twice(&self, seed: u64, options: &Options) -> Outcome {
-        match self.world(seed, options) {
+        match self.world_with(seed, options) {
             Some(world) => world.run_twice(),
             None => twice::twice(options.keep_lines, |it| self.run_machines(seed, it.keep_lines)),
         }
     }
 
-    fn world(&self, seed: u64, options: &Options) -> Option<World> {
-        let Kind::World { world, planted, .. } = self.kind else { return None };
-        let mut world = world(seed);
-        if let Some(mutant) = planted {
-            world = world.mutant(mutant);
-        }
+    fn world_with(&self, seed: u64, options: &Options) -> Option<World> {
+        let mut world = self.world(seed).ok()?;
         if let Some(faults) = &options.faults {
             world = world.faults(Faults::Planned(faults.clone()));
         }

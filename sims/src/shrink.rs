@@ -1,7 +1,7 @@
 //! Reduces the faults of a failed run to the fewest and mildest that still fail.
 
-use crate::fault::{Faults, Planned};
 use crate::outcome::Outcome;
+use crate::plan::{Entry, Plan};
 use crate::world::World;
 
 /// Maximum number of runs for a reduction.
@@ -16,12 +16,12 @@ pub(crate) fn shrink(world: &World, mut failed: Outcome) -> Outcome {
     let Some(violated) = failed.violations.first().map(|one| one.invariant.clone()) else {
         return failed;
     };
-    let fails = |plan: &[Planned]| {
-        let outcome = world.clone().faults(Faults::Planned(plan.to_vec())).run_once();
+    let fails = |plan: &[Entry]| {
+        let outcome = world.clone().plan(Plan(plan.to_vec())).run_once();
         outcome.violations.first().is_some_and(|one| one.invariant == violated)
     };
-    let smallest = smallest(failed.faults.clone(), RUNS_MAX, fails);
-    let told = world.clone().faults(Faults::Planned(smallest)).keep_lines().run_once();
+    let smallest = smallest(world.all_planned().0, RUNS_MAX, fails);
+    let told = world.clone().plan(Plan(smallest)).keep_lines().run_once();
     if !told.ok {
         return told;
     }
@@ -35,11 +35,11 @@ pub(crate) fn shrink(world: &World, mut failed: Outcome) -> Outcome {
 /// Returns the smallest plan that still fails, within the allowed number of runs. Tries to remove
 /// halves, then single faults, then to make faults milder.
 fn smallest(
-    mut plan: Vec<Planned>,
+    mut plan: Vec<Entry>,
     mut tries: usize,
-    fails: impl Fn(&[Planned]) -> bool,
-) -> Vec<Planned> {
-    let mut try_out = |plan: &mut Vec<Planned>, smaller: Vec<Planned>| {
+    fails: impl Fn(&[Entry]) -> bool,
+) -> Vec<Entry> {
+    let mut try_out = |plan: &mut Vec<Entry>, smaller: Vec<Entry>| {
         let better = tries > 0 && fails(&smaller);
         tries = tries.saturating_sub(1);
         if better {
@@ -77,21 +77,39 @@ fn smallest(
 mod tests {
     use super::*;
     use crate::fault::Fault;
+    use crate::network_fault::NetworkFault;
+    use crate::plan::AnyFault;
 
-    fn kill(at_ms: u64, node: usize, down_ms: u64) -> Planned {
-        Planned { at_ms, fault: Fault::Kill { node, down_ms } }
+    fn kill(at_ms: u64, node: usize, down_ms: u64) -> Entry {
+        Entry { at_ms, fault: Fault::Kill { node, down_ms }.into() }
     }
 
     #[test]
     fn a_reduction_keeps_only_the_relevant_faults_in_their_mildest_form() {
         let plan = (0..20).map(|number| kill(number, number as usize % 3, 1000)).collect();
-        let matters = |plan: &[Planned]| {
+        let matters = |plan: &[Entry]| {
             let down = |at: u64| {
-                plan.iter().any(|it| matches!(it.fault, Fault::Kill { down_ms, .. } if it.at_ms == at && down_ms >= 100))
+                plan.iter().any(|it| matches!(it.fault, AnyFault::Basic(Fault::Kill { down_ms, .. }) if it.at_ms == at && down_ms >= 100))
             };
             down(7) && down(13)
         };
         assert_eq!(smallest(plan, 200, matters), [kill(7, 1, 125), kill(13, 1, 125)]);
+    }
+
+    #[test]
+    fn a_cut_of_a_pair_is_reduced_to_the_direction_and_time_that_matter() {
+        let entry = |fault: NetworkFault| Entry { at_ms: 1, fault: fault.into() };
+        let matters = |plan: &[Entry]| {
+            plan.iter().any(|it| match it.fault {
+                AnyFault::Network(
+                    NetworkFault::PairCut { ms, .. } | NetworkFault::OneWayCut { from: 2, ms, .. },
+                ) => ms >= 2_000,
+                _ => false,
+            })
+        };
+        let plan = vec![kill(0, 0, 5), entry(NetworkFault::PairCut { a: 0, b: 2, ms: 8_000 })];
+        let least = entry(NetworkFault::OneWayCut { from: 2, to: 0, ms: 2_000 });
+        assert_eq!(smallest(plan, 60, matters), [least]);
     }
 
     #[test]

@@ -17,7 +17,9 @@ use crate::host::Host;
 use crate::invariants::{Check, Limits};
 use crate::machine::Program;
 use crate::mutant::Mutant;
+use crate::network_fault::NetworkFault;
 use crate::outcome::{Outcome, Violation};
+use crate::plan::{Entry, Plan};
 use crate::progress::Progress;
 use crate::run::Run;
 use crate::shrink;
@@ -46,7 +48,10 @@ pub struct World {
     pub(crate) seed: u64,
     pub(crate) programs: Vec<Program>,
     pub(crate) clients: Vec<Workload>,
-    pub(crate) faults: Faults,
+    faults: Faults,
+    network_faults: usize,
+    /// The faults that replace all others.
+    plan: Option<Plan>,
     /// The step of the world's clock, a divisor of 100 ms. A packet arrives in a later step than it was
     /// sent in, so within a step no machine depends on another. A longer step is a slower network.
     pub(crate) step: Duration,
@@ -75,6 +80,8 @@ impl World {
             programs: Vec::new(),
             clients: Vec::new(),
             faults: Faults::Random(4),
+            network_faults: 0,
+            plan: None,
             step: Duration::from_millis(1),
             lasts: Duration::from_secs(10),
             settles_within: Duration::from_secs(40),
@@ -122,8 +129,8 @@ impl World {
     }
 
     /// Adds a client: a node on a machine of its own, and the work that it does there. The only
-    /// faults that affect it are partitions, in which it is on the side that is not named. The run
-    /// ends when all clients are done, and fails if one of them fails.
+    /// faults that affect it are partitions and cuts of a host, in which it is on the side that is
+    /// not named. The run ends when all clients are done, and fails if one of them fails.
     ///
     /// # Panics
     /// Panics if there would be more machines than [`MACHINES_MAX`].
@@ -142,7 +149,30 @@ impl World {
     /// Sets the faults. Default: four, drawn from the seed. If a fault cannot occur in this world,
     /// nothing is run, and the outcome has the violation `faults`: see [`NotAdmitted`].
     pub fn faults(mut self, faults: Faults) -> Self {
-        self.faults = faults;
+        (self.faults, self.plan) = (faults, None);
+        self
+    }
+
+    /// Sets the number of [`NetworkFault`]s that are drawn from the seed, in addition to
+    /// [`World::faults`]. Default: none. A world with only one machine for nodes has none.
+    pub fn network_faults(mut self, count: usize) -> Self {
+        (self.network_faults, self.plan) = (count, None);
+        self
+    }
+
+    /// Sets a list of faults of all kinds. It replaces [`World::faults`] and
+    /// [`World::network_faults`], until one of them is called again.
+    ///
+    /// ```
+    /// use umbel_sims::{NetworkFault, Plan, World};
+    ///
+    /// let world = World::new(7).nodes(3, |host| async move { host.node().start().await });
+    /// let plan = Plan::new().at(3_000, NetworkFault::HostCut { node: 2, ms: 2_000 });
+    /// let outcome = world.plan(plan).run();
+    /// assert!(outcome.ok, "{outcome}");
+    /// ```
+    pub fn plan(mut self, plan: Plan) -> Self {
+        self.plan = Some(plan);
         self
     }
 
@@ -201,15 +231,21 @@ impl World {
     }
 
     /// Sets the command that replays a seed, for reports of failures. The seed and, in single
-    /// quotes, the faults as JSON are appended. [`Faults`] parses them.
+    /// quotes, the faults as JSON are appended. [`Plan`] parses them, and so does [`Faults`] if
+    /// the world has no [`NetworkFault`].
     pub fn replayed_by(mut self, command: impl Into<String>) -> Self {
         self.replay = Some(command.into());
         self
     }
 
-    pub(crate) fn replay_line(&self, faults: &[Planned]) -> Option<String> {
-        let faults = serde_json::to_string(faults).expect("faults are plain data");
-        self.replay.as_ref().map(|command| format!("{command} {} '{faults}'", self.seed))
+    pub(crate) fn replay_line(&self, plan: &Plan) -> Option<String> {
+        let seed = self.seed;
+        match &self.replay {
+            Some(command) => Some(format!("{command} {seed} '{plan}'")),
+            // `Outcome::faults` has the whole plan.
+            None if plan.basic().len() == plan.0.len() => None,
+            None => Some(format!("the same World::new({seed}) with .plan(r#\"{plan}\"#.parse()?)")),
+        }
     }
 
     /// Runs the world.
@@ -261,21 +297,28 @@ impl World {
         })
     }
 
-    /// Checks whether the planned faults can occur in this world.
-    fn admits(&self) -> Result<(), NotAdmitted> {
-        match &self.faults {
-            Faults::Random(1..) if self.programs.is_empty() => Err(NotAdmitted::NoNodes),
+    /// Checks whether the faults can occur in this world.
+    ///
+    /// # Errors
+    /// Returns the first fault that cannot occur, and the reason.
+    pub fn admits(&self) -> Result<(), NotAdmitted> {
+        let listed = match (&self.plan, &self.faults) {
+            (Some(plan), _) => plan.clone(),
+            (None, Faults::Planned(faults)) => faults.clone().into(),
+            (None, Faults::Random(1..)) if self.programs.is_empty() => {
+                return Err(NotAdmitted::NoNodes);
+            }
             // Drawn faults always fit.
-            Faults::Random(_) => Ok(()),
-            Faults::Planned(faults) => admit(faults, self.programs.len(), self.lasts),
-        }
+            (None, Faults::Random(_)) => Plan::new(),
+        };
+        admit(&listed, self.programs.len(), self.lasts)
     }
 
     /// Returns the outcome of a run that is not possible.
     fn refused(&self, why: &NotAdmitted) -> Outcome {
         let violation =
             Violation { invariant: "faults".to_owned(), at_seconds: 0.0, what: why.to_string() };
-        let faults = self.planned();
+        let plan = self.all_planned();
         Outcome {
             scenario: self.name.clone(),
             seed: self.seed,
@@ -285,8 +328,8 @@ impl World {
             sim_seconds: 0.0,
             settled_after_seconds: None,
             violations: vec![violation],
-            replay: self.replay_line(&faults),
-            faults,
+            replay: self.replay_line(&plan),
+            faults: plan.basic(),
             lines: Vec::new(),
         }
     }
@@ -312,12 +355,30 @@ impl World {
         progress.wait(run.expect("the system has a thread to give"), &ends)
     }
 
-    /// Returns the faults of a run of this world.
+    /// Returns the faults of a run of this world that have the type [`Fault`](crate::Fault).
     #[must_use]
     pub fn planned(&self) -> Vec<Planned> {
-        // They have their own random numbers, so that a run with given faults equals the run in
+        self.all_planned().basic()
+    }
+
+    /// Returns all faults of a run of this world, in the order of their times.
+    #[must_use]
+    pub fn all_planned(&self) -> Plan {
+        let mut plan = self.plan.clone().unwrap_or_else(|| self.draw());
+        plan.0.sort_by_key(|entry| entry.at_ms);
+        plan
+    }
+
+    fn draw(&self) -> Plan {
+        // Each kind has its own random numbers, so that a run with given faults equals the run in
         // which they were drawn.
-        let mut chance = Chance::of(self.seed, &[u64::MAX]);
-        self.faults.plan(&mut chance, self.programs.len(), self.lasts)
+        let (mut chance, nodes) = (Chance::of(self.seed, &[u64::MAX]), self.programs.len());
+        let mut plan = Plan::from(self.faults.plan(&mut chance, nodes, self.lasts));
+        let mut chance = Chance::of(self.seed, &[u64::MAX - 1]);
+        plan.0.extend((0..self.network_faults).take_while(|_| nodes > 1).map(|_| Entry {
+            at_ms: chance.below(self.lasts.as_millis() as usize) as u64,
+            fault: NetworkFault::draw(&mut chance, nodes).into(),
+        }));
+        plan
     }
 }

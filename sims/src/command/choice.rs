@@ -1,6 +1,6 @@
 //! The choice of scenarios and of a planted bug.
 
-use umbel_sims::{Outcome, Planned, Scenario, scenarios};
+use umbel_sims::{Outcome, Plan, Scenario, scenarios};
 
 use crate::command::Trouble;
 use crate::command::pool::has_panicked;
@@ -66,7 +66,7 @@ impl One {
 
 impl Chosen {
     /// Returns the command that replays a seed, with these faults if they are not the seed's own.
-    pub(crate) fn replay(&self, seed: u64, faults: Option<&[Planned]>) -> String {
+    pub(crate) fn replay(&self, seed: u64, plan: Option<&Plan>) -> String {
         let mut line = format!(
             "cargo run -p umbel-sims --bin umbel-sim -- replay {seed} --scenario {}",
             self.scenario.name
@@ -74,18 +74,16 @@ impl Chosen {
         if let Some(mutant) = &self.mutant {
             line += &format!(" --mutant {mutant}");
         }
-        if let Some(faults) = faults {
-            let faults = serde_json::to_string(faults).expect("faults are plain data");
-            line += &format!(" --faults '{faults}'");
+        if let Some(plan) = plan {
+            line += &format!(" --faults '{plan}'");
         }
         line
     }
 
     /// Returns the command that replays an outcome, which may be the result of a reduction.
     pub(crate) fn replay_of(&self, outcome: &Outcome) -> String {
-        let has_list =
-            !has_panicked(outcome) && self.scenario.admits(outcome.seed, &outcome.faults).is_ok();
-        self.replay(outcome.seed, has_list.then_some(&outcome.faults))
+        let has_list = !has_panicked(outcome) && self.scenario.world(outcome.seed).is_ok();
+        self.replay(outcome.seed, has_list.then(|| outcome.plan()).as_ref())
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read};
 
-use umbel_sims::{Planned, Scenario};
+use umbel_sims::{NotAdmitted, Plan, Scenario, World};
 
 use crate::command::Trouble;
 
@@ -22,22 +22,20 @@ pub(crate) struct FaultsArgument {
 }
 
 impl FaultsArgument {
-    /// Returns the faults, if a list is given and all of them can occur in the scenario.
-    pub(crate) fn read(
-        &self,
-        scenario: &Scenario,
-        seed: u64,
-    ) -> Result<Option<Vec<Planned>>, Trouble> {
+    /// Returns the scenario's world with the listed faults, if a list is given and all of them can
+    /// occur there.
+    pub(crate) fn read(&self, scenario: &Scenario, seed: u64) -> Result<Option<World>, Trouble> {
         let Some(argument) = &self.faults else { return Ok(None) };
         let (place, text) = if argument.trim_start().starts_with('[') {
             ("--faults", argument.clone())
         } else {
             (argument.as_str(), file(argument)?)
         };
-        let faults = parse(place, &text)?;
-        let admitted = scenario.admits(seed, &faults);
-        admitted.map_err(|why| Trouble::Usage(format!("{place}: {why}")))?;
-        Ok(Some(faults))
+        let plan = parse(place, &text)?;
+        let refused = |why: NotAdmitted| Trouble::Usage(format!("{place}: {why}"));
+        let world = scenario.world(seed).map_err(refused)?.plan(plan);
+        world.admits().map_err(refused)?;
+        Ok(Some(world))
     }
 }
 
@@ -56,7 +54,7 @@ fn file(name: &str) -> Result<String, Trouble> {
     Ok(text)
 }
 
-fn parse(place: &str, text: &str) -> Result<Vec<Planned>, Trouble> {
+fn parse(place: &str, text: &str) -> Result<Plan, Trouble> {
     serde_json::from_str(text).map_err(|why| {
         let (line, column, why) = (why.line(), why.column(), why.to_string());
         let what = why.rsplit_once(" at line ").map_or(why.as_str(), |(what, _)| what);
@@ -72,7 +70,7 @@ mod tests {
 
     #[test]
     fn the_example_is_a_list() {
-        assert_eq!(parse("here", EXAMPLE).map(|faults| faults.len()).ok(), Some(1));
+        assert_eq!(parse("here", EXAMPLE).map(|plan| plan.faults().len()).ok(), Some(1));
     }
 
     #[test]

@@ -33,8 +33,12 @@ pub(crate) struct ReplayArguments {
 pub(crate) fn replay(arguments: &ReplayArguments) -> Result<Ending, Trouble> {
     let ReplayArguments { seed, trace, .. } = *arguments;
     let scenario = arguments.one.chosen()?.scenario;
-    let options = Options { faults: arguments.faults.read(&scenario, seed)?, keep_lines: trace };
-    let outcome = caught(&scenario, seed, || scenario.run_twice(seed, &options));
+    let listed = arguments.faults.read(&scenario, seed)?;
+    let outcome = caught(&scenario, seed, || match listed {
+        Some(world) if trace => world.keep_lines().run_twice(),
+        Some(world) => world.run_twice(),
+        None => scenario.run_twice(seed, &Options { faults: None, keep_lines: trace }),
+    });
     tell(&outcome, trace)?;
     Ok(Ending::of(outcome.ok))
 }
@@ -47,8 +51,8 @@ fn tell(outcome: &Outcome, trace: bool) -> io::Result<()> {
         "{scenario} seed {seed}: {events} events, {sim_seconds} s, trace {}",
         outcome.trace
     )?;
-    for planned in &outcome.faults {
-        writeln!(out, "{:>11.6}s {:?}", planned.at().as_secs_f64(), planned.fault)?;
+    for (at_ms, fault) in outcome.plan().faults() {
+        writeln!(out, "{:>11.6}s {fault:?}", at_ms as f64 / 1000.0)?;
     }
     if trace {
         for line in &outcome.lines {

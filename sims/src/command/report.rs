@@ -1,7 +1,7 @@
 //! Reports about runs.
 
 use serde::Serialize;
-use umbel_sims::{Outcome, Planned, Violation};
+use umbel_sims::{Outcome, Plan, Violation};
 
 use crate::command::choice::Chosen;
 use crate::command::pool::Done;
@@ -21,7 +21,7 @@ pub(crate) struct Line<'a> {
     twice: bool,
     violations: &'a [Violation],
     #[serde(skip_serializing_if = "Option::is_none")]
-    faults: Option<&'a [Planned]>,
+    faults: Option<Plan>,
 }
 
 impl<'a> Line<'a> {
@@ -38,7 +38,7 @@ impl<'a> Line<'a> {
             settled_after_seconds: outcome.settled_after_seconds,
             twice: done.job.twice,
             violations: &outcome.violations,
-            faults: (!outcome.ok).then_some(&outcome.faults),
+            faults: (!outcome.ok).then(|| outcome.plan()),
         }
     }
 }

@@ -128,7 +128,7 @@ impl Report {
         };
         let (seed, scenario) = (done.job.seed, done.job.scenario);
         if done.outcome.has_parted() {
-            return told(done.outcome.clone(), chosen.replay(seed, None));
+            return told(done.outcome.clone(), chosen.replay_of(&done.outcome));
         }
         // The reduction takes some dozens of runs, so it has a thread of its own.
         let (shrunk, coming) = channel();
@@ -145,7 +145,7 @@ impl Report {
             }
             Received::This(_) => {
                 let well = "  run once more, it holds: something depends on more than the seed\n";
-                told(done.outcome.clone(), chosen.replay(seed, None)) + well
+                told(done.outcome.clone(), chosen.replay_of(&done.outcome)) + well
             }
             Received::End | Received::Interrupted => brief(&done.outcome, chosen),
         }

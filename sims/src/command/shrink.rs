@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use umbel_sims::{Options, Outcome, Planned};
+use umbel_sims::{Options, Outcome, Plan};
 
 use crate::command::choice::One;
 use crate::command::faults::FaultsArgument;
@@ -34,9 +34,12 @@ pub(crate) fn shrink(arguments: &ShrinkArguments) -> Result<Ending, Trouble> {
     let chosen = arguments.one.chosen()?;
     let scenario = chosen.scenario;
     scenario.admits(seed, &[]).map_err(|why| Trouble::Usage(why.to_string()))?;
-    let options = Options { faults: arguments.faults.read(&scenario, seed)?, ..Options::default() };
+    let listed = arguments.faults.read(&scenario, seed)?;
     let progress = Progress::endless("shrinking");
-    let outcome = caught(&scenario, seed, || scenario.run(seed, &options));
+    let outcome = caught(&scenario, seed, || match listed {
+        Some(world) => world.run(),
+        None => scenario.run(seed, &Options::default()),
+    });
     drop(progress);
     if outcome.ok {
         eprintln!("{}: seed {seed} holds, so there is nothing to shrink", scenario.name);
@@ -48,29 +51,33 @@ pub(crate) fn shrink(arguments: &ShrinkArguments) -> Result<Ending, Trouble> {
     if has_panicked(&outcome) {
         return Ok(Ending::Violated);
     }
-    writeln!(io::stdout(), "{}", list(&outcome.faults)?)?;
+    writeln!(io::stdout(), "{}", list(&outcome.plan()))?;
     Ok(Ending::Violated)
 }
 
 /// Returns the list in an editable form, with one fault a line.
-fn list(faults: &[Planned]) -> io::Result<String> {
-    let lines: Vec<_> = faults.iter().map(serde_json::to_string).collect::<Result<_, _>>()?;
-    Ok(if lines.is_empty() { "[]".to_owned() } else { format!("[\n  {}\n]", lines.join(",\n  ")) })
+fn list(plan: &Plan) -> String {
+    let line = |(at_ms, fault)| {
+        let fault = serde_json::to_string(fault).expect("faults are plain data");
+        format!(r#"{{"at_ms":{at_ms},"fault":{fault}}}"#)
+    };
+    let lines: Vec<_> = plan.faults().map(line).collect();
+    if lines.is_empty() { "[]".to_owned() } else { format!("[\n  {}\n]", lines.join(",\n  ")) }
 }
 
 #[cfg(test)]
 mod tests {
-    use umbel_sims::Fault;
+    use umbel_sims::{Fault, NetworkFault};
 
     use super::*;
 
     #[test]
     fn a_list_has_one_line_per_fault_and_can_be_parsed_again() {
-        let reset = |at_ms| Planned { at_ms, fault: Fault::Reset { a: 0, b: 1 } };
-        for faults in [vec![], vec![reset(1)], vec![reset(1), reset(2)]] {
-            let text = list(&faults).expect("faults are plain data");
-            let read: Vec<Planned> = serde_json::from_str(&text).expect("it is JSON");
-            assert_eq!((&read, text.matches("reset").count()), (&faults, faults.len()));
+        let one = Plan::new().at(1, Fault::Reset { a: 0, b: 1 });
+        let two = one.clone().at(2, NetworkFault::HostCut { node: 1, ms: 5 });
+        for (plan, lines) in [(Plan::new(), 1), (one, 3), (two, 4)] {
+            let text = list(&plan);
+            assert_eq!((text.parse().ok(), text.lines().count()), (Some(plan), lines));
         }
     }
 }

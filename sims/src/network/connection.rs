@@ -9,6 +9,7 @@ use umbel_protocol::Identity;
 
 use super::{Place, WINDOW_BYTES};
 use crate::chance::Chance;
+use crate::network_fault::Lane;
 
 /// The side of an end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,8 +100,8 @@ fn digest(bytes: &[u8]) -> u64 {
 /// A connection, from the request to connect until both ends are dropped.
 pub(super) struct Connection {
     pub(super) address: String,
-    /// True if everything that is sent is lost.
-    pub(super) swallows: bool,
+    /// The lane that the dialler has asked for.
+    pub(super) lane: Option<Lane>,
     /// The machine of the dialled address.
     to: Option<usize>,
     ends: [End; 2],
@@ -117,11 +118,16 @@ impl Connection {
         let (dialler, acceptor) =
             (End::new(Chance::of(seed, &[0])), End::new(Chance::of(seed, &[1])));
         let dialler = End { place: Some(from), identity: Some(identity), ..dialler };
-        Self { address, swallows: false, to, ends: [dialler, acceptor] }
+        Self { address, lane: None, to, ends: [dialler, acceptor] }
     }
 
     pub(super) fn end(&mut self, side: Side) -> &mut End {
         &mut self.ends[side as usize]
+    }
+
+    /// Loses everything in both directions from now on.
+    pub(super) fn kill(&mut self, now: Duration) {
+        self.ends.iter_mut().for_each(|end| end.kill(now));
     }
 
     pub(super) fn machines(&self) -> [Option<usize>; 2] {
@@ -168,6 +174,10 @@ pub(super) struct End {
     /// The arrival time of the last packet in transit to this end.
     last_arrival: Duration,
     held: VecDeque<Payload>,
+    /// The time since which packets are held.
+    held_since: Option<Duration>,
+    /// The time since which all packets to this end are lost for ever.
+    dead_since: Option<Duration>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -218,6 +228,8 @@ impl End {
             writing: None,
             last_arrival: Duration::ZERO,
             held: VecDeque::new(),
+            held_since: None,
+            dead_since: None,
         }
     }
 
@@ -233,11 +245,25 @@ impl End {
         !self.held.is_empty()
     }
 
-    pub(super) fn hold(&mut self, payload: Payload) {
+    pub(super) fn hold(&mut self, payload: Payload, now: Duration) {
+        self.held_since.get_or_insert(now);
         self.held.push_back(payload);
     }
 
+    pub(super) fn first_held(&self) -> Option<&Payload> {
+        self.held.front()
+    }
+
+    pub(super) fn kill(&mut self, now: Duration) {
+        self.dead_since.get_or_insert(now);
+    }
+
+    pub(super) fn is_dead(&self) -> bool {
+        self.dead_since.is_some()
+    }
+
     pub(super) fn take_held(&mut self) -> VecDeque<Payload> {
+        self.held_since = None;
         std::mem::take(&mut self.held)
     }
 
@@ -318,7 +344,9 @@ impl End {
             };
             return (read, 0);
         }
-        let bytes: Vec<u8> = self.inbox.drain(..room.min(self.inbox.len())).collect();
+        let count = room.min(self.inbox.len());
+        let bytes = self.inbox.make_contiguous()[..count].to_vec();
+        self.inbox.drain(..count);
         self.read += bytes.len();
         // As TCP does, acknowledge each half of the window and not each byte.
         let acknowledge =

@@ -7,6 +7,10 @@ use std::time::Duration;
 pub(crate) enum Condition {
     /// Nothing gets through. Data arrives after the repair, as with TCP. New connections wait.
     Cut { until: Duration },
+    /// All packets are lost, and wait for their retransmission.
+    Outage { until: Duration },
+    /// Large packets are lost, and wait for their retransmission.
+    Narrow { bytes_max: usize, until: Duration },
     /// New connections are never answered.
     HalfOpen { until: Duration },
     /// Every packet takes longer.
@@ -19,6 +23,8 @@ pub(crate) enum Condition {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Path {
     cut_until: Option<Duration>,
+    outage_until: Option<Duration>,
+    narrow: Option<(usize, Duration)>,
     half_open_until: Option<Duration>,
     delay: Option<(Duration, Duration)>,
     slow: Option<(u64, Duration)>,
@@ -39,6 +45,11 @@ impl Path {
     pub(super) fn spoil(&mut self, condition: Condition) {
         match condition {
             Condition::Cut { until } => self.cut_until = self.cut_until.max(Some(until)),
+            Condition::Outage { until } => self.outage_until = self.outage_until.max(Some(until)),
+            Condition::Narrow { bytes_max, until } => {
+                let until = self.narrow.map_or(until, |(_, before)| before.max(until));
+                self.narrow = Some((bytes_max, until));
+            }
             Condition::HalfOpen { until } => {
                 self.half_open_until = self.half_open_until.max(Some(until));
             }
@@ -57,18 +68,25 @@ impl Path {
         self.cut_until.is_some()
     }
 
+    /// Returns whether a packet with this many bytes of data is lost.
+    pub(super) fn loses(&self, bytes: usize) -> bool {
+        self.outage_until.is_some() || self.narrow.is_some_and(|(bytes_max, _)| bytes > bytes_max)
+    }
+
     pub(super) fn is_half_open(&self) -> bool {
         self.half_open_until.is_some()
     }
 
     pub(super) fn is_clear(&self) -> bool {
-        let answers = self.half_open_until.is_none();
+        let answers = self.half_open_until.is_none() && !self.loses(usize::MAX);
         answers && self.cut_until.is_none() && self.delay.is_none() && self.slow.is_none()
     }
 
     /// Ends the faults that have expired.
     pub(super) fn mend(&mut self, now: Duration) -> Mended {
         self.half_open_until.take_if(|until| *until <= now);
+        self.outage_until.take_if(|until| *until <= now);
+        self.narrow.take_if(|(_, until)| *until <= now);
         let delay = self.delay.take_if(|(_, until)| *until <= now).is_some();
         let slow = self.slow.take_if(|(_, until)| *until <= now).is_some();
         if slow {

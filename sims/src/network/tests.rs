@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::connection::{Read, Written};
 use super::listener::Door;
 use super::*;
+use crate::network_fault::{Lane, NetworkFault};
 
 /// Maximum time for data that nothing delays.
 const SOON: Duration = Duration::from_millis(110);
@@ -330,4 +331,97 @@ fn after_the_repair_data_in_transit_arrives_before_data_held_by_a_cut() {
     stage.0.mend();
     stage.passes(SOON);
     assert_eq!(stage.hears(number, Side::Acceptor), b"one two");
+}
+
+impl Stage {
+    /// Connects one machine to another, for a lane.
+    fn lane(&mut self, from: usize, to: usize, lane: Lane) -> u64 {
+        let number = self.connected(from, to);
+        self.0.connections.get_mut(&number).expect("it is new").lane = Some(lane);
+        number
+    }
+
+    /// Returns whether a write arrives soon at the acceptor, and at the dialler.
+    fn carries(&mut self, number: u64) -> [bool; 2] {
+        Side::BOTH.into_iter().for_each(|side| self.says(number, side, b"there"));
+        self.passes(SOON);
+        Side::BOTH.map(|side| !self.hears(number, side.other()).is_empty())
+    }
+}
+
+#[test]
+fn a_dead_connection_stays_dead_and_spares_other_lanes_and_new_connections() {
+    let both = NetworkFault::DeadConnection { a: 1, b: 0, lane: Lane::Data };
+    let one = NetworkFault::DeadDirection { from: 1, to: 0, lane: Lane::Data };
+    for (fault, carries) in [(both, [false, false]), (one, [true, false])] {
+        let mut stage = Stage::new();
+        let data = stage.lane(0, 1, Lane::Data);
+        let others = [stage.lane(0, 1, Lane::Control), stage.lane(0, 2, Lane::Data)];
+        stage.0.befall(&fault);
+        let new = stage.lane(0, 1, Lane::Data);
+        stage.0.mend();
+        assert_eq!(stage.carries(data), carries);
+        for number in [others[0], others[1], new] {
+            assert_eq!(stage.carries(number), [true, true]);
+        }
+    }
+}
+
+#[test]
+fn each_cut_loses_only_the_packets_of_its_paths() {
+    let (none, all) = ([false, false], [true, true]);
+    for (fault, carries) in [
+        (NetworkFault::OneWayCut { from: 0, to: 1, ms: 9_000 }, [[false, true], all, all]),
+        (NetworkFault::PairCut { a: 0, b: 1, ms: 9_000 }, [none, all, all]),
+        (NetworkFault::HostCut { node: 1, ms: 9_000 }, [none, all, none]),
+    ] {
+        let mut stage = Stage::new();
+        let numbers = [(0, 1), (0, 2), (1, 2)].map(|(from, to)| stage.connected(from, to));
+        stage.0.befall(&fault);
+        assert_eq!(numbers.map(|number| stage.carries(number)), carries, "{fault:?}");
+    }
+}
+
+#[test]
+fn after_a_cut_each_connection_waits_for_its_own_timer() {
+    let mut stage = Stage::new();
+    let (early, late) = (stage.connected(0, 1), stage.connected(0, 1));
+    let began = stage.0.now();
+    stage.0.befall(&NetworkFault::PairCut { a: 0, b: 1, ms: 2_000 });
+    stage.says(early, Side::Dialler, b"one ");
+    stage.passes(SECOND / 2);
+    let dial = stage.dials(0, 1);
+    stage.passes(SECOND / 2);
+    stage.says(late, Side::Dialler, b"late");
+    stage.passes(SECOND);
+    stage.0.mend();
+    stage.says(early, Side::Dialler, b"two");
+    let is_at = |stage: &Stage, ms| {
+        let at = began + Duration::from_millis(ms);
+        (at..=at + SOON).contains(&stage.0.now())
+    };
+    stage.takes(late, Side::Acceptor, 4);
+    assert!(is_at(&stage, 1_000 + 1_400));
+    stage.takes(early, Side::Acceptor, 7);
+    assert!(is_at(&stage, 3_000));
+    while !stage.is_heard(dial) {
+        stage.passes(Duration::from_millis(1));
+    }
+    assert!(is_at(&stage, 500 + 3_000));
+}
+
+#[test]
+fn a_large_write_on_a_narrow_path_holds_up_its_direction_beyond_the_repair() {
+    let mut stage = Stage::new();
+    stage.0.befall(&NetworkFault::LargePacketsLost { a: 1, b: 0, bytes_max: 1_400, ms: 7_000 });
+    let number = stage.connected(0, 1);
+    stage.says(number, Side::Dialler, &[1; 1_400]);
+    stage.says(number, Side::Dialler, &[2; 1_401]);
+    stage.passes(SOON);
+    assert_eq!(stage.hears(number, Side::Acceptor), [1; 1_400]);
+    assert_eq!(stage.carries(number), [false, true]);
+    stage.passes(12 * SECOND);
+    assert_eq!(stage.hears(number, Side::Acceptor), b"", "the timer expires after 12.6 s");
+    stage.passes(SECOND);
+    assert_eq!(stage.hears(number, Side::Acceptor), [&[2; 1_401][..], b"there"].concat());
 }
