@@ -11,7 +11,7 @@ use umbel_protocol::{Lane, Refusal};
 
 use crate::context::NodeContext;
 use crate::coordinator::{Coordinate, Verdict, is_usual};
-use crate::greeting::{self, Admitted, Answer, GreetingError};
+use crate::greeting::{self, Admitted, Answer, GreetingError, Path};
 use crate::task::spawn_owned;
 use crate::transport::{ByteStream, Connection, Incoming, Listener, TransportError};
 
@@ -84,6 +84,7 @@ struct Running {
 }
 
 async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<Coordinate>) {
+    let sensor = incoming.sensor.clone();
     let Connection { mut stream, peer, address, proof } = match incoming.handshake().await {
         Ok(connection) => connection,
         Err(why) => {
@@ -138,7 +139,8 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
                         .note("greeting", &format!("{peer} at {address}: {why}"));
                 }
             }
-            let admitted = Admitted { stream, proof, protocol };
+            let path = Path { sensor, origin: Some(address), fallbacks: 0 };
+            let admitted = Admitted { stream, proof, protocol, path };
             let opened = match hello.lane {
                 Lane::Control => Coordinate::ControlOpened(hello, admitted),
                 Lane::Data => Coordinate::DataOpened(hello, admitted),

@@ -12,15 +12,21 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::time::{Instant, timeout};
 use umbel_actors::codec::{self, DecodeError, Limits};
 use umbel_protocol::{
     Endpoint, Held, Hello, Incarnation, Lane, LinkId, NodeId, NodeName, Reason, Refusal, Terms,
     Welcome,
 };
 
+use self::fallback::SMALL_PACKET_BYTES;
 use crate::context::NodeContext;
 use crate::lane::{FrameError, next_field, skip_field};
-use crate::transport::{ByteStream, Connection, Proof, Transport, TransportError};
+use crate::transport::{
+    ByteStream, Connection, DialOptions, Proof, Sensor, Step, Transport, TransportError,
+};
+
+mod fallback;
 
 /// The first bytes of each connection, in both directions. They identify the protocol.
 const MAGIC: [u8; 4] = *b"umbl";
@@ -51,6 +57,18 @@ pub(crate) struct Admitted {
     pub(crate) proof: Option<Proof>,
     /// The protocol version of this connection.
     pub(crate) protocol: u16,
+    pub(crate) path: Path,
+}
+
+/// The facts about the network below a connection.
+#[derive(Default)]
+pub(crate) struct Path {
+    pub(crate) sensor: Sensor,
+    /// The address from which the peer dialled, if it did.
+    pub(crate) origin: Option<String>,
+    /// Number of the lane's connections in a row, up to this one, that opened only with small
+    /// packets.
+    pub(crate) fallbacks: u32,
 }
 
 /// A link that was opened by a dial.
@@ -72,14 +90,14 @@ pub(crate) enum DialError {
     #[error("no link between {by} and this node: {refusal}")]
     Refused { by: NodeName, refusal: Refusal },
     /// Either node refused the other, with a reason in text form.
-    #[error("no link between {by} and this node: {why}")]
+    #[error("the handshake was refused: {why}")]
     Declined { by: NodeName, why: Reason },
     /// The other end does not follow the protocol of nodes.
     #[error("{address} is not a node, or uses an unknown protocol: {why}")]
     Strange { address: String, why: GreetingError },
     /// The dial timed out.
-    #[error("no link with {endpoint} within {within:?}")]
-    TimedOut { endpoint: Endpoint, within: Duration },
+    #[error("the {lane} lane to {endpoint} was not open within {within:?}: {}", step.stalled())]
+    TimedOut { endpoint: Endpoint, within: Duration, lane: Lane, step: Step },
 }
 
 /// The reason why a greeting is invalid.
@@ -107,23 +125,27 @@ pub(crate) async fn dial(
     held: &Held,
 ) -> Result<Dialled, DialError> {
     let (terms, within) = (context.terms(), context.config.handshake_deadline);
-    let both = async {
-        let lane = |lane| open(transport, &terms, lane, link, endpoint, expect, held);
-        let (welcome, control) = lane(Lane::Control).await?;
-        if let Some(why) = clock_ahead(context, &welcome.node) {
-            return Err(DialError::Declined { by: welcome.node.name, why });
-        }
+    let (call, began) = (Call { transport, terms, link, endpoint, expect, held }, Instant::now());
+    let sensor = Sensor::default();
+    let control = timeout(within, call.open(Lane::Control, &sensor)).await;
+    let (welcome, control) =
+        control.map_err(|_| call.timed_out(Lane::Control, &sensor, within))??;
+    if let Some(why) = clock_ahead(context, &welcome.node) {
+        return Err(DialError::Declined { by: welcome.node.name, why });
+    }
+    // On a slow path or a busy machine, the data lane takes about as long as the control lane.
+    let (sensor, patience) = (Sensor::default(), (within / 4).max(began.elapsed() * 2));
+    let data = async {
         context.simulate_delay("cluster.dial.between-lanes").await;
-        let (second, data) = lane(Lane::Data).await?;
-        if second.node != welcome.node {
-            // The node was restarted between the two dials.
-            let by = second.node.name;
-            return Err(DialError::Refused { by, refusal: Refusal::UnknownLink });
-        }
-        Ok(Dialled { welcome, endpoint: endpoint.clone(), control, data })
+        call.open_either(Lane::Data, &sensor, patience).await
     };
-    let timed_out = |_| DialError::TimedOut { endpoint: endpoint.clone(), within };
-    tokio::time::timeout(within, both).await.map_err(timed_out)?
+    let data = timeout(within.saturating_sub(began.elapsed()), data).await;
+    let (second, data) = data.map_err(|_| call.timed_out(Lane::Data, &sensor, within))??;
+    if second.node != welcome.node {
+        // The node was restarted between the two dials.
+        return Err(DialError::Refused { by: second.node.name, refusal: Refusal::UnknownLink });
+    }
+    Ok(Dialled { welcome, endpoint: endpoint.clone(), control, data })
 }
 
 /// Opens another connection for a lane of an existing link. `held` states whether it replaces the
@@ -138,9 +160,20 @@ pub(crate) async fn dial_lane(
     held: &Held,
 ) -> Result<Admitted, DialError> {
     let (terms, within) = (context.terms(), context.config.handshake_deadline);
-    let opened = open(transport, &terms, lane, link, endpoint, Some(&peer.name), held);
-    let timed_out = |_| DialError::TimedOut { endpoint: endpoint.clone(), within };
-    let (welcome, admitted) = tokio::time::timeout(within, opened).await.map_err(timed_out)??;
+    let call = Call { transport, terms, link, endpoint, expect: Some(&peer.name), held };
+    let sensor = Sensor::default();
+    let opened = match (lane, held.lost == Some(link)) {
+        (Lane::Control, _) => timeout(within, call.open(lane, &sensor)).await,
+        (_, true) => timeout(within, call.open_either(lane, &sensor, within / 4)).await,
+        // The peer would accept two first connections of these lanes, so they must not race.
+        (_, false) => match timeout(within, call.open(lane, &sensor)).await {
+            Err(_) if sensor.step().may_be_connected() => {
+                timeout(within, call.fall_back(lane)).await
+            }
+            opened => opened,
+        },
+    };
+    let (welcome, admitted) = opened.map_err(|_| call.timed_out(lane, &sensor, within))??;
     if welcome.node != *peer {
         // A later incarnation of the peer does not know the link.
         return Err(DialError::Refused { by: welcome.node.name, refusal: Refusal::UnknownLink });
@@ -148,34 +181,71 @@ pub(crate) async fn dial_lane(
     Ok(admitted)
 }
 
-async fn open(
-    transport: &dyn Transport,
-    terms: &Terms,
-    lane: Lane,
+/// Everything needed to open the connections of one link.
+struct Call<'a> {
+    transport: &'a dyn Transport,
+    terms: Terms,
     link: LinkId,
-    endpoint: &Endpoint,
-    expect: Option<&NodeName>,
-    held: &Held,
-) -> Result<(Welcome, Admitted), DialError> {
-    let Connection { mut stream, peer, address, proof } = transport.dial(endpoint.as_str()).await?;
-    let invalid = |why: GreetingError| match why {
-        // With TLS 1.3, the dialling side only learns now that its certificate was refused.
-        GreetingError::Broken(why) => DialError::Transport(TransportError::from_io(&address, why)),
-        why => DialError::Strange { address: address.clone(), why },
-    };
-    // If sending fails, the peer has closed the connection. Its last message, read below, gives the
-    // reason.
-    let _ = send(&mut stream, &terms.hello(lane, link, held.clone())).await;
-    let refused = |refusal| DialError::Refused { by: peer.node.clone(), refusal };
-    match receive::<Answer>(&mut stream).await.map_err(invalid)? {
-        Answer::Refused(refusal) => Err(refused(refusal)),
-        Answer::Declined(why) => Err(DialError::Declined { by: peer.node.clone(), why }),
-        Answer::Welcome(welcome) => {
-            terms.judge_welcome(&welcome, &peer, expect).map_err(refused)?;
-            let protocol = welcome.protocol;
-            introduce(&mut stream, protocol).await.map_err(invalid)?;
-            Ok((welcome, Admitted { stream, proof, protocol }))
+    endpoint: &'a Endpoint,
+    expect: Option<&'a NodeName>,
+    held: &'a Held,
+}
+
+type Opened = Result<(Welcome, Admitted), DialError>;
+
+impl Call<'_> {
+    /// Opens a connection. That of the control lane has small packets, so that a long control
+    /// message cannot end the link on a path that drops large packets.
+    async fn open(&self, lane: Lane, sensor: &Sensor) -> Opened {
+        let packet_bytes_max = (lane == Lane::Control).then_some(SMALL_PACKET_BYTES);
+        self.open_with(lane, DialOptions { packet_bytes_max, sensor: sensor.clone() }).await
+    }
+
+    /// Opens a connection with small packets, in place of one that has stalled.
+    async fn fall_back(&self, lane: Lane) -> Opened {
+        let (packet_bytes_max, sensor) = (Some(SMALL_PACKET_BYTES), Sensor::default());
+        let (welcome, mut admitted) =
+            self.open_with(lane, DialOptions { packet_bytes_max, sensor }).await?;
+        admitted.path.fallbacks = 1;
+        Ok((welcome, admitted))
+    }
+
+    /// Opens a connection, with small packets if the handshake stalls without them.
+    async fn open_either(&self, lane: Lane, sensor: &Sensor, patience: Duration) -> Opened {
+        fallback::race((self.open(lane, sensor), sensor), self.fall_back(lane), patience).await
+    }
+
+    async fn open_with(&self, lane: Lane, options: DialOptions) -> Opened {
+        let Self { transport, terms, link, endpoint, expect, held } = self;
+        let sensor = options.sensor.clone();
+        let Connection { mut stream, peer, address, proof } =
+            transport.dial_with(endpoint.as_str(), options).await?;
+        sensor.begin(Step::Greeting);
+        let invalid = |why: GreetingError| match why {
+            // With TLS 1.3, the dialling side only learns now that its certificate was refused.
+            GreetingError::Broken(why) => {
+                DialError::Transport(TransportError::from_io(&address, why))
+            }
+            why => DialError::Strange { address: address.clone(), why },
+        };
+        // If sending fails, the peer has closed the connection. Its last message, read below, gives
+        // the reason.
+        let _ = send(&mut stream, &terms.hello(lane, *link, Held::clone(held))).await;
+        let refused = |refusal| DialError::Refused { by: peer.node.clone(), refusal };
+        match receive::<Answer>(&mut stream).await.map_err(invalid)? {
+            Answer::Refused(refusal) => Err(refused(refusal)),
+            Answer::Declined(why) => Err(DialError::Declined { by: peer.node.clone(), why }),
+            Answer::Welcome(welcome) => {
+                terms.judge_welcome(&welcome, &peer, *expect).map_err(refused)?;
+                let (protocol, path) = (welcome.protocol, Path { sensor, ..Path::default() });
+                introduce(&mut stream, protocol).await.map_err(invalid)?;
+                Ok((welcome, Admitted { stream, proof, protocol, path }))
+            }
         }
+    }
+
+    fn timed_out(&self, lane: Lane, sensor: &Sensor, within: Duration) -> DialError {
+        DialError::TimedOut { endpoint: self.endpoint.clone(), within, lane, step: sensor.step() }
     }
 }
 

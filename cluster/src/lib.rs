@@ -127,8 +127,8 @@ pub use certs::{
 #[doc(hidden)]
 pub use transport::conformance;
 pub use transport::{
-    AddressError, ByteStream, CertificateFault, Connection, Incoming, Listener, MemoryNetwork,
-    MemoryTransport, Proof, TcpTransport, Transport, TransportError,
+    AddressError, ByteStream, CertificateFault, Connection, DialOptions, Incoming, Listener,
+    MemoryNetwork, MemoryTransport, Proof, TcpTransport, Transport, TransportError,
 };
 
 /// Items for Umbel's own crates. They can change in any release.

@@ -14,17 +14,21 @@ pub mod conformance;
 mod error;
 mod memory;
 mod meter;
+mod options;
 mod pipe;
 mod proof;
 mod renewable;
+mod sensor;
 mod tcp;
 
 pub(crate) use error::break_text;
 pub use error::{AddressError, CertificateFault, TransportError};
 pub use memory::{MemoryNetwork, MemoryTransport};
 pub(crate) use meter::{Meter, Totals};
+pub use options::DialOptions;
 pub use proof::Proof;
 pub(crate) use renewable::{Renewable, Renewal};
+pub(crate) use sensor::{Sensor, Step};
 pub use tcp::TcpTransport;
 pub use umbel_protocol::{Endpoint, EndpointError};
 
@@ -75,6 +79,21 @@ pub trait Transport: Send + Sync + 'static {
     /// * [`TransportError::RefusedByPeer`] if the peer refused the certificate of this node.
     /// * [`TransportError::Tls`] or [`TransportError::Lost`] if the handshake failed.
     fn dial(&self, address: &str) -> BoxFuture<'static, Result<Connection, TransportError>>;
+
+    /// Connects like [`dial`](Self::dial), with options. Nodes open all their connections with this
+    /// method. The default implementation ignores the options, so a transport that wraps another
+    /// one should pass them on.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`dial`](Self::dial).
+    fn dial_with(
+        &self,
+        address: &str,
+        options: DialOptions,
+    ) -> BoxFuture<'static, Result<Connection, TransportError>> {
+        let _ = options;
+        self.dial(address)
+    }
 
     /// Returns whether large messages should use a separate thread with low priority, so that they
     /// do not take CPU time from actors that answer asks. That thread's runtime then dials their
@@ -131,6 +150,7 @@ pub trait Listener: Send {
 pub struct Incoming {
     from: String,
     handshake: BoxFuture<'static, Result<Connection, TransportError>>,
+    pub(crate) sensor: Sensor,
 }
 
 impl Incoming {
@@ -141,7 +161,7 @@ impl Incoming {
         from: String,
         handshake: BoxFuture<'static, Result<Connection, TransportError>>,
     ) -> Self {
-        Self { from, handshake }
+        Self { from, handshake, sensor: Sensor::default() }
     }
 
     /// Returns the address of the client. It is not authenticated, but useful for logs and for

@@ -17,14 +17,16 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use umbel_protocol::Identity;
 
 use super::{
-    AddressError, CertificateFault, Connection, Incoming, Listener, Proof, Transport,
-    TransportError,
+    AddressError, CertificateFault, Connection, DialOptions, Incoming, Listener, Proof, Sensor,
+    Step, Transport, TransportError,
 };
 use crate::certs::{CertsError, Credentials, Validity};
 use crate::tls::{TlsConfigs, certified_identity};
+pub(super) use descriptor::Descriptor;
 use socket::{BurstTracker, Socket};
 
 mod connect;
+mod descriptor;
 mod socket;
 
 /// The maximum time and number of bytes for which this end reads from a peer that it refused.
@@ -42,7 +44,7 @@ const READ_BYTES: usize = 4 * (16 * 1024 + 22);
 ///
 /// Addresses are `host:port`. Nagle's algorithm is disabled. Sessions are never resumed, so each
 /// connection checks both certificates again. Clones belong to the same node and share their
-/// credentials.
+/// credentials. [`DialOptions::packet_bytes_max`] has an effect only on Linux.
 #[derive(Clone)]
 pub struct TcpTransport {
     identity: Identity,
@@ -125,7 +127,15 @@ impl Transport for TcpTransport {
     }
 
     fn dial(&self, address: &str) -> BoxFuture<'static, Result<Connection, TransportError>> {
-        dial(address.to_owned(), Arc::clone(&self.tls), self.bursts()).boxed()
+        self.dial_with(address, DialOptions::default())
+    }
+
+    fn dial_with(
+        &self,
+        address: &str,
+        options: DialOptions,
+    ) -> BoxFuture<'static, Result<Connection, TransportError>> {
+        dial(address.to_owned(), options, Arc::clone(&self.tls), self.bursts()).boxed()
     }
 
     fn bulk_on_thread(&self) -> bool {
@@ -192,8 +202,10 @@ impl Listener for TlsListener {
                     Ok((stream, from)) => {
                         let from = from.to_string();
                         let (tls, bursts) = (Arc::clone(&self.tls), self.bursts.clone());
-                        let handshake = accept(stream, from.clone(), tls, bursts);
-                        return Ok(Incoming::new(from, handshake.boxed()));
+                        let sensor = Sensor::default();
+                        let handshake =
+                            accept(stream, from.clone(), sensor.clone(), tls, bursts).boxed();
+                        return Ok(Incoming { from, handshake, sensor });
                     }
                     // The client closed the connection before it was accepted. The listener still
                     // works.
@@ -211,19 +223,21 @@ impl Listener for TlsListener {
 
 async fn dial(
     address: String,
+    options: DialOptions,
     tls: Arc<ArcSwap<TlsConfigs>>,
     bursts: Option<Arc<BurstTracker>>,
 ) -> Result<Connection, TransportError> {
     let connecting = async {
-        let stream = connect::connect(&address).await?;
+        let stream = connect::connect(&address, &options).await?;
         stream.set_nodelay(true)?;
         let name = ServerName::from(stream.peer_addr()?.ip());
-        Ok((buffered(stream), name))
+        Ok((buffered(stream, &options.sensor), name))
     };
     let (stream, name) = match connecting.await {
         Ok(connected) => connected,
         Err(source) => return Err(TransportError::Unreachable { address, source }),
     };
+    options.sensor.begin(Step::Securing);
     let tls = tls.load_full();
     let connector = TlsConnector::from(Arc::clone(&tls.client));
     match connector.connect(name, stream).into_fallible().await {
@@ -239,13 +253,14 @@ async fn dial(
 async fn accept(
     stream: TcpStream,
     address: String,
+    sensor: Sensor,
     tls: Arc<ArcSwap<TlsConfigs>>,
     bursts: Option<Arc<BurstTracker>>,
 ) -> Result<Connection, TransportError> {
     if let Err(source) = stream.set_nodelay(true) {
         return Err(TransportError::Lost { address, source });
     }
-    let stream = buffered(stream);
+    let stream = buffered(stream, &sensor);
     let tls = tls.load_full();
     let acceptor = TlsAcceptor::from(Arc::clone(&tls.server));
     match acceptor.accept(stream).into_fallible().await {
@@ -258,8 +273,8 @@ async fn accept(
     }
 }
 
-fn buffered(stream: TcpStream) -> BufReader<Socket> {
-    BufReader::with_capacity(READ_BYTES, Socket::new(stream))
+fn buffered(stream: TcpStream, sensor: &Sensor) -> BufReader<Socket> {
+    BufReader::with_capacity(READ_BYTES, Socket::new(stream, sensor))
 }
 
 /// Returns the identity of the peer after a handshake, and its proof.
@@ -297,12 +312,55 @@ async fn refuse(address: &str, error: io::Error, mut stream: BufReader<Socket>) 
 mod tests {
     use super::*;
 
-    #[test]
-    fn an_address_without_a_host_or_a_port_is_rejected() {
+    fn transport() -> TcpTransport {
         let authority = crate::Authority::create("test".parse().expect("a name")).expect("entropy");
         let node = "a".parse().expect("a name");
-        let credentials = authority.issue(&node, &crate::IssueOptions::new()).expect("in force");
-        let transport = TcpTransport::new(&credentials);
+        TcpTransport::new(&authority.issue(&node, &crate::IssueOptions::new()).expect("in force"))
+    }
+
+    #[tokio::test]
+    async fn a_dial_of_a_listener_that_says_nothing_reaches_the_step_of_tls() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (address, options) =
+            (listener.local_addr().unwrap().to_string(), DialOptions::default());
+        let sensor = options.sensor.clone();
+        let _dial = crate::task::spawn_owned(transport().dial_with(&address, options).map(drop));
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.read_u8().await.unwrap();
+        assert_eq!(sensor.step(), Step::Securing);
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_limit_of_the_dialler_makes_the_packets_of_both_ends_small() {
+        const BYTES: usize = 120_000;
+        let transport = transport();
+        let mut listener = transport.listen("127.0.0.1:0").await.unwrap();
+        let options = DialOptions { packet_bytes_max: Some(1200), ..DialOptions::default() };
+        let near = options.sensor.clone();
+        let (dialled, (accepted, far)) =
+            tokio::join!(transport.dial_with(&listener.address(), options), async {
+                let incoming = listener.accept().await.unwrap();
+                let sensor = incoming.sensor.clone();
+                (incoming.handshake().await, sensor)
+            });
+        let mut ends = [dialled.unwrap().stream, accepted.unwrap().stream];
+        for sensor in [&near, &far] {
+            let ([from, to], mut read) = (&mut ends, vec![0; BYTES]);
+            let write = async { from.write_all(&vec![7; BYTES]).await.and(from.flush().await) };
+            tokio::try_join!(write, to.read_exact(&mut read)).unwrap();
+            let sent = sensor.read().unwrap().sent as usize;
+            assert!((BYTES / 1200..BYTES / 100).contains(&sent), "{sent} segments");
+            ends.reverse();
+        }
+        assert!(near.read().unwrap().received as usize >= BYTES / 1200);
+        drop(ends);
+        assert!(near.read().is_none() && far.read().is_none(), "a closed socket is not read");
+    }
+
+    #[test]
+    fn an_address_without_a_host_or_a_port_is_rejected() {
+        let transport = transport();
         for (address, found) in [
             ("node-2.example.org:7401", Ok(())),
             ("10.0.0.1:1", Ok(())),

@@ -20,6 +20,7 @@ mod meter;
 mod observed;
 mod observer;
 mod options;
+mod path;
 mod process;
 mod rules;
 mod sample;
@@ -40,4 +41,5 @@ pub mod __private {
     pub use crate::change::Director;
     pub use crate::observed::{LinkReading, NodeFacts, ObservedNode, Peering};
     pub use crate::options::run_directories;
+    pub use crate::path::{PathReading, TcpReading};
 }

@@ -6,8 +6,11 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::Instant;
+
+use super::Descriptor;
+use crate::transport::{DialOptions, Step};
 
 /// The delay between the start of one attempt and the next (RFC 8305, section 8: "Connection
 /// Attempt Delay").
@@ -15,9 +18,20 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
 /// Connects to `host:port`. If the host has several addresses, the attempts overlap, so that an
 /// address that does not respond does not block the others.
-pub(super) async fn connect(address: &str) -> io::Result<TcpStream> {
+pub(super) async fn connect(address: &str, options: &DialOptions) -> io::Result<TcpStream> {
+    options.sensor.begin(Step::Resolving);
     let addresses = tokio::net::lookup_host(address).await?;
-    first_of(alternate_families(addresses.collect()), TcpStream::connect).await
+    options.sensor.begin(Step::Connecting);
+    let attempt = |address| connect_to(address, options.packet_bytes_max);
+    first_of(alternate_families(addresses.collect()), attempt).await
+}
+
+async fn connect_to(address: SocketAddr, packet_bytes_max: Option<u16>) -> io::Result<TcpStream> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    if let Some(bytes_max) = packet_bytes_max {
+        Descriptor::of(&socket).limit_packets(bytes_max);
+    }
+    socket.connect(address).await
 }
 
 /// Orders addresses so that IPv4 and IPv6 alternate, beginning with the family of the first one

@@ -11,6 +11,8 @@ use tokio::net::TcpStream;
 use tokio::task::{coop, yield_now};
 use tokio::time::Instant;
 
+use super::Descriptor;
+use crate::transport::sensor::{Attachment, Sensor};
 pub(super) use burst_tracker::BurstTracker;
 use busy_poll::BusyPoll;
 
@@ -22,6 +24,8 @@ mod busy_poll;
 /// [`BusyPoll`].
 #[derive(Debug)]
 pub(super) struct Socket {
+    /// It comes before `stream`, so that it is dropped first.
+    attachment: Option<Attachment>,
     stream: Stream,
     polling: Option<Polling>,
     /// True while a task waits until the socket can be written to.
@@ -51,8 +55,9 @@ enum Stream {
 }
 
 impl Socket {
-    pub(super) fn new(stream: TcpStream) -> Self {
-        Self { stream: Stream::Registered(stream), polling: None, write_waits: false }
+    pub(super) fn new(stream: TcpStream, sensor: &Sensor) -> Self {
+        let attachment = Some(sensor.attach(Descriptor::of(&stream)));
+        Self { attachment, stream: Stream::Registered(stream), polling: None, write_waits: false }
     }
 
     /// Enables busy polling when it is faster, except while the node transfers much data. `None`
@@ -71,6 +76,11 @@ impl Socket {
             return false;
         }
         busy_poll.idle(now)
+    }
+
+    /// Registers or unregisters the socket. A failure closes it, so the sensor must forget it.
+    fn change(&mut self, change: fn(&mut Stream) -> io::Result<()>) -> io::Result<()> {
+        change(&mut self.stream).inspect_err(|_| self.attachment = None)
     }
 
     fn has_read(&mut self, bytes: usize) {
@@ -96,7 +106,7 @@ impl Socket {
             let budget = ready!(coop::poll_proceed(cx));
             match polled(stream) {
                 Err(why) if why.kind() == ErrorKind::Interrupted => {}
-                Err(why) if why.kind() == ErrorKind::WouldBlock => self.stream.register()?,
+                Err(why) if why.kind() == ErrorKind::WouldBlock => self.change(Stream::register)?,
                 wrote => {
                     budget.made_progress();
                     self.has_written(*wrote.as_ref().unwrap_or(&0));
@@ -148,7 +158,7 @@ impl AsyncRead for Socket {
                         self.has_read(buffer.filled().len() - before);
                         return Poll::Ready(read);
                     }
-                    Poll::Pending if self.polls_again() => self.stream.unregister()?,
+                    Poll::Pending if self.polls_again() => self.change(Stream::unregister)?,
                     Poll::Pending => return Poll::Pending,
                 },
                 Stream::Polled(stream) => {
@@ -172,7 +182,7 @@ impl AsyncRead for Socket {
                             }
                             return Poll::Pending;
                         }
-                        Err(_) => self.stream.register()?,
+                        Err(_) => self.change(Stream::register)?,
                     }
                 }
                 Stream::Lost => return Poll::Ready(Err(lost())),

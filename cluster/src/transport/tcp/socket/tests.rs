@@ -12,7 +12,7 @@ async fn pair(busy_poll: bool) -> (Socket, Socket) {
     let dialled = tokio::net::TcpStream::connect(listener.local_addr().unwrap());
     let (dialled, accepted) = tokio::join!(dialled, listener.accept());
     let end = |stream| {
-        let mut socket = Socket::new(stream);
+        let mut socket = Socket::new(stream, &Sensor::default());
         socket.polling = busy_poll.then(|| Polling {
             busy_poll: BusyPoll::always(),
             bursts: Arc::new(BurstTracker::new()),
