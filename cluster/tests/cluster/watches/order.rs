@@ -266,7 +266,8 @@ async fn the_end_does_not_wait_for_a_receiver_that_holds_all_its_credit() {
 
 #[tokio::test(start_paused = true)]
 async fn while_a_connection_is_replaced_the_end_follows_the_messages() {
-    let config = NodeConfig { link_age_max: Duration::from_secs(10), ..NodeConfig::default() };
+    // The replacement begins before the held lane counts as stalled.
+    let config = NodeConfig { link_age_max: Duration::from_secs(4), ..NodeConfig::default() };
     for (count, bytes) in LOADS {
         let pair = Pair::with(config.clone(), config.clone()).await;
         let watch = pair.watch().await;
