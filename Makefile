@@ -33,6 +33,7 @@ bench:
 	$(CARGO) bench -p umbel-supervision -- --json
 	$(CARGO) bench -p umbel-cluster --bench remote -- --json
 	$(CARGO) bench -p umbel-cluster --bench registry
+	$(CARGO) bench -p umbel-protocol --bench peers
 	$(CARGO) bench -p umbel-ownership --bench ownership -- --json
 	$(CARGO) bench -p umbel-cluster-services --bench services -- --json
 	$(CARGO) bench -p umbel-agents --bench agents

@@ -1,8 +1,10 @@
 //! The links of a node with its peers, and the membership of the cluster.
 
 mod accept;
+mod agenda;
 mod backoff;
 mod config;
+mod deadlines;
 mod dial;
 mod heartbeats;
 mod input;
@@ -17,6 +19,7 @@ mod view;
 use std::time::Duration;
 
 use self::backoff::{Backoff, SplitMix64};
+use self::deadlines::Deadlines;
 use self::heartbeats::Heartbeats;
 use self::roster::{Roster, Seed};
 use self::swim::Swim;
@@ -64,17 +67,20 @@ pub use self::view::{PeerState, PeerView, PeersView, SeedView};
 ///
 /// # Failure detection
 ///
-/// The members detect failures together, with the SWIM protocol over their links. An incarnation
-/// that was declared down stays down. Its node learns this from the first peer that it reaches, and
-/// continues as a new incarnation. If the two sides of a partition have declared each other down,
-/// the nodes of the smaller side do so.
+/// The members detect failures together, with the SWIM protocol over their links. No report of
+/// another member can make a peer down while its link is open. A node that hears no
+/// majority of the members keeps its verdicts to itself.
+///
+/// An incarnation that was declared down stays down. Its node learns this in the next handshake
+/// with a node that has declared it down. The two compare their [`Side`]s, and the node with the
+/// smaller side continues as a new incarnation.
 ///
 /// # Trust
 ///
-/// A later incarnation fences an earlier one only if its certificate proves it. A report that a
-/// node is down, however, is accepted from any member. So a malicious member can make others begin
-/// new incarnations, each at most once per `backoff_max`, but it cannot keep them out of the
-/// cluster. It can also make this node dial endpoints in vain, at most `dials_max` at a time.
+/// A later incarnation fences an earlier one only if its certificate proves it. The size of a side,
+/// however, is accepted from any member. So a malicious member can make others begin new
+/// incarnations, each at most once per `backoff_max`, but it cannot keep them out of the cluster.
+/// It can also make this node dial endpoints in vain, at most `dials_max` at a time.
 #[derive(Debug)]
 pub struct Peers {
     config: PeersConfig,
@@ -91,6 +97,7 @@ pub struct Peers {
     /// Time of the latest step.
     now: Duration,
     roster: Roster,
+    deadlines: Deadlines,
     heartbeats: Heartbeats,
     /// Created at its first use, because it needs a random seed.
     swim: Option<Swim>,
@@ -124,6 +131,7 @@ impl Peers {
             me,
             now: Duration::ZERO,
             roster: Roster::default(),
+            deadlines: Deadlines::default(),
             wakeup: None,
             left: false,
         })
@@ -146,7 +154,7 @@ impl Peers {
         self.now = self.now.max(now);
         let paused = self.heartbeats.detect_pause(self.now);
         if let Some(swim) = self.swim.as_mut().filter(|_| !paused.is_zero()) {
-            swim.extend_suspicions(paused);
+            swim.paused(self.now, paused);
         }
         let mut cx =
             StepContext { now: self.now, rng: SplitMix64::from(entropy), outputs: Vec::new() };
@@ -275,7 +283,7 @@ impl Peers {
         let due = self.heartbeats.due(cx.now);
         for link in due.quiet {
             if let Some(peer) = self.linked_by(link) {
-                self.swim(cx, |swim, now| swim.quiet(now, &peer, true));
+                self.swim(cx, |swim, now| swim.quiet(now, &peer));
             }
         }
         for link in due.silent {
@@ -287,41 +295,22 @@ impl Peers {
         if self.swim.as_ref().and_then(Swim::next_wakeup).is_some_and(|at| at <= cx.now) {
             self.swim(cx, |swim, now| swim.tick(now));
         }
-        self.end_expired_links(cx);
-        self.end_late_handshakes(cx);
-        let members = self.swim.as_ref();
-        let is_member = |name: &_| members.is_some_and(|swim| swim.member(name).is_some());
-        self.roster.forget_unreachable(&self.config, cx.now, is_member);
+        self.expire(cx);
         self.dial_due(cx);
     }
 
     fn compute_wakeup(&self) -> Option<Duration> {
-        let handshake_max = self.config.handshake_max;
-        let seeds = self.roster.seed_names();
-        let dials = self.roster.dials.values().map(|dial| dial.since);
-        let accepted = self.roster.peers.values().filter_map(|peer| peer.link.as_ref());
-        let accepted = accepted.filter(|link| !link.up).map(|link| link.since);
-        let is_member = |name| self.swim.as_ref().is_some_and(|swim| swim.member(name).is_some());
-        let forget = self.roster.peers.iter();
-        let forget = forget.filter(|(name, _)| !seeds.contains(*name) && !is_member(name));
-        let forget = forget.filter_map(|(_, peer)| peer.forgotten_at(&self.config));
-        // A dial that is already due waits for another dial to end, not for a time.
-        let dial_at = self.pending_dials(&seeds).into_iter().map(|waiting| waiting.until);
-        let dial_at = dial_at.filter(|until| *until > self.now);
-        let handshakes = dials.chain(accepted).map(|since| since.saturating_add(handshake_max));
-        let ends = self.roster.linked().filter_map(|(_, _, link)| link.ends_at);
-        let heartbeat = self.heartbeats.next_wakeup();
         let swim = self.swim.as_ref().and_then(Swim::next_wakeup);
-        let timers =
-            [heartbeat, swim, self.renewal_due.as_ref().map(|(at, _)| *at)].into_iter().flatten();
-        handshakes.chain(forget).chain(dial_at).chain(ends).chain(timers).min()
+        let renewal = self.renewal_due.as_ref().map(|(at, _)| *at);
+        let timers = [self.next_deadline(), self.heartbeats.next_wakeup(), swim, renewal];
+        timers.into_iter().flatten().min()
     }
 
     /// Records that data was received over a link. Returns whether the link had been quiet.
     fn data_received(&mut self, cx: &mut StepContext, link: LinkId) -> bool {
         let was_quiet = self.heartbeats.data_received(link, cx.now);
         if was_quiet && let Some(peer) = self.linked_by(link) {
-            self.swim(cx, |swim, now| swim.quiet(now, &peer, false));
+            self.swim(cx, |swim, now| swim.heard(now, &peer));
         }
         was_quiet
     }
@@ -341,3 +330,5 @@ mod arbitrary_input_tests;
 mod membership_tests;
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod verdict_tests;

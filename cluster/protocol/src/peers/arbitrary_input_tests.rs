@@ -118,11 +118,16 @@ proptest! {
             prop_assert!(peers.roster.seeds.len() <= 2);
             prop_assert!(peers.roster.dials.len() <= 2);
             prop_assert!(peers.next_wakeup().is_none_or(|at| at > now), "the caller would tick in a busy loop");
-            let linked: BTreeMap<_, _> = peers.roster.linked()
-                .map(|(name, _, link)| (name.clone(), link.id)).collect();
+            let linked: BTreeMap<_, _> = peers.roster.peers.iter()
+                .filter_map(|(name, peer)| Some((name, peer.link.as_ref().filter(|it| it.up)?)))
+                .map(|(name, link)| (name.clone(), link.id)).collect();
             let reported: BTreeMap<_, _> =
                 up.iter().map(|(name, (_, link))| (name.clone(), *link)).collect();
             prop_assert_eq!(linked, reported);
+            let kept = std::mem::take(&mut peers.deadlines);
+            peers.roster.peers.values_mut().for_each(|_| ());
+            peers.update_deadlines();
+            prop_assert_eq!(&kept, &peers.deadlines, "a change of a peer was missed");
         }
     }
 }

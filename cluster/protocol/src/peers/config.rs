@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
-/// Timing and limits of [`Peers`](crate::Peers). The defaults are suitable for a local network with
-/// up to a hundred nodes.
+/// Timing and limits of [`Peers`](crate::Peers). The defaults are suitable for a local network.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeersConfig {
     /// Interval between two pings on a link. Default: 1 s. Every node pings every other node, so
@@ -16,9 +15,9 @@ pub struct PeersConfig {
     /// Maximum time without any data from a peer, after which it is down. Default: 5 s. It must be
     /// longer than `ping_interval`; choose it long enough that one late ping has no effect.
     ///
-    /// A peer becomes suspect after two fifths of this time, while other members may still receive
-    /// data from it. Every suspect then has another two fifths to show that it is alive. The last
-    /// fifth is for the news to spread.
+    /// A peer becomes suspect after two fifths of this time. Its link is closed after the whole
+    /// time, and the peer is down unless another member still receives data from it. A peer whose
+    /// link breaks has two fifths of this time to link again.
     pub silence_max: Duration,
     /// Maximum delay before the first retry of a failed dial. It doubles with each failure.
     /// Default: 100 ms.
@@ -77,7 +76,13 @@ impl PeersConfig {
         (self.silence_max * 2 / 5).max(self.ping_interval * 3 / 2).min(self.silence_max)
     }
 
-    /// Returns the time that a suspect has to show that it is alive.
+    /// Returns the time that a suspect has to show that it is alive, unless its link has broken. It
+    /// is the rest of `silence_max`, so that members without a link judge no sooner than others.
+    pub(crate) fn quiet_max(&self) -> Duration {
+        self.silence_max.saturating_sub(self.quiet_after()).max(self.suspicion_max())
+    }
+
+    /// Returns the time that a peer has to link again after its link has broken.
     pub(crate) fn suspicion_max(&self) -> Duration {
         self.silence_max * 2 / 5
     }

@@ -1,69 +1,58 @@
 //! Outgoing dials and their results.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::agenda::Agenda;
 use super::roster::{Dial, Target};
 use super::{Peers, StepContext};
-use crate::{
-    Endpoint, Held, LinkEnd, LinkId, NodeName, Over, PeersOutput, Reason, Refusal, SeedDropped,
-};
+use crate::{Endpoint, Held, LinkId, NodeName, Over, PeersOutput, Reason, Refusal, SeedDropped};
 
-/// A dial that is due at some time. The order is the priority of dials that are due: first seeds
-/// and verified peers, then peers that are known only from reports of others; among these, the
-/// earliest.
+/// A dial that is due. Dials are ordered by their time.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct PendingDial {
-    reported: bool,
-    pub(super) until: Duration,
+struct DueDial {
+    since: Duration,
     target: Target,
     endpoint: Endpoint,
 }
 
 impl Peers {
-    /// Returns all dials that are due now or later.
-    pub(super) fn pending_dials(&self, seed_names: &BTreeSet<NodeName>) -> Vec<PendingDial> {
-        let mut waiting = Vec::new();
-        for (name, peer) in &self.roster.peers {
-            let seed = seed_names.contains(name);
-            if peer.link.is_some() || peer.dial.is_some() || (peer.has_left() && !seed) {
-                continue;
-            }
-            let endpoints = self.roster.endpoints_of(name, peer);
-            if endpoints.is_empty() {
-                continue;
-            }
-            // Each failure advances to the next endpoint.
-            let endpoint = endpoints[peer.backoff.attempts as usize % endpoints.len()].clone();
-            let reported = !seed && peer.incarnation.is_none();
-            let target = Target::Peer(name.clone());
-            waiting.push(PendingDial { reported, until: peer.backoff.until, target, endpoint });
+    /// Starts the dials that are due, up to `dials_max`.
+    pub(super) fn dial_due(&mut self, cx: &mut StepContext) {
+        while self.roster.dials.len() < self.config.dials_max
+            && let Some(DueDial { target, endpoint, .. }) = self.next_dial(cx.now)
+        {
+            self.dial(cx, target, endpoint);
+            self.update_deadlines();
         }
-        for (endpoint, seed) in &self.roster.seeds {
-            if seed.name.is_none() && seed.dial.is_none() {
-                let (until, endpoint) = (seed.backoff.until, endpoint.clone());
-                let target = Target::Seed(endpoint.clone());
-                waiting.push(PendingDial { reported: false, until, target, endpoint });
-            }
-        }
-        waiting
     }
 
-    pub(super) fn dial_due(&mut self, cx: &mut StepContext) {
-        let mut due = self.pending_dials(&self.roster.seed_names());
-        due.retain(|waiting| waiting.until <= cx.now);
-        due.sort();
-        let dials = self.roster.dials.values();
-        let mut dialled: BTreeSet<Endpoint> = dials.map(|dial| dial.endpoint.clone()).collect();
-        for PendingDial { target, endpoint, .. } in due {
-            if self.roster.dials.len() >= self.config.dials_max {
-                break;
-            }
-            // A seed and a peer may be the same node. One dial is enough to find out.
-            if dialled.insert(endpoint.clone()) {
-                self.dial(cx, target, endpoint);
-            }
-        }
+    /// Returns the earliest dial of a seed or a verified peer that is due. Without one, returns the
+    /// earliest dial of a peer that is known only from reports.
+    fn next_dial(&self, now: Duration) -> Option<DueDial> {
+        // A seed and a peer may be the same node. One dial is enough to find out.
+        let is_free =
+            |due: &DueDial| self.roster.dials.values().all(|dial| dial.endpoint != due.endpoint);
+        let first = |dials: &Agenda<NodeName>| {
+            dials.due(now).filter_map(|name| self.dial_of(name)).find(is_free)
+        };
+        let seeds = self.roster.seeds.iter();
+        let seeds = seeds.filter(|(_, seed)| seed.is_to_dial() && seed.backoff.until <= now);
+        let seeds = seeds.map(|(endpoint, seed)| DueDial {
+            since: seed.backoff.until,
+            target: Target::Seed(endpoint.clone()),
+            endpoint: endpoint.clone(),
+        });
+        let verified = seeds.filter(is_free).chain(first(&self.deadlines.verified_dials)).min();
+        verified.or_else(|| first(&self.deadlines.reported_dials))
+    }
+
+    fn dial_of(&self, name: &NodeName) -> Option<DueDial> {
+        let peer = self.roster.peers.get(name)?;
+        let mut endpoints = self.roster.endpoints_of(name, peer);
+        // Each failure advances to the next endpoint.
+        let turn = (peer.backoff.attempts as usize).checked_rem(endpoints.len())?;
+        let (target, endpoint) = (Target::Peer(name.clone()), endpoints.swap_remove(turn));
+        Some(DueDial { since: peer.backoff.until, target, endpoint })
     }
 
     fn dial(&mut self, cx: &mut StepContext, target: Target, endpoint: Endpoint) {
@@ -86,8 +75,9 @@ impl Peers {
                     peer.dial = Some(link);
                     peer.lost
                 });
-                let over =
-                    self.ended_incarnation(name).map(|life| Over { life, side: self.side() });
+                let over = self
+                    .ended_incarnation(name)
+                    .map(|life| Over { life, side: self.side_against(name) });
                 (Some(name.clone()), Held { lost, over })
             }
         };
@@ -209,22 +199,6 @@ impl Peers {
         }
         if let Some(peer) = self.roster.peers.get_mut(by) {
             peer.lost = Some(link);
-        }
-    }
-
-    /// Ends dials that were not answered and accepted links that did not come up in time.
-    pub(super) fn end_late_handshakes(&mut self, cx: &mut StepContext) {
-        let late = |since: Duration| since.saturating_add(self.config.handshake_max) <= cx.now;
-        let dials = self.roster.dials.iter().filter(|(_, dial)| late(dial.since));
-        let dials: Vec<LinkId> = dials.map(|(link, _)| *link).collect();
-        let accepted = self.roster.peers.values().filter_map(|peer| peer.link.as_ref());
-        let accepted = accepted.filter(|link| !link.up && late(link.since));
-        let accepted: Vec<LinkId> = accepted.map(|link| link.id).collect();
-        for link in dials {
-            self.dial_failed(cx, link, Reason::cut("the dial was not answered in time"));
-        }
-        for link in accepted {
-            self.link_down(cx, link, LinkEnd::Silent);
         }
     }
 }

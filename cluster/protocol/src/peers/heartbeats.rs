@@ -3,7 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::agenda::Agenda;
 use crate::{LinkId, PeersConfig};
+
+/// Number of ticks per ping interval. Each link is pinged at one of them, so the number of wake-ups
+/// does not grow with the number of links.
+const TICKS: u32 = 4;
 
 /// Monitors the activity on each link, and determines which links to ping and which are quiet or
 /// silent.
@@ -16,6 +21,9 @@ pub(crate) struct Heartbeats {
     quiet_after: Duration,
     silence_max: Duration,
     beats: BTreeMap<LinkId, LinkActivity>,
+    /// The next time at which each link needs attention. Received data does not update it, because
+    /// data only postpones deadlines.
+    visits: Agenda<LinkId>,
     ran_at: Duration,
 }
 
@@ -45,17 +53,20 @@ impl Heartbeats {
             quiet_after: config.quiet_after(),
             silence_max: config.silence_max,
             beats: BTreeMap::new(),
+            visits: Agenda::default(),
             ran_at: Duration::ZERO,
         }
     }
 
     pub(crate) fn watch(&mut self, link: LinkId, now: Duration) {
-        let ping_at = now.saturating_add(self.ping_interval);
+        let ping_at = self.next_ping(now);
+        self.visits.set(&link, Some(ping_at));
         self.beats.insert(link, LinkActivity { active_at: now, ping_at, pings: 0, quiet: false });
     }
 
     pub(crate) fn forget(&mut self, link: LinkId) {
         self.beats.remove(&link);
+        self.visits.set(&link, None);
     }
 
     /// Records that data was received. Returns whether the link had been quiet.
@@ -91,7 +102,9 @@ impl Heartbeats {
 
     pub(crate) fn due(&mut self, now: Duration) -> Due {
         let mut due = Due::default();
-        for (link, beat) in &mut self.beats {
+        let next_ping = self.next_ping(now);
+        for link in &self.visits.take_due(now) {
+            let Some(beat) = self.beats.get_mut(link) else { continue };
             if beat.active_at.saturating_add(self.silence_max) <= now {
                 due.silent.push(*link);
                 continue;
@@ -101,20 +114,27 @@ impl Heartbeats {
                 due.quiet.push(*link);
             }
             if beat.ping_at <= now {
-                beat.ping_at = now.saturating_add(self.ping_interval);
+                beat.ping_at = next_ping;
                 beat.pings += 1;
                 due.pings.push((*link, beat.pings));
             }
+            let wait = if beat.quiet { self.silence_max } else { self.quiet_after };
+            self.visits.set(link, Some(beat.ping_at.min(beat.active_at.saturating_add(wait))));
         }
         due
     }
 
     pub(crate) fn next_wakeup(&self) -> Option<Duration> {
-        let next = |beat: &LinkActivity| {
-            let wait = if beat.quiet { self.silence_max } else { self.quiet_after };
-            beat.ping_at.min(beat.active_at.saturating_add(wait))
-        };
-        self.beats.values().map(next).min()
+        self.visits.first()
+    }
+
+    /// Returns the last tick that is at most one interval away. A wake-up that is late by less than
+    /// one tick therefore does not shift the pings of its links.
+    fn next_ping(&self, now: Duration) -> Duration {
+        let latest = now.saturating_add(self.ping_interval);
+        let past_tick = latest.as_nanos().checked_rem((self.ping_interval / TICKS).as_nanos());
+        let past_tick = past_tick.and_then(|nanos| u64::try_from(nanos).ok()).unwrap_or(0);
+        latest.saturating_sub(Duration::from_nanos(past_tick))
     }
 }
 
@@ -146,6 +166,27 @@ mod tests {
         assert_eq!(run(&mut heartbeats, secs(1)).pings, [(LINK, 1)]);
         assert_eq!(run(&mut heartbeats, secs(1)), Due::default());
         assert_eq!(run(&mut heartbeats, secs(2)).pings, [(LINK, 2)]);
+    }
+
+    #[test]
+    fn a_thousand_links_are_pinged_at_four_ticks_and_late_wake_ups_do_not_shift_them() {
+        let mut heartbeats = Heartbeats::new(&PeersConfig::default());
+        for number in 0..1000 {
+            heartbeats.watch(LinkId(number), Duration::from_millis(number));
+        }
+        let mut pinged: BTreeMap<LinkId, Vec<Duration>> = BTreeMap::new();
+        for _ in 0..10 * TICKS {
+            let at = heartbeats.next_wakeup().unwrap();
+            let now = at + Duration::from_millis(30);
+            for (link, _) in run(&mut heartbeats, now).pings {
+                heartbeats.data_received(link, now);
+                pinged.entry(link).or_default().push(at);
+            }
+        }
+        assert_eq!(pinged.len(), 1000);
+        for times in pinged.values() {
+            assert_eq!(*times, (0..10).map(|ping| times[0] + secs(ping)).collect::<Vec<_>>());
+        }
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Links that come up and end.
 
 use super::roster::{Dial, Link, Target};
-use super::swim::SwimOutput;
 use super::{Peers, StepContext};
 use crate::{Endpoint, LinkEnd, LinkId, NodeId, NodeName, PeersOutput, Reason};
 
@@ -29,7 +28,7 @@ impl Peers {
             Some(held) => {
                 held.up = true;
                 held.since = cx.now;
-                self.announce(cx, link, id);
+                self.announce(cx, link, id, false);
             }
         }
     }
@@ -67,7 +66,7 @@ impl Peers {
             ends_at: None,
         };
         self.roster.set_link(&id.name, kept);
-        self.announce(cx, link, id);
+        self.announce(cx, link, id, self.roster.seeds.contains_key(&dial.endpoint));
     }
 
     /// Decides whether to keep a link that this node dialled. If so, ends any other link with that
@@ -98,6 +97,10 @@ impl Peers {
             self.resolve_seed(cx, dial, name);
             return Err(LinkEnd::Down);
         }
+        // The answer may be older than the report. A report does not fence, so the next dial counts.
+        if self.swim.as_ref().is_some_and(|swim| swim.is_replaced_after(id, dial.since)) {
+            return Err(LinkEnd::Unwanted);
+        }
         let peer = self.roster.peers.get(name).expect("it was just admitted");
         let known = peer.incarnation;
         let held = peer.link.as_ref().map(|held| (held.id, held.dialled_by_us));
@@ -115,10 +118,10 @@ impl Peers {
         Ok(())
     }
 
-    fn announce(&mut self, cx: &mut StepContext, link: LinkId, id: &NodeId) {
+    fn announce(&mut self, cx: &mut StepContext, link: LinkId, id: &NodeId, is_seed: bool) {
         self.heartbeats.watch(link, cx.now);
         cx.outputs.push(PeersOutput::PeerUp { peer: id.clone(), link });
-        self.swim(cx, |swim, now| swim.linked(now, id));
+        self.swim(cx, |swim, now| swim.linked(now, id, is_seed));
     }
 
     pub(super) fn link_down(&mut self, cx: &mut StepContext, link: LinkId, why: LinkEnd) {
@@ -139,8 +142,10 @@ impl Peers {
         peer.said_goodbye |= why == LinkEnd::Goodbye;
         peer.last_error = Some(Reason::cut(why.to_string()));
         // A short-lived link counts as a failure. Otherwise a peer that accepts and then closes
-        // each link would be dialled again without a delay.
-        let lasted = cx.now.saturating_sub(link.since) >= self.config.backoff_max;
+        // each link would be dialled again without a delay. A link that has lasted until one of its
+        // lanes stalled is not short-lived: a long delay would cost its peer the membership.
+        let enough = self.config.backoff_max.min(self.config.quiet_after());
+        let lasted = cx.now.saturating_sub(link.since) >= enough;
         let attempts = if link.up && lasted { 0 } else { peer.backoff.attempts.saturating_add(1) };
         peer.backoff.attempts = attempts;
         // The node with the greater name waits one step longer, so that the two do not dial
@@ -153,30 +158,8 @@ impl Peers {
             let down =
                 PeersOutput::PeerDown { peer: peer.clone(), link: link.id, why: why.clone() };
             cx.outputs.push(down);
-            self.unlinked(cx, &peer, &why);
+            self.swim(cx, |swim, now| swim.unlinked(now, &peer, &why));
         }
         self.learn_again(cx, name);
-    }
-
-    /// Updates the membership after a link has ended. The effect depends on the reason.
-    fn unlinked(&mut self, cx: &mut StepContext, peer: &NodeId, why: &LinkEnd) {
-        self.swim(cx, |swim, now| {
-            swim.unlinked(peer);
-            match why {
-                LinkEnd::Goodbye => swim.end(now, peer, true),
-                LinkEnd::Fenced { .. } => swim.end(now, peer, false),
-                LinkEnd::Broken(_)
-                | LinkEnd::Violation(_)
-                | LinkEnd::Silent
-                | LinkEnd::Untrusted(_)
-                | LinkEnd::Aged
-                | LinkEnd::Parted(_) => swim.suspect(now, peer),
-                LinkEnd::Replaced { .. }
-                | LinkEnd::Leaving
-                | LinkEnd::Unwanted
-                | LinkEnd::Down
-                | LinkEnd::Renewed => SwimOutput::default(),
-            }
-        });
     }
 }

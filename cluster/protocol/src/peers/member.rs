@@ -174,7 +174,10 @@ pub struct MemberView {
 /// side begins a new incarnation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Side {
-    /// Number of nodes with which the node is linked.
+    /// Number of peers from which the node receives data.
+    ///
+    /// A node that has heard a majority of the members for `silence_max` counts itself too. A node
+    /// that declared the other one down without a majority counts at most the peers of that time.
     pub linked: u32,
     /// The smallest name among those nodes and the node itself.
     pub first: NodeName,

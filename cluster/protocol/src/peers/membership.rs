@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::backoff::Backoff;
-use super::roster::{Link, Peer};
+use super::roster::Peer;
 use super::swim::{Swim, SwimOutput};
 use super::{Peers, StepContext};
 use crate::{
@@ -48,6 +48,12 @@ impl Peers {
                 cx.outputs.push(PeersOutput::Swim { link, packet });
             }
         }
+        // Only a peer that is not a member can be forgotten, so these deadlines change.
+        let members =
+            output.events.iter().map(|event| &event.member).chain(&output.first_seen_down);
+        for name in members.map(|member| &member.node.name).chain(&output.forgotten) {
+            self.roster.peers.touch(name);
+        }
         for event in output.events {
             self.member_changed(cx, event);
         }
@@ -84,13 +90,6 @@ impl Peers {
         (peer.incarnation == Some(node.incarnation)).then_some(link.id)
     }
 
-    /// Returns whether a link from this peer was accepted but is not up yet.
-    fn is_accepting_link(&self, node: &NodeId) -> bool {
-        let peer = self.roster.peers.get(&node.name);
-        let peer = peer.filter(|peer| peer.incarnation == Some(node.incarnation));
-        peer.and_then(|peer| peer.link.as_ref()).is_some_and(|link| !link.up)
-    }
-
     fn member_changed(&mut self, cx: &mut StepContext, event: MemberEvent) {
         if event.state.is_over() {
             self.unlink_ended(cx, &event.member.node);
@@ -100,12 +99,15 @@ impl Peers {
         cx.outputs.push(PeersOutput::Member(event));
     }
 
-    /// Ends any link with an incarnation that has ended, also one that is still being opened.
+    /// Ends any link with an incarnation that has ended or with an earlier one, also a link that is
+    /// still being opened.
     fn unlink_ended(&mut self, cx: &mut StepContext, node: &NodeId) {
-        if let Some(link) = self.link_with(node) {
-            self.end_link_of_ended_peer(cx, &node.name, link);
-        } else if self.is_accepting_link(node) {
-            self.end_link(cx, &node.name, LinkEnd::Down);
+        let peer = self.roster.peers.get(&node.name);
+        let peer = peer.filter(|peer| peer.incarnation <= Some(node.incarnation));
+        match peer.and_then(|peer| peer.link.as_ref()) {
+            Some(link) if link.up => self.end_link_of_ended_peer(cx, &node.name, link.id),
+            Some(_) => self.end_link(cx, &node.name, LinkEnd::Down),
+            None => {}
         }
     }
 
@@ -120,16 +122,6 @@ impl Peers {
         let link = self.roster.peers.get_mut(name).and_then(|peer| peer.link.as_mut());
         if let Some(link) = link {
             link.ends_at = link.ends_at.or(Some(ends_at));
-        }
-    }
-
-    /// Ends the links with peers that have ended and did not close the link themselves in time.
-    pub(super) fn end_expired_links(&mut self, cx: &mut StepContext) {
-        let due =
-            self.roster.linked().filter(|(_, _, link)| link.ends_at.is_some_and(|at| at <= cx.now));
-        let due: Vec<NodeName> = due.map(|(name, _, _)| name.clone()).collect();
-        for name in due {
-            self.end_link(cx, &name, LinkEnd::Down);
         }
     }
 
@@ -172,16 +164,10 @@ impl Peers {
         self.swim.as_ref()?.ended_incarnation(name)
     }
 
-    /// Returns the side of this node: the peers that it can reach.
-    pub(super) fn side(&self) -> Side {
-        // Do not count links to peers that have ended, or quiet links, whose peers may be down.
-        let lively = |link: &Link| link.ends_at.is_none() && !self.heartbeats.is_quiet(link.id);
-        let linked = || self.roster.linked().filter(|(_, _, link)| lively(link));
-        let first = linked().next().map_or(&self.me.name, |(name, _, _)| name);
-        Side {
-            linked: u32::try_from(linked().count()).unwrap_or(u32::MAX),
-            first: first.min(&self.me.name).clone(),
-        }
+    /// Returns the side of this node in a dispute with a peer.
+    pub(super) fn side_against(&self, peer: &NodeName) -> Side {
+        let alone = || Side { linked: 0, first: self.me.name.clone() };
+        self.swim.as_ref().map_or_else(alone, |swim| swim.side_against(self.now, peer))
     }
 
     /// Checks whether this node and a dialler may link. They may not if one of them knows the
@@ -199,10 +185,10 @@ impl Peers {
                 self.renew(cx, over.life, &dialler.name);
                 return Err(Refusal::Renewing);
             }
-            self.swim(cx, |swim, now| swim.end(now, dialler, false));
+            self.swim(cx, |swim, now| swim.declare_down(now, dialler));
         }
         match self.ended_incarnation(&dialler.name).filter(|life| dialler.incarnation <= *life) {
-            Some(life) => Err(Refusal::Over(Over { life, side: self.side() })),
+            Some(life) => Err(Refusal::Over(Over { life, side: self.side_against(&dialler.name) })),
             None => Ok(()),
         }
     }
@@ -225,7 +211,7 @@ impl Peers {
         let known = self.roster.peers.get(by).filter(|peer| peer.link.is_none()).and_then(latest);
         if let Some(incarnation) = known {
             let by = NodeId { name: by.clone(), incarnation };
-            self.swim(cx, |swim, now| swim.end(now, &by, false));
+            self.swim(cx, |swim, now| swim.declare_down(now, &by));
         }
     }
 
@@ -254,7 +240,7 @@ impl Peers {
     /// incarnations. If both sides are equal and each node knows the other as down, the names
     /// decide. Otherwise the node that receives the claim yields.
     pub(super) fn yields_to(&self, by: &NodeName, theirs: &Side) -> bool {
-        let ours = self.side();
+        let ours = self.side_against(by);
         match ours.linked.cmp(&theirs.linked) {
             std::cmp::Ordering::Greater => false,
             std::cmp::Ordering::Less => true,

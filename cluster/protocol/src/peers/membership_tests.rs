@@ -4,6 +4,24 @@ use super::tests::{Harness, ME, broken, dialled, dials, hello, member, node, sec
 use super::*;
 use crate::{Endpoint, Incarnation, LinkEnd, LinkId, NodeName, Over, PeersOutput, Reason};
 
+fn side_against(harness: &Harness, peer: &str) -> Side {
+    harness.peers.side_against(&peer.parse().unwrap())
+}
+
+/// Makes a peer dial with the claim that this node is down. Returns the outputs.
+fn claim(harness: &mut Harness, by: NodeId, side_linked: u32) -> Vec<PeersOutput> {
+    let side = Side { linked: side_linked, first: by.name.clone() };
+    let mut hello = hello(by, 999);
+    hello.held.over = Some(Over { life: harness.peers.me.incarnation, side });
+    harness.step(PeersInput::HelloReceived { token: 1, hello })
+}
+
+/// Makes the peer `a` report a suspicion of this node that cannot be refuted.
+fn suspect_for_good(harness: &mut Harness, link: u64) {
+    let packet = swim::tests::last_suspicion(&member(node("a", 1)), &harness.peers.me);
+    harness.step(PeersInput::Swim { link: LinkId(link), packet });
+}
+
 #[test]
 fn a_silent_peer_is_suspect_then_down_within_the_configured_time() {
     let mut harness = Harness::new();
@@ -12,12 +30,12 @@ fn a_silent_peer_is_suspect_then_down_within_the_configured_time() {
     harness.pass(secs(2));
     assert_eq!(harness.member("a"), Some(MemberState::Suspect));
     assert!(harness.is_linked_by("a", LinkId(7)), "it can still show that it is alive");
-    let outputs = harness.pass(secs(2));
+    let outputs = harness.pass(secs(3));
     assert_eq!(harness.member("a"), Some(MemberState::Down));
-    let why = LinkEnd::Down;
+    let why = LinkEnd::Silent;
     let down = PeersOutput::PeerDown { peer: node("a", 1), link: LinkId(7), why };
     assert!(outputs.contains(&down), "{outputs:?}");
-    let over = Over { life: Incarnation(1), side: harness.peers.side() };
+    let over = Over { life: Incarnation(1), side: side_against(&harness, "a") };
     assert_eq!(harness.hello(hello(node("a", 1), 8)), Err(Refusal::Over(over)));
     assert_eq!(harness.hello(hello(node("a", 2), 9)), Ok(vec![]), "a new incarnation is accepted");
 }
@@ -87,7 +105,8 @@ fn a_peer_that_was_declared_down_has_time_to_close_its_link_itself() {
         harness.accept_link(node(name, 1), link);
         harness.gossip(link, &[]);
     }
-    harness.gossip(7, &[(node("b", 1), foca::State::Down)]);
+    claim(&mut harness, node("b", 1), 0);
+    assert_eq!(harness.member("b"), Some(MemberState::Down));
     assert!(harness.is_linked_by("b", LinkId(8)), "its goodbye may be on its way");
     let outputs = harness.step(PeersInput::Goodbye { link: LinkId(8) });
     assert!(matches!(outputs[1], PeersOutput::PeerDown { why: LinkEnd::Goodbye, .. }));
@@ -95,7 +114,7 @@ fn a_peer_that_was_declared_down_has_time_to_close_its_link_itself() {
 
     harness.accept_link(node("c", 1), 9);
     harness.gossip(9, &[]);
-    harness.gossip(7, &[(node("c", 1), foca::State::Down)]);
+    claim(&mut harness, node("c", 1), 0);
     let outputs = harness.pass(secs(2));
     let why = LinkEnd::Down;
     let down = PeersOutput::PeerDown { peer: node("c", 1), link: LinkId(9), why };
@@ -107,17 +126,18 @@ fn a_node_that_learns_that_it_was_declared_down_begins_a_new_incarnation() {
     let mut harness = Harness::new();
     harness.accept_link(node("a", 1), 7);
     harness.now = secs(3);
-    let outputs = harness.gossip(7, &[(node(ME, 5), foca::State::Down)]);
+    let outputs = claim(&mut harness, node("z", 1), 9);
     let why = LinkEnd::Renewed;
     let me = node(ME, 5 + 3_000_000);
     let expected = [
         PeersOutput::Close { link: LinkId(7), why: why.clone() },
         PeersOutput::PeerDown { peer: node("a", 1), link: LinkId(7), why },
         PeersOutput::Renewed { me: me.clone() },
+        PeersOutput::Refuse { token: 1, refusal: Refusal::Renewing },
     ];
     assert_eq!(outputs, expected);
     assert_eq!(harness.peers.view().me, me);
-    assert_eq!(harness.peers.renewal_accuser(), Some(&"a".parse().unwrap()));
+    assert_eq!(harness.peers.renewal_accuser(), Some(&"z".parse().unwrap()));
     assert_eq!(
         harness.hello(hello(node("a", 1), 8)),
         Ok(vec![]),
@@ -149,18 +169,21 @@ fn when_both_nodes_declare_each_other_down_the_smaller_side_yields() {
         let mut harness = Harness::new();
         harness.accept_link(node("b", 1), 6);
         harness.accept_link(node("a", 1), 7);
+        harness.gossip(6, &[]);
         harness.gossip(7, &[]);
         harness.step(PeersInput::LinkDown { link: LinkId(7), why: broken() });
-        harness.pass(secs(2));
+        harness.pass(secs(1));
+        harness.step(PeersInput::Heard { link: LinkId(6) });
+        harness.pass(secs(1));
         assert_eq!(harness.member("a"), Some(MemberState::Down));
         harness
     };
-    // This node is linked with `b`, which is the smallest name on this side.
+    // This side consists of this node and `b`, which is the smallest name.
     for (over, yields) in [
-        (claim(2, "z"), true),
-        (claim(0, "a"), false),
-        (claim(1, "a"), true),
-        (claim(1, "c"), false),
+        (claim(3, "z"), true),
+        (claim(1, "a"), false),
+        (claim(2, "a"), true),
+        (claim(2, "c"), false),
     ] {
         let mut harness = lonely();
         harness.step(PeersInput::Heard { link: LinkId(6) });
@@ -183,17 +206,17 @@ fn links_that_are_quiet_or_whose_peers_have_ended_do_not_count_for_a_side() {
         harness.accept_link(node(name, 1), link);
         harness.gossip(link, &[]);
     }
-    assert_eq!(harness.peers.side(), Side { linked: 2, first: "a".parse().unwrap() });
-    harness.gossip(8, &[(node("a", 1), foca::State::Down)]);
+    assert_eq!(side_against(&harness, "z"), Side { linked: 3, first: "a".parse().unwrap() });
+    claim(&mut harness, node("a", 1), 0);
     assert!(harness.is_linked_by("a", LinkId(7)), "it has time to close its link itself");
-    assert_eq!(harness.peers.side(), Side { linked: 1, first: "b".parse().unwrap() });
+    assert_eq!(side_against(&harness, "z"), Side { linked: 2, first: "b".parse().unwrap() });
     harness.pass(secs(2));
-    assert_eq!(harness.peers.side(), Side { linked: 0, first: ME.parse().unwrap() });
+    assert_eq!(side_against(&harness, "z"), Side { linked: 0, first: ME.parse().unwrap() });
 }
 
 #[test]
 fn a_dialler_that_was_declared_down_yields_unless_its_side_is_larger() {
-    for (linked, yields) in [(0, false), (1, true), (2, true)] {
+    for (linked, yields) in [(1, false), (2, true), (3, true)] {
         let mut harness = Harness::new();
         harness.accept_link(node("b", 1), 6);
         harness.accept_link(node("z", 1), 7);
@@ -219,7 +242,7 @@ fn when_both_nodes_declare_each_other_down_and_the_sides_are_equal_the_greater_n
         let mut harness = Harness::new();
         harness.accept_link(node("aa", 1), 6);
         harness.gossip(6, &[(node(other, 1), foca::State::Down)]);
-        let side = harness.peers.side();
+        let side = side_against(&harness, other);
         assert_eq!(harness.peers.yields_to(&other.parse().unwrap(), &side), yields, "to {other}");
     }
 }
@@ -330,9 +353,7 @@ fn a_node_begins_at_most_one_new_incarnation_per_maximum_backoff() {
     for round in 0..100 {
         harness.now = Duration::from_millis(100 * round);
         let mut outputs = harness.step(PeersInput::Tick);
-        let (me, link) = (harness.peers.me.clone(), 100 + round);
-        harness.accept_link(node("a", round + 1), link);
-        outputs.extend(harness.gossip(link, &[(me, foca::State::Down)]));
+        outputs.extend(claim(&mut harness, node("a", 1), 9));
         incarnations +=
             outputs.iter().filter(|it| matches!(it, PeersOutput::Renewed { .. })).count();
     }
@@ -352,16 +373,13 @@ fn an_invalid_packet_or_one_with_another_sender_ends_its_link() {
 }
 
 #[test]
-fn a_link_ends_if_the_first_report_about_its_peer_says_that_it_is_down() {
+fn a_link_stays_if_the_first_report_about_its_peer_says_that_it_is_down() {
     let mut harness = Harness::new();
     harness.accept_link(node("b", 1), 6);
     harness.accept_link(node("z", 1), 7);
     harness.gossip(6, &[(node("z", 1), foca::State::Down)]);
-    for _ in 0..3 {
-        harness.step(PeersInput::Heard { link: LinkId(7) });
-        harness.pass(secs(1));
-    }
-    assert!(!harness.is_linked_by("z", LinkId(7)));
+    harness.gossip(7, &[]);
+    assert_eq!(harness.member("z"), Some(MemberState::Alive));
 }
 
 #[test]
@@ -382,13 +400,13 @@ fn a_late_refusal_does_not_end_an_incarnation_that_has_linked_since() {
 }
 
 #[test]
-fn a_node_that_is_declared_down_twice_in_a_row_begins_the_second_incarnation_after_a_pause() {
+fn a_node_that_cannot_refute_two_suspicions_in_a_row_begins_the_second_incarnation_after_a_pause() {
     let mut harness = Harness::new();
     harness.accept_link(node("a", 1), 7);
-    harness.gossip(7, &[(node(ME, 5), foca::State::Down)]);
+    suspect_for_good(&mut harness, 7);
     let renewed = harness.peers.view().me;
     harness.accept_link(node("a", 1), 8);
-    harness.gossip(8, &[(renewed.clone(), foca::State::Down)]);
+    suspect_for_good(&mut harness, 8);
     harness.pass(secs(4));
     assert_eq!(harness.peers.view().me, renewed);
     harness.pass(secs(1));

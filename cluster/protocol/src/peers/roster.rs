@@ -1,6 +1,7 @@
 //! The tables of [`Peers`](crate::Peers): known peers, seeds, dials and links.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::time::Duration;
 
 use super::backoff::Backoff;
@@ -16,7 +17,7 @@ const REPORTED_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub(crate) struct Roster {
-    pub(crate) peers: BTreeMap<NodeName, Peer>,
+    pub(crate) peers: KnownPeers,
     pub(crate) seeds: BTreeMap<Endpoint, Seed>,
     /// Seeds that are this node itself. They are remembered, since a source of seeds may return
     /// them again.
@@ -25,6 +26,14 @@ pub(crate) struct Roster {
     /// The peer of each link, accepted or up. **Invariant:** `links[l] == n` if and only if
     /// `peers[n].link` has the id `l`.
     links: BTreeMap<LinkId, NodeName>,
+}
+
+/// The peers by name. It records which of them were accessed mutably, because their deadlines may
+/// have changed.
+#[derive(Debug, Default)]
+pub(crate) struct KnownPeers {
+    peers: BTreeMap<NodeName, Peer>,
+    changed: BTreeSet<NodeName>,
 }
 
 #[derive(Debug)]
@@ -101,14 +110,6 @@ impl Roster {
         Some(link)
     }
 
-    /// Returns the peers that are up, ordered by name.
-    pub(crate) fn linked(&self) -> impl Iterator<Item = (&NodeName, &Peer, &Link)> {
-        self.peers.iter().filter_map(|(name, peer)| {
-            let link = peer.link.as_ref().filter(|link| link.up)?;
-            Some((name, peer, link))
-        })
-    }
-
     /// Returns the names of the nodes that answered at seeds.
     pub(crate) fn seed_names(&self) -> BTreeSet<NodeName> {
         self.seeds.values().filter_map(|seed| seed.name.clone()).collect()
@@ -168,21 +169,6 @@ impl Roster {
         std::mem::take(&mut self.dials).into_keys().collect()
     }
 
-    /// Forgets peers that have been unreachable for too long. Keeps members, since other nodes
-    /// report a member only once.
-    pub(crate) fn forget_unreachable(
-        &mut self,
-        config: &PeersConfig,
-        now: Duration,
-        is_member: impl Fn(&NodeName) -> bool,
-    ) {
-        let seeds = self.seed_names();
-        self.peers.retain(|name, peer| {
-            let is_due = peer.forgotten_at(config).is_some_and(|at| at <= now);
-            !is_due || seeds.contains(name) || is_member(name)
-        });
-    }
-
     pub(crate) fn view_peers(&self) -> Vec<PeerView> {
         let seeds = self.seed_names();
         let view = |(name, peer): (&NodeName, &Peer)| PeerView {
@@ -230,6 +216,55 @@ impl Roster {
             Some((link, dial)) => PeerState::Dialling { link, since: dial.since },
             None => PeerState::Waiting { since: backoff.since, until: backoff.until },
         }
+    }
+}
+
+impl KnownPeers {
+    pub(crate) fn get_mut(&mut self, name: &NodeName) -> Option<&mut Peer> {
+        self.touch(name);
+        self.peers.get_mut(name)
+    }
+
+    pub(crate) fn values_mut(&mut self) -> impl Iterator<Item = &mut Peer> {
+        self.changed.extend(self.peers.keys().cloned());
+        self.peers.values_mut()
+    }
+
+    pub(crate) fn insert(&mut self, name: NodeName, peer: Peer) {
+        self.changed.insert(name.clone());
+        self.peers.insert(name, peer);
+    }
+
+    pub(crate) fn remove(&mut self, name: &NodeName) -> Option<Peer> {
+        self.touch(name);
+        self.peers.remove(name)
+    }
+
+    /// Marks a peer as changed, if it is known.
+    pub(crate) fn touch(&mut self, name: &NodeName) {
+        if self.peers.contains_key(name) {
+            self.changed.insert(name.clone());
+        }
+    }
+
+    /// Returns the peers that were changed, added or removed since the last call.
+    pub(crate) fn take_changed(&mut self) -> BTreeSet<NodeName> {
+        std::mem::take(&mut self.changed)
+    }
+}
+
+impl Deref for KnownPeers {
+    type Target = BTreeMap<NodeName, Peer>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.peers
+    }
+}
+
+impl Seed {
+    /// Returns whether the seed waits for a dial. A seed whose node is known is dialled as a peer.
+    pub(crate) fn is_to_dial(&self) -> bool {
+        self.name.is_none() && self.dial.is_none()
     }
 }
 

@@ -41,6 +41,8 @@ pub(super) struct Harness {
     pub(super) now: Duration,
     /// The member events so far.
     pub(super) events: Vec<(NodeId, MemberState)>,
+    /// The SWIM packets that were sent so far.
+    pub(super) packets: Vec<(LinkId, Vec<u8>)>,
 }
 
 impl Harness {
@@ -50,11 +52,10 @@ impl Harness {
 
     pub(super) fn with(config: PeersConfig) -> Self {
         let peers = Peers::new(config, node(ME, 5)).unwrap();
-        Self { peers, now: Duration::ZERO, events: Vec::new() }
+        Self { peers, now: Duration::ZERO, events: Vec::new(), packets: Vec::new() }
     }
 
-    /// Runs a step and returns its outputs. Member events are stored in `events` instead, and SWIM
-    /// packets are omitted.
+    /// Runs a step and returns its outputs. Member events and SWIM packets are stored instead.
     pub(super) fn step(&mut self, input: PeersInput) -> Vec<PeersOutput> {
         let mut outputs = self.peers.step(self.now, 42, input);
         outputs.retain(|output| match output {
@@ -62,7 +63,10 @@ impl Harness {
                 self.events.push((member.node.clone(), *state));
                 false
             }
-            PeersOutput::Swim { .. } => false,
+            PeersOutput::Swim { link, packet } => {
+                self.packets.push((*link, packet.clone()));
+                false
+            }
             _ => true,
         });
         outputs

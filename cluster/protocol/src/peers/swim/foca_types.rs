@@ -1,5 +1,6 @@
 //! The types that `foca` requires of its user.
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
@@ -9,7 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use super::super::backoff::SplitMix64;
 use super::super::member::Member;
-use crate::{NodeId, NodeName};
+use super::SwimOutput;
+use crate::NodeName;
+
+/// The state of one member, as it is stored by `foca` and sent in packets.
+pub(super) type Report = foca::Member<MemberIdentity>;
 
 /// A member as an identity for `foca`. Only its name and incarnation are compared; the profile is
 /// sent with them.
@@ -45,7 +50,9 @@ impl foca::Identity for MemberIdentity {
 /// The actions that `foca` requests.
 #[derive(Default)]
 pub(super) struct Effects {
-    pub(super) packets: Vec<(NodeId, Vec<u8>)>,
+    pub(super) output: SwimOutput,
+    /// The members whose state in `foca` may differ from that in the table.
+    pub(super) changed: BTreeSet<NodeName>,
     pub(super) timers: Vec<(Duration, Timer<MemberIdentity>)>,
     pub(super) is_declared_down: bool,
 }
@@ -57,11 +64,18 @@ impl foca::Runtime<MemberIdentity> for Effects {
     }
 
     fn send_to(&mut self, to: MemberIdentity, data: &[u8]) {
-        self.packets.push((to.0.node, data.to_owned()));
+        self.output.packets.push((to.0.node, data.to_owned()));
     }
 
     fn submit_after(&mut self, event: Timer<MemberIdentity>, after: Duration) {
-        self.timers.push((after, event));
+        match event {
+            // A probe has failed. The table times the suspicion: when this timer expires, foca 2.0
+            // notifies the suspect that it is down, even if it has refuted the suspicion.
+            Timer::ChangeSuspectToDown { member_id, .. } => {
+                self.changed.insert(member_id.0.node.name);
+            }
+            timer => self.timers.push((after, timer)),
+        }
     }
 }
 
