@@ -136,7 +136,7 @@ impl Scenario {
     #[must_use]
     pub fn mutants(&self) -> Vec<String> {
         match self.kind {
-            Kind::Decisions(_) => named(&decisions::Mutant::ALL),
+            Kind::Decisions(_) => named(decisions::Mutant::EVERY),
             #[cfg(feature = "command")]
             Kind::Leases(_) => named(&leases::Mutant::ALL),
             Kind::World { mutants, .. } => named(mutants),
@@ -148,7 +148,7 @@ impl Scenario {
     pub fn mutant(mut self, name: &str) -> Option<Self> {
         let at = self.mutants().iter().position(|mutant| mutant == name)?;
         match &mut self.kind {
-            Kind::Decisions(planted) => *planted = Some(decisions::Mutant::ALL[at]),
+            Kind::Decisions(planted) => *planted = Some(decisions::Mutant::EVERY[at]),
             #[cfg(feature = "command")]
             Kind::Leases(planted) => *planted = Some(leases::Mutant::ALL[at]),
             Kind::World { mutants, planted, .. } => *planted = Some(mutants[at]),

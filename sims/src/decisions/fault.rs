@@ -1,5 +1,6 @@
 //! The faults of a run.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -89,6 +90,42 @@ pub(crate) fn plan(chance: &mut Chance, nodes: usize, end: Duration) -> Vec<Plan
             fault: draw(chance, nodes),
         })
         .collect();
+    plan.sort_by_key(|planned| planned.at_millis);
+    plan
+}
+
+/// Draws faults of the host `node` alone, which begin within `during`. All other nodes keep reaching
+/// each other.
+pub(crate) fn plan_for_host(
+    chance: &mut Chance,
+    nodes: usize,
+    node: usize,
+    during: Range<Duration>,
+) -> Vec<Planned> {
+    let mut plan = Vec::new();
+    for _ in 0..=chance.below(3) {
+        let at_millis = chance.between(during.start, during.end).as_millis() as u64;
+        // Faults of about `silence_max` are the hardest, because only some links survive them.
+        let millis = 1000 + chance.below(6000) as u64;
+        let fault = match chance.below(8) {
+            0 => Fault::Pause { node, millis },
+            1 => Fault::Restart { node, elsewhere: chance.one_in(2) },
+            2..4 => Fault::Partition { side: vec![node], millis },
+            kind => {
+                // The host is deaf, mute or both. Each direction fails and returns at its own time.
+                let others = (0..nodes).filter(|other| *other != node);
+                let deaf = others.clone().map(|other| (other, node)).filter(|_| kind != 4);
+                let mute = others.map(|other| (node, other)).filter(|_| kind >= 6 || kind == 4);
+                for (from, to) in deaf.chain(mute) {
+                    let [later, longer] = [(); 2].map(|()| chance.below(1500) as u64);
+                    let fault = Fault::Cut { from, to, millis: millis + longer };
+                    plan.push(Planned { at_millis: at_millis + later, fault });
+                }
+                continue;
+            }
+        };
+        plan.push(Planned { at_millis, fault });
+    }
     plan.sort_by_key(|planned| planned.at_millis);
     plan
 }

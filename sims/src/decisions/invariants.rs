@@ -7,8 +7,9 @@ mod down_is_final;
 mod lives_grow;
 mod living_entries;
 mod one_link;
+mod stay_members;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use umbel_protocol::{
@@ -22,6 +23,7 @@ use self::lives_grow::LivesGrow;
 pub(crate) use self::living_entries::COUNT;
 use self::living_entries::LivingEntries;
 use self::one_link::OneLink;
+use self::stay_members::StayMembers;
 use crate::outcome::Violation;
 
 /// An event that a node was notified of.
@@ -106,6 +108,11 @@ impl Invariants {
             Box::new(LivingEntries::default()),
             Box::new(Converges),
         ])
+    }
+
+    /// Adds the invariant that these nodes stay members.
+    pub(crate) fn expect_members(&mut self, healthy: BTreeSet<NodeName>) {
+        self.0.push(Box::new(StayMembers(healthy)));
     }
 
     /// Returns an empty set, which takes the place of the others while they run.

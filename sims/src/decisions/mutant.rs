@@ -17,10 +17,24 @@ pub enum Mutant {
     ForgetsDown,
     /// Messages to all peers are sent in the order of a hash table with random keys.
     HashOrder,
+    /// A node that has declared a peer down claims that all other nodes are on its side, however
+    /// few of them it heard.
+    TrustsOwnVerdicts,
 }
 
 impl Mutant {
     /// All mutants.
+    pub const EVERY: &[Self] = &[
+        Self::KeepsEntries,
+        Self::Ghost,
+        Self::LosesMessages,
+        Self::NeverWakes,
+        Self::ForgetsDown,
+        Self::HashOrder,
+        Self::TrustsOwnVerdicts,
+    ];
+
+    /// The first six mutants. The length is part of the type, so only [`Mutant::EVERY`] grows.
     pub const ALL: [Self; 6] = [
         Self::KeepsEntries,
         Self::Ghost,

@@ -10,6 +10,9 @@ use crate::decisions::world::World;
 use crate::outcome::Outcome;
 use crate::twice::{self, Taking};
 
+/// Time in which a cluster without faults has formed, and its nodes trust their own verdicts.
+const FORMED_WITHIN: Duration = Duration::from_secs(7);
+
 /// The end of the faults.
 const FAULTS_END: Duration = Duration::from_secs(20);
 
@@ -70,10 +73,25 @@ impl Decisions {
         self.run_nodes(seed, chance, nodes)
     }
 
-    /// Runs one seed with this number of nodes. In every fourth run, handshakes lose packets.
+    /// Runs one seed with this number of nodes.
+    ///
+    /// In every fourth run, handshakes lose packets. In another fourth, all faults hit one host, and
+    /// the other nodes must stay members. In half of all runs, connections back off as in TCP.
     pub(super) fn run_nodes(&self, seed: u64, mut chance: Chance, nodes: usize) -> Outcome {
-        let faults = fault::plan(&mut chance, nodes, FAULTS_END);
+        // Of two nodes, neither can tell which one has the fault.
+        let bad_host = (seed % 4 == 2 && nodes > 2).then(|| chance.below(nodes));
+        let faults = match bad_host {
+            Some(node) => {
+                let during = FORMED_WITHIN..FAULTS_END - Duration::from_secs(5);
+                fault::plan_for_host(&mut chance, nodes, node, during)
+            }
+            None => fault::plan(&mut chance, nodes, FAULTS_END),
+        };
         let mut world = World::new(chance, nodes, self.mutant, self.keep_lines);
+        if let Some(bad_host) = bad_host {
+            world.expect_members((0..nodes).filter(|node| *node != bad_host));
+        }
+        world.backs_off = seed % 8 >= 4;
         world.loses_handshakes = seed % 4 == 1;
         world.plan(&faults);
         while world.now < FAULTS_END {

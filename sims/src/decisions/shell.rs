@@ -111,7 +111,7 @@ impl World {
                 }
                 wire.close(side);
                 // As in production, a link is only read after it is up.
-                if self.link_is_up(end, link) {
+                if self.peer_on(end, link).is_some() {
                     let why = LinkEnd::Broken(Reason::cut("closed"));
                     self.step(end, PeersInput::LinkDown { link, why });
                 }
@@ -119,8 +119,13 @@ impl World {
         }
     }
 
-    fn link_is_up(&mut self, end: End, link: LinkId) -> bool {
-        self.life(end).is_some_and(|life| life.up.values().any(|(_, up)| *up == link))
+    /// Returns the peer at the other end of a link, if the link is up.
+    fn peer_on(&self, end: End, link: LinkId) -> Option<NodeId> {
+        let wire = self.network.wires.get(&link)?;
+        let other = wire.end(wire.side_of(end)?.other())?;
+        let life = self.machines[end.node].running.as_ref().filter(|it| it.number == end.life)?;
+        let (peer, up) = life.up.get(&self.machines[other.node].name)?;
+        (*up == link).then(|| peer.clone())
     }
 
     fn dial_failed(&mut self, end: End, link: LinkId, why: &str) {
@@ -170,9 +175,8 @@ impl World {
 
     /// Handles a message from a control lane. Compare `Turn::control` in the coordinator.
     fn control(&mut self, end: End, link: LinkId, message: Control) {
-        let Some(life) = self.life(end) else { return };
         // Messages that were read before the link was closed are ignored.
-        let Some((from, _)) = life.up.values().find(|(_, up)| *up == link).cloned() else { return };
+        let Some(from) = self.peer_on(end, link) else { return };
         match message {
             Control::Ping { token } => self.say(end, link, Control::Pong { token }),
             Control::Swim(packet) => return self.step(end, PeersInput::Swim { link, packet }),
@@ -235,7 +239,12 @@ impl World {
 
     fn carry_out(&mut self, end: End, output: PeersOutput) {
         match output {
-            PeersOutput::Dial { link, endpoint, expect, held } => {
+            PeersOutput::Dial { link, endpoint, expect, mut held } => {
+                if self.mutant == Some(Mutant::TrustsOwnVerdicts)
+                    && let Some(over) = &mut held.over
+                {
+                    over.side.linked = self.machines.len() as u32 - 1;
+                }
                 let Some(id) = self.life(end).map(|life| life.id.clone()) else { return };
                 let hello = self.machines[end.node].terms(id).hello(Lane::Control, link, held);
                 let before = self.network.wires.insert(link, Wire::new(end, endpoint, expect));
@@ -307,15 +316,15 @@ impl World {
         let Ok(outputs) = life.registry.step(input) else { return false };
         for output in outputs {
             let Some(life) = self.life(end) else { return true };
-            let mut links: Vec<(NodeId, LinkId)> = life.up.values().cloned().collect();
             match output {
                 RegistryOutput::Send { to, message } => {
-                    if let Some((_, link)) = links.iter().find(|(peer, _)| *peer == to) {
-                        self.say(end, *link, Control::Registry(message));
+                    if let Some(&(_, link)) = life.up.get(&to.name).filter(|(up, _)| *up == to) {
+                        self.say(end, link, Control::Registry(message));
                         self.at(self.now + WRITING, Event::Room(end, to));
                     }
                 }
                 RegistryOutput::Broadcast(message) => {
+                    let mut links: Vec<(NodeId, LinkId)> = life.up.values().cloned().collect();
                     if self.mutant == Some(Mutant::HashOrder) {
                         let shuffled: HashSet<_> = links
                             .drain(..)

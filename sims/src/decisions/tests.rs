@@ -6,6 +6,7 @@ use umbel_protocol::{PeerState, PeersConfig};
 
 use super::fault::{Fault, Planned};
 use super::invariants::has_converged;
+use super::mutant::Mutant;
 use super::scenario::Decisions;
 use super::world::World;
 use crate::chance::Chance;
@@ -14,6 +15,16 @@ use crate::chance::Chance;
 fn world(nodes: usize, seed: u64, keep_lines: bool) -> World {
     let mut world = World::new(Chance::new(seed), nodes, None, keep_lines);
     world.works = false;
+    world
+}
+
+/// Starts nodes without registry entries, and with this configuration.
+fn configured(nodes: usize, seed: u64, config: &PeersConfig) -> World {
+    let mut world = world(nodes, seed, false);
+    for node in 0..nodes {
+        world.machines[node].config = config.clone();
+        world.plan(&[Planned { at_millis: 0, fault: Fault::Restart { node, elsewhere: false } }]);
+    }
     world
 }
 
@@ -63,10 +74,10 @@ fn a_stable_cluster_does_not_change() {
     }
 }
 
-/// Partitions ten nodes for 15 seconds. Returns the number of nodes that have begun a new
+/// Cuts the first `first` of the nodes off for 15 seconds. Returns the nodes that have begun a new
 /// incarnation 30 seconds later.
-fn partitioned(seed: u64, first: usize) -> usize {
-    let mut world = world(10, seed, false);
+fn partitioned(seed: u64, nodes: usize, first: usize) -> Vec<usize> {
+    let mut world = world(nodes, seed, false);
     linked_at(&mut world, 5);
     let ids = |world: &World| {
         world.snapshot().running.iter().map(|node| node.id.clone()).collect::<Vec<_>>()
@@ -74,39 +85,138 @@ fn partitioned(seed: u64, first: usize) -> usize {
     let before = ids(&world);
     let fault = Fault::Partition { side: (0..first).collect(), millis: 15_000 };
     world.plan(&[Planned { at_millis: 5000, fault }]);
-    world.run_until(Duration::from_secs(19));
+    world.run_until(Duration::from_millis(11_500));
     for (number, node) in world.snapshot().running.iter().enumerate() {
-        let side = if number < first { first } else { 10 - first };
+        let side = if number < first { first } else { nodes - first };
         assert_eq!(node.up.len() + 1, side, "each side is fully linked");
+        assert_eq!(node.members.len() + 1, side, "the other side is down");
     }
     linked_at(&mut world, 50);
-    ids(&world).iter().zip(&before).filter(|(now, before)| now != before).count()
+    let after = ids(&world);
+    (0..nodes).filter(|node| after[*node] != before[*node]).collect()
 }
 
 #[test]
 fn after_a_partition_into_halves_one_half_begins_new_incarnations() {
     for seed in 0..4 {
-        assert_eq!(partitioned(seed, 5), 5);
+        for half in [1, 2, 5] {
+            let renewed = partitioned(seed, 2 * half, half);
+            let halves = [0..half, half..2 * half].map(Vec::from_iter);
+            assert!(halves.contains(&renewed), "{renewed:?} with seed {seed}");
+        }
     }
 }
 
 #[test]
-fn after_a_node_was_isolated_only_that_node_begins_a_new_incarnation() {
+fn after_a_partition_only_the_smaller_side_begins_new_incarnations() {
     for seed in 0..4 {
-        assert_eq!(partitioned(seed, 1), 1);
+        for (nodes, few) in [(3, 1), (5, 1), (5, 2), (10, 1)] {
+            assert_eq!(partitioned(seed, nodes, few), Vec::from_iter(0..few), "seed {seed}");
+        }
     }
+}
+
+#[test]
+fn cuts_of_two_seconds_cost_no_node_its_membership() {
+    for (seed, nodes) in [2, 3, 5, 5].into_iter().enumerate() {
+        cut_again_and_again(seed as u64, nodes, 2000, PeersConfig::default());
+    }
+}
+
+/// The figures are those of the manual.
+#[test]
+fn a_longer_maximum_silence_survives_longer_cuts() {
+    for (millis, silence) in [(5000, 8), (10_000, 15)] {
+        let silence_max = Duration::from_secs(silence);
+        cut_again_and_again(1, 3, millis, PeersConfig { silence_max, ..PeersConfig::default() });
+    }
+}
+
+/// Cuts one host after another off, ten times. All nodes must stay members.
+fn cut_again_and_again(seed: u64, nodes: usize, millis: u64, config: PeersConfig) {
+    let mut world = configured(nodes, seed, &config);
+    world.backs_off = true;
+    linked_at(&mut world, 10);
+    world.expect_members(0..nodes);
+    // The odd interval lets the cuts begin at all times between two pings.
+    let interval = 3 * millis + 1100;
+    for round in 0..10 {
+        let fault = Fault::Partition { side: vec![round as usize % nodes], millis };
+        world.plan(&[Planned { at_millis: 10_000 + round * interval, fault }]);
+    }
+    linked_at(&mut world, 10 + interval / 100);
+}
+
+#[test]
+fn a_node_that_is_deaf_for_a_while_does_not_make_healthy_nodes_go_down() {
+    for seed in 0..12 {
+        let mut world = world(4, seed, false);
+        linked_at(&mut world, 10);
+        world.expect_members(0..3);
+        // Node 3 misses node 2 first, and hears all three again at the same time.
+        let millis = 4000 + 200 * seed;
+        for (from, later) in [(0, 1300), (1, 1300), (2, 0)] {
+            let fault = Fault::Cut { from, to: 3, millis: millis - later };
+            world.plan(&[Planned { at_millis: 10_000 + later, fault }]);
+        }
+        linked_at(&mut world, 30);
+    }
+}
+
+#[test]
+fn a_node_that_trusts_its_own_verdicts_is_caught() {
+    let scenario = Decisions::new().mutant(Mutant::TrustsOwnVerdicts);
+    let is_caught =
+        |seed| scenario.run(seed).violations.iter().any(|it| it.invariant == "stay-members");
+    assert!((2..80).step_by(4).any(is_caught));
+}
+
+/// Forms a cluster, lets one host lose its power and kills another process. Prints the times.
+fn form_and_shrink(nodes: usize) {
+    let mut world = world(nodes, 1, false);
+    let until = |world: &mut World, what: &str, within_millis, holds: &dyn Fn(&World) -> bool| {
+        let since = world.now;
+        while !holds(world) {
+            assert!(
+                world.now - since < Duration::from_millis(within_millis),
+                "not in time: {what}"
+            );
+            world.run_until(world.now + Duration::from_millis(100));
+        }
+        println!("{nodes} nodes: {what} after {:?}", world.now - since);
+    };
+    let converged = |world: &World| has_converged(&world.snapshot());
+    until(&mut world, "all are linked", 10_000, &converged);
+    world.expect_members(0..nodes - 2);
+    for (what, fault, within_millis) in [
+        ("a killed process is down everywhere", Fault::Kill { node: nodes - 1 }, 5000),
+        ("a host without power is down everywhere", Fault::PowerLoss { node: nodes - 2 }, 8000),
+    ] {
+        world.plan(&[Planned { at_millis: 0, fault }]);
+        world.run_until(world.now);
+        until(&mut world, what, within_millis, &converged);
+    }
+    world.check(true);
+    assert!(world.violations.is_empty(), "{:?}", world.violations);
+}
+
+#[test]
+fn thirty_nodes_form_a_cluster_and_notice_failures_in_time() {
+    form_and_shrink(30);
+}
+
+#[test]
+#[ignore = "it needs a release build"]
+fn three_hundred_nodes_form_a_cluster_and_notice_failures_in_time() {
+    form_and_shrink(300);
 }
 
 #[test]
 fn two_nodes_link_again_after_a_cut_longer_than_peers_are_remembered() {
     let forget_after = Duration::from_secs(20);
     for seed in 0..4 {
-        let mut world = world(4, seed, false);
-        for machine in &mut world.machines {
-            machine.config = PeersConfig { forget_after, ..PeersConfig::default() };
-        }
-        let restart = |node| Fault::Restart { node, elsewhere: false };
-        world.plan(&[0, 1, 2, 3].map(|node| Planned { at_millis: 0, fault: restart(node) }));
+        let mut world =
+            configured(4, seed, &PeersConfig { forget_after, ..PeersConfig::default() });
         linked_at(&mut world, 10);
         // Neither node is a seed. Other nodes reach both, so neither is declared down.
         let cut = |from, to| Fault::Cut { from, to, millis: 60_000 };

@@ -24,11 +24,16 @@ const WORK_INTERVAL: Duration = Duration::from_millis(400);
 /// Time after which a ghost comes back.
 const GHOST_AFTER: Duration = Duration::from_secs(8);
 
+/// Time after which TCP first repeats a lost packet, on Linux. It doubles with each attempt.
+const RETRANSMIT_AFTER: Duration = Duration::from_millis(200);
+
 #[derive(Debug)]
 pub(crate) enum Event {
     Fault(Fault),
     /// A cut may have ended.
     Mend,
+    /// The packets that wait for one side of a connection are sent again, after this delay.
+    Retransmit(LinkId, Side, Duration),
     Resume(usize),
     Wake(End),
     /// There is room for more data to a peer.
@@ -51,6 +56,8 @@ pub(crate) struct World {
     pub(crate) works: bool,
     /// True if the network loses every fifth packet of a handshake.
     pub(crate) loses_handshakes: bool,
+    /// True if each direction of a connection returns from a cut only at its next retransmission.
+    pub(crate) backs_off: bool,
     queue: BTreeMap<(Duration, u64), Event>,
     sequence: u64,
     deaths: BTreeMap<NodeId, Duration>,
@@ -85,6 +92,7 @@ impl World {
             violations: Vec::new(),
             works: true,
             loses_handshakes: false,
+            backs_off: false,
             queue: BTreeMap::new(),
             sequence: 0,
             deaths: BTreeMap::new(),
@@ -100,6 +108,12 @@ impl World {
         for planned in faults {
             self.at(planned.at(), Event::Fault(planned.fault.clone()));
         }
+    }
+
+    /// Requires that these nodes stay members from now on.
+    pub(crate) fn expect_members(&mut self, healthy: impl Iterator<Item = usize>) {
+        let names = healthy.map(|node| self.machines[node].name.clone()).collect();
+        self.invariants.expect_members(names);
     }
 
     pub(crate) fn at(&mut self, time: Duration, event: Event) {
@@ -125,7 +139,9 @@ impl World {
     fn happen(&mut self, event: Event) {
         match event {
             Event::Fault(fault) => self.fault(fault),
+            Event::Mend if self.backs_off => {}
             Event::Mend => self.mend(),
+            Event::Retransmit(link, side, delay) => self.retransmit(link, side, delay),
             Event::Resume(number) => self.resume(number),
             Event::Wake(end) => {
                 // Either this is the planned wake-up, or an earlier one has replaced it.
@@ -232,14 +248,7 @@ impl World {
             0 => self.chance.between(Duration::from_millis(5), Duration::from_millis(200)),
             _ => self.chance.between(Duration::from_micros(200), Duration::from_millis(5)),
         };
-        let Some(wire) = self.network.wires.get(&link) else { return };
-        let target = wire.end(to).map(|end| end.node);
-        let target =
-            target.or_else(|| self.machines.iter().position(|one| one.endpoint == wire.endpoint));
-        let cut = match (wire.end(to.other()).map(|end| end.node), target) {
-            (Some(from), Some(to)) => self.network.is_cut(from, to, now),
-            _ => false,
-        };
+        let cut = self.is_cut(link, to);
         let is_hello = matches!(packet, Packet::Hello(_));
         let lost = self.loses_handshakes
             && matches!(packet, Packet::Hello(_) | Packet::Answer(..))
@@ -248,7 +257,11 @@ impl World {
         if lost || (is_hello && cut) {
             // No connection can be opened during a cut. The deadline of the dial ends the attempt.
         } else if cut || wire.holds(to) {
+            let is_first = !wire.holds(to);
             wire.hold(to, packet);
+            if is_first && self.backs_off {
+                self.at(now + RETRANSMIT_AFTER, Event::Retransmit(link, to, RETRANSMIT_AFTER));
+            }
         } else if self.mutant == Some(Mutant::LosesMessages)
             && matches!(packet, Packet::Control(_))
             && self.chance.one_in(40)
@@ -257,6 +270,26 @@ impl World {
         } else {
             let arrives = wire.arrives(to, now, latency);
             self.at(arrives, Event::Arrive(link, to, packet));
+        }
+    }
+
+    /// Returns whether the path to one side of a connection is cut.
+    fn is_cut(&self, link: LinkId, to: Side) -> bool {
+        let Some(wire) = self.network.wires.get(&link) else { return false };
+        let listener = || self.machines.iter().position(|one| one.endpoint == wire.endpoint);
+        match (wire.end(to.other()), wire.end(to).map(|end| end.node).or_else(listener)) {
+            (Some(from), Some(to)) => self.network.is_cut(from.node, to, self.now),
+            _ => false,
+        }
+    }
+
+    fn retransmit(&mut self, link: LinkId, to: Side, delay: Duration) {
+        if self.is_cut(link, to) {
+            return self.at(self.now + delay * 2, Event::Retransmit(link, to, delay * 2));
+        }
+        let held = self.network.wires.get_mut(&link).map(|wire| wire.release(to));
+        for packet in held.unwrap_or_default() {
+            self.post(link, to, packet);
         }
     }
 
@@ -441,5 +474,6 @@ fn name(number: usize) -> NodeName {
 }
 
 fn endpoint(number: usize) -> Endpoint {
-    Endpoint::new(format!("10.0.0.{number}:7400")).expect("an address and a port")
+    Endpoint::new(format!("10.0.{}.{}:7400", number / 256, number % 256))
+        .expect("an address and a port")
 }
