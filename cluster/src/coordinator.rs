@@ -367,12 +367,17 @@ impl Turn<'_> {
                     );
                 }
                 if let Some(observer) = context.observer() {
-                    observer.member_changed(&event);
+                    observer.member_changed(&event, self.links.peers.accuser(&event.member.node));
                 }
                 context.members.changed(event);
             }
             PeersOutput::Renewed { me } => {
-                tracing::warn!(target: "umbel", %me, "this node was declared down: continuing as a new incarnation");
+                let accuser = self.links.peers.renewal_accuser();
+                let by = accuser.map(tracing::field::display);
+                tracing::warn!(target: "umbel", %me, by, "this node was declared down: continuing as a new incarnation");
+                if let Some(observer) = self.shell.context.observer() {
+                    observer.renewed(accuser);
+                }
                 self.shell.context.renew(&me);
             }
             PeersOutput::SeedDropped { endpoint, why: why @ SeedDropped::Myself } => {

@@ -12,6 +12,31 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} does not hear a member", command: umbel why suspect_by_some }
+      - alert: UmbelLargePacketsDropped
+        expr: umbel_attention{rule="large_packets_dropped"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has a path that drops large packets", command: umbel why large_packets_dropped }
+      - alert: UmbelLinkLossy
+        expr: max_over_time(umbel_attention{rule="link_lossy"}[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has a link that loses packets", command: umbel why link_lossy }
+      - alert: UmbelLaneStalled
+        expr: max_over_time(umbel_attention{rule="lane_stalled"}[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has lanes that stall again and again", command: umbel why lane_stalled }
+      - alert: UmbelLinkFlaps
+        expr: max_over_time(umbel_attention{rule="link_flaps"}[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has a link that keeps breaking", command: umbel why link_flaps }
+      - alert: UmbelAsksTimeOut
+        expr: umbel_attention{rule="asks_time_out"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has a peer to which all asks time out", command: umbel why asks_time_out }
       - alert: UmbelNotScraped
         expr: up{job=~"umbel.*"} == 0
         for: 2m

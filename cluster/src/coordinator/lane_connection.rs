@@ -5,7 +5,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::transport::{ByteStream, Proof, Renewal};
+use crate::greeting::{Admitted, Path};
+use crate::transport::{Proof, Renewable, Renewal};
 
 /// Minimum time between two attempts to replace a connection. A certificate that expires sooner is
 /// not worth another handshake.
@@ -18,10 +19,15 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 /// time.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
+/// The age at which a connection that needed small packets is replaced, to try large ones again. The
+/// first value is for a single such connection, whose need may have been chance.
+const FALLBACK_AGES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(20)];
+
 /// The current connection of a lane.
 pub(super) struct LaneConnection {
     pub(super) renewal: Renewal,
     pub(super) proof: Option<Proof>,
+    pub(super) path: Path,
     pub(super) lifetime: Lifetime,
     /// The running dial for its replacement.
     pub(super) dial: Option<AbortOnDropHandle<()>>,
@@ -30,19 +36,21 @@ pub(super) struct LaneConnection {
 }
 
 impl LaneConnection {
-    pub(super) fn new(renewal: Renewal, proof: Option<Proof>, lifetime: Lifetime) -> Self {
-        Self { renewal, proof, lifetime, dial: None, replace_deadline: None }
+    /// Wraps the first connection of a lane. Also returns the stream for the lane.
+    pub(super) fn new(admitted: Admitted, lifetime: Lifetime) -> (Renewable, Self) {
+        let Admitted { stream, proof, path, .. } = admitted;
+        let ((stream, renewal), lifetime) = (Renewable::new(stream), lifetime.on(&path));
+        (stream, Self { renewal, proof, path, lifetime, dial: None, replace_deadline: None })
     }
 
     /// Replaces the connection by another one.
-    pub(super) fn replace(
-        &mut self,
-        stream: Box<dyn ByteStream>,
-        proof: Option<Proof>,
-        lifetime: Lifetime,
-    ) {
+    pub(super) fn replace(&mut self, admitted: Admitted, lifetime: Lifetime) {
+        let Admitted { stream, proof, mut path, .. } = admitted;
         if self.renewal.arrive(stream) {
-            (self.proof, self.lifetime) = (proof, lifetime);
+            if path.fallbacks > 0 {
+                path.fallbacks = path.fallbacks.saturating_add(self.path.fallbacks);
+            }
+            (self.proof, self.lifetime, self.path) = (proof, lifetime.on(&path), path);
         }
     }
 
@@ -99,6 +107,14 @@ impl Lifetime {
         let mut lifetime = Self { since: now, renew_at, ends_at, check_at: now, retry };
         lifetime.checked(now, lasts);
         lifetime
+    }
+
+    /// Moves the replacement forward if the connection needed small packets.
+    fn on(mut self, path: &Path) -> Self {
+        if path.fallbacks > 0 {
+            self.replace_by(self.since + FALLBACK_AGES[usize::from(path.fallbacks > 1)]);
+        }
+        self
     }
 
     /// Schedules the next check after a successful one. The certificates are valid for another

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::wire::Deliver;
 use umbel_actors::{Address, Exit};
-use umbel_observe::__private::LinkReading;
+use umbel_observe::__private::{LinkReading, PathReading};
 use umbel_protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
 
 use super::Coordinate;
@@ -177,6 +177,19 @@ impl Link {
             open_asks: self.data.open_asks().ours as u64,
             paused_actor: self.data.paused_actor(),
             stalled: self.stalled_lane(),
+            expired_asks: self.data.expired_asks(),
+            path: self.read_path(),
+        }
+    }
+
+    fn read_path(&self) -> PathReading {
+        let path = |lane| self.connections.get(&lane).map(|connection| &connection.path);
+        let counters = |lane| path(lane)?.sensor.read();
+        PathReading {
+            control: counters(Lane::Control),
+            data: counters(Lane::Data),
+            fallbacks: self.connections.values().map(|it| it.path.fallbacks).max().unwrap_or(0),
+            origin: path(Lane::Control).and_then(|path| path.origin.clone()),
         }
     }
 

@@ -84,6 +84,8 @@ fn cause(why: &DialError) -> (&str, String) {
         DialError::Refused { by, .. } => (by.as_str(), "refused".to_owned()),
         DialError::Declined { by, .. } => (by.as_str(), "declined".to_owned()),
         DialError::Strange { address, .. } => (address, "strange".to_owned()),
-        DialError::TimedOut { endpoint, .. } => (endpoint.as_str(), "silent".to_owned()),
+        DialError::TimedOut { endpoint, step, .. } => {
+            (endpoint.as_str(), step.stalled().to_owned())
+        }
     }
 }

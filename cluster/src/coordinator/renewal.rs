@@ -50,8 +50,7 @@ impl Turn<'_> {
     /// replace its connection.
     pub(super) fn connection(&self, admitted: Admitted, side: Side) -> (Renewable, LaneConnection) {
         let lifetime = self.lifetime(admitted.proof.as_ref(), side);
-        let (stream, renewal) = Renewable::new(admitted.stream);
-        (stream, LaneConnection::new(renewal, admitted.proof, lifetime))
+        LaneConnection::new(admitted, lifetime)
     }
 
     /// Checks all links, replaces connections that are due, and schedules the next check. With
@@ -162,7 +161,7 @@ impl Turn<'_> {
                 tracing::debug!(target: "umbel", peer = %link.peer.id, %lane, "connection replaced");
                 metrics::counter!("umbel_renewals_total").increment(1);
                 self.shell.context.renewals.fetch_add(1, Ordering::Relaxed);
-                connection.replace(admitted.stream, admitted.proof, lifetime);
+                connection.replace(admitted, lifetime);
             }
             Err(why) => {
                 connection.renewal.withdraw();
@@ -199,7 +198,7 @@ impl Turn<'_> {
         }
         let Some(link) = self.links.up.get_mut(&hello.link) else { return };
         if let Some(connection) = link.connections.get_mut(&hello.lane) {
-            connection.replace(admitted.stream, admitted.proof, lifetime);
+            connection.replace(admitted, lifetime);
         }
         self.schedule_check();
     }

@@ -51,6 +51,8 @@ struct Table {
     slots: Vec<Slot>,
     free: Vec<u32>,
     closed: Option<Unanswered>,
+    /// The number of asks that have timed out since one was answered or refused.
+    expired: u64,
 }
 
 struct Slot {
@@ -82,10 +84,13 @@ impl OwnAsks {
         Some(correlation_of(entry.generation, slot as usize))
     }
 
-    /// Removes an ask that was answered, refused or cancelled. Returns `None` if it is no longer
-    /// pending.
+    /// Removes an ask that was answered or refused. Returns `None` if it is no longer pending.
     pub(crate) fn close(&self, correlation: u64) -> Option<Arc<dyn Pending>> {
         let mut table = self.table.lock();
+        self.take(&mut table, correlation).inspect(|_| table.expired = 0)
+    }
+
+    fn take(&self, table: &mut Table, correlation: u64) -> Option<Arc<dyn Pending>> {
         let entry = table.slots.get_mut(slot_of(correlation))?;
         if entry.generation != generation_of(correlation) {
             return None;
@@ -99,10 +104,19 @@ impl OwnAsks {
 
     /// Removes an ask that its caller cancelled. Returns `false` if it is no longer pending.
     pub(crate) fn cancel(&self, correlation: u64) -> bool {
-        let was_open = self.close(correlation).is_some();
+        let mut table = self.table.lock();
+        let pending = self.take(&mut table, correlation);
+        let until = pending.as_ref().and_then(|pending| pending.until());
+        table.expired += u64::from(until.is_some_and(|until| until <= Instant::now()));
+        drop(table);
         // Count after closing, so that a thread that sees the new count also sees the ask closed.
         self.cancelled.fetch_add(1, Ordering::Release);
-        was_open
+        pending.is_some()
+    }
+
+    /// Returns the number of asks that have timed out since one was answered or refused.
+    pub(crate) fn expired(&self) -> u64 {
+        self.table.lock().expired
     }
 
     /// Returns the number of asks that were cancelled since the lane opened.

@@ -354,6 +354,11 @@ impl DataLane {
         self.send_pauses.first_paused()
     }
 
+    /// Returns the number of this node's asks that have timed out since the last answer.
+    pub(crate) fn expired_asks(&self) -> u64 {
+        self.own_asks.expired()
+    }
+
     pub(crate) fn open_asks(&self) -> OpenAsks {
         OpenAsks { ours: self.own_asks.len(), theirs: self.peers_asks.len() }
     }

@@ -15,6 +15,9 @@ pub(super) const NAME: &str = "attention";
 const NODES: usize = 3;
 const SILENT_AFTER: Duration = Duration::from_secs(10);
 
+/// The rules that report a fault for a minute after its end.
+const REMEMBERING: [&str; 2] = ["lane_stalled", "link_flaps"];
+
 /// The last answer of each node.
 #[derive(Default)]
 struct Verdicts(BTreeMap<usize, String>);
@@ -53,7 +56,8 @@ async fn judge(host: Host, _: Node) -> Result<(), String> {
     }
     for line in verdicts.lock().0.values() {
         let Answer { data, seen_by, .. } = Answer::parse(line)?;
-        if data.summary != format!("All {} nodes are up. Nothing needs attention.", NODES + 1) {
+        let are_all_up = data.summary.starts_with(&format!("All {} nodes are up.", NODES + 1));
+        if !are_all_up || data.attention.iter().any(|it| !REMEMBERING.contains(&&*it.rule)) {
             return Err(format!("{seen_by} reports: {} {:?}", data.summary, data.attention));
         }
     }

@@ -1,5 +1,6 @@
 //! Each rule of `umbel why` names its fault within two samples, and is silent without it.
 
+mod network;
 mod program;
 
 use std::error::Error;

@@ -221,7 +221,8 @@ impl Observer {
     async fn overview_of_all(&self, peering: &Peering) -> Collected {
         let (mut data, missing) = self.gather(&Request::get("status"), peering).await;
         data.rates = self.cluster_rates(&data);
-        data.attention.extend(rules::cluster(&data, &missing, self.now()));
+        rules::merge(&mut data.attention);
+        data.attention.extend(rules::cluster(&data, &missing, self.now(), self.quiet_after));
         sort(&mut data.attention, |it| {
             (
                 [!(it.severity as u64), u64::from(it.view == "cluster"), it.since.0 / 10_000],

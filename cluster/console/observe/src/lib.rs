@@ -10,6 +10,7 @@
 mod actors;
 mod change;
 mod collect;
+mod conduct;
 mod events;
 mod exchange;
 mod history;

@@ -1,14 +1,17 @@
 //! The links of this node, with the memory of those that have ended.
 
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_protocol::{LinkEnd, NodeName, PeerState};
+use umbel_protocol::{Endpoint, LinkEnd, NodeId, NodeName, PeerState};
 
+use crate::conduct::Conduct;
 use crate::observed::Peering;
 use crate::observer::Observer;
-use crate::schema::Link;
+use crate::rules;
+use crate::schema::{Finding, Link};
 use crate::sorted::SortedMap;
 use crate::text::{clean, millis};
 
@@ -28,10 +31,11 @@ struct Contact {
     /// The paused actor in the last two samples.
     paused_actors: [Option<u64>; 2],
     silences_ms: VecDeque<u32>,
+    conduct: Conduct,
 }
 
 impl Contacts {
-    pub(crate) fn ended(&mut self, peer: &NodeName, why: &LinkEnd) {
+    pub(crate) fn ended(&mut self, peer: &NodeId, why: &LinkEnd) {
         let state = match why {
             LinkEnd::Goodbye => "left",
             LinkEnd::Silent | LinkEnd::Down | LinkEnd::Renewed => "silent",
@@ -39,7 +43,8 @@ impl Contacts {
             LinkEnd::Parted(why) if why.as_str().contains("certificate") => "rejected",
             _ => "closed",
         };
-        let (contact, now) = (self.0.or_default(peer.clone()), Instant::now());
+        let (contact, now) = (self.0.or_default(peer.name.clone()), Instant::now());
+        contact.conduct.ended(now, peer.incarnation, why);
         contact.heard_at = contact.heard_at.filter(|_| state == "silent").or(Some(now));
         (contact.ended, contact.sent_bytes) = (Some((now, state)), 0);
     }
@@ -55,13 +60,25 @@ impl Contacts {
             (contact.heard_at, contact.sent_bytes) = (Some(link.heard_at), link.sent_bytes);
             contact.paused_actors = [contact.paused_actors[1], link.paused_actor];
         }
-        for contact in self.0.values_mut() {
+        let (mut readings, now) = (SortedMap::default(), Instant::now());
+        readings.extend(peering.links.iter().map(|link| (&link.peer.name, link)));
+        for (name, contact) in self.0.iter_mut() {
+            contact.conduct.sample(now, readings.get(&name).copied());
             if contact.silences_ms.len() == SILENCES_MAX {
                 contact.silences_ms.pop_front();
             }
             let silence = contact.heard_at.map_or(0, |at| millis(at.elapsed()));
             contact.silences_ms.push_back(silence.try_into().unwrap_or(u32::MAX));
         }
+    }
+
+    /// Applies the rules on links.
+    pub(crate) fn findings(&self, me: &str) -> Vec<Finding> {
+        let now = Instant::now();
+        let judge = |(peer, contact): &(NodeName, Contact)| {
+            rules::link(me, peer.as_str(), &contact.conduct.symptoms(now))
+        };
+        self.0.iter().filter_map(judge).take(rules::COUNTED_MAX).collect()
     }
 
     pub(crate) fn silences_ms(&self, peer: &str) -> Vec<u64> {
@@ -87,6 +104,7 @@ impl Observer {
                 from: self.me.clone(),
                 to: peer.name.to_string(),
                 address,
+                is_one_way: contact.is_some_and(|it| it.conduct.is_one_way()),
                 ..Link::default()
             };
             if let (Some(link), PeerState::Linked { since, .. }) =
@@ -102,6 +120,8 @@ impl Observer {
                 let is_held = contact.is_some_and(|it| it.paused_actors == [link.paused_actor; 2]);
                 row.paused_actor =
                     link.paused_actor.filter(|_| is_held).map(|id| format!("{id:x}"));
+                row.stalled_lane = link.stalled.map(|(lane, _)| lane.to_string());
+                row.connects_from = other_host(link.path.origin.as_deref(), peer.endpoints.first());
                 rows.push(row);
                 continue;
             }
@@ -129,5 +149,31 @@ impl Observer {
             rows.push(row);
         }
         rows
+    }
+}
+
+/// Returns the IP address of `origin`, if `endpoint` has another one.
+fn other_host(origin: Option<&str>, endpoint: Option<&Endpoint>) -> Option<String> {
+    let ip = |address: &str| Some(address.parse::<SocketAddr>().ok()?.ip().to_canonical());
+    let (origin, known) = (ip(origin?)?, ip(endpoint?.as_str())?);
+    (origin != known && !origin.is_loopback()).then(|| origin.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_origin_of_a_peer_is_shown_only_if_it_is_known_to_differ_from_its_address() {
+        for (origin, endpoint, shown) in [
+            ("10.0.0.55:4000", "10.0.0.5:7401", Some("10.0.0.55")),
+            ("10.0.0.5:4000", "10.0.0.5:7401", None),
+            ("[::ffff:10.0.0.5]:4000", "10.0.0.5:7401", None),
+            ("10.0.0.55:4000", "node-5:7401", None),
+            ("127.0.0.1:4000", "10.0.0.5:7401", None),
+        ] {
+            let found = other_host(Some(origin), Some(&endpoint.parse().unwrap()));
+            assert_eq!(found.as_deref(), shown, "{origin} {endpoint}");
+        }
     }
 }

@@ -144,6 +144,7 @@ impl Observer {
             let last_word = text.rsplit(' ').next().unwrap_or_default();
             [subject, last_word].contains(&name)
                 || ends.is_some_and(|(a, b)| [(a, b), (b, a)].contains(&(subject, last_word)))
+                || ends.is_some_and(|(a, b)| subject.split_once("..") == Some((b, a)))
                 || (!is_node && subject.contains(name))
                 || rule.as_deref() == Some(reason)
                 || (name == "node_down" && text == "is down")

@@ -38,14 +38,8 @@ pub(crate) fn complete(data: &mut Data, missing: &[Missing], (peering, now): (&P
         let (state, reason) = match (seen.standing(), doubt) {
             (Standing::Heard, None) => ("up", absence.unwrap_or_default()),
             (Standing::Heard, Some(doubt)) => {
-                row.since = doubt.since;
-                (
-                    "suspect",
-                    format!(
-                        "not heard by {}",
-                        some(&doubt.nodes.iter().skip(1).map(String::as_str).collect::<Vec<_>>())
-                    ),
-                )
+                let deaf: Vec<_> = doubt.nodes.iter().skip(1).map(String::as_str).collect();
+                ("up", format!("not heard by {}", some(&deaf)))
             }
             (Standing::Joining, _) => ("joining", "no node is linked with it yet".to_owned()),
             (Standing::Left, _) => ("left", "it left the cluster in order".to_owned()),
@@ -63,6 +57,7 @@ pub(crate) fn complete(data: &mut Data, missing: &[Missing], (peering, now): (&P
             }
         };
         (row.state, row.reason) = (state.to_owned(), reason);
+        row.connects_from = seen.links.iter().find_map(|link| link.connects_from.clone());
         let heard =
             seen.links.iter().filter(|link| all.len() <= SMALL_CLUSTER || link.state != "up");
         row.heard_by = heard

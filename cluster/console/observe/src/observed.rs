@@ -9,6 +9,8 @@ use umbel_actors::__private::inspect::TopicReading;
 use umbel_actors::{System, Watch};
 use umbel_protocol::{Identity, Lane, NodeId, PeersConfig, PeersView, Profile, Registry};
 
+use crate::path::PathReading;
+
 /// A node, as its observer needs it.
 pub trait ObservedNode: Send + Sync {
     /// Returns the peers, or `None` if the node is stopping.
@@ -73,4 +75,8 @@ pub struct LinkReading {
     pub paused_actor: Option<u64>,
     /// A lane that has delivered nothing for this long, although the peer answers pings.
     pub stalled: Option<(Lane, Duration)>,
+    /// Number of this node's asks that have timed out since the last answer.
+    pub expired_asks: u64,
+    /// The network below the link.
+    pub path: PathReading,
 }

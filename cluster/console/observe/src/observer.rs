@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use umbel_actors::System;
 use umbel_protocol::{
-    EntryKey, Health, LinkEnd, MemberEvent, MemberState, NodeId, Profile, RegistryEvent,
+    EntryKey, Health, LinkEnd, MemberEvent, MemberState, NodeId, NodeName, Profile, RegistryEvent,
     ReplicaEventKind,
 };
 
@@ -204,12 +204,16 @@ impl Observer {
         }
     }
 
-    /// Records a change of the membership.
-    pub fn member_changed(&self, event: &MemberEvent) {
+    /// Records a change of the membership. `accuser` is the node that claims that the member is
+    /// suspect or down.
+    pub fn member_changed(&self, event: &MemberEvent, accuser: Option<&NodeName>) {
         let (node, state) = (&event.member.node, &mut *self.state.lock());
         let was_suspect = state.suspects.remove(node).is_some();
         // This node may be the one that is cut off, so it speaks only for itself.
-        let unheard = format!("{} does not hear it", self.me);
+        let claim = accuser.map(|accuser| match accuser.as_str() == self.me {
+            true => format!("{accuser} does not hear it"),
+            false => format!("{accuser} reported that to {}", self.me),
+        });
         let (severity, text, reason) = match event.state {
             MemberState::Joining => return,
             MemberState::Alive if was_suspect => (Severity::Normal, "is heard again", ""),
@@ -217,18 +221,29 @@ impl Observer {
             MemberState::Suspect => {
                 state.suspects.retain(|other, ()| other.name != node.name);
                 state.suspects.insert(node.clone(), ());
-                (Severity::Warning, "is suspect", "")
+                (Severity::Warning, "is suspect", claim.as_deref().unwrap_or_default())
             }
-            MemberState::Down => (Severity::Critical, "is down", &*unheard),
+            MemberState::Down => (
+                Severity::Critical,
+                "is down",
+                claim.as_deref().unwrap_or("a later incarnation has replaced it"),
+            ),
             MemberState::Left => (Severity::Normal, "left the cluster", ""),
         };
         state.events.push(self.now(), ("member", severity), [node.name.as_str(), text, reason]);
     }
 
+    /// Records that this node continues as a new incarnation, because of a claim of `accuser`.
+    pub fn renewed(&self, accuser: Option<&NodeName>) {
+        let reason = accuser.map(|it| format!("{it} took it for down")).unwrap_or_default();
+        // Other nodes collect events of this kind, but not those on members.
+        self.record(("link", Severity::Critical), [&self.me, "began a new incarnation", &reason]);
+    }
+
     /// Records the end of a link.
     pub fn link_ended(&self, peer: &NodeId, why: &LinkEnd) {
         self.exchange.link_ended(peer);
-        self.state.lock().contacts.ended(&peer.name, why);
+        self.state.lock().contacts.ended(peer, why);
         if !matches!(why, LinkEnd::Goodbye | LinkEnd::Leaving | LinkEnd::Replaced { .. }) {
             let text = format!("lost its link with {}", peer.name);
             self.record(("link", Severity::Warning), [&self.me, &text, &why.to_string()]);

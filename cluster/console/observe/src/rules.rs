@@ -1,12 +1,14 @@
 //! The rules that explain. Each is a pure function from observations to a [`Finding`].
 //!
-//! A node applies the rules in `node` to itself. The node that an operator asks applies those in
-//! `cluster` to the accounts of all.
+//! A node applies the rules in `node` to itself, and those in `link` to its links. The node that an
+//! operator asks applies those in `cluster` to the accounts of all.
 
 mod cluster;
+mod link;
 mod node;
 
 pub(crate) use self::cluster::{SETTLED_MS, Standing, Witnesses, cluster};
+pub(crate) use self::link::{link, merge};
 pub(crate) use self::node::{
     PAUSE_MS, STUCK_MS, actor, alone, certificate, dead_letters, gave_up, is_near_limit, paused,
     refused, restarts, same_failure, topic_loses, trouble, unhealthy,
@@ -22,12 +24,17 @@ pub(crate) const PER_RULE_MAX: usize = 8;
 pub(crate) const COUNTED_MAX: usize = 100;
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 21] = [
+pub(crate) const NAMES: [&str; 26] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
     "partition",
     "no_answer",
+    "large_packets_dropped",
+    "link_lossy",
+    "lane_stalled",
+    "link_flaps",
+    "asks_time_out",
     "node_paused",
     "links_refused",
     "alone",
@@ -119,8 +126,10 @@ impl Data {
         let is_related = |it: &&Finding| {
             let involves = |node: &str| it.nodes.iter().any(|other| other == node);
             let explains_link = |(a, b)| {
+                let is_on_end =
+                    |end| it.nodes == [end] || (it.rule == "partition" && involves(end));
                 it.view == "cluster"
-                    && ((involves(a) && involves(b)) || it.nodes == [a] || it.nodes == [b])
+                    && ((involves(a) && involves(b)) || is_on_end(a) || is_on_end(b))
             };
             let has_name =
                 it.subject.starts_with(name) || it.subject.ends_with(&format!("/{name}"));

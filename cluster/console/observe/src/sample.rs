@@ -83,6 +83,7 @@ impl Sampler {
 
         let mut conditions = observer.sample_trees().await;
         conditions.extend(rules::alone(me, &peering.view.seeds, &links));
+        conditions.extend(observer.state.lock().contacts.findings(me));
         conditions.extend(self.sample_views());
         let mut unhealthy: Vec<_> = observer
             .state

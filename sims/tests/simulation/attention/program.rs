@@ -1,6 +1,7 @@
 //! Faults of programs and configurations, on nodes in memory with a simulated clock.
 
 mod answers;
+mod narrow;
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel_actors::simple::{Actor, ActorResult, Context};
-use umbel_actors::{Address, Message, Overflow, SpawnOptions, Strategy, Supervisor};
+use umbel_actors::{Address, Message, Overflow, Reply, SpawnOptions, Strategy, Supervisor};
 use umbel_cluster::{
     Authority, Connection, Credentials, HealthCheck, HealthConfig, IssueOptions, Listener,
     MemoryNetwork, MemoryTransport, Node, NodeBuilder, NodeConfig, Observe, Offer, Permission,
@@ -198,6 +199,39 @@ async fn an_actor_that_holds_back_a_peer_has_used_up_its_credit() {
     })
     .await;
     named(&seen, ["credit_used_up", "worker"], 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn asks_that_keep_timing_out_are_named_but_not_those_that_their_callers_drop() {
+    #[derive(Message, Serialize, Deserialize)]
+    #[message(remote)]
+    struct Question(Reply<()>);
+
+    struct Mute(Vec<Question>);
+
+    impl Actor for Mute {
+        type Message = Question;
+
+        async fn handle(&mut self, question: Question, _: &mut Context<Self>) -> ActorResult {
+            self.0.push(question);
+            Ok(())
+        }
+    }
+
+    let seen = both(async |pair, expires| {
+        let mute = pair.b.system().start(Mute(Vec::new())).await.unwrap();
+        pair.b.register("mute", &mute).await.unwrap();
+        let mute = pair.a.resolve::<Question>("mute").await.unwrap();
+        let patience = if expires { SECOND * 2 } else { SECOND / 2 };
+        tokio::spawn(async move {
+            for _ in 0..20 {
+                let _ = tokio::time::timeout(patience, mute.ask_within(SECOND, Question)).await;
+            }
+        });
+    })
+    .await;
+    assert!(named(&seen, ["asks_time_out", "a..b"], 3000).title.contains("from a to b"));
+    only(&seen, &["asks_time_out"]);
 }
 
 #[tokio::test(start_paused = true)]

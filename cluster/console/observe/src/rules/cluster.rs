@@ -1,9 +1,11 @@
 //! The rules that compare the accounts of several nodes.
 
+use std::time::Duration;
+
 use crate::collect::sort;
 use crate::schema::{Data, Finding, Link, Missing, Time};
 use crate::sorted::SortedMap;
-use crate::text::{count, list, quoted, some, span};
+use crate::text::{count, list, millis, quoted, some, span};
 
 /// Time that a node gets to complete its links, and a link to be dialled again: two samples.
 pub(crate) const SETTLED_MS: u64 = 2000;
@@ -67,18 +69,48 @@ impl<'a> Witnesses<'a> {
 
     /// Returns the links on which the member should be heard, but is not.
     fn broken(&self) -> Vec<&'a Link> {
-        let is_broken = |link: &&Link| {
-            link.state == "quiet"
-                || (!["up", "left"].contains(&&*link.state)
-                    && (link.state == "silent" || link.for_ms >= SETTLED_MS))
-        };
-        self.links.iter().copied().filter(is_broken).collect()
+        self.links.iter().copied().filter(|link| is_broken(link)).collect()
     }
 
     fn address(&self) -> String {
         let known = self.links.iter().find(|link| !link.address.is_empty());
         known.map(|link| format!(" ({})", link.address)).unwrap_or_default()
     }
+}
+
+fn is_broken(link: &Link) -> bool {
+    link.state == "quiet"
+        || (!["up", "left"].contains(&&*link.state)
+            && (link.state == "silent" || link.for_ms >= SETTLED_MS))
+}
+
+/// Returns whether packets of `end` were lost on their way while those of its peer still arrived.
+/// `back` is the peer's account of the same link.
+fn is_unheard(end: &Link, back: Option<&Link>, quiet_after: Duration) -> bool {
+    // After a cut of both directions, the ends differ by less than a ping and the time for answers.
+    let has_heard_longer = |back: &Link| {
+        let lead = back.heard_ms.zip(end.heard_ms).map(|(back, end)| back.saturating_sub(end));
+        is_broken(end)
+            && ["quiet", "silent"].contains(&&*back.state)
+            && lead.is_some_and(|lead| lead > millis(quiet_after) + 1000)
+    };
+    back.is_none_or(|back| !back.is_one_way)
+        && (end.is_one_way || back.is_some_and(has_heard_longer))
+}
+
+/// Returns the sender and the receiver of the direction that has failed, if it is known that only
+/// one has.
+fn direction<'a>(
+    link: &'a Link,
+    all: &[Witnesses<'_>],
+    quiet_after: Duration,
+) -> Option<[&'a str; 2]> {
+    let accounts = all.iter().find(|it| it.node == link.from).map_or(&[][..], |it| &it.links);
+    let back = accounts.iter().copied().find(|it| it.from == link.to);
+    if is_unheard(link, back, quiet_after) {
+        return Some([&link.from, &link.to]);
+    }
+    is_unheard(back?, Some(link), quiet_after).then_some([&link.to, &link.from])
 }
 
 fn observers<'a>(links: &[&'a Link]) -> Vec<&'a str> {
@@ -104,7 +136,12 @@ fn testimony(links: &[&Link]) -> Vec<String> {
 }
 
 /// Returns the findings on the cluster. `data` has the summaries of the nodes that answered.
-pub(crate) fn cluster(data: &Data, missing: &[Missing], now: Time) -> Vec<Finding> {
+pub(crate) fn cluster(
+    data: &Data,
+    missing: &[Missing],
+    now: Time,
+    quiet_after: Duration,
+) -> Vec<Finding> {
     let (mut all, mut findings) = (Witnesses::of(data), Vec::new());
     let is_lost = |it: &&Witnesses<'_>| matches!(it.standing(), Standing::Down | Standing::Unheard);
     let silent: Vec<_> = all.iter().filter(is_lost).filter(|it| !it.was_closed()).collect();
@@ -140,10 +177,10 @@ pub(crate) fn cluster(data: &Data, missing: &[Missing], now: Time) -> Vec<Findin
         let hearing: Vec<_> = seen.links.iter().copied().filter(vouches).collect();
         if !broken.is_empty() && !hearing.is_empty() {
             explained.insert(seen.node, observers(&broken));
-            findings.push(Finding {
-                since: now.minus(longest),
-                ..suspect_by_some(seen, &broken, &hearing)
-            });
+            let finding = suspect_by_some(seen, &broken, &hearing);
+            let directions: Vec<_> =
+                broken.iter().map(|link| direction(link, &all, quiet_after)).collect();
+            findings.push(Finding { since: now.minus(longest), ..one_way(finding, &directions) });
         } else if absence.is_some()
             || (!broken.is_empty() && !seen.has_answered && seen.any_is("quiet"))
         {
@@ -170,6 +207,9 @@ fn lost(seen: &Witnesses<'_>, now: Time) -> Finding {
         }
         (true, _) => {
             "Its connections were closed without a goodbye, as when a process is killed or crashes."
+        }
+        _ if seen.links.iter().any(|link| link.is_one_way) => {
+            "Its packets still arrived when it fell silent, but it acknowledged none. Its machine receives nothing: check its firewall and the routes to it."
         }
         (false, 1) => {
             "It fell silent. With only one observer, it is unknown whether the node or the network has failed."
@@ -206,11 +246,8 @@ fn partition(data: &Data, far_side: &[&Witnesses<'_>], now: Time) -> Option<Find
 fn suspect_by_some(seen: &Witnesses<'_>, broken: &[&Link], hearing: &[&Link]) -> Finding {
     let (node, deaf, hearing) = (seen.node, observers(broken), observers(hearing));
     let asks = broken.iter().fold(0_u64, |sum, link| sum.saturating_add(link.open_asks));
-    let title = format!(
-        "{node} is suspect: it is heard by {}, but not by {}.",
-        some(&hearing),
-        some(&deaf)
-    );
+    let title =
+        format!("{node} runs and is heard by {}, but not by {}.", some(&hearing), some(&deaf));
     Finding { evidence: testimony(broken), ..Finding::warning("suspect_by_some", "cluster", title) }
         .about(node, &[&[node], &deaf[..]].concat())
         .cause(&format!("{node} runs, so the fault is on the way between it and {}.", some(&deaf)))
@@ -218,6 +255,25 @@ fn suspect_by_some(seen: &Witnesses<'_>, broken: &[&Link], hearing: &[&Link]) ->
         .consequence(&format!("{node} stays a member, but no message passes on the broken links. Waiting there now: {}.", count(asks, "ask")))
         .next(&format!("Check routes, firewalls and packet loss between {} and {node}{}.", some(&deaf), seen.address()))
         .next(&format!("Compare both ends: `umbel why {}..{node}`", deaf[0]))
+}
+
+/// Adds the direction of a cut to its finding, if all broken links have failed towards one node or
+/// from one node.
+fn one_way(finding: Finding, directions: &[Option<[&str; 2]>]) -> Finding {
+    let Some(directions) = directions.iter().copied().collect::<Option<Vec<_>>>() else {
+        return finding;
+    };
+    let [mut from, mut to] =
+        [0, 1].map(|end| directions.iter().map(|it| it[end]).collect::<Vec<_>>());
+    from.dedup();
+    to.dedup();
+    if from.len().min(to.len()) != 1 {
+        return finding;
+    }
+    let (from, to) = (some(&from), some(&to));
+    finding
+        .cause(&format!("The cut began in one direction: packets from {from} did not reach {to}."))
+        .evidence(format!("Packets from {to} still reached {from} after that."))
 }
 
 fn no_answer(seen: &Witnesses<'_>) -> Finding {

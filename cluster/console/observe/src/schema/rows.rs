@@ -58,7 +58,7 @@ pub struct Member {
     pub state: String,
     /// The beginning of that state.
     pub since: Time,
-    /// The reason for a state other than `up`, or for missing figures.
+    /// The reason for a state other than `up`, for missing figures, or for broken links.
     pub reason: String,
     /// The roles.
     pub roles: Vec<String>,
@@ -66,6 +66,10 @@ pub struct Member {
     pub version: String,
     /// The address that others dial.
     pub address: String,
+    /// The IP address from which it connects, if that differs from `address`. The node may have several
+    /// addresses or be behind NAT, or `address` is outdated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connects_from: Option<String>,
     /// The changes that operators may make.
     pub allows: Vec<String>,
     /// The observers, those with the longest silence first.
@@ -157,6 +161,16 @@ pub struct Link {
     /// The id of an actor of the peer that has used up its credit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub paused_actor: Option<String>,
+    /// A lane that delivers nothing although the peer answers pings: `data`, `bulk` or `rider`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stalled_lane: Option<String>,
+    /// Whether packets of the peer kept arriving while it acknowledged none of this end's. Without a
+    /// connection, this is about the last one.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_one_way: bool,
+    /// The IP address from which the peer connects, if that differs from `address`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connects_from: Option<String>,
     /// `heard_ms` in each second of the last minute.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub silences_ms: Vec<u64>,

@@ -204,6 +204,14 @@ fn versions(data: &Data) -> Section {
     Section::table("Versions", "Version|>Nodes|", &mut rows)
 }
 
+/// Returns the address of a member, and its origin if that casts doubt on the address.
+pub(super) fn address(member: &Member) -> String {
+    match &member.connects_from {
+        Some(origin) => format!("{} (connects from {origin})", member.address),
+        None => member.address.clone(),
+    }
+}
+
 pub(super) fn members(answer: &Answer) -> Screen {
     let given = |value: String| maybe(Some(value).filter(|it| !it.is_empty()));
     let mut rows = answer.data.members.iter().map(|it| {
@@ -212,7 +220,7 @@ pub(super) fn members(answer: &Answer) -> Screen {
             it,
             answer.at,
             vec![
-                text(&it.address),
+                text(&address(it)),
                 given(it.roles.join(", ")),
                 given(it.version.clone()),
                 maybe(heard),

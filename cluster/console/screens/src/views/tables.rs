@@ -172,7 +172,10 @@ pub(super) fn links(data: &Data) -> Section {
         let mut cells = vec![
             text(&it.from),
             text(&it.to),
-            text(&it.state),
+            match &it.stalled_lane {
+                Some(lane) => Tone::Warning.text(&format!("{lane} lane stalled")),
+                None => text(&it.state),
+            },
             maybe(it.heard_ms.map(|ms| format!("{} ago", span(ms)))),
         ];
         match &it.error {

@@ -3,7 +3,7 @@
 use umbel_observe::schema::{Answer, Data, Request, SMALL_CLUSTER};
 use umbel_observe::text::{count, quoted, span};
 
-use super::{action, attention, tables, titled, tree};
+use super::{action, attention, cluster, tables, titled, tree};
 use crate::screen::{Body, Chart, Medium, Row, Screen, Section, Tone, chart, maybe, text};
 
 pub(super) fn status(data: &Data) -> Screen {
@@ -72,7 +72,7 @@ pub(super) fn why(request: &Request, answer: &Answer) -> Screen {
         });
         let facts = [
             ("State", format!("{} for {}", member.state, span(answer.at.since(member.since)))),
-            ("Address", member.address.clone()),
+            ("Address", cluster::address(member)),
             ("Roles", member.roles.join(", ")),
             ("Version", member.version.clone()),
             ("Work", work.unwrap_or_default()),
