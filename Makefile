@@ -1,7 +1,10 @@
 # `verify` never writes to the sources; `fix` does.
-.PHONY: verify fix test demo sim chaos bench deny
+.PHONY: verify fix test demo sim chaos hosts upgrade bench deny
 
 CARGO ?= cargo
+TARGET = $(or $(CARGO_TARGET_DIR),target)
+# The commit from which `upgrade` starts.
+OLD ?= 9655c8e
 
 verify:
 	$(CARGO) fmt --all --check
@@ -25,6 +28,15 @@ sim:
 
 chaos:
 	$(CARGO) run -p umbel-sims --bin umbel-sim -- chaos --minutes 10
+
+# These two need root, iproute2 and nftables. Without TRIALS, all run.
+hosts:
+	$(CARGO) build -p umbel-hosts -p umbel-cli
+	$(TARGET)/debug/umbel-hosts $(TRIALS)
+
+upgrade:
+	$(CARGO) build -p umbel-hosts -p umbel-cli
+	old=$$(sims/hosts/build-old $(OLD)) && $(TARGET)/debug/umbel-hosts upgrade --old "$$old"
 
 bench:
 	$(CARGO) bench -p umbel-actors --bench local -- --json

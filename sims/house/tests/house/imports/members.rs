@@ -341,6 +341,13 @@ pub(super) const TABLE: &[Member] = &[
     Member { name: "shop", folder: "examples/shop", ours: ALL, ours_in_tests: ALL, others: None },
     Member { name: "umbel-sims", folder: "sims", ours: ALL, ours_in_tests: ALL, others: None },
     Member {
+        name: "umbel-hosts",
+        folder: "sims/hosts",
+        ours: &["umbel"],
+        ours_in_tests: &[],
+        others: None,
+    },
+    Member {
         name: "umbel-house",
         folder: "sims/house",
         ours: &[],

@@ -1,0 +1,208 @@
+//! `umbel-hosts`: five real nodes in network namespaces, under faults of the kernel's network.
+//!
+//! `trial` has the faults, `network` and `cluster` carry them out, and `node` is the program on each
+//! host. `history` collects what the nodes report, and `verdict` judges it.
+
+mod cluster;
+mod event;
+mod history;
+mod network;
+mod node;
+mod trial;
+mod verdict;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::{Parser, Subcommand, ValueEnum};
+
+use crate::cluster::Programs;
+use crate::event::{Host, now};
+use crate::network::Network;
+use crate::trial::{Run, Settings, Trial};
+use crate::verdict::Verdict;
+
+type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
+
+/// Maximum number of violations that a failed trial prints, and of lines of its timeline.
+const VIOLATIONS_MAX: usize = 20;
+const TIMELINE_MAX: usize = 200;
+
+/// Runs five nodes in network namespaces, under faults of the kernel's network
+///
+/// It needs root, iproute2 and nftables, and the command `umbel` beside this program.
+/// Status: 0 all held, 1 something did not, 2 the trials cannot run, 130 ended by a signal.
+#[derive(Parser)]
+#[command(name = "umbel-hosts", args_conflicts_with_subcommands = true)]
+#[command(disable_help_subcommand = true)]
+struct Arguments {
+    /// The trials to run [default: all; `upgrade` only with --old]
+    trials: Vec<Trial>,
+    /// How long a lasting fault lasts
+    #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(8..=3600))]
+    seconds: u64,
+    /// The number of cuts in `blip`
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
+    cuts: u16,
+    /// The duration of each cut in `blip`
+    #[arg(long, default_value_t = 2000, value_parser = clap::value_parser!(u64).range(1..=60_000))]
+    cut_ms: u64,
+    /// The folder that `sims/hosts/build-old` has printed
+    #[arg(long, value_name = "FOLDER", required_if_eq("trials", "upgrade"))]
+    old: Option<PathBuf>,
+    /// Print the whole timeline of every trial, and not only the start of a failed one's
+    #[arg(long)]
+    timeline: bool,
+    #[command(subcommand)]
+    internal: Option<Internal>,
+}
+
+#[derive(Subcommand)]
+enum Internal {
+    #[command(hide = true)]
+    Node(node::NodeArguments),
+}
+
+#[tokio::main(flavor = "current_thread")]
+async fn main() -> ExitCode {
+    let mut arguments = Arguments::parse();
+    let ended = match arguments.internal.take() {
+        Some(Internal::Node(node)) => node::run(node).await.map(|()| ExitCode::SUCCESS),
+        // Dropping a trial kills its processes and removes its files.
+        None => tokio::select! {
+            biased;
+            signal = interrupted() => signal.map(|()| ExitCode::from(130)),
+            ended = run_all(&arguments) => ended,
+        },
+    };
+    ended.unwrap_or_else(|why| {
+        eprintln!("umbel-hosts: {why}");
+        ExitCode::from(2)
+    })
+}
+
+async fn interrupted() -> Result<()> {
+    #[cfg(unix)]
+    {
+        use tokio::signal::unix::{SignalKind, signal};
+        let mut terminate = signal(SignalKind::terminate())?;
+        tokio::select! {
+            _ = terminate.recv() => Ok(()),
+            interrupt = tokio::signal::ctrl_c() => Ok(interrupt?),
+        }
+    }
+    #[cfg(not(unix))]
+    Ok(tokio::signal::ctrl_c().await?)
+}
+
+async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
+    Network::check().await?;
+    let own = std::env::current_exe()?.parent().ok_or("the program has no folder")?.to_owned();
+    let settings = Settings {
+        new: programs(own, "2.0.0")?,
+        old: arguments.old.clone().map(|old| programs(old, "1.0.0")).transpose()?,
+        fault: Duration::from_secs(arguments.seconds),
+        cuts: arguments.cuts.into(),
+        cut: Duration::from_millis(arguments.cut_ms),
+    };
+    let mut trials = arguments.trials.clone();
+    if trials.is_empty() {
+        trials.extend(Trial::value_variants());
+        trials.retain(|trial| *trial != Trial::Upgrade || settings.old.is_some());
+    }
+    let (mut rows, mut status) = (Vec::new(), ExitCode::SUCCESS);
+    for trial in trials {
+        let value = trial.to_possible_value().expect("every trial has a name");
+        println!("{}: {}", value.get_name(), value.get_help().expect("and a comment"));
+        let (verdict, recovery) = run(trial, &settings, arguments).await?;
+        if !verdict.violations.is_empty() {
+            status = ExitCode::FAILURE;
+        }
+        rows.push(row(value.get_name(), &verdict, recovery));
+        println!();
+    }
+    print_table(&rows);
+    Ok(status)
+}
+
+fn programs(directory: PathBuf, version: &'static str) -> Result<Programs> {
+    for file in ["umbel", "umbel-hosts"].map(|name| directory.join(name)) {
+        if !file.is_file() {
+            return Err(format!("{} is missing: build it first", file.display()).into());
+        }
+    }
+    Ok(Programs { directory, version })
+}
+
+/// Runs one trial, and returns its verdict and the time until everything worked again.
+async fn run(
+    trial: Trial,
+    settings: &Settings,
+    arguments: &Arguments,
+) -> Result<(Verdict, Option<Duration>)> {
+    let created = now();
+    let mut run = Run::create(settings).await?;
+    let carried_out = run.carry_out(trial).await;
+    let period = run.began.unwrap_or(created)..now();
+    let mut history = run.cluster.end().await;
+    let mut verdict = Verdict::of(&history, &run.leeway, &period);
+    verdict.violations.splice(..0, carried_out.err().map(|why| why.to_string()));
+
+    if arguments.timeline || !verdict.violations.is_empty() {
+        history.timeline.retain(|(at, ..)| period.contains(at));
+        history.timeline.sort_by_key(|(at, ..)| *at);
+        let lines = if arguments.timeline { usize::MAX } else { TIMELINE_MAX };
+        for (at, host, text) in history.timeline.iter().take(lines) {
+            println!("  {:7.2} {host} {text}", (*at - period.start).as_secs_f64());
+        }
+    }
+    for violation in verdict.violations.iter().take(VIOLATIONS_MAX) {
+        println!("  VIOLATED: {violation}");
+    }
+    Ok((verdict, run.recovery))
+}
+
+const COLUMNS: [&str; 10] = [
+    "trial",
+    "result",
+    "works again",
+    "answered",
+    "failed",
+    "publications lost",
+    "down",
+    "renewed",
+    "lost lease",
+    "lag",
+];
+
+fn row(name: &str, verdict: &Verdict, recovery: Option<Duration>) -> [String; 10] {
+    let seconds = |time: Duration| format!("{:.1} s", time.as_secs_f64());
+    let hosts = |hosts: &BTreeSet<Host>| {
+        let names: Vec<_> = hosts.iter().map(Host::to_string).collect();
+        if names.is_empty() { "-".to_owned() } else { names.join(",") }
+    };
+    [
+        name.to_owned(),
+        if verdict.violations.is_empty() { "held" } else { "FAILED" }.to_owned(),
+        recovery.map_or("-".to_owned(), seconds),
+        verdict.acknowledged.to_string(),
+        verdict.failed.to_string(),
+        verdict.publications_lost.to_string(),
+        hosts(&verdict.down),
+        hosts(&verdict.renewed),
+        hosts(&verdict.lost_lease),
+        seconds(verdict.lag),
+    ]
+}
+
+fn print_table(rows: &[[String; 10]]) {
+    let head = COLUMNS.map(str::to_owned);
+    let rows = || [&head].into_iter().chain(rows);
+    let width = |column: usize| rows().map(|row| row[column].len()).max().unwrap_or(0);
+    for row in rows() {
+        let cells = row.iter().enumerate().map(|(at, cell)| format!("{cell:0$}  ", width(at)));
+        println!("{}", cells.collect::<String>().trim_end());
+    }
+}

@@ -1,0 +1,23 @@
+//! The refusals of `umbel-hosts`. The trials themselves need root, and `.ci/run` runs them.
+
+use std::process::Command;
+
+fn refusal(command: &mut Command) -> String {
+    let ended = command.output().unwrap();
+    assert_eq!(ended.status.code(), Some(2));
+    String::from_utf8(ended.stderr).unwrap()
+}
+
+#[test]
+fn without_its_programs_the_command_names_them_and_their_packages() {
+    let empty = tempfile::tempdir().unwrap();
+    let text = refusal(Command::new(env!("CARGO_BIN_EXE_umbel-hosts")).env("PATH", empty.path()));
+    assert!(text.contains("`ip` (in the package iproute2)"), "{text}");
+    assert!(text.contains("`nft` (in the package nftables)"), "{text}");
+}
+
+#[test]
+fn an_upgrade_without_an_old_build_is_refused() {
+    let text = refusal(Command::new(env!("CARGO_BIN_EXE_umbel-hosts")).arg("upgrade"));
+    assert!(text.contains("--old"), "{text}");
+}
