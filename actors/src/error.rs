@@ -80,10 +80,10 @@ pub enum TellError<M> {
         /// The maximum number of asks that may wait on a link.
         max: usize,
     },
-    /// The cluster owns the actor, and this node reaches no majority of the voters, or no node
+    /// The cluster owns the actor, and this node has no lease from the voters, or no node
     /// offers the actor.
     #[error(
-        "no majority of the voters is reachable, or no node offers the actor; the message was not sent"
+        "this node has no lease from the voters, or no node offers the actor; the message was not sent"
     )]
     NoOwner(M),
     /// The sender is an owned actor that has lost its right to run.
@@ -189,10 +189,10 @@ pub enum AskError {
          that computes the answer instead"
     )]
     AskedItself,
-    /// The cluster owns the actor, and this node reaches no majority of the voters, or no node
+    /// The cluster owns the actor, and this node has no lease from the voters, or no node
     /// offers the actor. The request was not sent.
     #[error(
-        "no majority of the voters is reachable, or no node offers the actor; the request was not sent"
+        "this node has no lease from the voters, or no node offers the actor; the request was not sent"
     )]
     NoOwner,
     /// The caller is an owned actor that has lost its right to run. The request was not handled.

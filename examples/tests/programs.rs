@@ -133,7 +133,7 @@ async fn the_examples_of_ownership_run_on_one_node_and_on_three() {
     for (example, on_one, on_three) in [
         ("singleton", "runs on a", "runs on c"),
         ("entities", "likes of post 42: 1", "likes of post 42: 3"),
-        ("elsewhere", "a crawls", "four seconds\na crawls"),
+        ("elsewhere", "a crawls", "six seconds\na crawls"),
     ] {
         let (one, three) = tokio::join!(run_with(example, &["1"]), run(example));
         assert!(one.contains(on_one) && three.contains(on_three), "{one}\n{three}");

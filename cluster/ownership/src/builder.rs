@@ -20,6 +20,9 @@ use crate::root;
 use crate::shared::Shared;
 use crate::voter::Voter;
 
+/// The default lease. It outlasts 4.3 s without the voters, and TCP turns a cut of 2 s into up to 4 s.
+const LEASE: Duration = Duration::from_millis(5500);
+
 /// Interval at which a starting node logs what it waits for.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -37,7 +40,7 @@ pub struct OwnershipBuilder {
 
 impl OwnershipBuilder {
     pub(crate) fn new(node: &Node) -> Self {
-        let (lease, start_within) = (Duration::from_secs(4), Duration::from_secs(60));
+        let (lease, start_within) = (LEASE, Duration::from_secs(60));
         Self {
             node: node.clone(),
             voters: Vec::new(),
@@ -61,7 +64,10 @@ impl OwnershipBuilder {
     }
 
     /// Sets the time after the death of this node in which its actors start elsewhere, from 1 s to
-    /// 60 s. Below 3 s, an election can outlast it and restart this node's actors. Default: 4 s.
+    /// 60 s. Default: 5.5 s, which survives a cut of the network of 2 s.
+    ///
+    /// The node keeps its actors through an outage of three quarters of the lease. Below 3 s, an
+    /// election can take longer. The nodes of a cluster may have different leases.
     pub fn lease(self, lease: Duration) -> Self {
         Self { lease, ..self }
     }
@@ -180,10 +186,12 @@ fn missing_voters(shared: &Shared) -> String {
         Some(format!("voter {voter} {trouble}"))
     };
     let mut troubles: Vec<_> = shared.first_voters.iter().filter_map(trouble).collect();
-    let rule = if is_formed {
-        "a majority of the voters must run with their disks"
-    } else {
+    let rule = if !is_formed {
         "the first start needs all voters, and the same list of them on every node"
+    } else if 2 * troubles.len() < shared.first_voters.len() {
+        "a majority of the voters runs, but this node reaches no leader among them"
+    } else {
+        "a majority of the voters must run with their disks"
     };
     troubles.push(rule.to_owned());
     troubles.join("; ")

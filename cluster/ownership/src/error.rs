@@ -106,8 +106,11 @@ pub enum OwnershipError {
     /// The actor of a claim did not start. The name becomes free again.
     #[error("the actor did not start: {0}")]
     NotStarted(String),
-    /// This node reaches no majority of the voters. Nothing was changed.
-    #[error("this node reaches no majority of the voters; nothing was changed")]
+    /// This node reaches no leader of the voters, or has lost its lease. Nothing was changed.
+    #[error(
+        "this node reaches no leader of the voters, or has lost its lease; nothing was changed \
+         (`umbel status` names the cause)"
+    )]
     NoQuorum,
     /// The voters did not answer in time. The request may still take effect.
     #[error("the voters did not answer in time; the request may still take effect")]

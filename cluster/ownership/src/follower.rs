@@ -63,8 +63,8 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
 fn subscribe(shared: &Shared) {
     let Some((leader, reign)) = shared.links.leader.borrow().clone() else { return };
     shared.links.update(|status| status.group = status.group.or(Some(reign.group)));
-    let request = Request::Follow(shared.index());
-    let _ = shared.links.send(&leader, Packet::Request { group: reign.group, id: 0, request });
+    let (id, request) = (shared.links.requests.next_id(), Request::Follow(shared.index()));
+    let _ = shared.links.send(&leader, Packet::Request { group: reign.group, id, request });
 }
 
 /// Applies the part of an update that continues the copy.

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 use umbel_grants::{Grants, Purpose, Row};
+use umbel_protocol::NodeName;
 
+use crate::roster::Outage;
 use crate::shared::Shared;
 
 struct Owned {
@@ -60,20 +62,42 @@ impl View for Owned {
                 next: "Free space on that disk, or replace it. The node's log has the error.",
             });
         }
-        if links.leader.borrow().is_none()
+        if let Some(outage) = links.outage(&self.shared.first_voters)
             && self.shared.state.lock().session().is_none()
             && !self.shared.is_dev()
         {
-            troubles.push(Trouble {
-                rule: "no_quorum",
-                title: format!("{me} reaches no leader of the voters."),
-                cause: "Too few voters run, or this node is cut off from them.",
-                evidence: format!("{me} has no lease."),
-                consequence: "It runs no singletons and no entities.",
-                next: "Bring a majority of the voters back: `umbel members` shows which are down.",
-            });
+            troubles.push(no_quorum(me, &outage));
         }
         troubles
+    }
+}
+
+/// Describes a node that has no lease and reaches no leader.
+fn no_quorum(me: &NodeName, outage: &Outage) -> Trouble {
+    let (cause, next) = match outage {
+        Outage::NoMajority(_) => (
+            "Too few voters run, or this node is cut off from them.",
+            "Bring a majority of the voters back: `umbel members` shows which are down.",
+        ),
+        Outage::LeaderAbsent(_) => (
+            "The path to the leader has failed, and the voters are too old to relay. Or the leader \
+             has failed, and the others cannot elect a new one.",
+            "Repair the path to the leader, or upgrade the voters. If the leader is down, check \
+             the links and disks of the other voters.",
+        ),
+        Outage::NoLeader => (
+            "The voters are cut off from each other, or have lost their disks. Or another voter \
+             leads, and the voters are too old to relay.",
+            "Check the links and disks of the voters: run `umbel status` on one of them.",
+        ),
+    };
+    Trouble {
+        rule: "no_quorum",
+        title: format!("{me} reaches no leader of the voters."),
+        cause,
+        evidence: format!("{me} has no lease, and {outage}."),
+        consequence: "It runs no singletons and no entities.",
+        next,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The work of the leader: it answers requests, expires sessions, places actors and keeps the voters.
 
-use std::collections::BTreeMap;
+mod clients;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,9 +16,10 @@ use umbel_cluster::PacketError;
 use umbel_grants::{Command, Electorate, Leases, Plan, Refusal, Verdict, Voters};
 use umbel_protocol::NodeName;
 
+use self::clients::Clients;
 use crate::clean_up::on_drop;
 use crate::links::{Call, Links};
-use crate::packet::{Answer, Packet, Reign, Request};
+use crate::packet::{Answer, Packet, Path, Reign, Request};
 use crate::probe::Probe;
 use crate::quorum::format::{decode, encode};
 use crate::quorum::{Quorum, Undecided, Voter};
@@ -36,12 +38,16 @@ const REQUESTS_MAX: usize = 4096;
 /// Time for a new voter to get the table.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Pause after each update that goes through a relay. A relay drops what it cannot pass on.
+const RELAY_PAUSE: Duration = Duration::from_millis(10);
+
 struct Leader<'a> {
     links: &'a Arc<Links>,
     quorum: &'a Arc<Quorum<Replicated>>,
     reign: Reign,
     since: Instant,
     leases: Mutex<Leases>,
+    clients: Mutex<Clients>,
 }
 
 /// Leads the group until another reign begins.
@@ -56,7 +62,8 @@ pub(crate) async fn run(shared: &Shared, quorum: &Arc<Quorum<Replicated>>) {
     links.update(|status| status.group = status.group.or(Some(group)));
     let _resign = on_drop(|| links.update(|it| (it.leads, it.voters) = Default::default()));
     let (reign, leases) = (Reign { group, number }, Mutex::new(Leases::new(number)));
-    let leader = Leader { links, quorum, reign, since: Instant::now(), leases };
+    let (since, clients) = (Instant::now(), Mutex::default());
+    let leader = Leader { links, quorum, reign, since, leases, clients };
     let electorate = if shared.is_dev() { Electorate::temporary } else { Electorate::durable };
     tokio::select! {
         biased;
@@ -87,7 +94,6 @@ impl Leader<'_> {
 
     async fn serve(&self, mut calls: mpsc::Receiver<Call>) {
         let mut running = FuturesUnordered::new();
-        let mut feeds = BTreeMap::<_, AbortOnDropHandle<()>>::new();
         loop {
             let Call { from, id, request } = tokio::select! {
                 biased;
@@ -95,14 +101,14 @@ impl Leader<'_> {
                 Some(call) = calls.recv() => call,
                 else => return,
             };
-            if let Request::Follow(after) = request {
-                feeds.retain(|_, feed| !feed.is_finished());
-                feeds.insert(from.clone(), self.feed(from, after));
+            let is_admitted = self.clients.lock().admit(self.since.elapsed(), &from, id);
+            if is_admitted && let Request::Follow(after) = request {
+                self.clients.lock().set_feed(&from.node, self.feed(from.clone(), after));
                 continue;
             }
             let reply = move |answer| drop(self.links.send(&from, Packet::Answer { id, answer }));
             let factor = if matches!(request, Request::Renew(_)) { 2 } else { 1 };
-            if running.len() < factor * REQUESTS_MAX {
+            if is_admitted && running.len() < factor * REQUESTS_MAX {
                 running.push(async move { reply(self.answer(request).await) });
             } else {
                 reply(Answer::NotExecuted);
@@ -136,8 +142,8 @@ impl Leader<'_> {
         })
     }
 
-    /// Sends a node all updates of the table after an index, for as long as it is linked.
-    fn feed(&self, to: NodeName, mut after: u64) -> AbortOnDropHandle<()> {
+    /// Sends a node all updates of the table after an index, for as long as the path is linked.
+    fn feed(&self, to: Path, mut after: u64) -> AbortOnDropHandle<()> {
         let (links, quorum, group) = (self.links.clone(), self.quorum.clone(), self.reign.group);
         AbortOnDropHandle::new(tokio::spawn(async move {
             let mut applied = quorum.read(|table| table.applied.subscribe());
@@ -156,6 +162,9 @@ impl Leader<'_> {
                         }
                         sleep(TICK).await;
                     }
+                    if to.via.is_some() {
+                        sleep(RELAY_PAUSE).await;
+                    }
                 }
             }
         }))
@@ -171,8 +180,10 @@ impl Leader<'_> {
                 let mut leases = self.leases.lock();
                 let mut commands = leases.expire(now, grants);
                 let mut responsive = leases.responsive(now, grants);
-                let node = |id: &_| grants.sessions()[id].enrolment.node.name.as_str();
-                responsive.retain(|id| self.links.reaches(node(id)));
+                responsive.retain(|id| {
+                    let node = &grants.sessions()[id].enrolment.node.name;
+                    self.links.reaches(node.as_str()) || self.clients.lock().is_relayed(node)
+                });
                 if now >= due || planned_for.as_ref() != Some(&responsive) {
                     commands.extend(plan.step(now, grants, &responsive));
                     (planned_for, due) = (Some(responsive), now + PLAN_INTERVAL);

@@ -1,7 +1,6 @@
 //! The other nodes of an ownership, and the dispatch of their packets.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -11,19 +10,20 @@ use tokio::time::{Instant, sleep};
 use umbel_cluster::{Extension, ExtensionHandle, PacketError};
 use umbel_protocol::{NodeId, NodeName};
 
-use crate::packet::{Answer, Packet, Reign, Request, Status, Update};
+use crate::packet::{Answer, Packet, Path, Reign, Relayed, Request, Status, Update};
 use crate::quorum::format::{decode, encode};
 use crate::quorum::{Quorum, Wire};
 use crate::replicated::Replicated;
 use crate::requests::Requests;
+use crate::roster::{Finding, Outage, Roster};
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Time without a status after which a node counts as absent.
-const SILENCE_MAX: Duration = Duration::from_millis(2500);
-
-/// The first byte of a packet between voters. All others begin with the version of their format.
+/// The first byte of a packet between voters.
 const OF_VOTER: u8 = 0;
+
+/// The first byte of a relayed packet. All others begin with the version of their format.
+const OF_RELAY: u8 = 0xFF;
 
 /// The connections of this node's ownership to those of the other nodes, and to itself.
 pub(crate) struct Links {
@@ -31,18 +31,10 @@ pub(crate) struct Links {
     /// `None` before the start and after the end.
     pub(crate) handle: RwLock<Option<ExtensionHandle>>,
     roster: Mutex<Roster>,
-    /// The leader of this node's group, if it is present.
-    pub(crate) leader: watch::Sender<Option<(NodeName, Reign)>>,
+    /// The path to the leader of this node's group, if one is known.
+    pub(crate) leader: watch::Sender<Option<(Path, Reign)>>,
     pub(crate) requests: Requests,
     pub(crate) receivers: RwLock<Receivers>,
-}
-
-#[derive(Default)]
-struct Roster {
-    own: Status,
-    /// The linked nodes that can carry packets.
-    linked: BTreeMap<NodeName, NodeId>,
-    heard: BTreeMap<NodeName, (Instant, Status)>,
 }
 
 /// The parts of this node that receive packets. Each adds itself when it starts.
@@ -56,14 +48,15 @@ pub(crate) struct Receivers {
 
 /// A request that has reached the leader.
 pub(crate) struct Call {
-    pub(crate) from: NodeName,
+    pub(crate) from: Path,
     pub(crate) id: u64,
     pub(crate) request: Request,
 }
 
 impl Links {
     pub(crate) fn new(me: NodeName, random: u64) -> Arc<Self> {
-        let (handle, roster, leader, receivers) = Default::default();
+        let (handle, leader, receivers) = Default::default();
+        let roster = Mutex::new(Roster::new(me.clone()));
         Arc::new(Self { me, handle, roster, leader, requests: Requests::new(random), receivers })
     }
 
@@ -75,19 +68,23 @@ impl Links {
     /// Returns the status of each node that is present, including this one.
     pub(crate) fn present(&self) -> BTreeMap<NodeName, Status> {
         let roster = self.roster.lock();
-        self.statuses(&roster).map(|(node, status)| (node.clone(), status.clone())).collect()
+        roster.statuses().map(|(node, status)| (node.clone(), status.clone())).collect()
     }
 
     /// Returns the status of a node that is present.
     pub(crate) fn status(&self, node: &NodeName) -> Option<Status> {
-        let roster = self.roster.lock();
-        self.statuses(&roster).find(|(name, _)| *name == node).map(|(_, status)| status.clone())
+        self.roster.lock().status(node).cloned()
     }
 
     /// Returns the status of the leader.
     pub(crate) fn status_of_leader(&self) -> Option<Status> {
-        let (leader, _) = self.leader.borrow().clone()?;
-        self.status(&leader)
+        self.roster.lock().leader().map(|(_, status)| status.clone())
+    }
+
+    /// Returns the reason why this node reaches no leader, or `None` if it reaches one.
+    pub(crate) fn outage(&self, first_voters: &BTreeSet<NodeName>) -> Option<Outage> {
+        let roster = self.roster.lock();
+        roster.leader().is_none().then(|| roster.outage(first_voters))
     }
 
     /// Returns whether packets can be sent to a node.
@@ -102,7 +99,8 @@ impl Links {
         let before = roster.own.clone();
         change(&mut roster.own);
         if roster.own != (Status { index: roster.own.index, ..before }) {
-            self.announce(&roster, roster.linked.values());
+            self.announce(&roster.own, roster.linked.values());
+            self.choose_leader(&mut roster);
         }
     }
 
@@ -111,20 +109,43 @@ impl Links {
         loop {
             {
                 let mut roster = self.roster.lock();
-                roster.heard.retain(|_, (at, _)| at.elapsed() < SILENCE_MAX);
-                self.announce(&roster, roster.linked.values());
+                roster.forget_silent(Instant::now());
+                self.announce(&roster.own, roster.linked.values());
+                self.choose_leader(&mut roster);
             }
             sleep(STATUS_INTERVAL).await;
         }
     }
 
-    /// Sends a packet to any node, without waiting.
-    pub(crate) fn send(&self, to: &NodeName, packet: Packet) -> Result<(), PacketError> {
-        if *to == self.me {
-            self.dispatch(to, packet)
-        } else {
-            self.send_bytes(to, encode(&packet))
+    /// Asks for an answer of the leader on several paths.
+    pub(crate) fn begin_round(&self, round: u64) {
+        let nodes = self.roster.lock().begin_round();
+        for node in nodes {
+            // A path that takes no packet gives no answer.
+            let _ = self.send(&Path::direct(node), Packet::Seek { round });
         }
+    }
+
+    /// Changes to the path with the best answer.
+    pub(crate) fn end_round(&self) {
+        let mut roster = self.roster.lock();
+        roster.end_round();
+        self.choose_leader(&mut roster);
+    }
+
+    /// Sends a packet to any node, without waiting.
+    pub(crate) fn send(&self, to: &Path, packet: Packet) -> Result<(), PacketError> {
+        match &to.via {
+            Some(relay) => self.send_relayed(relay, &Relayed::To(to.node.clone(), packet)),
+            None if to.node == self.me => self.dispatch(to, packet),
+            None => self.send_bytes(&to.node, encode(&packet)),
+        }
+    }
+
+    fn send_relayed(&self, to: &NodeName, relayed: &Relayed) -> Result<(), PacketError> {
+        let mut bytes = encode(relayed);
+        bytes.insert(0, OF_RELAY);
+        self.send_bytes(to, bytes)
     }
 
     fn send_bytes(&self, to: &NodeName, bytes: Vec<u8>) -> Result<(), PacketError> {
@@ -132,36 +153,63 @@ impl Links {
         self.handle.read().as_ref().ok_or(PacketError::NotLinked)?.send(&peer, bytes)
     }
 
-    fn statuses<'a>(
-        &'a self,
-        roster: &'a Roster,
-    ) -> impl Iterator<Item = (&'a NodeName, &'a Status)> {
-        let others = roster.heard.iter().map(|(node, (_, status))| (node, status));
-        others.chain([(&self.me, &roster.own)])
-    }
-
-    /// Sends the status of this node to some peers, and chooses the leader anew.
-    fn announce<'a>(&self, roster: &Roster, peers: impl IntoIterator<Item = &'a NodeId>) {
+    /// Sends the status of this node to some peers.
+    fn announce<'a>(&self, own: &Status, peers: impl IntoIterator<Item = &'a NodeId>) {
         if let Some(handle) = &*self.handle.read() {
             for peer in peers {
                 // The next status replaces a lost one.
-                let _ = handle.send(peer, encode(&Packet::Status(roster.own.clone())));
+                let _ = handle.send(peer, encode(&Packet::Status(own.clone())));
             }
         }
-        let leader = self
-            .statuses(roster)
-            .filter_map(|(node, status)| status.leads.map(|reign| (node.clone(), reign)))
-            .filter(|(_, reign)| roster.own.group.is_none_or(|group| group == reign.group))
-            .min_by_key(|(_, reign)| (reign.group, Reverse(reign.number)));
+    }
+
+    fn choose_leader(&self, roster: &mut Roster) {
+        let leader = roster.choose_leader();
         self.leader.send_if_modified(|known| std::mem::replace(known, leader) != *known);
     }
 
-    fn dispatch(&self, from: &NodeName, packet: Packet) -> Result<(), PacketError> {
+    /// Passes a packet on over one link. If that fails, a request is answered as not executed.
+    fn relay(&self, from: &Path, to: &NodeName, packet: Packet) -> Result<(), PacketError> {
+        let request = if let Packet::Request { id, .. } = packet { Some(id) } else { None };
+        match (self.send_relayed(to, &Relayed::From(from.node.clone(), packet)), request) {
+            (Err(_), Some(id)) => {
+                self.send(from, Packet::Answer { id, answer: Answer::NotExecuted })
+            }
+            (sent, _) => sent,
+        }
+    }
+
+    fn dispatch(&self, from: &Path, packet: Packet) -> Result<(), PacketError> {
         match packet {
-            Packet::Status(status) => {
-                let mut roster = self.roster.lock();
-                let is_new = roster.heard.insert(from.clone(), (Instant::now(), status)).is_none();
-                self.announce(&roster, roster.linked.get(from).filter(|_| is_new));
+            Packet::Status(status) if from.via.is_none() => {
+                let (mut roster, leads) = (self.roster.lock(), status.leads.is_some());
+                let before = roster.hear(Instant::now(), from.node.clone(), status);
+                self.announce(
+                    &roster.own,
+                    roster.linked.get(&from.node).filter(|_| before.is_none()),
+                );
+                // The choice reads all statuses, so it must not follow each of them.
+                if leads || before.is_some_and(|it| it.leads.is_some()) {
+                    self.choose_leader(&mut roster);
+                }
+            }
+            // Only a node's own link shows that it is present.
+            Packet::Status(_) => {}
+            Packet::Seek { round } => {
+                let leader = self.leader.borrow().clone();
+                match leader {
+                    Some((leader, _)) if leader.node == self.me => {
+                        return self.send(from, Packet::Found { round, status: self.own() });
+                    }
+                    Some((Path { node, via: None }, _)) if from.via.is_none() => {
+                        return self.relay(from, &node, packet);
+                    }
+                    _ => {}
+                }
+            }
+            Packet::Found { round, status } => {
+                let finding = Finding { at: Instant::now(), path: from.clone(), round, status };
+                self.roster.lock().find(finding);
             }
             Packet::Request { group, id, request } => {
                 let leader = self.receivers.read().leader.clone().filter(|(led, _)| *led == group);
@@ -189,27 +237,34 @@ impl Extension for Links {
     fn peer_up(&self, peer: &NodeId) {
         let mut roster = self.roster.lock();
         roster.linked.insert(peer.name.clone(), peer.clone());
-        self.announce(&roster, [peer]);
+        self.announce(&roster.own, [peer]);
     }
 
     fn peer_down(&self, peer: &NodeId) {
         let mut roster = self.roster.lock();
-        if roster.linked.get(&peer.name) == Some(peer) {
-            roster.linked.remove(&peer.name);
-            roster.heard.remove(&peer.name);
-            self.announce(&roster, []);
-        }
+        roster.unlink(peer);
+        self.choose_leader(&mut roster);
     }
 
     fn heard(&self, from: &NodeId, packet: Vec<u8>) {
-        if let [OF_VOTER, packet @ ..] = &packet[..] {
-            if let Some(voter) = self.receivers.read().voter.upgrade() {
-                voter.heard(from.name.as_str(), packet);
+        let peer = Path::direct(from.name.clone());
+        // After a failure, the sender repeats its request, or a follower notices a gap.
+        let _ = match &packet[..] {
+            [OF_VOTER, packet @ ..] => {
+                if let Some(voter) = self.receivers.read().voter.upgrade() {
+                    voter.heard(from.name.as_str(), packet);
+                }
+                return;
             }
-        } else if let Ok(packet) = decode(&packet) {
-            // The sender repeats a request, and a follower notices a gap.
-            let _ = self.dispatch(&from.name, packet);
-        }
+            [OF_RELAY, relayed @ ..] => match decode(relayed) {
+                Ok(Relayed::To(node, packet)) => self.relay(&peer, &node, packet),
+                Ok(Relayed::From(node, packet)) => {
+                    self.dispatch(&Path { node, via: Some(peer.node) }, packet)
+                }
+                Err(_) => return,
+            },
+            packet => decode(packet).map_or(Ok(()), |packet| self.dispatch(&peer, packet)),
+        };
     }
 }
 

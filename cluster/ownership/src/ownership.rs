@@ -239,10 +239,11 @@ impl Ownership {
         self.shared.state.lock().session().is_some()
     }
 
-    /// Returns the name of the node that leads the voters, if this node reaches one.
+    /// Returns the name of the node that leads the voters, if this node reaches one, directly or through
+    /// another node.
     #[must_use]
     pub fn leader(&self) -> Option<String> {
-        self.shared.links.leader.borrow().as_ref().map(|(node, _)| node.to_string())
+        self.shared.links.leader.borrow().as_ref().map(|(path, _)| path.node.to_string())
     }
 
     /// Returns the names of the voters. Empty if this node reaches no leader.

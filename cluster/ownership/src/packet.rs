@@ -8,9 +8,51 @@ use umbel_protocol::NodeName;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Packet {
     Status(Status),
-    Request { group: u64, id: u64, request: Request },
-    Answer { id: u64, answer: Answer },
-    Update { group: u64, update: Update },
+    Request {
+        group: u64,
+        id: u64,
+        request: Request,
+    },
+    Answer {
+        id: u64,
+        answer: Answer,
+    },
+    Update {
+        group: u64,
+        update: Update,
+    },
+    /// Asks the leader for an answer. Any other node relays it to its leader. Older nodes drop it.
+    Seek {
+        round: u64,
+    },
+    /// The leader's answer to a seek.
+    Found {
+        round: u64,
+        status: Status,
+    },
+}
+
+/// A packet on its way through a relay. Older nodes drop it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Relayed {
+    /// Goes from the sender to the relay.
+    To(NodeName, Packet),
+    /// Goes from the relay to the receiver.
+    From(NodeName, Packet),
+}
+
+/// A node, and the way in which packets are exchanged with it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Path {
+    pub(crate) node: NodeName,
+    /// The relay, if the packets do not use the link with the node.
+    pub(crate) via: Option<NodeName>,
+}
+
+impl Path {
+    pub(crate) fn direct(node: NodeName) -> Self {
+        Self { node, via: None }
+    }
 }
 
 /// The state of a node, which it announces after each change and once a second.

@@ -28,4 +28,6 @@ pub enum Safeguard {
     Markers,
     /// All holders of a name pass the same fence.
     Fence,
+    /// A node that is cut from the leader seeks a relay.
+    Relay,
 }

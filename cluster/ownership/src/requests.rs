@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep};
 use umbel_grants::{Command, Refusal};
 
@@ -13,6 +13,7 @@ use crate::clean_up::on_drop;
 use crate::links::Links;
 use crate::packet::{Answer, Packet, Request};
 use crate::quorum::format::encode;
+use crate::seeker::ROUND;
 
 /// Time after which an answer counts as lost. The leader gives up earlier.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -23,12 +24,28 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 pub(crate) struct Requests {
     next: AtomicU64,
     waiting: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
+    /// Notified while a request is overdue.
+    pub(crate) doubts: Notify,
 }
 
 impl Requests {
     /// Creates the list. `first` is random, so that no answer to an earlier process fits.
     pub(crate) fn new(first: u64) -> Self {
-        Self { next: AtomicU64::new(first), waiting: Mutex::default() }
+        Self { next: AtomicU64::new(first), waiting: Mutex::default(), doubts: Notify::new() }
+    }
+
+    /// Returns the id for a new request.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.next.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Raises a doubt after each round, until an answer counts as lost.
+    async fn time_out(&self) {
+        let since = Instant::now();
+        while since.elapsed() < ANSWER_TIMEOUT {
+            sleep(ROUND).await;
+            self.doubts.notify_one();
+        }
     }
 
     pub(crate) fn complete(&self, id: u64, answer: Answer) {
@@ -39,13 +56,13 @@ impl Requests {
 }
 
 impl Links {
-    /// Sends one request to the current leader.
+    /// Sends one request to the current leader. A change of the path does not end the wait.
     pub(crate) async fn ask(&self, request: Request) -> Answer {
         let mut leaders = self.leader.subscribe();
         let Some((leader, reign)) = leaders.borrow_and_update().clone() else {
             return Answer::NotExecuted;
         };
-        let id = self.requests.next.fetch_add(1, Ordering::Relaxed);
+        let id = self.requests.next_id();
         let (caller, answer) = oneshot::channel();
         self.requests.waiting.lock().insert(id, caller);
         let _waiting = on_drop(|| drop(self.requests.waiting.lock().remove(&id)));
@@ -55,16 +72,27 @@ impl Links {
         tokio::select! {
             biased;
             Ok(answer) = answer => answer,
-            _ = leaders.changed() => Answer::Unknown,
-            () = sleep(ANSWER_TIMEOUT) => Answer::Unknown,
+            _ = leaders.wait_for(|it| it.as_ref().is_none_or(|it| it.1 != reign)) => Answer::Unknown,
+            () = self.requests.time_out() => Answer::Unknown,
         }
     }
 
     /// Repeats a request until a leader decides it. Returns the index. The caller limits the time.
     pub(crate) async fn insist(&self, request: impl Fn() -> Request) -> Result<u64, Refusal> {
         loop {
-            let _ = self.leader.subscribe().wait_for(Option::is_some).await;
-            match self.ask(request()).await {
+            let mut leaders = self.leader.subscribe();
+            let _ = leaders.wait_for(Option::is_some).await;
+            // A relay that is no longer needed still answers in time, and a dead path does not.
+            let path_is_left = async {
+                let _ = leaders.changed().await;
+                sleep(ROUND).await;
+            };
+            let answer = tokio::select! {
+                biased;
+                answer = self.ask(request()) => answer,
+                () = path_is_left => continue,
+            };
+            match answer {
                 Answer::Done(index) => return Ok(index),
                 Answer::Refused(why) => return Err(why),
                 Answer::NotExecuted | Answer::Unknown => sleep(RETRY_INTERVAL).await,

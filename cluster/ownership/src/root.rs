@@ -12,9 +12,10 @@ use umbel_grants::Grants;
 
 use crate::clean_up::on_drop;
 use crate::packet::Status;
+use crate::probe::Safeguard;
 use crate::shared::Shared;
 use crate::voter::Voter;
-use crate::{follower, inbox, session, supervised};
+use crate::{follower, inbox, seeker, session, supervised};
 
 /// Interval at which a node looks for the leader of another group.
 const RIVAL_INTERVAL: Duration = Duration::from_millis(500);
@@ -56,6 +57,7 @@ pub(crate) async fn run(
             () = &mut stopped => false,
             () = session::run(&shared, supervised::export(system, &inbox)) => false,
             () = shared.links.run() => false,
+            () = seeker::run(&shared.links), if !shared.omits(Safeguard::Relay) => false,
             () = follower::run(&shared) => false,
             () = vote => false,
             () = outranked(&shared) => true,

@@ -60,7 +60,8 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: &NodeId) {
         () = serve => {}
     }
     if !shared.links.own().is_leaving {
-        tracing::warn!(target: "umbel", %node, "this node has lost its lease: it kills its owned actors");
+        let why = shared.links.outage(&shared.first_voters).map(tracing::field::display);
+        tracing::warn!(target: "umbel", %node, why, "this node has lost its lease: it kills its owned actors");
     }
 }
 
@@ -73,6 +74,7 @@ async fn renew(
     (origin, lease): (Instant, &Lease),
 ) {
     let mut tenure = Tenure::new(origin.elapsed(), shared.lease);
+    let mut leaders = shared.links.leader.subscribe();
     let mut renewals = FuturesUnordered::new();
     while !tenure.has_lapsed(origin.elapsed()) && shared.node.id() == *node {
         if let Some(renewal) = tenure.renew(origin.elapsed()) {
@@ -89,6 +91,7 @@ async fn renew(
                 Answer::Refused(_) => return,
                 Answer::NotExecuted | Answer::Unknown => {}
             },
+            _ = leaders.changed() => tenure.hurry(),
             () = sleep_until(origin + tenure.wakes_at()) => {}
         }
     }

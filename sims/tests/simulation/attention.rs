@@ -135,7 +135,7 @@ fn a_cut_between_two_nodes_is_blamed_on_the_network_once() {
 fn a_partition_names_the_far_side_and_the_lost_quorum() {
     let seen = under(&[Fault::Partition { side: vec![1, 2], ms: 10_000 }], VOTERS);
     assert_eq!(named(&seen, ["partition", "n1"], FAULT_AT).nodes, ["n1", "n2"]);
-    named(&seen, ["no_quorum", "n0"], FAULT_AT + 4000);
+    named(&seen, ["no_quorum", "n0"], FAULT_AT + 5300);
     only(&seen, &["partition", "no_quorum", "no_answer", "suspect_by_all"]);
 }
 

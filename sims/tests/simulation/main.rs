@@ -10,6 +10,7 @@ mod disk;
 #[cfg(feature = "command")]
 mod every_state;
 mod journal;
+mod leases;
 mod life_cycle;
 mod mutants;
 mod quorum;

@@ -14,7 +14,7 @@
 //! session one lease after it last *received* a renewal, or after the start of its reign. It confirms
 //! a renewal only after a majority has shown that no later reign had begun when the renewal arrived.
 //! So every leader counts from a later moment than the node, and for longer. The margin covers clocks
-//! whose rates differ by up to 5 %.
+//! whose rates differ by up to 5 %. The path of a renewal does not matter: a relay can only delay it.
 //!
 //! Times are durations since any fixed moment of the caller's monotonic clock.
 

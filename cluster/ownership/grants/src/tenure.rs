@@ -26,20 +26,25 @@ impl Tenure {
         Self { lease, lapses_at: now + lease, is_confirmed: false, renews_at: now }
     }
 
-    /// Returns a renewal to send, if one is due: four times in each lease, and four times as often
+    /// Returns a renewal to send, if one is due: six times in each lease, and four times as often
     /// while the confirmation is missing.
     pub fn renew(&mut self, now: Duration) -> Option<Renewal> {
         (now >= self.renews_at && !self.has_lapsed(now)).then(|| {
-            self.renews_at = now + self.lease / 16;
+            self.renews_at = now + self.lease / 24;
             Renewal { sent: now }
         })
+    }
+
+    /// Makes a renewal due at once, for example because there is a new leader.
+    pub fn hurry(&mut self) {
+        self.renews_at = Duration::ZERO;
     }
 
     /// Extends the lease, unless it has lapsed.
     pub fn confirmed(&mut self, now: Duration, Renewal { sent }: Renewal) {
         if !self.has_lapsed(now) {
             self.lapses_at = self.acts_until().max(sent + self.lease / 20 * 19);
-            self.renews_at = self.renews_at.max(sent + self.lease / 4);
+            self.renews_at = self.renews_at.max(sent + self.lease / 6);
             self.is_confirmed = true;
         }
     }

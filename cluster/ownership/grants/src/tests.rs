@@ -194,7 +194,10 @@ fn a_lease_counts_from_the_sending_and_never_returns_after_its_lapse() {
     let first = tenure.renew(secs(0.0)).unwrap();
     assert_eq!(tenure.acts_until(), Duration::ZERO);
     tenure.confirmed(secs(0.5), first);
-    assert_eq!((tenure.acts_until(), tenure.wakes_at()), (secs(3.8), secs(1.0)));
+    assert_eq!((tenure.acts_until(), tenure.wakes_at()), (secs(3.8), LEASE / 6));
+    assert_eq!(tenure.renew(secs(0.6)), None);
+    tenure.hurry();
+    assert!(tenure.renew(secs(0.6)).is_some());
     let second = tenure.renew(secs(3.0)).unwrap();
     tenure.confirmed(secs(3.8), second);
     assert!(tenure.has_lapsed(secs(3.8)));

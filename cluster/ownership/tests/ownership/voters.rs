@@ -1,11 +1,11 @@
 //! The forming of the quorum, and changes of its voters.
 
 use futures_util::future::join_all;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use umbel_ownership::{EntityOptions, Ownership, OwnershipError, Placed, StartError};
 
 use crate::actors::{List, Order, SCOUT, Scout};
-use crate::cluster::{Cluster, SECOND, VOTERS, until};
+use crate::cluster::{Cluster, Member, SECOND, VOTERS, until};
 
 #[tokio::test(start_paused = true)]
 async fn a_start_without_all_first_voters_names_them_and_can_be_repeated() {
@@ -38,7 +38,8 @@ async fn after_a_restart_of_all_nodes_a_spawned_actor_returns_with_a_higher_epoc
     join_all(members.iter().map(|member| member.crash())).await;
     let [b, _c] = cluster.members(["b", "c"]).await;
     b.owned.offer(&SCOUT, Scout).await.unwrap();
-    assert!(b.owned.find("x").await.unwrap().unwrap().ask(Order::Where).await.unwrap().1 > before);
+    let scout = b.owned.find("x").await.unwrap().unwrap();
+    assert!(scout.ask_within(6 * SECOND, Order::Where).await.unwrap().1 > before);
 }
 
 #[tokio::test(start_paused = true)]
@@ -64,6 +65,21 @@ async fn two_lost_disks_never_form_a_second_quorum() {
     });
     assert!(join_all(starts).await.iter().all(|why| why.contains("has an empty disk")));
     assert_eq!(c.owned.holder("x").await, Err(OwnershipError::NoQuorum));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_name_of_a_dead_node_is_free_after_the_lease_of_that_node() {
+    let (cluster, [a, _b, _c]) = Cluster::of_three().await;
+    for (name, lease) in [("short", 2 * SECOND), ("long", 12 * SECOND)] {
+        let node = cluster.node(name, &VOTERS).await;
+        let owned = cluster.builder(&node).await.lease(lease).start().await.unwrap();
+        owned.claim(name, Scout(false)).await.unwrap();
+        let since = Instant::now();
+        Member { node, owned }.crash().await;
+        until(async || a.owned.holder(name).await == Ok(None)).await;
+        let waited = since.elapsed();
+        assert!((lease * 5 / 6..lease + SECOND / 4).contains(&waited), "{waited:?} for {lease:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -57,8 +57,8 @@ pub(super) async fn after_faults(host: Host, node: Node) -> Checked<()> {
     };
     let history = host.oracle::<History>();
     let checks = async {
-        // A lease, and 3 s.
-        within(&host, ("returns", 7), || async { ready(&client)?.ask_all().await.map(drop) }).await;
+        // A lease, and 3.5 s.
+        within(&host, ("returns", 9), || async { ready(&client)?.ask_all().await.map(drop) }).await;
         within(&host, ("remembered", 10), || async { alarms::check(&host, ready(&alarms)?) }).await;
         let sessions = || async {
             let sessions = history.lock().sessions;

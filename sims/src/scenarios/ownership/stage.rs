@@ -114,11 +114,11 @@ impl Probe for Stage {
     }
 
     fn omits(&self, safeguard: Safeguard) -> bool {
-        self.mutant
-            == Some(match safeguard {
-                Safeguard::Markers => Mutant::NoMarkers,
-                Safeguard::Fence => Mutant::ForgetfulFence,
-            })
+        match safeguard {
+            Safeguard::Markers => self.mutant == Some(Mutant::NoMarkers),
+            Safeguard::Fence => self.mutant == Some(Mutant::ForgetfulFence),
+            Safeguard::Relay => false,
+        }
     }
 }
 

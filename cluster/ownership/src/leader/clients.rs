@@ -1,0 +1,103 @@
+//! The nodes that send requests to a leader, and the paths that they use.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tokio_util::task::AbortOnDropHandle;
+use umbel_grants::SESSIONS_MAX;
+use umbel_protocol::NodeName;
+
+use crate::packet::Path;
+
+/// Time without a request after which a node is forgotten: the longest lease.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+
+/// The nodes that have sent requests lately.
+#[derive(Default)]
+pub(super) struct Clients {
+    clients: BTreeMap<NodeName, Client>,
+    sweeps_at: Duration,
+}
+
+/// The last request of a node, and the task that sends it the table.
+#[derive(Default)]
+struct Client {
+    at: Duration,
+    via: Option<NodeName>,
+    id: u64,
+    feed: Option<AbortOnDropHandle<()>>,
+}
+
+impl Clients {
+    /// Records a request, and returns whether it may be executed.
+    ///
+    /// A request may not if a later one has overtaken it on another path. Its node may have repeated
+    /// it there, and it could now undo what that node has requested since.
+    pub(super) fn admit(&mut self, now: Duration, from: &Path, id: u64) -> bool {
+        if now >= self.sweeps_at {
+            self.clients.retain(|_, client| now - client.at < SILENCE_MAX);
+            self.sweeps_at = now + SILENCE_MAX;
+        }
+        let is_refused = match self.clients.get(&from.node) {
+            // Each process counts its ids from a random number.
+            Some(last) => last.via != from.via && last.id.wrapping_sub(id) < 1 << 32,
+            None => from.via.is_some() && self.clients.len() >= SESSIONS_MAX,
+        };
+        if !is_refused {
+            let client = self.clients.entry(from.node.clone()).or_default();
+            (client.at, client.via, client.id) = (now, from.via.clone(), id);
+        }
+        !is_refused
+    }
+
+    /// Replaces the feed of an admitted node. It ends when the node is forgotten.
+    pub(super) fn set_feed(&mut self, node: &NodeName, feed: AbortOnDropHandle<()>) {
+        if let Some(client) = self.clients.get_mut(node) {
+            client.feed = Some(feed);
+        }
+    }
+
+    /// Returns whether the last request of a node came through a relay.
+    pub(super) fn is_relayed(&self, node: &NodeName) -> bool {
+        self.clients.get(node).is_some_and(|client| client.via.is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn relayed(node: &str) -> Path {
+        Path { node: node.parse().unwrap(), via: "relay".parse().ok() }
+    }
+
+    #[test]
+    fn a_request_that_was_overtaken_on_another_path_is_refused() {
+        let (mut clients, relayed) = (Clients::default(), relayed("x"));
+        let direct = Path::direct(relayed.node.clone());
+        for (path, id, is_admitted, is_relayed) in [
+            (&direct, u64::MAX - 1, true, false),
+            (&relayed, 1, true, true),
+            (&direct, u64::MAX, false, true),
+            (&direct, 3, true, false),
+            (&relayed, 2, false, false),
+            // Two tasks of the node send at the same time.
+            (&direct, 2, true, false),
+            // The node has restarted.
+            (&relayed, u64::MAX / 4 * 3, true, true),
+        ] {
+            assert_eq!(clients.admit(Duration::ZERO, path, id), is_admitted, "{id}");
+            assert_eq!(clients.is_relayed(&path.node), is_relayed, "{id}");
+        }
+    }
+
+    #[test]
+    fn at_the_limit_only_linked_nodes_are_admitted_until_silent_ones_are_forgotten() {
+        let (mut clients, now) = (Clients::default(), Duration::ZERO);
+        assert!((0..SESSIONS_MAX).all(|it| clients.admit(now, &relayed(&format!("n{it}")), 1)));
+        assert!(!clients.admit(now, &relayed("late"), 1));
+        assert!(clients.admit(now, &Path::direct("linked".parse().unwrap()), 1));
+        assert!(clients.admit(SILENCE_MAX, &relayed("late"), 2));
+        assert_eq!(clients.clients.len(), 1);
+    }
+}

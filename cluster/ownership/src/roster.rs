@@ -1,0 +1,179 @@
+//! A node's knowledge of the other nodes, and its choice of the leader and of the path to it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use umbel_protocol::{NodeId, NodeName};
+
+use crate::packet::{Path, Reign, Status};
+
+/// Time without a status after which a node counts as absent.
+const SILENCE_MAX: Duration = Duration::from_millis(2500);
+
+/// Maximum number of nodes through which a node seeks the leader: the other four of five voters.
+const RELAYS_MAX: usize = 4;
+
+/// The statuses of the nodes, as one node has heard them.
+pub(crate) struct Roster {
+    me: NodeName,
+    pub(crate) own: Status,
+    /// The linked nodes that can carry packets.
+    pub(crate) linked: BTreeMap<NodeName, NodeId>,
+    heard: BTreeMap<NodeName, (Instant, Status)>,
+    /// The best answer in the current round of seeking.
+    best: Option<Finding>,
+    /// The best answer of the last round that had one, if it came through a relay.
+    detour: Option<Finding>,
+    /// The newest leader that this node has known, with its voters.
+    last_leader: Option<(NodeName, Vec<NodeName>)>,
+}
+
+/// A leader's answer to a seek. It proves that a path works in both directions.
+pub(crate) struct Finding {
+    pub(crate) at: Instant,
+    pub(crate) path: Path,
+    pub(crate) round: u64,
+    pub(crate) status: Status,
+}
+
+/// The reason why a node reaches no leader, as far as the node can know it.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Outage {
+    /// These voters are absent or have no disk, so the others are no majority.
+    NoMajority(Vec<NodeName>),
+    /// A majority of the voters is present, but the last known leader is not.
+    LeaderAbsent(NodeName),
+    /// A majority of the voters is present, and none of them leads.
+    NoLeader,
+}
+
+impl Roster {
+    pub(crate) fn new(me: NodeName) -> Self {
+        let (own, linked, heard, best, detour, last_leader) = Default::default();
+        Self { me, own, linked, heard, best, detour, last_leader }
+    }
+
+    /// Returns the status of each node that is present, including this one.
+    pub(crate) fn statuses(&self) -> impl Iterator<Item = (&NodeName, &Status)> {
+        let others = self.heard.iter().map(|(node, (_, status))| (node, status));
+        others.chain([(&self.me, &self.own)])
+    }
+
+    /// Returns the status of a node that is present.
+    pub(crate) fn status(&self, node: &NodeName) -> Option<&Status> {
+        if *node == self.me { Some(&self.own) } else { self.heard.get(node).map(|(_, it)| it) }
+    }
+
+    /// Records the status of a linked node. Returns its previous one.
+    pub(crate) fn hear(&mut self, now: Instant, node: NodeName, status: Status) -> Option<Status> {
+        self.heard.insert(node, (now, status)).map(|(_, before)| before)
+    }
+
+    /// Forgets a node whose link has ended.
+    pub(crate) fn unlink(&mut self, peer: &NodeId) {
+        if self.linked.get(&peer.name) == Some(peer) {
+            self.linked.remove(&peer.name);
+            self.heard.remove(&peer.name);
+            self.detour.take_if(|it| it.path.via.as_ref() == Some(&peer.name));
+        }
+    }
+
+    /// Forgets the nodes that have been silent for too long.
+    pub(crate) fn forget_silent(&mut self, now: Instant) {
+        self.heard.retain(|_, (at, _)| now - *at < SILENCE_MAX);
+        self.detour.take_if(|it| now - it.at >= SILENCE_MAX);
+    }
+
+    /// Begins a round of seeking. Returns the nodes to ask: the last leader and some relays.
+    pub(crate) fn begin_round(&mut self) -> Vec<NodeName> {
+        self.best = None;
+        let (leader, voters) = self.last_leader.as_ref().map(|(node, all)| (node, all)).unzip();
+        let mut relays: Vec<_> =
+            self.heard.iter().filter(|(node, _)| Some(*node) != leader).collect();
+        relays.sort_by_key(|(node, (_, status))| {
+            let votes = voters.is_some_and(|all| all.contains(node));
+            Reverse((votes, status.has_log, status.disk.is_some()))
+        });
+        let relays = relays.into_iter().take(RELAYS_MAX).map(|(node, _)| node);
+        leader.into_iter().chain(relays).cloned().collect()
+    }
+
+    /// Records an answer. The best one is of the newest reign, and then of the newest round. Among
+    /// these, the direct path wins, and then the relay that is in use.
+    pub(crate) fn find(&mut self, finding: Finding) {
+        let rank = |it: &Finding| {
+            let is_used = self.detour.as_ref().is_some_and(|used| used.path == it.path);
+            self.rank(&it.status).map(|reign| (reign, it.round, it.path.via.is_none(), is_used))
+        };
+        if rank(&finding) > self.best.as_ref().and_then(rank) {
+            self.best = Some(finding);
+        }
+    }
+
+    /// Ends a round of seeking. Without any answer, the path stays as it is.
+    pub(crate) fn end_round(&mut self) {
+        if let Some(best) = self.best.take() {
+            self.detour = best.path.via.is_some().then_some(best);
+        }
+    }
+
+    /// Returns the path to the leader of this node's group, and the leader's status.
+    pub(crate) fn leader(&self) -> Option<(Path, &Status)> {
+        let direct = self.statuses().map(|(node, status)| (node, None, status));
+        let detour = self.detour.iter().map(|it| (&it.path.node, it.path.via.as_ref(), &it.status));
+        // A leader can be heard although it hears nothing, so the detour wins within a reign.
+        let (_, (node, via, status)) = direct
+            .chain(detour)
+            .filter_map(|it| Some(((self.rank(it.2)?, it.1.is_some()), it)))
+            .max_by_key(|(rank, _)| *rank)?;
+        Some((Path { node: node.clone(), via: via.cloned() }, status))
+    }
+
+    /// Returns the path to the leader and its reign, and remembers the leader.
+    pub(crate) fn choose_leader(&mut self) -> Option<(Path, Reign)> {
+        let (path, status) = self.leader()?;
+        let reign = status.leads?;
+        self.last_leader = Some((path.node.clone(), status.voters.clone()));
+        Some((path, reign))
+    }
+
+    /// Explains why there is no leader. `first_voters` count until a leader has named the voters.
+    pub(crate) fn outage(&self, first_voters: &BTreeSet<NodeName>) -> Outage {
+        let mut voters = match &self.last_leader {
+            Some((_, voters)) if !voters.is_empty() => voters.clone(),
+            _ => first_voters.iter().cloned().collect(),
+        };
+        let count = voters.len();
+        voters.retain(|voter| self.status(voter).is_none_or(|it| it.disk.is_none()));
+        match &self.last_leader {
+            _ if 2 * voters.len() >= count => Outage::NoMajority(voters),
+            Some((node, _)) if self.status(node).is_none() => Outage::LeaderAbsent(node.clone()),
+            _ => Outage::NoLeader,
+        }
+    }
+
+    /// Returns the rank of a leader that this node may follow: older groups and newer reigns win.
+    fn rank(&self, status: &Status) -> Option<(Reverse<u64>, u64)> {
+        let Reign { group, number } = status.leads?;
+        self.own.group.is_none_or(|own| own == group).then_some((Reverse(group), number))
+    }
+}
+
+impl fmt::Display for Outage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoMajority(missing) => {
+                let missing: Vec<_> = missing.iter().map(NodeName::as_str).collect();
+                write!(f, "no majority of the voters (missing: {})", missing.join(", "))
+            }
+            Self::LeaderAbsent(leader) => write!(f, "no link with the leader {leader}"),
+            Self::NoLeader => f.write_str("no leader among the voters that it reaches"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
