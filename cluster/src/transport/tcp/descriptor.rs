@@ -23,11 +23,16 @@ mod linux {
     // Offsets in `struct tcp_info` of `linux/tcp.h`, which only grows at its end. The C libraries
     // declare different parts of it.
     const RETRANSMITS: usize = 2;
+    const OPTIONS: usize = 5;
     const LAST_ACK_RECV: usize = 56;
     const TOTAL_RETRANS: usize = 100;
     const SEGS_IN: usize = 140;
     const DATA_SEGS_OUT: usize = 156;
-    const INFO_BYTES: usize = 160;
+    const DSACK_DUPS: usize = 216;
+    const INFO_BYTES: usize = 220;
+
+    /// The option of a connection whose receiver reports duplicates.
+    const OPTION_SACK: u8 = 2;
 
     /// The descriptor of a socket. Its holder makes sure that the socket is still open.
     #[derive(Debug)]
@@ -48,7 +53,7 @@ mod linux {
             unsafe { libc::setsockopt(self.0, IPPROTO_TCP, TCP_MAXSEG, value, length) };
         }
 
-        /// Returns the kernel's counters, or `None` before Linux 4.6.
+        /// Returns the kernel's counters, or `None` before Linux 4.19.
         pub(crate) fn read(&self) -> Option<TcpReading> {
             let (mut info, mut length) = ([0_u8; INFO_BYTES], INFO_BYTES as socklen_t);
             let value = info.as_mut_ptr().cast();
@@ -60,9 +65,11 @@ mod linux {
                 return None;
             }
             let word = |at: usize| Some(u32::from_ne_bytes(*info[at..].first_chunk()?));
+            // A busy receiver acknowledges late, and gets repeats of segments that were never lost.
+            let lost = word(TOTAL_RETRANS)?.saturating_sub(word(DSACK_DUPS)?);
             Some(TcpReading {
                 sent: word(DATA_SEGS_OUT)?,
-                resent: word(TOTAL_RETRANS)?,
+                resent: if info[OPTIONS] & OPTION_SACK == 0 { 0 } else { lost },
                 received: word(SEGS_IN)?,
                 timeouts: info[RETRANSMITS],
                 unacknowledged_for: Duration::from_millis(word(LAST_ACK_RECV)?.into()),
