@@ -20,7 +20,7 @@ pub struct PathReading {
 pub struct TcpReading {
     /// Number of sent segments with data, including those that were sent again.
     pub sent: u32,
-    /// Number of segments that were sent again.
+    /// Number of segments that were sent again, without those that the peer received twice.
     pub resent: u32,
     /// Number of received segments, including duplicates and plain acknowledgements.
     pub received: u32,

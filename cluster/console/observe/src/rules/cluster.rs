@@ -209,7 +209,7 @@ fn lost(seen: &Witnesses<'_>, now: Time) -> Finding {
             "Its connections were closed without a goodbye, as when a process is killed or crashes."
         }
         _ if seen.links.iter().any(|link| link.is_one_way) => {
-            "Its packets still arrived when it fell silent, but it acknowledged none. Its machine receives nothing: check its firewall and the routes to it."
+            "Its packets still arrived when it fell silent, but it acknowledged none. So packets to it are lost: check firewalls and routes in that direction."
         }
         (false, 1) => {
             "It fell silent. With only one observer, it is unknown whether the node or the network has failed."
@@ -273,7 +273,7 @@ fn one_way(finding: Finding, directions: &[Option<[&str; 2]>]) -> Finding {
     let (from, to) = (some(&from), some(&to));
     finding
         .cause(&format!("The cut began in one direction: packets from {from} did not reach {to}."))
-        .evidence(format!("Packets from {to} still reached {from} after that."))
+        .evidence(format!("Packets from {to} still reached {from} when the cut had begun."))
 }
 
 fn no_answer(seen: &Witnesses<'_>) -> Finding {

@@ -58,7 +58,7 @@ fn evidence(me: &str, peer: &str, symptoms: &Symptoms) -> Vec<String> {
         }),
         resent.map(|(resent, sent)| {
             let (resent, sent) = (number(resent), count(sent, "packet"));
-            format!("In {RESENDS_MAX} s, {me} sent {sent} to {peer} on the control lane, and {resent} of them were repeats.")
+            format!("In {RESENDS_MAX} s, {me} sent {sent} to {peer} on the control lane, and {resent} of them were lost.")
         }),
         stalled.map(|(lane, time)| {
             let time = span(millis(time));
@@ -66,10 +66,10 @@ fn evidence(me: &str, peer: &str, symptoms: &Symptoms) -> Vec<String> {
         }),
         stalls.map(|(times, lane, age)| {
             let (links, age) = (count(times, "link"), span(millis(age)));
-            format!("In {period}, {me} lost {links} with {peer} to a stall, the last {age} ago on the {lane} lane.")
+            format!("In the last {period}, {me} lost {links} with {peer} to a stall, most recently {age} ago on the {lane} lane.")
         }),
         returns.as_ref().map(|(times, why)| {
-            format!("In {period}, {me} lost and regained its link with {peer} {times} times. The last reason: {why}")
+            format!("In the last {period}, {me} lost and regained its link with {peer} {times} times. The last reason: {why}")
         }),
         expired.map(|asks| {
             format!("The last {} from {me} to {peer} timed out, with no answer between them.", count(asks, "ask"))
