@@ -94,8 +94,8 @@ pub(crate) fn plan(chance: &mut Chance, nodes: usize, end: Duration) -> Vec<Plan
     plan
 }
 
-/// Draws faults of the host `node` alone, which begin within `during`. All other nodes keep reaching
-/// each other.
+/// Draws faults of the host `node` alone, which begin within `during`. All other nodes keep
+/// reaching each other.
 pub(crate) fn plan_for_host(
     chance: &mut Chance,
     nodes: usize,

@@ -75,8 +75,8 @@ impl Decisions {
 
     /// Runs one seed with this number of nodes.
     ///
-    /// In every fourth run, handshakes lose packets. In another fourth, all faults hit one host, and
-    /// the other nodes must stay members. In half of all runs, connections back off as in TCP.
+    /// In every fourth run, handshakes lose packets. In another fourth, all faults hit one host,
+    /// and the other nodes must stay members. In half of all runs, connections back off as in TCP.
     pub(super) fn run_nodes(&self, seed: u64, mut chance: Chance, nodes: usize) -> Outcome {
         // Of two nodes, neither can tell which one has the fault.
         let bad_host = (seed % 4 == 2 && nodes > 2).then(|| chance.below(nodes));

@@ -200,15 +200,10 @@ fn form_and_shrink(nodes: usize) {
     assert!(world.violations.is_empty(), "{:?}", world.violations);
 }
 
+/// Runs 30 nodes, or 300 with `UMBEL_MEASURE`, which needs a release build.
 #[test]
-fn thirty_nodes_form_a_cluster_and_notice_failures_in_time() {
-    form_and_shrink(30);
-}
-
-#[test]
-#[ignore = "it needs a release build"]
-fn three_hundred_nodes_form_a_cluster_and_notice_failures_in_time() {
-    form_and_shrink(300);
+fn many_nodes_form_a_cluster_and_notice_failures_in_time() {
+    form_and_shrink(if std::env::var_os("UMBEL_MEASURE").is_some() { 300 } else { 30 });
 }
 
 #[test]

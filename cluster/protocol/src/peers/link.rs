@@ -97,7 +97,8 @@ impl Peers {
             self.resolve_seed(cx, dial, name);
             return Err(LinkEnd::Down);
         }
-        // The answer may be older than the report. A report does not fence, so the next dial counts.
+        // The answer may be older than the report. A report does not fence, so the next dial
+        // counts.
         if self.swim.as_ref().is_some_and(|swim| swim.is_replaced_after(id, dial.since)) {
             return Err(LinkEnd::Unwanted);
         }
