@@ -38,7 +38,7 @@ const TIMELINE_MAX: usize = 200;
 #[command(name = "umbel-hosts", args_conflicts_with_subcommands = true)]
 #[command(disable_help_subcommand = true)]
 struct Arguments {
-    /// The trials to run [default: all; `upgrade` only with --old]
+    /// The trials to run. Without any, all run, but `upgrade` only with --old
     trials: Vec<Trial>,
     /// How long a lasting fault lasts
     #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(8..=3600))]
