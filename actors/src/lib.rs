@@ -102,7 +102,9 @@ pub use system::{
     System, SystemBuilder,
 };
 pub use timer::Timer;
-pub use topic::{Forwarding, Overflow, SUBSCRIPTION_CAPACITY, Subscription, Topic, TopicTypeError};
+pub use topic::{
+    Delivered, Forwarding, Overflow, SUBSCRIPTION_CAPACITY, Subscription, Topic, TopicTypeError,
+};
 pub use trace::{TRACE_STATE_BYTES_MAX, TraceContext, TraceContextError, Traces};
 pub use tracing;
 pub use umbel_derive::Message;

@@ -1,5 +1,6 @@
 //! Publish and subscribe on one node.
 
+mod publishing;
 mod queue;
 
 use std::fmt;
@@ -10,16 +11,15 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use futures_util::Stream;
-use futures_util::future::join_all;
 use parking_lot::Mutex;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 use umbel_supervision::__private::contained;
 
-use self::queue::{Pushed, Queue};
+pub use self::publishing::Delivered;
+use self::queue::Queue;
 use crate::address::Address;
 use crate::inspect::{AnyTopic, TopicReading};
-use crate::mailbox::envelope::Charge;
 use crate::message::Message;
 
 /// The default capacity of a subscription, in messages.
@@ -57,9 +57,6 @@ impl<T> Drop for Subscriber<T> {
     }
 }
 
-/// A subscriber whose queue is full, and the message for it.
-type NoRoom<T> = (Arc<Queue<T>>, T);
-
 /// The topic carries messages of another type.
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
 #[error("topic {topic:?} carries messages of another type than {wanted}")]
@@ -82,12 +79,13 @@ pub enum Overflow {
     /// Disconnects the subscriber: it gets the messages in its queue and then the end of the
     /// stream. The new message is counted as lost.
     Disconnect,
-    /// Makes the publisher wait for room, if it uses [`Topic::publish_wait`]. Messages that are
-    /// published without waiting are dropped and counted as lost.
+    /// Makes the publisher wait for room, if it uses [`Topic::publish_wait`] or
+    /// [`Topic::publish_within`]. Messages that are published without waiting are dropped and
+    /// counted as lost.
     ///
-    /// Messages from another node are not dropped. Those that exceed the queue's capacity hold
-    /// credit of their link until they are read. This slows down everything that the publisher's
-    /// node sends here.
+    /// Messages that arrive from another node are not dropped. Those that exceed the queue's capacity
+    /// hold credit of their link until they are read. This slows down everything that the
+    /// publisher's node sends here.
     ///
     /// To keep a stalled subscriber from blocking a link for ever, it is disconnected if it reads
     /// nothing for two seconds while it holds credit. It gets the messages in its queue and then
@@ -117,100 +115,6 @@ impl<T: Clone + Send + 'static> Topic<T> {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.shared.name
-    }
-
-    /// Sends `message` to all subscribers, and returns the number of subscribers that got it.
-    ///
-    /// Never waits: a subscriber with [`Overflow::Wait`] whose queue is full loses the message.
-    pub fn publish(&self, message: T) -> usize {
-        let (reached, full) = self.deliver(&message, |queue, message| queue.push(message));
-        for (queue, _) in full {
-            queue.count_lost();
-            self.count_lost(1);
-        }
-        reached
-    }
-
-    /// Sends `message` to all subscribers, and returns the number of subscribers that got it. Waits
-    /// for room in the full queues of subscribers with [`Overflow::Wait`].
-    ///
-    /// Each subscriber gets the messages of a publisher in order if the publisher awaits each call
-    /// before the next.
-    ///
-    /// If the call is cancelled, subscribers that had no room yet do not get the message and count
-    /// it as lost. Do not await this call in the task that reads such a subscription: it can wait
-    /// for ever.
-    pub async fn publish_wait(&self, message: T) -> usize {
-        let (reached, full) = self.deliver(&message, |queue, message| queue.push(message));
-        let waited = join_all(full.into_iter().map(|(queue, message)| queue.push_waiting(message)));
-        reached + waited.await.into_iter().filter(|reached| *reached).count()
-    }
-
-    /// Does the same as [`Topic::publish`] for a message that came over a link. `charge` holds the
-    /// link's credit for it. A subscriber with [`Overflow::Wait`] whose queue is full holds the
-    /// credit until it has read the message. For cluster crates.
-    pub fn publish_charged(&self, message: T, charge: Charge) -> usize {
-        let (mut charge, mut shared) = (Some(charge), None);
-        let (reached, _) = self.deliver(&message, |queue, message| {
-            let pushed = queue.push_from_link(message, || {
-                let charge = charge.take().map(Arc::new);
-                shared.get_or_insert_with(|| charge.expect("it is shared once")).clone()
-            });
-            queue.watch();
-            pushed
-        });
-        reached
-    }
-
-    /// Pushes a message to all subscribers. Returns how many have it, and which ones have no room
-    /// yet.
-    fn deliver(
-        &self,
-        message: &T,
-        mut push: impl FnMut(&Arc<Queue<T>>, T) -> Pushed<T>,
-    ) -> (usize, Vec<NoRoom<T>>) {
-        // Messages are sent to actors under the lock, which keeps the order of each publisher.
-        // Dropped messages may have a `Drop` of the user's, so they are dropped after the lock is
-        // released.
-        let (mut dropped, mut full, mut reached) = (Vec::new(), Vec::new(), 0);
-        let mut subscribers = self.shared.subscribers.lock();
-        // The lock makes this the only writer.
-        let published = &self.shared.published;
-        published.store(published.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
-        let mut missed = 0;
-        let gone: Vec<_> = subscribers
-            .extract_if(.., |(_, subscriber)| match subscriber {
-                Subscriber::Actor(push, lost) => {
-                    let before = lost.load(Ordering::Relaxed);
-                    let stays = push(message.clone());
-                    let has_arrived = lost.load(Ordering::Relaxed) == before;
-                    reached += usize::from(has_arrived);
-                    missed += u64::from(stays && !has_arrived);
-                    !stays
-                }
-                Subscriber::Queue(queue) => {
-                    let pushed = push(queue, message.clone());
-                    reached += usize::from(matches!(pushed, Pushed::Taken | Pushed::Replaced(_)));
-                    missed += u64::from(matches!(pushed, Pushed::Replaced(_) | Pushed::Lost(_)));
-                    let gone = matches!(pushed, Pushed::Closed(_));
-                    match pushed {
-                        Pushed::Taken => {}
-                        Pushed::Full(message) => full.push((queue.clone(), message)),
-                        Pushed::Replaced(message)
-                        | Pushed::Lost(message)
-                        | Pushed::Closed(message) => dropped.push(message),
-                    }
-                    gone
-                }
-            })
-            .collect();
-        drop(subscribers);
-        drop(gone);
-        if missed > 0 {
-            self.count_lost(missed);
-        }
-        dropped.into_iter().for_each(contained::discard);
-        (reached, full)
     }
 
     /// Subscribes with a queue of [`SUBSCRIPTION_CAPACITY`] messages. When it is full, the oldest

@@ -1,16 +1,18 @@
 //! The queue of one subscriber.
 
 use std::collections::VecDeque;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::Overflow;
 use crate::mailbox::envelope::Charge;
@@ -40,6 +42,8 @@ struct State<T> {
     charged: usize,
     /// True while a task checks whether the subscriber has stalled.
     is_watched: bool,
+    /// The time at which a publisher first found the queue full since the last read.
+    full_since: Option<Instant>,
 }
 
 struct Item<T> {
@@ -80,6 +84,7 @@ impl<T> Queue<T> {
                 read: 0,
                 charged: 0,
                 is_watched: false,
+                full_since: None,
             }),
             arrived: AtomicWaker::new(),
             lost: AtomicU64::new(0),
@@ -164,6 +169,21 @@ impl<T> Queue<T> {
         matches!(self.put(message, Held::Permit), Pushed::Taken)
     }
 
+    /// Does the same as [`Self::push_waiting`], but gives up once the subscriber has read nothing for
+    /// `idle_max`. Later calls then give up at once, until it reads again.
+    pub(super) async fn push_while_read(self: Arc<Self>, message: T, idle_max: Duration) -> bool {
+        let mut pushing = pin!(self.clone().push_waiting(message));
+        loop {
+            let idle = self.state.lock().full_since.get_or_insert_with(Instant::now).elapsed();
+            if idle >= idle_max {
+                return pushing.now_or_never().unwrap_or(false);
+            }
+            if let Ok(pushed) = timeout(idle_max - idle, &mut pushing).await {
+                return pushed;
+            }
+        }
+    }
+
     /// Counts a message as lost whose publisher does not wait for room.
     pub(super) fn count_lost(&self) {
         self.lost.fetch_add(1, Ordering::Relaxed);
@@ -176,6 +196,7 @@ impl<T> Queue<T> {
             return Err(state.closed);
         };
         state.read += 1;
+        state.full_since = None;
         state.charged -= usize::from(matches!(held, Held::Credit { .. }));
         drop(state);
         if matches!(held, Held::Permit) {

@@ -1,5 +1,8 @@
 //! Publish and subscribe on one node.
 
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
 use umbel_actors::{Overflow, System, Topic};
 
 #[tokio::test]
@@ -64,4 +67,31 @@ async fn a_topic_carries_one_type_of_message() {
     let _numbers = system.topic::<u32>("news").unwrap();
     let texts = system.topic::<String>("news");
     assert_eq!(texts.unwrap_err().topic, "news");
+}
+
+#[test]
+fn try_publish_reports_the_subscribers_that_had_no_room() {
+    let topic = Topic::new("news");
+    let policies =
+        [Overflow::DropOldest, Overflow::DropNewest, Overflow::Disconnect, Overflow::Wait];
+    let mut subscriptions = policies.map(|overflow| topic.subscribe_with(1, overflow));
+    let outcomes = [1, 2].map(|number| topic.try_publish(number));
+    assert_eq!(outcomes.map(|one| (one.subscribers, one.subscribers_lost)), [(4, 0), (1, 3)]);
+    assert_eq!(subscriptions.each_mut().map(|one| one.try_recv().unwrap()), [2, 1, 1, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn publish_within_waits_for_room_until_its_deadline() {
+    let (topic, second) = (Topic::new("news"), Duration::from_secs(1));
+    let [mut slow, stalled] = [(); 2].map(|()| topic.subscribe_with(1, Overflow::Wait));
+    topic.publish(1);
+    let begun = Instant::now();
+    let reading = async {
+        sleep(second).await;
+        [slow.recv().await, slow.recv().await]
+    };
+    let (delivered, read) = tokio::join!(topic.publish_within(2 * second, 2), reading);
+    assert_eq!((delivered.subscribers, delivered.subscribers_lost), (1, 1));
+    assert_eq!((read, begun.elapsed()), ([Some(1), Some(2)], 2 * second));
+    assert_eq!((slow.lost(), stalled.lost()), (0, 1));
 }
