@@ -35,7 +35,7 @@ use crate::owner::Owner;
 use crate::peer::Peer;
 use crate::refusals::Refusals;
 use crate::registry::{CheckedActors, Watchers};
-use crate::topics::{Losses, Sink};
+use crate::topics::{HeldCredit, Losses, Sink};
 
 /// The protocol versions that this build supports.
 ///
@@ -88,6 +88,7 @@ pub(crate) struct NodeContext {
     /// dropped.
     pub(crate) sinks: Mutex<BTreeMap<String, Weak<dyn Sink>>>,
     pub(crate) losses: Losses,
+    pub(crate) held_credit: HeldCredit,
     pub(crate) profile: Profile,
     pub(crate) fences: Fences,
     pub(crate) observer: OnceLock<Weak<Observer>>,
@@ -139,6 +140,7 @@ impl NodeContext {
             links_changed: watch::Sender::new(0),
             sinks: Mutex::default(),
             losses: Losses::default(),
+            held_credit: HeldCredit::default(),
             profile,
             fences: Fences::default(),
             observer: OnceLock::new(),

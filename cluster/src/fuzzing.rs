@@ -114,7 +114,8 @@ pub fn control(bytes: &[u8]) {
                 ControlMessage::Core(Control::Registry(message)) => {
                     registry.step(RegistryInput::Received { from, message }).is_ok()
                 }
-                ControlMessage::Core(Control::Interest(message)) => {
+                ControlMessage::Core(Control::Interest(message))
+                | ControlMessage::Waiting(message) => {
                     interest.step(InterestInput::Received { from, message }).is_ok()
                 }
                 ControlMessage::Schemas(message) => {

@@ -23,7 +23,7 @@ pub(crate) use bulk::{Bulk, BulkThread};
 pub(crate) use control::{
     ControlEnd, ControlLane, ControlMessage, ControlReader, ControlSender, SentBytes,
 };
-pub(crate) use data::{DataLane, LaneBounds};
+pub(crate) use data::{DataLane, LaneBounds, Obstacle};
 pub(crate) use driver::LaneEnd;
 pub(crate) use frame::{
     ENDED_SINCE, FRAME_BYTES_MAX, FrameError, Place, next_field, read_frames, skip_field,

@@ -4,12 +4,14 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use umbel_actors::wire::{ActorPath, Encode, Route, RouteError, Wire};
 use umbel_actors::{Exit, Watch};
 use umbel_protocol::{LinkId, NodeId};
 
 use crate::lane::{ControlSender, DataLane, OpenAsks, Place, Target, Unsent};
+use crate::topics::Stalls;
 
 /// Maximum number of watches that one node may have on another's actors.
 pub(crate) const WATCHES_MAX: usize = 1 << 16;
@@ -19,6 +21,8 @@ pub(crate) const WATCHES_MAX: usize = 1 << 16;
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
     link: ArcSwapOption<PeerLink>,
+    /// How long the current link has had no room for publications.
+    pub(crate) stalls: Mutex<Stalls>,
 }
 
 /// The sending side of a link that is up.
@@ -32,11 +36,17 @@ pub(crate) struct PeerLink {
 
 impl Peer {
     pub(crate) fn new(id: NodeId) -> Arc<Self> {
-        Arc::new(Self { id, link: ArcSwapOption::empty() })
+        Arc::new(Self { id, link: ArcSwapOption::empty(), stalls: Mutex::default() })
     }
 
     pub(crate) fn set_link(&self, link: PeerLink) {
+        *self.stalls.lock() = Stalls::default();
         self.link.store(Some(Arc::new(link)));
+    }
+
+    /// Returns the data lane of the link, if one is up.
+    pub(crate) fn data_lane(&self) -> Option<Arc<DataLane>> {
+        self.link.load().as_ref().map(|link| link.data.clone())
     }
 
     /// Removes and returns the link if it is the current one.
@@ -59,9 +69,8 @@ impl Peer {
     }
 
     pub(crate) async fn room(&self, target: &Target) {
-        let link = self.link.load_full();
-        if let Some(link) = link {
-            link.data.wait_for_room(target).await;
+        if let Some(lane) = self.data_lane() {
+            lane.wait_for_room(target).await;
         }
     }
 

@@ -1,30 +1,38 @@
 //! Publish and subscribe across all linked nodes.
 
 mod gaps;
+mod held_credit;
 mod losses;
+mod outgoing;
 mod sink;
+mod stalls;
 mod subscription;
 
 use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::{join, join_all};
 use thiserror::Error;
+use tokio::time::timeout;
 use umbel_actors::codec::EncodeError;
 use umbel_actors::wire::{self, RouteError};
-use umbel_actors::{Address, Message, Overflow, RemoteMessage, SUBSCRIPTION_CAPACITY};
+use umbel_actors::{Address, Delivered, Message, Overflow, RemoteMessage, SUBSCRIPTION_CAPACITY};
 use umbel_derive::DebugAsDisplay;
 pub use umbel_protocol::{InterestView, Topic as TopicName, TopicView};
-use umbel_protocol::{ReplicaError, TextError};
+use umbel_protocol::{NodeId, ReplicaError, TextError};
 
+pub(crate) use self::held_credit::HeldCredit;
 use self::losses::Loss;
 pub(crate) use self::losses::Losses;
+use self::outgoing::{Outgoing, Parcel};
 pub(crate) use self::sink::Sink;
 use self::sink::TypedSink;
+use self::stalls::Patience;
+pub(crate) use self::stalls::{Pace, Stalls};
 use self::subscription::InterestGuard;
 pub use self::subscription::{ClusterForwarding, ClusterSubscription};
 use crate::context::Subscribers;
-use crate::lane::Target;
 use crate::node::Node;
 
 /// A topic across all linked nodes. A message is sent once to each node that has subscribers, and
@@ -35,7 +43,7 @@ use crate::node::Node;
 /// subscriber. Both sides can avoid that: a subscriber can [wait until its subscription is
 /// known](ClusterSubscription::wait_until_known), and a publisher can [wait for
 /// subscribers](Self::wait_for_subscribers). [`ClusterSubscription::missed`] counts messages that
-/// were lost later, when a link failed.
+/// were lost later, when a link failed or had no room.
 ///
 /// Two nodes exchange messages only if both have the same definition of the type.
 /// `docs/guides/changing-messages.md` explains how to change it in a running cluster.
@@ -84,11 +92,14 @@ pub enum PublishError {
 pub struct Published {
     /// Number of subscribers on this node that have the message in their queue.
     pub subscribers_here: usize,
+    /// Number of subscribers on this node that did not get the message, because they had no room or
+    /// have ended.
+    pub subscribers_lost_here: usize,
     /// Number of other nodes that the message was sent to. A node that fails at the same time may
     /// not receive it. Its subscribers can see that with [`ClusterSubscription::missed`].
     pub nodes: usize,
-    /// Number of other nodes with subscribers that did not get the message, because their link
-    /// failed first or their message size limit is too low.
+    /// Number of other nodes with subscribers that did not get the message, because they had no
+    /// room in time, their link failed first, or their message size limit is too low.
     pub nodes_lost: usize,
     /// Number of other nodes that subscribe to the topic with another definition of the message. It
     /// was not sent to them.
@@ -137,19 +148,68 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
         self.name.as_str()
     }
 
-    /// Publishes a message to all subscribers.
+    /// Publishes a message to all subscribers. Those with room get it at once.
     ///
-    /// Waits while a node with subscribers has no room for more data, until it has some or its link
-    /// fails. Also waits for subscribers on this node whose queue is full, if they use
-    /// [`Overflow::Wait`].
+    /// Waits for a node without room for as long as it makes progress, so a slow node slows the
+    /// publisher down and loses nothing. A node that takes nothing for 2 s is skipped, and counted in
+    /// [`Published::nodes_lost`]. Later calls skip it without a wait, until it has room again. Its
+    /// subscribers see the gap in [`ClusterSubscription::missed`].
+    ///
+    /// The limit is 10 s for a node that has a subscriber with [`Overflow::Wait`], for such a
+    /// subscriber on this node, and behind large messages. Both limits grow with a `ping_interval`
+    /// above one second. A node of an earlier release of this crate is not skipped.
+    ///
+    /// If the call is cancelled, the nodes and subscribers that had no room yet count the message as
+    /// missed or lost.
     ///
     /// # Errors
     /// Returns a [`PublishError`] if the message could not be encoded. No subscriber receives it.
     pub async fn publish(&self, message: T) -> Result<Published, PublishError> {
-        let TypedSink { context, here, wire, .. } = &*self.sink;
-        let Subscribers { compatible, incompatible } =
-            context.subscribers(&self.name, T::FINGERPRINT);
-        let mut published = Published {
+        self.publish_within(Duration::MAX, message).await
+    }
+
+    /// Does the same as [`Self::publish`], but waits for at most `deadline`. Nodes and subscribers
+    /// that have no room by then do not get the message, and the result counts them.
+    ///
+    /// # Errors
+    /// Returns a [`PublishError`] if the message could not be encoded. No subscriber receives it.
+    pub async fn publish_within(
+        &self,
+        deadline: Duration,
+        message: T,
+    ) -> Result<Published, PublishError> {
+        let (outgoing, nodes, published) = self.prepare(&message)?;
+        let waits = try_send(&outgoing, &nodes)
+            .into_iter()
+            .map(|(parcel, why)| Box::pin(timeout(deadline, parcel.send_later(why))));
+        let patience = Patience::new(self.sink.context.config.peers.ping_interval);
+        let here = self.sink.here.publish_to_readers(deadline, patience.long, message);
+        let (here, sent) = join(here, join_all(waits)).await;
+        let lost = sent.into_iter().filter(|sent| *sent != Ok(true)).count();
+        Ok(self.conclude(published, here, lost))
+    }
+
+    /// Publishes a message to the nodes and subscribers that have room for it now. The others do not
+    /// get it, and the result counts them. Never waits.
+    ///
+    /// A node has no room for a task's next message while its previous large one is in transfer.
+    ///
+    /// # Errors
+    /// Returns a [`PublishError`] if the message could not be encoded. No subscriber receives it.
+    pub fn try_publish(&self, message: T) -> Result<Published, PublishError> {
+        let (outgoing, nodes, published) = self.prepare(&message)?;
+        let lost = try_send(&outgoing, &nodes).len();
+        Ok(self.conclude(published, self.sink.here.try_publish(message), lost))
+    }
+
+    /// Encodes and numbers a message. Returns it with the nodes that should get it, and the result if
+    /// all of them do.
+    fn prepare(&self, message: &T) -> Result<(Outgoing<'_>, Vec<NodeId>, Published), PublishError> {
+        let TypedSink { context, here, wire, skipped, .. } = &*self.sink;
+        let (topic, schema) = (&self.name, T::FINGERPRINT);
+        let Subscribers { compatible, incompatible } = context.subscribers(topic, schema);
+        let published = Published {
+            nodes: compatible.len(),
             nodes_with_other_messages: incompatible.len(),
             nodes_not_linked: context.members_not_linked(),
             ..Published::default()
@@ -157,36 +217,31 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
         let mut payload = Vec::new();
         if !compatible.is_empty() {
             let max = context.config.message_bytes_max;
-            wire::scope(wire, || umbel_actors::codec::encode(&message, &mut payload, max))?;
+            wire::scope(wire, || umbel_actors::codec::encode(message, &mut payload, max))?;
         }
-        let (place, payload) = (self.sink.next_position(), Arc::new(payload));
         for node in incompatible {
             here.count_lost(1);
             context.losses.note(self.name(), node.name.as_str(), Loss::OtherMessages);
         }
-        for node in compatible {
-            let peer = context.peer(&node);
-            loop {
-                match peer.try_publish(self.name(), T::FINGERPRINT, place, &payload) {
-                    Ok(()) => published.nodes += 1,
-                    Err(RouteError::Full) => {
-                        peer.room(&Target::Topic(self.name().into())).await;
-                        continue;
-                    }
-                    Err(RouteError::Waits(waits)) => match waits.await {
-                        Ok(()) => published.nodes += 1,
-                        Err(_) => published.nodes_lost += 1,
-                    },
-                    Err(_) => published.nodes_lost += 1,
-                }
-                break;
-            }
-        }
-        published.subscribers_here = here.publish_wait(message).await;
-        if published.subscribers_here + published.nodes == 0 {
+        skipped.keep(&compatible);
+        let (place, payload) = (self.sink.next_position(), Arc::new(payload));
+        Ok((Outgoing { context, topic, schema, place, payload, skipped }, compatible, published))
+    }
+
+    fn conclude(&self, planned: Published, here: Delivered, nodes_lost: usize) -> Published {
+        let nodes = planned.nodes - nodes_lost;
+        if nodes_lost > 0 {
+            self.sink.here.count_lost(nodes_lost as u64);
+        } else if here.subscribers + nodes == 0 {
             self.sink.warn_of_system_topic();
         }
-        Ok(published)
+        Published {
+            subscribers_here: here.subscribers,
+            subscribers_lost_here: here.subscribers_lost,
+            nodes,
+            nodes_lost,
+            ..planned
+        }
     }
 
     /// Waits until at least `nodes` other nodes subscribe to the topic with the same definition of
@@ -221,7 +276,7 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
         overflow: Overflow,
     ) -> Result<ClusterSubscription<T>, TopicError> {
         let queue = self.sink.here.subscribe_with(capacity, overflow);
-        Ok(ClusterSubscription { queue, interest: self.interest()? })
+        Ok(ClusterSubscription { queue, interest: self.interest(overflow)? })
     }
 
     /// Forwards every message to an actor's mailbox, as
@@ -234,14 +289,21 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
         to: &Address<M>,
         map: impl Fn(T) -> M + Send + 'static,
     ) -> Result<ClusterForwarding, TopicError> {
-        let interest = self.interest()?;
+        let interest = self.interest(Overflow::DropNewest)?;
         Ok(ClusterForwarding { forwarding: self.sink.here.forward(to, map), interest })
     }
 
-    fn interest(&self) -> Result<InterestGuard, TopicError> {
+    fn interest(&self, overflow: Overflow) -> Result<InterestGuard, TopicError> {
         let (context, sink) = (self.sink.context.clone(), self.sink.clone());
-        Ok(InterestGuard::new(context, self.name.clone(), sink)?)
+        let waiting = (overflow == Overflow::Wait).then(|| sink.waiting.clone());
+        Ok(InterestGuard::new(context, self.name.clone(), sink, waiting)?)
     }
+}
+
+/// Sends a publication to each node that has room. Returns the rest, each with its obstacle.
+fn try_send<'a>(outgoing: &'a Outgoing<'a>, nodes: &[NodeId]) -> Vec<(Parcel<'a>, RouteError)> {
+    let parcels = nodes.iter().map(|node| Parcel::new(outgoing, node));
+    parcels.filter_map(|mut parcel| parcel.try_send().err().map(|why| (parcel, why))).collect()
 }
 
 impl<T: RemoteMessage + Clone> Clone for ClusterTopic<T> {

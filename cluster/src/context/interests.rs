@@ -1,14 +1,17 @@
-//! Topics that nodes subscribe to, and the message definition that each node expects.
+//! Topics that nodes subscribe to, the message definition that each node expects, and whether its
+//! subscribers make publishers wait.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use umbel_protocol::{
-    Control, Interest, InterestInput, InterestView, NodeId, Replica, ReplicaError, ReplicaInput,
-    ReplicaLimits, ReplicaMessage, ReplicaOutput, Topic,
+    Bounded, Control, Interest, InterestInput, InterestView, NodeId, Replica, ReplicaError,
+    ReplicaInput, ReplicaLimits, ReplicaMessage, ReplicaOutput, Topic,
 };
 
 use super::{NodeContext, POLL_INTERVAL};
 use crate::lane::ControlMessage;
+use crate::topics::Pace;
 
 /// The topics that nodes subscribe to, with the fingerprint of the messages that each node expects.
 pub(super) struct Interests {
@@ -16,6 +19,12 @@ pub(super) struct Interests {
     /// Sent only to peers with protocol version 2 or later. **Invariant:** this node has exactly
     /// one entry for each topic that it subscribes to.
     schemas: Replica<Topic, u32>,
+    /// The topics with subscribers that make publishers wait. **Invariant:** the entries of this node
+    /// are the keys of `waiting_here`.
+    waiting: Replica<Topic, ()>,
+    waiting_here: BTreeMap<Topic, u64>,
+    /// The linked peers that report such topics. Earlier releases do not.
+    reporting: BTreeSet<NodeId>,
 }
 
 /// The other nodes that subscribe to a topic.
@@ -27,44 +36,86 @@ pub(crate) struct Subscribers {
     pub(crate) incompatible: Vec<NodeId>,
 }
 
-type Outputs = (Vec<ReplicaOutput<Topic, u32>>, Vec<ReplicaOutput<Topic, ()>>);
+/// The outputs of the replicas, in the order in which they are sent. So a peer knows all about a
+/// subscription when it learns of it.
+#[derive(Default)]
+struct Outputs {
+    waiting: Vec<ReplicaOutput<Topic, ()>>,
+    schemas: Vec<ReplicaOutput<Topic, u32>>,
+    interest: Vec<ReplicaOutput<Topic, ()>>,
+}
 
 impl Interests {
     pub(super) fn new(me: NodeId, limits: ReplicaLimits) -> Self {
-        let schemas = Replica::new(me.clone(), limits.clone());
-        Self { interest: Interest::new(me, limits), schemas }
+        Self {
+            schemas: Replica::new(me.clone(), limits.clone()),
+            waiting: Replica::new(me.clone(), limits.clone()),
+            waiting_here: BTreeMap::new(),
+            reporting: BTreeSet::new(),
+            interest: Interest::new(me, limits),
+        }
     }
 
-    fn subscribe(&mut self, topic: Topic, schema: u32) -> Result<Outputs, ReplicaError> {
-        // Both replicas have the same limits and topics, so either both accept the input or both
-        // refuse it.
+    fn subscribe(
+        &mut self,
+        topic: Topic,
+        schema: u32,
+        pace: Pace,
+    ) -> Result<Outputs, ReplicaError> {
+        // All replicas have the same limits, and none has more topics than `schemas`. So the others
+        // accept the input if that one does.
         let put = ReplicaInput::Put { key: topic.clone(), value: schema };
-        let schemas = self.schemas.step(put)?;
-        Ok((schemas, self.interest.step(InterestInput::Subscribe { topic })?))
+        let mut outputs = Outputs { schemas: self.schemas.step(put)?, ..Outputs::default() };
+        if pace == Pace::Waits {
+            outputs.waiting =
+                self.waiting.step(ReplicaInput::Put { key: topic.clone(), value: () })?;
+            *self.waiting_here.entry(topic.clone()).or_default() += 1;
+        }
+        outputs.interest = self.interest.step(InterestInput::Subscribe { topic })?;
+        Ok(outputs)
     }
 
-    fn unsubscribe(&mut self, topic: Topic) -> Result<Outputs, ReplicaError> {
+    fn unsubscribe(&mut self, topic: Topic, pace: Pace) -> Result<Outputs, ReplicaError> {
         let interest = self.interest.step(InterestInput::Unsubscribe { topic: topic.clone() })?;
-        let schemas = if self.interest.subscribers_here(topic.as_str()) == 0 {
-            self.schemas.step(ReplicaInput::Remove { key: topic })?
-        } else {
-            Vec::new()
-        };
-        Ok((schemas, interest))
+        let mut outputs = Outputs { interest, ..Outputs::default() };
+        if let Some(count) = self.waiting_here.get_mut(&topic).filter(|_| pace == Pace::Waits) {
+            *count -= 1;
+            if *count == 0 {
+                self.waiting_here.remove(&topic);
+                outputs.waiting = self.waiting.step(ReplicaInput::Remove { key: topic.clone() })?;
+            }
+        }
+        if self.interest.subscribers_here(topic.as_str()) == 0 {
+            outputs.schemas = self.schemas.step(ReplicaInput::Remove { key: topic })?;
+        }
+        Ok(outputs)
     }
 
-    /// Applies a change of links to both replicas. The schemas come first, so that a peer knows
-    /// them when it learns of a subscription.
+    /// Applies a change of links to all replicas, and any other input to the subscriptions.
     fn step(&mut self, input: InterestInput) -> Result<Outputs, ReplicaError> {
-        let schemas = match input.clone() {
-            InterestInput::PeerUp { peer } => ReplicaInput::PeerUp { peer },
-            InterestInput::PeerDown { peer } => ReplicaInput::PeerDown { peer },
-            InterestInput::Room { peer } => ReplicaInput::Room { peer },
-            InterestInput::Renewed { me } => ReplicaInput::Renewed { me },
-            _ => return Ok((Vec::new(), self.interest.step(input)?)),
-        };
-        Ok((self.schemas.step(schemas)?, self.interest.step(input)?))
+        if let InterestInput::PeerDown { peer } = &input {
+            self.reporting.remove(peer);
+        }
+        Ok(Outputs {
+            waiting: follow_links(&mut self.waiting, &input)?,
+            schemas: follow_links(&mut self.schemas, &input)?,
+            interest: self.interest.step(input)?,
+        })
     }
+}
+
+/// Applies `input` to a replica if it is a change of links.
+fn follow_links<V: Clone + PartialEq + Bounded>(
+    replica: &mut Replica<Topic, V>,
+    input: &InterestInput,
+) -> Result<Vec<ReplicaOutput<Topic, V>>, ReplicaError> {
+    replica.step(match input {
+        InterestInput::PeerUp { peer } => ReplicaInput::PeerUp { peer: peer.clone() },
+        InterestInput::PeerDown { peer } => ReplicaInput::PeerDown { peer: peer.clone() },
+        InterestInput::Room { peer } => ReplicaInput::Room { peer: peer.clone() },
+        InterestInput::Renewed { me } => ReplicaInput::Renewed { me: me.clone() },
+        _ => return Ok(Vec::new()),
+    })
 }
 
 impl NodeContext {
@@ -80,20 +131,33 @@ impl NodeContext {
         Subscribers { compatible, incompatible }
     }
 
+    /// Returns whether another node's subscribers of a topic make publishers wait, or `None` if the
+    /// node does not report that.
+    pub(crate) fn pace(&self, node: &NodeId, topic: &Topic) -> Option<Pace> {
+        let interests = self.interests.lock();
+        let pace = interests.waiting.get(node, topic).map_or(Pace::Drops, |()| Pace::Waits);
+        interests.reporting.contains(node).then_some(pace)
+    }
+
     /// Adds a subscriber of this node to a topic. Returns whether it is the first one.
-    pub(crate) fn subscribe(&self, topic: Topic, schema: u32) -> Result<bool, ReplicaError> {
+    pub(crate) fn subscribe(
+        &self,
+        topic: Topic,
+        schema: u32,
+        pace: Pace,
+    ) -> Result<bool, ReplicaError> {
         let mut interests = self.interests.lock();
         let is_first = interests.interest.subscribers_here(topic.as_str()) == 0;
-        let outputs = interests.subscribe(topic, schema)?;
+        let outputs = interests.subscribe(topic, schema, pace)?;
         self.publish_interests(outputs);
         Ok(is_first)
     }
 
     /// Removes a subscriber of this node from a topic.
-    pub(crate) fn unsubscribe(&self, topic: Topic) {
+    pub(crate) fn unsubscribe(&self, topic: Topic, pace: Pace) {
         let mut interests = self.interests.lock();
         // Removing an entry cannot exceed a limit.
-        if let Ok(outputs) = interests.unsubscribe(topic) {
+        if let Ok(outputs) = interests.unsubscribe(topic, pace) {
             self.publish_interests(outputs);
         }
     }
@@ -114,7 +178,20 @@ impl NodeContext {
     ) -> Result<(), ReplicaError> {
         let mut interests = self.interests.lock();
         let schemas = interests.schemas.step(ReplicaInput::Received { from, message })?;
-        self.publish_interests((schemas, Vec::new()));
+        self.publish_interests(Outputs { schemas, ..Outputs::default() });
+        Ok(())
+    }
+
+    /// Applies a peer's report of the topics on which it makes publishers wait.
+    pub(crate) fn waiting_received(
+        &self,
+        from: NodeId,
+        message: ReplicaMessage<Topic, ()>,
+    ) -> Result<(), ReplicaError> {
+        let mut interests = self.interests.lock();
+        interests.reporting.insert(from.clone());
+        let waiting = interests.waiting.step(ReplicaInput::Received { from, message })?;
+        self.publish_interests(Outputs { waiting, ..Outputs::default() });
         Ok(())
     }
 
@@ -162,7 +239,8 @@ impl NodeContext {
 
     /// Sends the outputs to peers. The caller holds the lock, so that each lane carries them in
     /// order.
-    fn publish_interests(&self, (schemas, interest): Outputs) {
+    fn publish_interests(&self, Outputs { waiting, schemas, interest }: Outputs) {
+        self.carry_out(waiting, ControlMessage::Waiting, |_| {});
         self.carry_out(schemas, ControlMessage::Schemas, |_| {});
         let control = |message| ControlMessage::Core(Control::Interest(message));
         let changed = interest.iter().any(|output| matches!(output, ReplicaOutput::Event(_)));

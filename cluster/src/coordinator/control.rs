@@ -6,7 +6,7 @@ use umbel_protocol::{
 };
 
 use super::Turn;
-use crate::lane::{ControlMessage, LaneHost};
+use crate::lane::{ControlMessage, ControlSender, LaneHost};
 use crate::observe;
 
 impl Turn<'_> {
@@ -31,6 +31,13 @@ impl Turn<'_> {
                 self.links.extensions.heard(&from, &extension, packet);
                 return self.stepped(id, Ok(()));
             }
+            ControlMessage::Waiting(message) => {
+                return self.stepped(id, context.waiting_received(from, message));
+            }
+            ControlMessage::Holding => {
+                link.peer.stalls.lock().explain();
+                return self.stepped(id, Ok(()));
+            }
             ControlMessage::Sent(sent) => {
                 link.probes.reported(sent);
                 return self.stepped(id, Ok(()));
@@ -39,6 +46,9 @@ impl Turn<'_> {
         let stepped = match message {
             Control::Ping { token } => {
                 link.pinged_by_peer(token);
+                if context.held_credit.is_held(from.name.as_str()) {
+                    ControlSender::send_to_all([&link.control], &ControlMessage::Holding);
+                }
                 Ok(())
             }
             Control::Pong { token } => {

@@ -181,6 +181,12 @@ impl Bulk {
         self.state.lock().outgoing.bytes() > self.bytes_max
     }
 
+    /// Returns a number that grows while the peer takes large messages, or grants credit for them.
+    pub(super) fn progress(&self) -> u64 {
+        let state = self.state.lock();
+        state.used.wrapping_add(state.outgoing.message_chunks)
+    }
+
     /// Queues a large answer.
     pub(super) fn answer(&self, head: Vec<u8>, payload: Vec<u8>, asks: Vec<u64>) {
         let asking = usize::from(!asks.is_empty());

@@ -29,6 +29,10 @@ pub(crate) enum ControlMessage {
     Packet(ExtensionName, Vec<u8>),
     /// The second part of the answer to a heartbeat.
     Sent(SentBytes),
+    /// The topics on which the sender has a subscriber that makes publishers wait.
+    Waiting(ReplicaMessage<Topic, ()>),
+    /// A part of the answer to a heartbeat: such a subscriber holds credit of this link.
+    Holding,
 }
 
 /// The least number of bytes that the sender has queued on each lane since the lane opened. A lane
@@ -48,6 +52,8 @@ const TAGGED: u8 = 0x7f;
 const SCHEMAS: u8 = 1;
 const PACKET: u8 = 2;
 const SENT: u8 = 3;
+const WAITING: u8 = 4;
+const HOLDING: u8 = 5;
 
 /// The maximum size of a message on a control lane: 256 registry entries of 7 KiB, plus some
 /// headroom.
@@ -134,6 +140,14 @@ impl ControlSender {
                 bytes.extend([TAGGED, PACKET]);
                 let encoded = codec::encode(&(extension, packet), &mut bytes, CONTROL_BYTES_MAX);
                 (encoded, TAGGED_SINCE)
+            }
+            ControlMessage::Waiting(message) => {
+                bytes.extend([TAGGED, WAITING]);
+                (codec::encode(message, &mut bytes, CONTROL_BYTES_MAX), TAGGED_SINCE)
+            }
+            ControlMessage::Holding => {
+                bytes.extend([TAGGED, HOLDING]);
+                (Ok(()), TAGGED_SINCE)
             }
             ControlMessage::Sent(sent) => {
                 bytes.extend([TAGGED, SENT]);
@@ -251,6 +265,10 @@ impl ControlReader {
                 [TAGGED, SENT, body @ ..] => {
                     codec::decode(body, Limits::default()).map(ControlMessage::Sent)
                 }
+                [TAGGED, WAITING, body @ ..] => {
+                    codec::decode(body, Limits::default()).map(ControlMessage::Waiting)
+                }
+                [TAGGED, HOLDING, ..] => Ok(ControlMessage::Holding),
                 [TAGGED, tag, ..] => {
                     skip_field(*tag)?;
                     continue;

@@ -2,6 +2,7 @@
 
 mod answers;
 mod ends;
+mod obstacle;
 
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -15,6 +16,7 @@ use umbel_actors::wire::{
 };
 use umbel_actors::{TraceContext, Traces};
 
+pub(crate) use self::obstacle::Obstacle;
 use super::asks::{ASKS_MAX, OpenAsks, OwnAsks, PeersAsks};
 use super::bulk::{Bulk, LargeMessage};
 use super::driver::{Driver, LaneEnd};
@@ -373,11 +375,11 @@ impl DataLane {
         let _ = self.outbox.send_exempt(write);
     }
 
-    /// Queues a frame that only shows that the connection works. Grants are totals, so a grant of
-    /// nothing has no effect in any version of the protocol.
+    /// Queues a frame that shows that the connection works. It grants all released credit, so that a
+    /// peer that waits for credit can distinguish a slow node from a stuck one.
     pub(crate) fn send_sign_of_life(&self) {
         self.exempt(|buffer| {
-            frame::credit(buffer, 0);
+            frame::credit(buffer, self.inbound.grant_released());
         });
     }
 

@@ -89,6 +89,13 @@ impl Inbound {
         self.granted.load(Ordering::Acquire)
     }
 
+    /// Grants all released bytes, however few. Returns the new total, which the caller must send.
+    pub(super) fn grant_released(&self) -> u64 {
+        let grant = self.released.load(Ordering::Acquire) + WINDOW_BYTES;
+        self.granted.fetch_max(grant, Ordering::AcqRel);
+        grant
+    }
+
     /// Returns the number of bytes that actors released, or that were lent, since the lane opened.
     #[cfg(test)]
     pub(super) fn released(&self) -> u64 {

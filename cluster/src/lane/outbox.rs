@@ -66,6 +66,11 @@ impl Outbox {
         self.charged.load(Ordering::Acquire)
     }
 
+    /// Returns the number of bytes that the receiver has granted since the lane opened.
+    pub(crate) fn granted(&self) -> u64 {
+        self.granted.load(Ordering::Acquire)
+    }
+
     /// Returns whether the receiver's credit allows another message.
     pub(crate) fn has_room(&self) -> bool {
         self.charged.load(Ordering::Relaxed) < self.granted.load(Ordering::Acquire)

@@ -1,4 +1,4 @@
-//! Detection of publications that were lost with a link.
+//! Detection of publications that were lost with a link, or skipped by their publisher.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,39 +32,44 @@ const PUBLISHERS_MAX: usize = 1024;
 
 impl Gaps {
     /// Records a publication. Returns the number of publications before it that are missing.
-    ///
-    /// A link that is up loses nothing, so only a gap between two links counts. Within one link, a
-    /// gap has another cause. Two tasks published at the same time and the later number arrived
-    /// first, or a task was cancelled before it sent its message.
     pub(super) fn received(&mut self, from: &Arc<str>, place: Place) -> u64 {
+        let count = self.gap_before(from, place);
+        self.missed = self.missed.saturating_add(count);
+        count
+    }
+
+    /// Returns the gap before a publication, and remembers its position.
+    ///
+    /// A link that is up loses nothing, so only the publisher's report of skipped publications counts
+    /// there. The numbers may also have a gap because two tasks published at the same time. Between
+    /// two links the numbers count, and their gap includes the skipped publications.
+    fn gap_before(&mut self, from: &Arc<str>, place: Place) -> u64 {
         let first = Latest { place, link: from.clone(), missing: 0..0 };
         let Some(latest) = self.latest.get_mut(from) else {
             if self.latest.len() == PUBLISHERS_MAX {
                 self.latest.clear();
             }
             self.latest.insert(from.clone(), first);
-            return 0;
+            return place.skipped;
         };
         let before = latest.place;
         if before.series != place.series {
             *latest = first;
-            return 0;
+            return place.skipped;
         }
         if place.number <= before.number {
-            if latest.missing.contains(&place.number) {
-                self.missed = self.missed.saturating_sub(1);
+            if !latest.missing.contains(&place.number) {
+                return place.skipped;
             }
+            self.missed = self.missed.saturating_sub(1);
             return 0;
         }
         latest.place = place;
         if Arc::ptr_eq(&latest.link, from) {
-            return 0;
+            return place.skipped;
         }
-        let missing = before.number + 1..place.number;
-        let count = missing.end - missing.start;
-        *latest = Latest { missing, ..first };
-        self.missed = self.missed.saturating_add(count);
-        count
+        *latest = Latest { missing: before.number + 1..place.number, ..first };
+        place.number - before.number - 1
     }
 
     /// Returns the total number of missing publications.
@@ -84,7 +89,7 @@ mod tests {
     use super::*;
 
     fn place(series: u32, number: u64) -> Place {
-        Place { series, number }
+        Place { series, number, skipped: 0 }
     }
 
     #[test]
@@ -94,6 +99,17 @@ mod tests {
         let missing = [(&a, 5), (&a, 6), (&b, 1), (&a_again, 10), (&a_again, 11), (&b, 2)]
             .map(|(from, number)| gaps.received(from, place(1, number)));
         assert_eq!((missing, gaps.missed()), ([0, 0, 0, 3, 0, 0], 3));
+    }
+
+    #[test]
+    fn skipped_publications_count_once_within_a_link_and_between_links() {
+        let mut gaps = Gaps::default();
+        let [link, next]: [Arc<str>; 2] = ["a", "a"].map(Into::into);
+        let missing = [(&link, 3, 2), (&link, 8, 0), (&link, 7, 3), (&next, 20, 5), (&next, 22, 1)]
+            .map(|(from, number, skipped)| {
+                gaps.received(from, Place { series: 1, number, skipped })
+            });
+        assert_eq!((missing, gaps.missed()), ([2, 0, 3, 11, 1], 17));
     }
 
     #[test]

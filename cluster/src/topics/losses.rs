@@ -25,8 +25,10 @@ pub(crate) enum Loss {
     OtherMessages,
     /// The publication cannot be decoded.
     Undecodable(String),
-    /// This number of publications was lost with a link.
+    /// This number of publications was lost with a link, or skipped by their publisher.
     Missing(u64),
+    /// The other node had no room, and the publisher did not wait any longer.
+    Skipped,
 }
 
 impl Default for Losses {
@@ -42,6 +44,7 @@ impl Losses {
             Loss::OtherMessages => ("other-messages", 1),
             Loss::Undecodable(_) => ("undecodable", 1),
             Loss::Missing(count) => ("missing", count),
+            Loss::Skipped => ("skipped", 1),
         };
         metrics::counter!("umbel_publications_lost_total", "cause" => cause).increment(count);
         let key = (topic.into(), peer.into(), cause);
@@ -59,7 +62,14 @@ impl fmt::Display for Loss {
                  version on both, or give the new message a topic of its own",
             ),
             Self::Undecodable(why) => write!(f, "one cannot be decoded: {why}"),
-            Self::Missing(count) => write!(f, "{count} did not arrive because a link was lost"),
+            Self::Missing(count) => write!(
+                f,
+                "{count} did not arrive because a link was lost, or this node had no room"
+            ),
+            Self::Skipped => f.write_str(
+                "the node has no room for them and is skipped: check its link, and look for actors \
+                 there that do not read their mailboxes",
+            ),
         }
     }
 }

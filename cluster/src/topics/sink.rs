@@ -13,6 +13,7 @@ use umbel_actors::{RemoteMessage, Topic};
 
 use super::gaps::Gaps;
 use super::losses::Loss;
+use super::outgoing::Skipped;
 use crate::context::NodeContext;
 use crate::lane::{LaneHost, Place, Publication};
 
@@ -39,7 +40,10 @@ pub(super) struct TypedSink<T: RemoteMessage + Clone> {
     /// far.
     series: u32,
     published: AtomicU64,
+    pub(super) skipped: Skipped,
     gaps: Mutex<Gaps>,
+    /// A token that each subscription shares that makes publishers wait.
+    pub(super) waiting: Arc<()>,
     /// True if it was logged that the system has a topic of the same name.
     pub(super) has_warned: AtomicBool,
 }
@@ -54,7 +58,9 @@ impl<T: RemoteMessage + Clone> TypedSink<T> {
             wire,
             series,
             published,
+            skipped: Skipped::default(),
             gaps: Mutex::default(),
+            waiting: Arc::default(),
             has_warned: AtomicBool::default(),
         };
         sink.warn_of_system_topic();
@@ -76,7 +82,8 @@ impl<T: RemoteMessage + Clone> TypedSink<T> {
 
     /// Returns the position of the next publication.
     pub(super) fn next_position(&self) -> Place {
-        Place { series: self.series, number: self.published.fetch_add(1, Ordering::Relaxed) + 1 }
+        let number = self.published.fetch_add(1, Ordering::Relaxed) + 1;
+        Place { series: self.series, number, skipped: 0 }
     }
 }
 
@@ -111,6 +118,9 @@ impl<T: RemoteMessage + Clone> Sink for TypedSink<T> {
         // Catch a panic of the user's `Deserialize`: it must not end the lane.
         match std::panic::catch_unwind(std::panic::AssertUnwindSafe(decode)) {
             Ok(Ok(message)) => {
+                let may_be_held = Arc::strong_count(&self.waiting) > 1;
+                let charge =
+                    if may_be_held { self.context.held_credit.track(from, charge) } else { charge };
                 // Cloning and dropping the message runs code of the user, too.
                 let publish = || self.here.publish_charged(message, charge);
                 if let Err(why) = umbel_actors::supervision::__private::contained::run(publish) {

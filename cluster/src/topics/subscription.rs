@@ -11,6 +11,7 @@ use umbel_actors::{Forwarding, Subscription};
 use umbel_protocol::{ReplicaError, Topic as TopicName};
 
 use super::sink::Sink;
+use super::stalls::Pace;
 use crate::context::NodeContext;
 
 /// Announces a subscription to the other nodes while it exists.
@@ -21,6 +22,8 @@ pub(super) struct InterestGuard {
     sink: Arc<dyn Sink>,
     /// Number of publications that were already missing when this subscription began.
     missed_before: u64,
+    /// The sink's token, if this subscription makes publishers wait.
+    waiting: Option<Arc<()>>,
 }
 
 impl InterestGuard {
@@ -28,13 +31,14 @@ impl InterestGuard {
         context: Arc<NodeContext>,
         topic: TopicName,
         sink: Arc<dyn Sink>,
+        waiting: Option<Arc<()>>,
     ) -> Result<Self, ReplicaError> {
         let (_, schema) = sink.schema();
-        if context.subscribe(topic.clone(), schema)? {
+        if context.subscribe(topic.clone(), schema, pace(waiting.as_ref()))? {
             sink.reset();
         }
         let missed_before = sink.missed();
-        Ok(Self { context, topic, sink, missed_before })
+        Ok(Self { context, topic, sink, missed_before, waiting })
     }
 
     fn missed(&self) -> u64 {
@@ -44,8 +48,12 @@ impl InterestGuard {
 
 impl Drop for InterestGuard {
     fn drop(&mut self) {
-        self.context.unsubscribe(self.topic.clone());
+        self.context.unsubscribe(self.topic.clone(), pace(self.waiting.as_ref()));
     }
+}
+
+fn pace(waiting: Option<&Arc<()>>) -> Pace {
+    waiting.map_or(Pace::Drops, |_| Pace::Waits)
 }
 
 /// A queue of the messages published to a topic on any node. Dropping it unsubscribes.
@@ -75,7 +83,7 @@ impl<T> ClusterSubscription<T> {
     }
 
     /// Returns the number of other nodes' messages that did not reach this node since it
-    /// subscribed, because their link was down or failed.
+    /// subscribed, because their link was down or failed, or had no room for them.
     ///
     /// They are counted when the next message of the same publisher arrives, by the gap in its
     /// numbers. Older releases of this crate send no numbers. A publisher that drops its
@@ -116,7 +124,7 @@ impl ClusterForwarding {
     }
 
     /// Returns the number of other nodes' messages that did not reach this node since it
-    /// subscribed, because their link was down or failed.
+    /// subscribed, because their link was down or failed, or had no room for them.
     ///
     /// They are counted when the next message of the same publisher arrives, by the gap in its
     /// numbers. Older releases of this crate send no numbers. A publisher that drops its

@@ -23,6 +23,7 @@ mod riders;
 mod rotation;
 mod shares;
 mod stalled_lanes;
+mod stuck_subscribers;
 mod timeouts;
 mod topics;
 mod transport;

@@ -274,7 +274,8 @@ async fn a_stalled_subscriber_is_disconnected_and_blocks_nothing_else() {
             }
         }
     });
-    sleep(Duration::from_millis(500)).await;
+    // The answer to the first ping grants the last credit, and the publisher uses it up.
+    sleep(Duration::from_millis(1500)).await;
     // An ask with the default deadline succeeds, because the deadline is longer than the stall.
     assert_eq!(echoer.ask(Echo).await, Ok(()));
     let mut received = 0;

@@ -13,6 +13,8 @@ use super::{WINDOW_BYTES, charge_of};
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
     latest: u64,
+    /// The number of chunks that were written, without those of answers.
+    pub(super) message_chunks: u64,
     /// Encoded replies to the peer. They are written before anything else.
     replies: Vec<u8>,
     /// The messages being written. They take turns, one chunk each.
@@ -134,6 +136,7 @@ impl Outgoing {
         let end = payload.len().min(offset + CHUNK_BYTES);
         let bytes = &payload[offset..end];
         Part::Chunk { id: *id, offset: offset as u64, bytes }.write(into);
+        self.message_chunks += u64::from(message.flow.is_some());
         if end < payload.len() {
             *sent = Some(end);
             self.active.push_back(next);

@@ -52,6 +52,8 @@ fn the_encoding_of_control_messages_never_changes() {
     let entries = vec![(topic(), 0x0403_0201)];
     let schemas =
         ReplicaMessage::Snapshot { origin: origin(), version: 9, part: 1, last: true, entries };
+    let changes = vec![Change::Put { key: topic(), value: () }];
+    let waiting = ReplicaMessage::Delta { origin: origin(), from: 8, to: 9, changes };
     let ended = |why| core(Control::Ended { token: 7, why });
     assert_frozen(&[
         ("ping", core(Control::Ping { token: 300 }), r"\x04\x00\x00\x00\x00\xfb,\x01"),
@@ -95,6 +97,12 @@ fn the_encoding_of_control_messages_never_changes() {
             sent(&ControlMessage::Schemas(schemas), 2),
             r"\x16\x00\x00\x00\x7f\x01\x00\x01a\xfb,\x01\t\x01\x01\x01\x04news\xfc\x01\x02\x03\x04",
         ),
+        (
+            "waiting",
+            sent(&ControlMessage::Waiting(waiting), 2),
+            r"\x11\x00\x00\x00\x7f\x04\x01\x01a\xfb,\x01\x08\t\x01\x00\x04news",
+        ),
+        ("holding", sent(&ControlMessage::Holding, 2), r"\x02\x00\x00\x00\x7f\x05"),
         (
             "packet",
             sent(&ControlMessage::Packet(name("votes"), b"packet".to_vec()), 2),

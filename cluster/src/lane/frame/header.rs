@@ -34,6 +34,9 @@ pub(crate) struct Place {
     /// The number of the publication in its series. A gap in the numbers means that publications
     /// were lost.
     pub(crate) number: u64,
+    /// The number of earlier publications that the publisher has not sent to this receiver, and has
+    /// not reported yet. Earlier releases ignore it.
+    pub(crate) skipped: u64,
 }
 
 /// The asks in a message. They are validated, and decoded while iterating.
@@ -182,6 +185,9 @@ impl Place {
         let mut numbers = Vec::new();
         put_var(&mut numbers, u64::from(self.series));
         put_var(&mut numbers, self.number);
+        if self.skipped > 0 {
+            put_var(&mut numbers, self.skipped);
+        }
         let mut field = vec![PLACE, numbers.len() as u8];
         field.append(&mut numbers);
         field
@@ -242,7 +248,9 @@ pub(super) fn fields<'a>(
                 let series = var(&mut numbers).map_err(invalid)?;
                 let series = u32::try_from(series).map_err(|_| FrameError::Field(tag))?;
                 let number = var(&mut numbers).map_err(invalid)?;
-                known.place = Some(Place { series, number });
+                let skipped =
+                    if numbers.is_empty() { 0 } else { var(&mut numbers).map_err(invalid)? };
+                known.place = Some(Place { series, number, skipped });
             }
             _ => skip_field(tag)?,
         }

@@ -98,7 +98,8 @@ fn the_encoding_of_frames_never_changes() {
     let trace = TraceContext::new(1 << 64 | 2, 3, 1).unwrap().with_state("a=b").unwrap();
     put_trace(&mut fields, &trace);
     let header = Header { asks: &[5, 6], fields: &fields };
-    let place = Place { series: 7, number: 300 }.field();
+    let [place, after_gap] =
+        [0, 9].map(|skipped| Place { series: 7, number: 300, skipped }.field());
     assert_frozen(&[
         (
             "message",
@@ -131,6 +132,11 @@ fn the_encoding_of_frames_never_changes() {
             "publication with a place",
             bytes(&|into| publication(into, "news", 5, &place, b"x")),
             r"\x12\x00\x00\x00\x06\x02\x04news\x05\x00\x00\x00\x05\x03\x03\x07\xac\x02x",
+        ),
+        (
+            "publication after skipped ones",
+            bytes(&|into| publication(into, "news", 5, &after_gap, b"x")),
+            r"\x13\x00\x00\x00\x06\x02\x04news\x05\x00\x00\x00\x06\x03\x04\x07\xac\x02\tx",
         ),
         (
             "undelivered",

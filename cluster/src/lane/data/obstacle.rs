@@ -1,0 +1,27 @@
+//! The reasons why a sender has to wait for a lane.
+
+use super::{DataLane, Target};
+
+/// The reason why a sender has to wait. Its number changes whenever the peer makes progress with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    /// The data lane has no credit.
+    Credit(u64),
+    /// Large messages are in transfer, or hold the credit of the bulk lane.
+    Large(u64),
+}
+
+impl DataLane {
+    /// Returns the reason why the current task cannot send to `target` now, if there is one.
+    pub(crate) fn obstacle(&self, target: &Target) -> Option<Obstacle> {
+        if !self.outbox.has_room() {
+            return Some(Obstacle::Credit(self.outbox.granted()));
+        }
+        self.send_pauses.is_paused(|| target.clone()).then(|| self.bulk_obstacle())
+    }
+
+    /// Returns the obstacle of a large message that waits for credit.
+    pub(crate) fn bulk_obstacle(&self) -> Obstacle {
+        Obstacle::Large(self.bulk.progress())
+    }
+}

@@ -1,0 +1,152 @@
+//! A publication on its way to the other nodes.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::task::coop::consume_budget;
+use tokio::time::{Instant, timeout};
+use umbel_actors::wire::RouteError;
+use umbel_protocol::{NodeId, Topic as TopicName};
+
+use super::losses::Loss;
+use super::stalls::{LOOK_INTERVAL, Patience};
+use crate::context::NodeContext;
+use crate::lane::{DataLane, Obstacle, Place, Target};
+use crate::peer::Peer;
+
+/// An encoded publication.
+pub(super) struct Outgoing<'a> {
+    pub(super) context: &'a NodeContext,
+    pub(super) topic: &'a TopicName,
+    pub(super) schema: u32,
+    pub(super) place: Place,
+    pub(super) payload: Arc<Vec<u8>>,
+    pub(super) skipped: &'a Skipped,
+}
+
+/// For each subscribed node, the number of publications that it has not got and does not know of.
+/// The next publication to that node reports them.
+#[derive(Debug, Default)]
+pub(super) struct Skipped(Mutex<BTreeMap<NodeId, u64>>);
+
+impl Skipped {
+    /// Forgets all other nodes. They have unsubscribed, or will count the gap when their link returns.
+    pub(super) fn keep(&self, nodes: &[NodeId]) {
+        self.0.lock().retain(|node, _| nodes.contains(node));
+    }
+
+    fn take(&self, node: &NodeId) -> u64 {
+        self.0.lock().remove(node).unwrap_or(0)
+    }
+
+    fn add(&self, node: &NodeId, count: u64) {
+        *self.0.lock().entry(node.clone()).or_default() += count;
+    }
+}
+
+/// A publication for one node. If it is dropped before it was sent, it counts as skipped.
+pub(super) struct Parcel<'a> {
+    publication: &'a Outgoing<'a>,
+    peer: Arc<Peer>,
+    /// The skipped publications that this one reports.
+    skipped: u64,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    NoRoom,
+    Sent,
+    /// The link is down, or the publication is too large for the node.
+    Refused,
+}
+
+impl<'a> Parcel<'a> {
+    pub(super) fn new(publication: &'a Outgoing<'a>, node: &NodeId) -> Self {
+        Self { publication, peer: publication.context.peer(node), skipped: 0, state: State::NoRoom }
+    }
+
+    /// Sends the publication if the node has room for it.
+    pub(super) fn try_send(&mut self) -> Result<(), RouteError> {
+        let Outgoing { topic, schema, place, payload, skipped, .. } = self.publication;
+        self.skipped += skipped.take(&self.peer.id);
+        let place = Place { skipped: self.skipped, ..*place };
+        self.record(self.peer.try_publish(topic.as_str(), *schema, place, payload))
+    }
+
+    /// Waits for room after [`Self::try_send`] has failed, unless the node is stuck. Returns whether
+    /// the publication was sent.
+    pub(super) async fn send_later(mut self, mut why: RouteError) -> bool {
+        // A loop that publishes must let the lane's task run, or a skipped node would never recover.
+        consume_budget().await;
+        let target = Target::Topic(self.publication.topic.as_str().into());
+        loop {
+            let sent = match why {
+                RouteError::Full => {
+                    let room =
+                        self.unless_stuck(self.peer.room(&target), |it| it.obstacle(&target));
+                    room.await.map(|()| self.try_send())
+                }
+                RouteError::Waits(sending) => {
+                    let sent = self.unless_stuck(sending, |lane| Some(lane.bulk_obstacle()));
+                    sent.await.map(|sent| self.record(sent))
+                }
+                _ => None,
+            };
+            match sent {
+                Some(Err(again)) => why = again,
+                Some(Ok(())) => return true,
+                None => return false,
+            }
+        }
+    }
+
+    /// Awaits `future`. Returns `None` as soon as the node counts as stuck.
+    async fn unless_stuck<F: Future>(
+        &self,
+        future: F,
+        obstacle: impl Fn(&DataLane) -> Option<Obstacle>,
+    ) -> Option<F::Output> {
+        let mut future = pin!(future);
+        loop {
+            let obstacle = self.peer.data_lane().and_then(|lane| obstacle(&lane));
+            if obstacle.is_some_and(|obstacle| self.is_stuck(obstacle)) {
+                return None;
+            }
+            if let Ok(output) = timeout(LOOK_INTERVAL, &mut future).await {
+                return Some(output);
+            }
+        }
+    }
+
+    fn is_stuck(&self, obstacle: Obstacle) -> bool {
+        let Outgoing { context, topic, .. } = self.publication;
+        let stall = self.peer.stalls.lock().observe(obstacle, Instant::now());
+        let patience = Patience::new(context.config.peers.ping_interval);
+        // A node of an earlier release has no known pace, and its subscribers would not see a gap.
+        context.pace(&self.peer.id, topic).is_some_and(|pace| stall.exceeds(patience, pace))
+    }
+
+    fn record(&mut self, sent: Result<(), RouteError>) -> Result<(), RouteError> {
+        self.state = match sent {
+            Ok(()) => State::Sent,
+            Err(RouteError::Full | RouteError::Waits(_)) => State::NoRoom,
+            Err(_) => State::Refused,
+        };
+        sent
+    }
+}
+
+impl Drop for Parcel<'_> {
+    fn drop(&mut self) {
+        let Outgoing { context, topic, skipped, .. } = self.publication;
+        if self.state != State::Sent {
+            skipped.add(&self.peer.id, self.skipped + 1);
+        }
+        if self.state == State::NoRoom {
+            context.losses.note(topic.as_str(), self.peer.id.name.as_str(), Loss::Skipped);
+        }
+    }
+}
