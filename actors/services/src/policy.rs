@@ -38,6 +38,16 @@ pub enum Placement {
     Remote,
 }
 
+impl Placement {
+    pub(crate) fn allows(self, candidate: &Candidate) -> bool {
+        match self {
+            Self::Anywhere => true,
+            Self::Local => candidate.is_here,
+            Self::Remote => !candidate.is_here,
+        }
+    }
+}
+
 /// The properties of an instance that a policy considers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Candidate {
@@ -46,6 +56,8 @@ pub(crate) struct Candidate {
     pub(crate) in_flight: u64,
     /// True if the instance has just failed. Others are preferred.
     pub(crate) is_avoided: bool,
+    /// True if the instance has stopped answering. Even one that has just failed is preferred.
+    pub(crate) is_silent: bool,
 }
 
 impl Policy {
@@ -58,15 +70,10 @@ impl Policy {
         turn: u64,
         chance: impl FnOnce() -> u64,
     ) -> Option<usize> {
-        let fits = |candidate: &Candidate| match placement {
-            Placement::Anywhere => true,
-            Placement::Local => candidate.is_here,
-            Placement::Remote => !candidate.is_here,
-        };
         let best = rendezvous::best(among, |one| {
             let is_far = self == Self::LocalFirst && !one.is_here;
             let load = if self == Self::LeastLoaded { one.in_flight } else { 0 };
-            fits(one).then_some((one.is_avoided, is_far, load))
+            placement.allows(one).then_some((one.is_silent, one.is_avoided, is_far, load))
         });
         match (self, key) {
             (Self::ByKey, Some(key)) => {
@@ -88,6 +95,7 @@ mod tests {
             is_here: place == 1,
             in_flight: 10 - place,
             is_avoided: false,
+            is_silent: false,
         };
         (0..count).map(candidate).collect()
     }

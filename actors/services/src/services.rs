@@ -6,6 +6,7 @@ mod caller;
 mod handles;
 mod hosted;
 mod options;
+mod standing;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,6 +1,7 @@
 //! One call with all its attempts.
 
-use std::pin::pin;
+mod hedging;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use umbel_actors::{Address, AskError, System};
 
 use super::handles::{Handles, PickCriteria, Picked};
 use super::options::ServiceOptions;
+use super::standing::Unanswered;
 use crate::call::{Call, CallContext};
 use crate::callers::Callers;
 use crate::chain::Link;
@@ -60,6 +62,17 @@ impl Link for Caller {
 
 /// The error of a failed attempt, and the address of its instance.
 type Failed = (CallError, Option<Address<ServiceMessage>>);
+
+/// An attempt is overdue when it has used up this part of its time.
+const OVERDUE_DIVISOR: u32 = 3;
+
+/// The role of a request among those of a call that run at the same time.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    First,
+    /// The request has less time than the first one, so its instance is not blamed for being late.
+    Hedge,
+}
 
 // Rare cases are boxed, so that the future of a normal call stays small and cheap to move.
 impl Caller {
@@ -126,55 +139,13 @@ impl Caller {
                 waited.map_err(|why| (why, None))?
             }
         };
-        let hedge_after = plan.hedge_after.filter(|_| context.is_idempotent);
-        if let Some(after) = hedge_after {
-            return Box::pin(self.hedged(picked, (context, recorder), after, plan, payload)).await;
+        if let Some(hedging) = self.hedging(context, plan, now, &picked) {
+            return Box::pin(self.hedged(picked, (context, recorder), hedging, plan, payload))
+                .await;
         }
-        let outcome = self.ask(&picked, (context, recorder), now, plan, payload).await;
+        let outcome =
+            self.ask(&picked, (context, recorder), (now, Role::First), plan, payload).await;
         outcome.map_err(|why| (why, Some(picked.address.clone())))
-    }
-
-    /// Makes an attempt, and if it takes longer than `after`, a second one at another instance. The
-    /// first answer counts. If one attempt fails, the other one is awaited.
-    async fn hedged(
-        &self,
-        picked: Picked,
-        (context, recorder): (&mut CallContext, &AttemptRecorder),
-        after: Duration,
-        plan: &CallPlan,
-        payload: Payload,
-    ) -> Result<Payload, Failed> {
-        let at = picked.address.clone();
-        let first = context.clone();
-        let first = self.ask(&picked, (&first, recorder), Instant::now(), plan, payload.clone());
-        let mut first = pin!(first);
-        tokio::select! {
-            biased;
-            outcome = first.as_mut() => return outcome.map_err(|why| (why, Some(at))),
-            () = sleep(after) => {}
-        }
-        let now = Instant::now();
-        let other = self.pick(now, plan, std::slice::from_ref(&at));
-        let Some(other) = other.filter(|other| other.address != at) else {
-            return first.await.map_err(|why| (why, Some(at)));
-        };
-        context.attempt += 1;
-        let mut second = pin!(self.ask(&other, (context, recorder), now, plan, payload));
-        tokio::select! {
-            biased;
-            outcome = first.as_mut() => match outcome {
-                Ok(answer) => Ok(answer),
-                Err(one) => {
-                    second.await.map_err(|why| {
-                        (combined_error(Some(one), why), Some(other.address.clone()))
-                    })
-                }
-            },
-            outcome = second.as_mut() => match outcome {
-                Ok(answer) => Ok(answer),
-                Err(one) => first.await.map_err(|why| (combined_error(Some(one), why), Some(at))),
-            },
-        }
     }
 
     fn pick(
@@ -216,7 +187,7 @@ impl Caller {
         &self,
         picked: &Picked,
         (context, recorder): (&CallContext, &AttemptRecorder),
-        now: Instant,
+        (now, role): (Instant, Role),
         plan: &CallPlan,
         payload: Payload,
     ) -> Outcome {
@@ -241,7 +212,9 @@ impl Caller {
         // Report the time that the caller has set, not what the first steps have left of it.
         let whole = context.deadline.saturating_duration_since(context.begun);
         let allowed = if within < remaining { within } else { whole };
-        match picked.address.ask_within(within, message).await {
+        let overdue_after = (role == Role::First).then(|| within / OVERDUE_DIVISOR);
+        let unanswered = Unanswered::new(picked, &self.service, now, overdue_after);
+        let outcome = match picked.address.ask_within(within, message).await {
             // The service reports the time that it has measured itself.
             Ok(Err(CallError::TimedOut { .. })) => Err(CallError::TimedOut { within: allowed }),
             Ok(outcome) => {
@@ -250,7 +223,9 @@ impl Caller {
                 outcome
             }
             Err(why) => Err(self.ask_error(why, context, allowed)),
-        }
+        };
+        unanswered.conclude(&outcome);
+        outcome
     }
 
     fn ask_error(&self, why: AskError, context: &CallContext, within: Duration) -> CallError {

@@ -1,23 +1,31 @@
 //! The cached instances of called services.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::{Address, System};
 
 use super::options::ServiceOptions;
+use super::standing::Standing;
 use crate::directory::{Directory, Follow, Instance};
 use crate::message::ServiceMessage;
 use crate::policy::Candidate;
 
+/// Maximum number of calls to a service that are hedged by default at the same time. It bounds the
+/// load that a caller adds when all instances are slow.
+const HEDGES_MAX: usize = 4;
+
 /// The instances of one service, kept up to date while the service is called.
 pub(crate) struct FollowedService {
     state: Mutex<State>,
+    /// Permits for [`HEDGES_MAX`] calls.
+    pub(super) hedges: Arc<Semaphore>,
 }
 
 struct State {
@@ -30,19 +38,21 @@ struct State {
 
 struct Target {
     instance: Instance,
-    in_flight: Arc<AtomicU64>,
+    standing: Arc<Standing>,
 }
 
 /// An instance that was chosen for a call. The call counts as in flight until this value is
 /// dropped.
 pub(crate) struct Picked {
     pub(crate) address: Address<ServiceMessage>,
-    in_flight: Arc<AtomicU64>,
+    /// True if the call could have gone to another instance.
+    pub(super) has_alternative: bool,
+    pub(super) standing: Arc<Standing>,
 }
 
 impl Drop for Picked {
     fn drop(&mut self) {
-        self.in_flight.fetch_sub(1, Ordering::Relaxed);
+        self.standing.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -58,7 +68,8 @@ pub(crate) struct PickCriteria<'a> {
 impl FollowedService {
     fn new(follow: Box<dyn Follow>) -> Self {
         let (listed, targets): (Arc<[Instance]>, _) = (Arc::new([]), Vec::new());
-        Self { state: Mutex::new(State { follow, listed, targets, turn: 0, used: Instant::now() }) }
+        let state = State { follow, listed, targets, turn: 0, used: Instant::now() };
+        Self { state: Mutex::new(state), hedges: Arc::new(Semaphore::new(HEDGES_MAX)) }
     }
 
     pub(crate) fn pick(
@@ -74,16 +85,22 @@ impl FollowedService {
         let candidate = |target: &Target| Candidate {
             place: target.instance.place,
             is_here: target.instance.node.is_none(),
-            in_flight: target.in_flight.load(Ordering::Relaxed),
+            in_flight: target.standing.in_flight.load(Ordering::Relaxed),
+            is_silent: target.standing.is_silent(now),
             is_avoided: criteria.avoid.contains(&target.instance.address),
         };
         let among: Vec<_> = state.targets.iter().map(candidate).collect();
         let ServiceOptions { policy, placement, .. } = criteria.options;
         let picked = policy.pick(*placement, &among, criteria.key, turn, || system.random())?;
         state.turn = turn.wrapping_add(1);
-        let Target { instance, in_flight } = &state.targets[picked];
-        in_flight.fetch_add(1, Ordering::Relaxed);
-        Some(Picked { address: instance.address.clone(), in_flight: in_flight.clone() })
+        let Target { instance, standing } = &state.targets[picked];
+        standing.in_flight.fetch_add(1, Ordering::Relaxed);
+        let has_alternative = among.iter().filter(|one| placement.allows(one)).count() > 1;
+        Some(Picked {
+            address: instance.address.clone(),
+            has_alternative,
+            standing: standing.clone(),
+        })
     }
 
     pub(crate) fn instances(&self) -> Vec<Instance> {
@@ -106,8 +123,8 @@ impl State {
         let mut before = std::mem::take(&mut self.targets);
         let target = |instance: &Instance| {
             let known = before.iter().position(|one| one.instance.address == instance.address);
-            let in_flight = known.map(|index| before.swap_remove(index).in_flight);
-            Target { instance: instance.clone(), in_flight: in_flight.unwrap_or_default() }
+            let standing = known.map(|index| before.swap_remove(index).standing);
+            Target { instance: instance.clone(), standing: standing.unwrap_or_default() }
         };
         self.targets = listed.iter().map(target).collect();
         self.listed = listed;

@@ -21,7 +21,12 @@ pub struct ServiceOptions {
     /// is unreachable, another instance is tried without a wait.
     pub retry_after: Duration,
     /// Time after which a call that has no answer yet is also sent to a second instance, if the
-    /// method is idempotent. The first answer counts. Default: never.
+    /// method is idempotent. The first answer counts.
+    ///
+    /// By default, such a call is sent to one more instance after a third of its time, and again after
+    /// two thirds. Each of these attempts counts as a retry. At most four calls are repeated in this
+    /// way at once, unless their instance has stopped answering. Setting `attempt_deadline` turns this
+    /// default off.
     pub hedge_after: Option<Duration>,
     /// Maximum time to wait for an available instance. Default: 5 s, the same as
     /// [`ASK_DEADLINE`](umbel_actors::ASK_DEADLINE).

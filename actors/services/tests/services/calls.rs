@@ -141,14 +141,14 @@ async fn a_request_that_a_stopped_instance_did_not_execute_is_sent_to_another_at
 }
 
 #[tokio::test(start_paused = true)]
-async fn calls_are_hedged_only_if_requested_and_the_first_answer_counts() {
+async fn calls_are_hedged_early_only_if_requested_and_the_first_answer_counts() {
     let services = manager();
     let [a, b] = two(&services).await;
     let handle = services.service("desk");
     b.gate.add_permits(99);
     let slow = handle.clone();
     let slow = tokio::spawn(async move { slow.call(WaitAgain).await });
-    tokio::time::sleep(20 * SECOND).await;
+    tokio::time::sleep(9 * SECOND).await;
     assert_eq!((a.running(), b.executed(), slow.is_finished()), (1, 0, false));
     a.gate.add_permits(1);
     assert_eq!(slow.await.unwrap(), Ok(1));

@@ -6,6 +6,7 @@ mod calls;
 mod config;
 mod failures;
 mod host;
+mod hung_instances;
 mod middleware;
 mod promises;
 mod reentrant_calls;
