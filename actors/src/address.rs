@@ -3,6 +3,7 @@
 mod ask;
 mod ending;
 mod local;
+mod named;
 mod owned;
 mod recipient;
 mod remote;
@@ -24,13 +25,14 @@ use self::local::LocalActor;
 pub use self::local::WeakAddress;
 use self::owned::Turn;
 pub use self::recipient::Recipient;
-use self::remote::RemoteActor;
+pub(crate) use self::remote::RemoteActor;
 use crate::ask::reply::Reply;
 use crate::clock::after;
 use crate::error::{AskError, TellError};
 use crate::hooks;
 use crate::mailbox::coop_budget::tell_takes_budget;
 use crate::message::{Message, RemoteMessage};
+use crate::named::{Named, Purpose};
 use crate::owned::Whereabouts;
 use crate::slot::Slot;
 use crate::wire::{self, ActorPath, Deliver, Imported, Route};
@@ -51,6 +53,7 @@ enum Target<M: Message> {
     Local(LocalActor<M>),
     Remote(Arc<RemoteActor>),
     Owned(Arc<Whereabouts>),
+    Named(Arc<Named>),
 }
 
 /// The identity of an actor with messages of any type.
@@ -60,6 +63,7 @@ pub(crate) enum AddressKey {
     Local(u64, usize),
     Remote(ActorPath),
     Owned(Arc<str>),
+    Named(Arc<str>),
 }
 
 /// The outcome of the first attempt to send a message. The wait is boxed, so that the future of a
@@ -92,7 +96,10 @@ impl<M: Message> Address<M> {
                 Some(Self::local(slot))
             }
             Imported::Gone => Some(Self::local(Slot::gone())),
-            Imported::There(route) => Some(Self::routed(path, route)),
+            Imported::There(route) => Some(match route.named(M::NAME, M::FINGERPRINT) {
+                Some(named) => Self { target: Target::Named(named) },
+                None => Self::routed(path, route),
+            }),
         }
     }
 
@@ -145,6 +152,7 @@ impl<M: Message> Address<M> {
                 Err(why) => Sending::Waits(slot.push(why.into_message(), None, until)),
             },
             (Target::Remote(remote), _) => remote.tell(message, until),
+            (Target::Named(named), _) => named.tell(message, until),
             (Target::Owned(owned), None) => {
                 Sending::Waits(Box::pin(owned.send(message, None, Turn::Tell)))
             }
@@ -166,6 +174,7 @@ impl<M: Message> Address<M> {
             Target::Local(slot) => slot.offer(message, None),
             Target::Remote(remote) => remote.try_tell(message),
             Target::Owned(owned) => owned.try_tell(message),
+            Target::Named(named) => named.try_tell(message),
         }
     }
 
@@ -273,16 +282,16 @@ impl<M: Message> Address<M> {
     pub fn depth(&self) -> Option<u64> {
         match &self.target {
             Target::Local(slot) => Some(slot.depth_as_load()),
-            Target::Remote(_) | Target::Owned(_) => None,
+            Target::Remote(_) | Target::Owned(_) | Target::Named(_) => None,
         }
     }
 
     /// Returns the node of the actor, or `None` for an actor of this system. Also returns `None`
-    /// for an actor that the cluster owns, whose node changes.
+    /// for an actor that the cluster owns and for an address that follows a name: their node changes.
     #[must_use]
     pub fn node(&self) -> Option<&str> {
         match &self.target {
-            Target::Local(_) | Target::Owned(_) => None,
+            Target::Local(_) | Target::Owned(_) | Target::Named(_) => None,
             Target::Remote(remote) => Some(&remote.path.node),
         }
     }
@@ -293,6 +302,7 @@ impl<M: Message> Address<M> {
             Target::Local(slot) => slot.runtime(),
             Target::Remote(remote) => remote.runtime.as_ref(),
             Target::Owned(owned) => Some(&owned.runtime),
+            Target::Named(named) => named.runtime.as_ref(),
         }
     }
 
@@ -302,6 +312,9 @@ impl<M: Message> Address<M> {
             Target::Local(slot) => hooks::is_own(&slot.head),
             Target::Remote(_) => false,
             Target::Owned(owned) => owned.is_own::<M>(),
+            Target::Named(named) => {
+                named.instance(Purpose::Look).is_some_and(|it| it.is_own::<M>())
+            }
         }
     }
 
@@ -310,6 +323,7 @@ impl<M: Message> Address<M> {
             Target::Local(slot) => AddressKey::Local(slot.head.id, Arc::as_ptr(slot).addr()),
             Target::Remote(remote) => AddressKey::Remote(remote.path.clone()),
             Target::Owned(owned) => AddressKey::Owned(owned.name.clone()),
+            Target::Named(named) => AddressKey::Named(named.name.clone()),
         }
     }
 }
@@ -356,6 +370,7 @@ impl<M: Message> Clone for Address<M> {
             Target::Local(slot) => return Self::local(Arc::clone(slot)),
             Target::Remote(remote) => Target::Remote(remote.clone()),
             Target::Owned(owned) => Target::Owned(owned.clone()),
+            Target::Named(named) => Target::Named(named.clone()),
         };
         Self { target }
     }
@@ -367,6 +382,7 @@ impl<M: Message> PartialEq for Address<M> {
             (Target::Local(a), Target::Local(b)) => Arc::ptr_eq(a, b),
             (Target::Remote(a), Target::Remote(b)) => a.path == b.path,
             (Target::Owned(a), Target::Owned(b)) => a.name == b.name,
+            (Target::Named(a), Target::Named(b)) => a.name == b.name,
             _ => false,
         }
     }
@@ -380,6 +396,7 @@ impl<M: Message> Hash for Address<M> {
             Target::Local(slot) => slot.head.id.hash(state),
             Target::Remote(remote) => remote.path.hash(state),
             Target::Owned(owned) => owned.name.hash(state),
+            Target::Named(named) => named.name.hash(state),
         }
     }
 }
@@ -390,6 +407,7 @@ impl<M: Message> fmt::Display for Address<M> {
             Target::Local(slot) => slot.head.fmt(f),
             Target::Remote(remote) => remote.path.fmt(f),
             Target::Owned(owned) => owned.name.fmt(f),
+            Target::Named(named) => named.directory.fmt(f),
         }
     }
 }
@@ -405,6 +423,7 @@ impl<M: RemoteMessage> Serialize for Address<M> {
         let path = match &self.target {
             Target::Remote(remote) => remote.path.clone(),
             Target::Owned(owned) => owned.path(),
+            Target::Named(named) => named.path(),
             Target::Local(slot) => {
                 slot.pin();
                 wire::with(|wire| wire.export(Arc::<Slot<M>>::clone(slot))).ok_or_else(|| {

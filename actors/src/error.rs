@@ -89,6 +89,14 @@ pub enum TellError<M> {
     /// The sender is an owned actor that has lost its right to run.
     #[error("the sender has lost its lease; the message was not sent")]
     Fenced(M),
+    /// The address follows a name of the registry, and no healthy actor has that name.
+    #[error("{why}; the message was not sent")]
+    NoInstance {
+        /// The message.
+        message: M,
+        /// The cause, as far as the registry knows it.
+        why: String,
+    },
 }
 
 impl<M> TellError<M> {
@@ -109,6 +117,9 @@ impl<M> TellError<M> {
             Self::TooManyAsks { message, max } => {
                 TellError::TooManyAsks { message: convert(message), max }
             }
+            Self::NoInstance { message, why } => {
+                TellError::NoInstance { message: convert(message), why }
+            }
         }
     }
 
@@ -122,6 +133,7 @@ impl<M> TellError<M> {
             | Self::Fenced(message)
             | Self::Unreachable { message, .. }
             | Self::Unencodable { message, .. }
+            | Self::NoInstance { message, .. }
             | Self::TooManyAsks { message, .. } => message,
         }
     }
@@ -198,6 +210,10 @@ pub enum AskError {
     /// The caller is an owned actor that has lost its right to run. The request was not handled.
     #[error("the caller no longer holds its name; the request was not handled")]
     Fenced,
+    /// The address follows a name of the registry, and no healthy actor had that name before the
+    /// deadline. The text gives the cause. The request was not handled.
+    #[error("{0}; the request was not handled")]
+    NoInstance(String),
 }
 
 impl AskError {
@@ -236,6 +252,7 @@ impl AskError {
             | Self::NoOwner
             | Self::Fenced
             | Self::Unreachable(_)
+            | Self::NoInstance(_)
             | Self::Restarting => true,
             Self::TimedOut(_)
             | Self::Dropped
@@ -273,6 +290,7 @@ impl<M> From<TellError<M>> for AskError {
             TellError::Full(_) | TellError::TooManyAsks { .. } => Self::Overloaded,
             TellError::Unreachable { node, .. } => Self::Unreachable(node),
             TellError::Unencodable { why, .. } => Self::Unencodable(why.to_string()),
+            TellError::NoInstance { why, .. } => Self::NoInstance(why),
         }
     }
 }

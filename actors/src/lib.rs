@@ -68,6 +68,7 @@ mod mailbox;
 mod managed;
 mod message;
 mod myself;
+mod named;
 mod owned;
 #[cfg(test)]
 mod races;
@@ -134,6 +135,9 @@ pub mod __private {
     }
     pub mod inspect {
         pub use crate::inspect::*;
+    }
+    pub mod named {
+        pub use crate::named::{Directory, Listing, Named};
     }
     pub mod owned {
         pub use crate::owned::*;

@@ -184,6 +184,7 @@ impl<M: Message> Schedule<M> {
             Err(TellError::NoOwner(_)) => "it had no owner",
             Err(TellError::Fenced(_)) => "the sender had lost its lease",
             Err(TellError::Unreachable { .. }) => "its node was unreachable",
+            Err(TellError::NoInstance { .. }) => "no healthy actor had its name",
             Err(TellError::Unencodable { .. } | TellError::TooManyAsks { .. }) => {
                 "the message could not be encoded"
             }

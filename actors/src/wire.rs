@@ -17,6 +17,7 @@ use umbel_derive::DebugAsDisplay;
 
 use crate::codec::{EncodeError, Limits};
 pub use crate::mailbox::envelope::{Charge, Credit, current_trace, published};
+use crate::named::Named;
 use crate::owned::Whereabouts;
 use crate::trace::TraceContext;
 use crate::watch::Watch;
@@ -139,6 +140,12 @@ pub trait Route: Send + Sync + 'static {
 
     /// Watches an actor of that node.
     fn watch(&self, to: &ActorPath) -> Watch;
+
+    /// Returns the target for messages of this type, if the route leads to a name and not to a node.
+    #[doc(hidden)]
+    fn named(&self, _message: &str, _fingerprint: u32) -> Option<Arc<Named>> {
+        None
+    }
 }
 
 /// The reason why a message was not queued for sending.

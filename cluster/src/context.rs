@@ -11,6 +11,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use umbel_actors::__private::owned::Whereabouts;
 use umbel_actors::codec::CODEC_ID;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
@@ -34,7 +35,7 @@ use crate::members::Members;
 use crate::owner::Owner;
 use crate::peer::Peer;
 use crate::refusals::Refusals;
-use crate::registry::{CheckedActors, Watchers};
+use crate::registry::{CheckedActors, FollowedNames, LostEntries, Watchers};
 use crate::topics::{HeldCredit, Losses, Sink};
 
 /// The protocol versions that this build supports.
@@ -75,6 +76,8 @@ pub(crate) struct NodeContext {
     /// mailbox.
     registry: Mutex<Registry>,
     pub(crate) watchers: Watchers,
+    pub(crate) followed: FollowedNames,
+    pub(crate) lost_entries: Mutex<LostEntries>,
     /// The actors registered on this node, with their health.
     pub(crate) checked_actors: CheckedActors,
     /// The actors that have an `on_gone` callback to remove their registry entries.
@@ -118,7 +121,9 @@ impl NodeContext {
         if system.buggify("cluster.replica.one-entry-a-part") {
             limits.message_entries_max = 1;
         }
-        Arc::new(Self {
+        Arc::new_cyclic(|this| Self {
+            followed: FollowedNames::new(this.clone(), system.clone()),
+            lost_entries: Mutex::default(),
             system,
             identity,
             registry: Mutex::new(Registry::new(me.clone(), limits.clone())),
@@ -169,6 +174,7 @@ impl NodeContext {
             renewed.expect("a change of incarnation adds nothing that could exceed a limit");
         self.carry_out(outputs, registry_message, |event| {
             self.watchers.publish(&event);
+            self.followed.publish(&event);
         });
         drop(registry);
         let renewed = self.interest(InterestInput::Renewed { me: me.clone() });
@@ -248,6 +254,11 @@ impl NodeContext {
         self.controls.lock().contains_key(node)
     }
 
+    /// Returns whether a refusal from a linked node proves that the request was not handled.
+    pub(crate) fn refusals_are_exact(&self, node: &NodeId) -> bool {
+        self.controls.lock().get(node).is_some_and(ControlSender::refusals_are_exact)
+    }
+
     /// Returns whether this node can never link with a member because neither of the two listens.
     pub(crate) fn is_out_of_reach(&self, event: &MemberEvent) -> bool {
         let is_silent = event.member.profile.endpoint().is_none() && self.listen().is_none();
@@ -269,6 +280,10 @@ impl NodeContext {
     /// deltas must reach each lane in order.
     pub(crate) fn registry(&self, input: RegistryInput) -> Result<(), ReplicaError> {
         let mut registry = self.registry.lock();
+        let is_link_lost = matches!(input, RegistryInput::PeerDown { .. });
+        if let RegistryInput::PeerUp { peer } = &input {
+            self.lost_entries.lock().forget(&peer.name);
+        }
         let outputs = registry.step(input)?;
         self.carry_out(outputs, registry_message, |event| {
             if event.origin.name == self.identity.node
@@ -277,6 +292,10 @@ impl NodeContext {
                 observer.registry_changed(&event);
             }
             self.watchers.publish(&event);
+            self.followed.publish(&event);
+            if is_link_lost {
+                self.lost_entries.lock().record(event, Instant::now());
+            }
         });
         Ok(())
     }
@@ -384,6 +403,9 @@ impl LaneHost for NodeContext {
     }
 
     fn import(&self, path: &ActorPath) -> Result<Imported, WireError> {
+        if let Some(followed) = self.followed.import(path) {
+            return followed;
+        }
         let name = NodeName::new(&path.node).map_err(|why| WireError::BadNode(why.to_string()))?;
         let id = NodeId { name, incarnation: Incarnation(path.incarnation) };
         Ok(self.import_from(&id, path.actor))

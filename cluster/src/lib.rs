@@ -33,7 +33,7 @@
 //!
 //! let b = Node::builder().credentials(issue("b")?).listen("127.0.0.1:0").join(a.address());
 //! let b = b.start().await?;
-//! let greeter = b.resolve::<Hello>("greeter").await?;
+//! let greeter = b.follow::<Hello>("greeter");
 //! assert_eq!(greeter.ask(|reply| Hello("Ada".into(), reply)).await?, "hello Ada");
 //! # Ok(())
 //! # }
@@ -43,7 +43,7 @@
 //! | start here | for |
 //! |---|---|
 //! | [`Node`] | a member of a cluster: [`Node::dev`] for development on one machine, [`Node::builder`] for a network |
-//! | [`Node::register`], [`Node::resolve`], [`Node::discovery`] | finding actors by name and tag |
+//! | [`Node::register`], [`Node::follow`], [`Node::resolve`], [`Node::discovery`] | finding actors by name and tag |
 //! | [`Offer`], [`HealthCheck`] | tags and metadata of a registered actor, and its health checks |
 //! | [`Discovery::pick`], [`Pick`] | load balancing between several actors |
 //! | [`Node::members`], [`Node::watch_members`] | the members of the cluster and their state |
@@ -65,7 +65,8 @@
 //! Messages from one actor to another arrive in the order in which they were sent, each at most
 //! once, for as long as the link between their nodes stays up. An ask returns an answer, or an
 //! error with the cause, at its deadline at the latest. A node that was restarted is a new
-//! [incarnation](Incarnation), and addresses of actors on the old one stay invalid.
+//! [incarnation](Incarnation), and addresses of actors on the old one stay invalid. An address
+//! that [follows a name](Node::follow) finds the actors of the new one.
 
 mod acceptor;
 mod builder;

@@ -42,7 +42,7 @@ use crate::transport::Transport;
 /// node.register("greeter", &greeter).await?;
 ///
 /// let node = Node::dev("b").join(["127.0.0.1:7401"]).start().await?;         // another
-/// let greeter = node.resolve::<Hello>("greeter").await?;
+/// let greeter = node.follow::<Hello>("greeter");
 /// println!("{}", greeter.ask(|reply| Hello("Ada".into(), reply)).await?);
 /// # Ok(())
 /// # }

@@ -2,9 +2,11 @@
 
 mod discovery;
 mod feed;
+mod followed;
 mod health;
 mod instance;
 mod live_instances;
+mod lost;
 mod pick;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,17 +16,20 @@ use std::time::Duration;
 use thiserror::Error;
 use umbel_actors::{Address, Message, RemoteMessage};
 use umbel_derive::DebugAsDisplay;
-use umbel_protocol::{ReplicaError, TextError};
+use umbel_protocol::{NodeName, ReplicaError, TextError};
 
 use self::health::Registration;
+use crate::context::NodeContext;
 use crate::lane::LaneHost;
 use crate::node::Node;
 
 pub use self::discovery::{Change, Changes, Discovery};
 pub(crate) use self::feed::Watchers;
+pub(crate) use self::followed::FollowedNames;
 pub(crate) use self::health::{CheckedActors, run_health_checks};
 pub use self::health::{CustomCheck, HealthCheck};
 pub use self::instance::Instance;
+pub(crate) use self::lost::LostEntries;
 pub use self::pick::{ByKey, Candidate, LeastLoaded, LocalFirst, Pick, Random, RoundRobin};
 pub use umbel_protocol::{
     Bounded, Detail, Entry, EntryError, EntryName, Health, HealthConfig, HealthConfigError, Load,
@@ -177,11 +182,31 @@ pub enum ResolveError {
         /// The requested message type and its fingerprint.
         wanted: String,
     },
+    /// No linked node has the name, but a node had it when the link to that node was lost. The actor
+    /// may still be running there.
+    #[error(
+        "no actor is registered as {name:?} on any linked node; node {node} had one until its link was lost {ago:.1?} ago (waited {waited:?})"
+    )]
+    #[non_exhaustive]
+    LinkLost {
+        /// The name.
+        name: String,
+        /// The node that had it last.
+        node: NodeName,
+        /// The time since the link was lost.
+        ago: Duration,
+        /// The time that was waited.
+        waited: Duration,
+    },
 }
 
 /// Returns the type and fingerprint of a message, as the registry stores them.
 pub(crate) fn schema<M: Message>() -> String {
-    format!("{}#{:08x}", M::NAME, M::FINGERPRINT)
+    schema_of(M::NAME, M::FINGERPRINT)
+}
+
+fn schema_of(message: &str, fingerprint: u32) -> String {
+    format!("{message}#{fingerprint:08x}")
 }
 
 impl Node {
@@ -294,10 +319,43 @@ impl Node {
         self.context().drain(actor.id(), name)
     }
 
+    /// Returns an address that follows a name: each message goes to a healthy actor that matches
+    /// `query` at that time. No such actor has to exist yet. The address stays valid when nodes
+    /// restart, when the network splits, and when the name moves to another actor.
+    ///
+    /// ```no_run
+    /// # use serde::{Deserialize, Serialize};
+    /// # use umbel::{Message, Reply};
+    /// # #[derive(Message, Serialize, Deserialize)]
+    /// # #[message(remote)]
+    /// # struct Hello(String, Reply<String>);
+    /// # async fn greet(node: umbel::Node) -> Result<(), umbel::AskError> {
+    /// let greeter = node.follow::<Hello>("greeter");
+    /// println!("{}", greeter.ask(|reply| Hello("Ada".into(), reply)).await?);
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// - Without an actor, an ask waits until its deadline and `tell` for 5 s. They then fail with
+    ///   `NoInstance`, whose text is that of a [`ResolveError`].
+    /// - A message goes to a second actor only if the first one certainly did not handle it.
+    /// - A node sends to one actor of the name at a time, and prefers its own. After a tell it stays
+    ///   with that actor while the actor is healthy and answers, so that messages keep their order.
+    /// - An actor whose asks time out is avoided while there is another one.
+    /// - In a message to another node, the address follows the name on that node.
+    /// - [`Address::watch`] watches the actor that gets the messages, or the next one.
+    #[must_use]
+    pub fn follow<M: RemoteMessage>(&self, query: impl Into<Query>) -> Address<M> {
+        Address::named(self.context().followed.get(&query.into(), schema::<M>()))
+    }
+
     /// Returns a healthy actor that is registered under `name`. Waits for one for at most
     /// [`RESOLVE_DEADLINE`].
     ///
     /// Prefers an actor of this node. Otherwise, returns the first one by node and age.
+    ///
+    /// The address leads to this one actor, and becomes invalid when its node restarts. For an
+    /// address to keep, use [`Node::follow`].
     ///
     /// # Errors
     /// Returns a [`ResolveError`] if there was none before the deadline.
@@ -325,7 +383,7 @@ impl Node {
             }
         };
         let found = tokio::time::timeout(deadline, found).await;
-        found.map_err(|_| self.resolve_error::<M>(name, deadline))
+        found.map_err(|_| self.context().resolve_error(&name.into(), schema::<M>(), deadline))
     }
 
     fn own_first<'a, M: RemoteMessage>(
@@ -335,23 +393,6 @@ impl Node {
         let me = self.context().me();
         let here = instances.iter().find(|instance| instance.node == *me);
         here.or_else(|| instances.first())
-    }
-
-    fn resolve_error<M: RemoteMessage>(&self, name: &str, waited: Duration) -> ResolveError {
-        let wanted = schema::<M>();
-        let types: Vec<_> = self.context().with_registry(|registry| {
-            registry.discover(name).map(|found| found.entry.message_type().to_string()).collect()
-        });
-        let name = name.to_owned();
-        let registered = types.iter().filter(|found| **found == wanted).count();
-        match types.into_iter().next() {
-            Some(_) if registered > 0 => ResolveError::NotHealthy { name, registered, waited },
-            Some(found) => ResolveError::OtherMessages { name, found, wanted },
-            None => match self.context().isolation_reason() {
-                Some(why) => ResolveError::NotLinked { name, waited, why },
-                None => ResolveError::NotFound { name, waited },
-            },
-        }
     }
 
     /// Returns the number of unread messages of each actor that is registered on this node, with
@@ -384,5 +425,29 @@ impl Node {
     #[must_use]
     pub fn watch<M: RemoteMessage>(&self, query: impl Into<Query>) -> Discovery<M> {
         self.discovery(query)
+    }
+}
+
+impl NodeContext {
+    /// Returns the reason why no healthy actor matches `query` and takes messages of the type `wanted`.
+    fn resolve_error(&self, query: &Query, wanted: String, waited: Duration) -> ResolveError {
+        let (name, query) = (query.label(), query.clone().whatever_health());
+        let types: Vec<_> = self.with_registry(|registry| {
+            registry.find(&query).iter().map(|it| it.entry.message_type().to_string()).collect()
+        });
+        let registered = types.iter().filter(|found| **found == wanted).count();
+        if registered > 0 {
+            return ResolveError::NotHealthy { name, registered, waited };
+        }
+        if let Some(found) = types.into_iter().next() {
+            return ResolveError::OtherMessages { name, found, wanted };
+        }
+        if let Some((node, at)) = self.lost_entries.lock().find(&query) {
+            return ResolveError::LinkLost { name, node, ago: at.elapsed(), waited };
+        }
+        match self.isolation_reason() {
+            Some(why) => ResolveError::NotLinked { name, waited, why },
+            None => ResolveError::NotFound { name, waited },
+        }
     }
 }

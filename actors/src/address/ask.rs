@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
 use super::{Address, Target, Turn};
-use crate::ask::reply::{Answer, Reply, ReplyCell};
+use crate::ask::reply::{Answer, Repeatable, Reply, ReplyCell};
 use crate::clock::time_out;
 use crate::error::{AskError, TellError};
 use crate::hooks;
@@ -147,10 +147,11 @@ impl<M: Message> Address<M> {
     }
 
     /// Sends the request of an ask, and waits for room until its deadline. `within` is its timeout.
+    /// An address that follows a name also waits for the answer, because it may have to send again.
     pub(super) async fn send_request(
         &self,
         message: M,
-        ask: Arc<dyn PendingAsk>,
+        ask: Arc<dyn Repeatable>,
         within: Duration,
     ) -> Result<(), AskError> {
         if hooks::is_fenced() {
@@ -160,19 +161,33 @@ impl<M: Message> Address<M> {
         let sent = match &self.target {
             Target::Local(slot) => slot.push(message, Some(ask), Some(until)).await,
             Target::Remote(remote) => remote.tell(message, Some(until)).finish().await,
-            Target::Owned(owned) => tokio::select! {
-                biased;
-                sent = Box::pin(owned.send(message, Some(&ask), Turn::Ask)) => sent,
-                () = time_out(Some(until), self.runtime()) => return Err(AskError::NoRoom(within)),
-            },
-        };
-        sent.map_err(|why| match why {
-            TellError::Full(_) | TellError::Restarting(_) if self.is_own() => AskError::AskedItself,
-            TellError::Full(_) | TellError::Restarting(_) if Instant::now() >= until => {
-                AskError::NoRoom(within)
+            Target::Named(named) => return Box::pin(named.ask(message, ask, within)).await,
+            Target::Owned(owned) => {
+                let ask: Arc<dyn PendingAsk> = ask;
+                tokio::select! {
+                    biased;
+                    sent = Box::pin(owned.send(message, Some(&ask), Turn::Ask)) => sent,
+                    () = time_out(Some(until), self.runtime()) => return Err(AskError::NoRoom(within)),
+                }
             }
-            TellError::Restarting(_) => AskError::Restarting,
-            why => why.into(),
-        })
+        };
+        sent.map_err(|why| not_asked(why, self.is_own(), until, within))
+    }
+}
+
+/// Returns the error of an ask whose request was not sent. `is_own` is true if the actor asked itself.
+pub(super) fn not_asked<M>(
+    why: TellError<M>,
+    is_own: bool,
+    until: Instant,
+    within: Duration,
+) -> AskError {
+    match why {
+        TellError::Full(_) | TellError::Restarting(_) if is_own => AskError::AskedItself,
+        TellError::Full(_) | TellError::Restarting(_) if Instant::now() >= until => {
+            AskError::NoRoom(within)
+        }
+        TellError::Restarting(_) => AskError::Restarting,
+        why => why.into(),
     }
 }

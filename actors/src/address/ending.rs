@@ -16,13 +16,15 @@ impl<M: Message> Address<M> {
             Target::Local(slot) => slot.head.watch(),
             Target::Remote(remote) => remote.route.watch(&remote.path),
             Target::Owned(owned) => owned.watch::<M>(),
+            Target::Named(named) => named.watch(),
         }
     }
 
     /// Waits until the actor has ended for good: it will not be restarted.
     ///
     /// For an actor of another node, also returns when the link to that node is lost, or when that
-    /// node takes no more watches.
+    /// node takes no more watches. For an address that follows a name, returns when this system has
+    /// stopped, because until then another actor can take the name.
     pub async fn until_gone(&self) {
         match &self.target {
             Target::Local(slot) => slot.head.until(SlotHead::is_gone).await,
@@ -30,6 +32,7 @@ impl<M: Message> Address<M> {
                 while matches!(self.watch().await, Exit::Stopped | Exit::Failed(_) | Exit::Killed) {
                 }
             }
+            Target::Named(named) => named.system.stopped().await,
             Target::Owned(owned) => {
                 let _ =
                     owned.location.subscribe().wait_for(|it| matches!(it, Location::Gone)).await;
@@ -71,6 +74,7 @@ impl<M: Message> Address<M> {
             Target::Local(slot) => slot.head.is_gone(),
             Target::Remote(_) => false,
             Target::Owned(owned) => matches!(owned.get(), Location::Gone),
+            Target::Named(named) => named.system.has_stopped(),
         }
     }
 

@@ -63,7 +63,7 @@ impl<M: Message> Address<M> {
     pub(crate) fn slot(&self) -> Option<&Arc<Slot<M>>> {
         match &self.target {
             Target::Local(slot) => Some(slot),
-            Target::Remote(_) | Target::Owned(_) => None,
+            Target::Remote(_) | Target::Owned(_) | Target::Named(_) => None,
         }
     }
 }

@@ -165,7 +165,7 @@ impl Whereabouts {
                     slot.push(why.into_message(), ask.cloned(), None).await.map_err(unless_final)
                 }
             },
-            Some(Target::Owned(_)) | None => Err(TellError::Closed(message)),
+            Some(Target::Owned(_) | Target::Named(_)) | None => Err(TellError::Closed(message)),
         }
     }
 

@@ -14,10 +14,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::runtime::Handle;
 
 use super::{ASK_DEADLINE, Address, AddressKey};
-use crate::ask::reply::{Answer, Reply};
+use crate::ask::reply::{Answer, Repeatable, Reply};
 use crate::codec::Limits;
 use crate::error::{AskError, TellError};
-use crate::mailbox::envelope::{Charge, PendingAsk};
+use crate::mailbox::envelope::Charge;
 use crate::message::{Message, RemoteMessage};
 use crate::slot::Delivery;
 use crate::trace::TraceContext;
@@ -119,7 +119,7 @@ trait Receive<T>: Send + Sync + 'static {
     fn send_request(
         &self,
         message: T,
-        ask: Arc<dyn PendingAsk>,
+        ask: Arc<dyn Repeatable>,
         within: Duration,
     ) -> BoxFuture<'_, Result<(), AskError>>;
     fn watch(&self) -> Watch;
@@ -173,7 +173,7 @@ impl<T: Message, M: Message, F: Convert<T, M>> Receive<T> for Converted<M, F, T>
     fn send_request(
         &self,
         message: T,
-        ask: Arc<dyn PendingAsk>,
+        ask: Arc<dyn Repeatable>,
         within: Duration,
     ) -> BoxFuture<'_, Result<(), AskError>> {
         Box::pin(self.address.send_request(self.convert.convert(message), ask, within))
@@ -318,7 +318,7 @@ impl<T: Message> Hash for Recipient<T> {
         match self.0.key() {
             AddressKey::Local(id, _) => id.hash(state),
             AddressKey::Remote(path) => path.hash(state),
-            AddressKey::Owned(name) => name.hash(state),
+            AddressKey::Owned(name) | AddressKey::Named(name) => name.hash(state),
         }
     }
 }

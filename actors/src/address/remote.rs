@@ -5,6 +5,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
+use futures_util::future::select;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
@@ -20,12 +22,12 @@ use crate::wire::{self, ActorPath, Route, RouteError};
 const LONG_WAIT: Duration = Duration::from_secs(5);
 
 /// An actor of another node, and the route to it.
-pub(super) struct RemoteActor {
-    pub(super) path: ActorPath,
-    pub(super) route: Arc<dyn Route>,
+pub(crate) struct RemoteActor {
+    pub(crate) path: ActorPath,
+    pub(crate) route: Arc<dyn Route>,
     /// The runtime on which the address was created. An ask from a thread without a runtime uses
     /// its timer.
-    pub(super) runtime: Option<Handle>,
+    pub(crate) runtime: Option<Handle>,
 }
 
 impl RemoteActor {
@@ -37,41 +39,48 @@ impl RemoteActor {
     pub(super) fn tell<M: Message>(&self, message: M, until: Option<Instant>) -> Sending<'_, M> {
         match self.try_send(&message) {
             Ok(()) => Sending::Done(Ok(())),
-            Err(why @ (RouteError::Full | RouteError::Waits(_))) => {
-                Sending::Waits(Box::pin(self.tell_with_credit(message, why, until)))
-            }
+            Err(why @ (RouteError::Full | RouteError::Waits(_))) => Sending::Waits(Box::pin(
+                self.tell_with_credit(message, why, until, pending()).map_ok(drop),
+            )),
             Err(why) => Sending::Done(Err(not_sent(message, why))),
         }
     }
 
-    fn try_send<M: Message>(&self, message: &M) -> Result<(), RouteError> {
+    pub(super) fn try_send<M: Message>(&self, message: &M) -> Result<(), RouteError> {
         let codec = M::CODEC.expect("only remote messages have remote addresses");
         let mut encode: wire::Encode<'_> = &mut |buffer, max| (codec.encode)(message, buffer, max);
         self.route.try_send(&self.path, M::FINGERPRINT, &mut encode)
     }
 
-    async fn tell_with_credit<M: Message>(
+    /// Waits for credit, sends the encoding of a message, and returns the message itself. Returns
+    /// `Full` at `until`, or when `interrupted` completes.
+    pub(super) async fn tell_with_credit<M: Message>(
         &self,
         message: M,
         mut why: RouteError,
         until: Option<Instant>,
-    ) -> Result<(), TellError<M>> {
-        let mut gives_up = pin!(self.gives_up(until));
+        interrupted: impl Future<Output = ()>,
+    ) -> Result<M, TellError<M>> {
+        let (late, interrupted) = (pin!(self.gives_up(until)), pin!(interrupted));
+        let mut gives_up = select(late, interrupted);
         loop {
             let sent = match why {
                 RouteError::Full => tokio::select! {
                     biased;
                     () = self.route.room(&self.path) => self.try_send(&message),
-                    () = &mut gives_up => return Err(TellError::Full(message)),
+                    _ = &mut gives_up => return Err(TellError::Full(message)),
                 },
                 RouteError::Waits(waits) => tokio::select! {
                     biased;
-                    sent = waits => return sent.map_err(|why| not_sent(message, why)),
-                    () = &mut gives_up => return Err(TellError::Full(message)),
+                    sent = waits => match sent {
+                        Ok(()) => Ok(()),
+                        Err(why) => return Err(not_sent(message, why)),
+                    },
+                    _ = &mut gives_up => return Err(TellError::Full(message)),
                 },
                 why => return Err(not_sent(message, why)),
             };
-            let Err(again) = sent else { return Ok(()) };
+            let Err(again) = sent else { return Ok(message) };
             why = again;
         }
     }
@@ -91,7 +100,7 @@ impl RemoteActor {
     }
 }
 
-fn not_sent<M>(message: M, why: RouteError) -> TellError<M> {
+pub(super) fn not_sent<M>(message: M, why: RouteError) -> TellError<M> {
     match why {
         RouteError::Full | RouteError::Waits(_) => TellError::Full(message),
         RouteError::Unreachable(node) => TellError::Unreachable { message, node },

@@ -2,6 +2,7 @@
 
 mod answer;
 mod cell;
+mod repeatable;
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -16,6 +17,7 @@ use tokio::time::Instant;
 
 pub(crate) use self::answer::Answer;
 pub(crate) use self::cell::ReplyCell;
+pub(crate) use self::repeatable::Repeatable;
 use crate::codec::{self, Limits};
 use crate::error::AskError;
 use crate::hooks;

@@ -90,11 +90,23 @@ impl<M: Message> Slot<M> {
     /// `Restarting` at `until`, and if the wait would never end.
     pub(crate) fn push(
         &self,
-        mut message: M,
+        message: M,
         ask: Ask,
         until: Option<Instant>,
     ) -> BoxFuture<'_, Result<(), TellError<M>>> {
+        self.push_unless(message, ask, until, pending())
+    }
+
+    /// Sends a message as [`Self::push`] does, but also gives up when `interrupted` completes.
+    pub(crate) fn push_unless<'a>(
+        &'a self,
+        mut message: M,
+        ask: Ask,
+        until: Option<Instant>,
+        interrupted: impl Future<Output = ()> + Send + 'a,
+    ) -> BoxFuture<'a, Result<(), TellError<M>>> {
         Box::pin(async move {
+            let mut interrupted = pin!(interrupted);
             loop {
                 let changed = pin!(self.head.changed.notified());
                 let why = match self.offer(message, ask.clone()) {
@@ -128,6 +140,7 @@ impl<M: Message> Slot<M> {
                     has_permit = ready => has_permit,
                     () = until_hopeless(sender, any_receiver, &self.head, is_full) => return Err(why),
                     () = time_out(until, self.runtime()) => return Err(why),
+                    () = &mut interrupted => return Err(why),
                 };
                 message = why.into_message();
                 if let Some(receiver) = receiver.filter(|_| has_permit) {

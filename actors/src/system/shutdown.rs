@@ -260,6 +260,11 @@ impl System {
         self.inner.stopping.load(Ordering::Acquire)
     }
 
+    /// Returns whether the system has been shut down.
+    pub(crate) fn has_stopped(&self) -> bool {
+        *self.inner.stopped.borrow()
+    }
+
     /// Waits until the system has been shut down.
     pub async fn stopped(&self) {
         let mut stopped = self.inner.stopped.subscribe();

@@ -47,6 +47,10 @@ pub(crate) struct SentBytes {
 /// The first protocol version with tagged messages.
 const TAGGED_SINCE: u16 = 2;
 
+/// The first protocol version whose nodes refuse only requests that were not handled. An older node
+/// also relays the refusal of an actor to which the handler has passed the reply on.
+const EXACT_REFUSALS_SINCE: u16 = 3;
+
 /// The first byte of a tagged message. No variant of [`Control`] has this index.
 const TAGGED: u8 = 0x7f;
 const SCHEMAS: u8 = 1;
@@ -161,6 +165,11 @@ impl ControlSender {
     /// Returns whether the peer can receive packets of extensions.
     pub(crate) fn takes_packets(&self) -> bool {
         self.protocol >= TAGGED_SINCE
+    }
+
+    /// Returns whether a refusal from the peer proves that the request was not handled.
+    pub(crate) fn refusals_are_exact(&self) -> bool {
+        self.protocol >= EXACT_REFUSALS_SINCE
     }
 
     /// Queues a packet of an extension, unless too much is queued already. Threads that send at the

@@ -7,6 +7,7 @@ mod clocks;
 mod crossing;
 mod endings;
 mod extensions;
+mod following;
 mod health;
 mod hostile;
 mod invalid_settings;

@@ -9,6 +9,7 @@ mod determinism;
 mod disk;
 #[cfg(feature = "command")]
 mod every_state;
+mod following;
 mod journal;
 mod leases;
 mod life_cycle;

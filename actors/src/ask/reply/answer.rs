@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use tokio::runtime::Handle;
 
-use super::{Reply, ReplyCell};
+use super::{Repeatable, Reply, ReplyCell};
 use crate::clock::time_out;
 use crate::error::AskError;
-use crate::mailbox::envelope::PendingAsk;
 
 /// The caller's end of an ask that has a timer of its own. Dropping it notifies the actor that the
 /// caller no longer waits.
@@ -25,7 +24,7 @@ impl<T: Send + 'static> Answer<T> {
         (Reply::local(cell.clone()), Self(cell))
     }
 
-    pub(crate) fn ask(&self) -> Arc<dyn PendingAsk> {
+    pub(crate) fn ask(&self) -> Arc<dyn Repeatable> {
         self.0.clone()
     }
 

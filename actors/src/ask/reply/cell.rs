@@ -34,6 +34,16 @@ struct State<T> {
     cancel: Option<Box<dyn FnOnce() + Send>>,
 }
 
+impl<T> State<T> {
+    #[inline]
+    fn wake_later(&mut self, cx: &Context<'_>) {
+        match &mut self.waker {
+            Some(waker) => waker.clone_from(cx.waker()),
+            none => *none = Some(cx.waker().clone()),
+        }
+    }
+}
+
 impl<T> ReplyCell<T> {
     /// Creates a cell for the task of `cx`. Reading the clock for the deadline takes 5 % of an ask.
     #[inline]
@@ -65,7 +75,7 @@ impl<T> ReplyCell<T> {
         self.abandoned.load(Ordering::Acquire)
     }
 
-    /// Returns the flag that is set, once, when the reply is sent over a link.
+    /// Returns the flag that is set when the reply is sent over a link.
     pub(super) fn spent(&self) -> &AtomicBool {
         &self.spent
     }
@@ -83,11 +93,28 @@ impl<T> ReplyCell<T> {
         if let Some(outcome) = state.outcome.take() {
             return Poll::Ready(outcome);
         }
-        match &mut state.waker {
-            Some(waker) => waker.clone_from(cx.waker()),
-            none => *none = Some(cx.waker().clone()),
-        }
+        state.wake_later(cx);
         Poll::Pending
+    }
+
+    /// Returns the error of the outcome without taking it, or registers the task of `cx`.
+    pub(super) fn poll_error(&self, cx: &Context<'_>) -> Poll<Option<AskError>> {
+        let mut state = self.state.lock();
+        if let Some(outcome) = &state.outcome {
+            return Poll::Ready(outcome.as_ref().err().map(|why| AskError::clone(why)));
+        }
+        state.wake_later(cx);
+        Poll::Pending
+    }
+
+    /// Forgets an error, so that the cell takes another outcome. Returns `false` if it has no error.
+    pub(super) fn reopen(&self) -> bool {
+        let mut state = self.state.lock();
+        let had_error = state.outcome.take_if(|outcome| outcome.is_err()).is_some();
+        if had_error {
+            self.settled.store(false, Ordering::Release);
+        }
+        had_error
     }
 
     /// Records that the caller stopped waiting.

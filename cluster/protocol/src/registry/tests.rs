@@ -305,3 +305,16 @@ fn a_leaving_node_withdraws_its_own_entries_and_no_others() {
     assert_eq!(find(&m, "orders"), at(&[("a#1", 5)]));
     assert_eq!(m.count_of(&node("m", 1)), 0);
 }
+
+#[test]
+fn a_query_is_read_from_its_path_and_a_malformed_path_is_refused() {
+    let query = Query::name("orders").tag("eu");
+    assert_eq!(query.to_path(), "n6:orderst2:eu");
+    for query in [query, Query::name(""), Query::tagged("é:1").tag("n1:a").whatever_health()] {
+        assert_eq!(Query::from_path(&query.to_path()), Some(query));
+    }
+    for path in ["n", "n1", "n2:a", "n1:é", "é1:a", "x1:a", "n-1:", "n99999999999999999999999:a"]
+    {
+        assert_eq!(Query::from_path(path), None, "{path}");
+    }
+}

@@ -1,0 +1,88 @@
+//! Sending a request again after it was refused.
+//!
+//! A message cannot be cloned, but the sender still has it after its encoding. The encoding has
+//! spent its reply, which therefore has to be taken back.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::{Context, Poll};
+
+use super::ReplyCell;
+use crate::error::AskError;
+use crate::mailbox::envelope::PendingAsk;
+use crate::message::Message;
+use crate::wire::{self, ActorPath, Answers, Deliver, Imported, Pending, Wire, WireError};
+
+/// An ask, with an answer of any type, whose request can be sent again.
+pub(crate) trait Repeatable: PendingAsk {
+    /// Waits for the outcome, and returns its error. The outcome stays in the cell.
+    fn poll_error(&self, cx: &Context<'_>) -> Poll<Option<AskError>>;
+
+    /// Returns whether the reply was sent over a link.
+    fn is_spent(&self) -> bool;
+
+    /// Makes a spent reply usable again.
+    fn take_back(&self);
+
+    /// Forgets the error of the ask. Returns `false` if its outcome is not an error.
+    fn reopen(&self) -> bool;
+}
+
+impl<T: Send> Repeatable for ReplyCell<T> {
+    fn poll_error(&self, cx: &Context<'_>) -> Poll<Option<AskError>> {
+        self.poll_error(cx)
+    }
+
+    fn is_spent(&self) -> bool {
+        self.spent().load(Ordering::Acquire)
+    }
+
+    fn take_back(&self) {
+        self.spent().store(false, Ordering::Release);
+    }
+
+    fn reopen(&self) -> bool {
+        self.reopen()
+    }
+}
+
+impl dyn Repeatable {
+    /// Prepares the ask for another attempt with `request`, which was certainly not handled.
+    ///
+    /// Returns `false` if the request contains other replies that were spent. Their callers have
+    /// learnt that it will not be handled, which must stay true.
+    pub(crate) fn prepare_repeat<M: Message>(&self, request: &M) -> bool {
+        if !self.is_spent() {
+            return !self.is_settled();
+        }
+        let Some(codec) = M::CODEC.filter(|_| self.reopen()) else { return false };
+        self.take_back();
+        // This encoding fails at any other spent reply, and spends ours if the request contains it.
+        let nowhere: Arc<dyn Wire> = Arc::new(Nowhere);
+        let encode = || (codec.encode)(request, &mut Vec::new(), usize::MAX / 2);
+        let is_alone = wire::scope(&nowhere, encode).is_ok() && self.is_spent();
+        self.take_back();
+        is_alone
+    }
+}
+
+/// A link that only encodes, and registers nothing.
+struct Nowhere;
+
+impl Wire for Nowhere {
+    fn export(&self, actor: Arc<dyn Deliver>) -> ActorPath {
+        ActorPath { node: "".into(), incarnation: 0, actor: actor.id() }
+    }
+
+    fn import(&self, _: &ActorPath) -> Result<Imported, WireError> {
+        Ok(Imported::Gone)
+    }
+
+    fn expect_answer(&self, _: Arc<dyn Pending>) -> Result<u64, WireError> {
+        Ok(0)
+    }
+
+    fn answers(&self, correlation: u64) -> Result<Arc<dyn Answers>, WireError> {
+        Err(WireError::UnknownCorrelation(correlation))
+    }
+}
