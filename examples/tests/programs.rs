@@ -86,9 +86,7 @@ async fn pool_replaces_connections_that_break_or_hang() {
 #[tokio::test]
 async fn two_nodes_communicate_and_refuse_a_node_with_another_authority() {
     let printed = run("two_nodes").await;
-    for line in
-        ["on node harbour", "take berth 1", "wind_knots: 24", "refused", "cannot be reached"]
-    {
+    for line in ["on node harbour", "take berth 1", "wind_knots: 24", "refused", "take berth 7"] {
         assert!(printed.contains(line), "{line:?} is not in\n{printed}");
     }
 }
