@@ -124,6 +124,12 @@ impl Host {
         self.shared.network().note(format_args!("m{} {what}", self.place.machine));
     }
 
+    /// Returns the world's time, which no fault affects.
+    #[cfg(feature = "command")]
+    pub(crate) fn now(&self) -> Duration {
+        self.shared.now()
+    }
+
     /// Returns the bug that is planted in this world.
     pub(crate) fn mutant(&self) -> Option<Mutant> {
         self.shared.mutant()

@@ -9,8 +9,10 @@ mod executed_as_told;
 mod executed_once;
 mod intensity;
 mod life_cycle;
+mod links_carry;
 mod lives_grow;
 mod living_entries;
+mod members_stay;
 mod no_leftovers;
 mod no_orphans;
 mod old_serves;
@@ -33,8 +35,10 @@ use self::executed_once::ExecutedOnce;
 use self::intensity::Intensity;
 use self::life_cycle::LifeCycle;
 pub(crate) use self::life_cycle::{Audits, WAITS_END};
+use self::links_carry::LinksCarry;
 use self::lives_grow::LivesGrow;
 use self::living_entries::LivingEntries;
+use self::members_stay::MembersStay;
 use self::no_leftovers::NoLeftovers;
 use self::no_orphans::NoOrphans;
 use self::old_serves::OldServes;
@@ -97,6 +101,13 @@ impl Invariants {
         ];
         all.extend(checks.iter().cloned().map(|check| Box::new(check) as Box<dyn Invariant>));
         Self(all)
+    }
+
+    /// Adds the invariants that know the faults of a simulated world. They come first, because the
+    /// others may rely on their updates of the episode.
+    pub(crate) fn check_network(&mut self) {
+        self.0.insert(0, Box::new(MembersStay::default()));
+        self.0.insert(1, Box::new(LinksCarry::default()));
     }
 
     pub(crate) fn happened(&mut self, what: &Recorded, findings: &mut Findings<'_>) {
@@ -172,7 +183,7 @@ impl fmt::Debug for Check {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::collections::BTreeMap;
 
     use umbel_protocol::{
@@ -188,7 +199,7 @@ mod tests {
         NodeId { name, incarnation: Incarnation(number) }
     }
 
-    pub(super) fn standing(machine: usize, name: &str, number: u64) -> Standing {
+    pub(crate) fn standing(machine: usize, name: &str, number: u64) -> Standing {
         Standing {
             machine,
             node: life(name, number),

@@ -41,6 +41,11 @@ impl Judge {
         self
     }
 
+    /// Adds the invariants of [`World::check_network`](crate::World::check_network).
+    pub(crate) fn check_network(&mut self) {
+        self.invariants.check_network();
+    }
+
     /// Passes new records to the invariants, in order.
     pub(crate) fn hear(&mut self, now: Duration, records: &[Recorded]) {
         let mut findings = Findings { now, found: &mut self.violations };

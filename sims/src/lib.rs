@@ -54,6 +54,7 @@ mod chance;
 pub mod chaos;
 pub mod decisions;
 mod disk;
+mod episode;
 mod fault;
 mod host;
 mod invariants;

@@ -6,6 +6,7 @@ mod connection;
 mod frames;
 mod listener;
 mod loss;
+mod obstacles;
 mod path;
 mod stream;
 #[cfg(test)]
@@ -26,6 +27,9 @@ pub(crate) use self::connection::Side;
 use self::connection::{Connection, Payload};
 use self::listener::Door;
 use self::loss::Retry;
+#[cfg(test)]
+pub(crate) use self::obstacles::Blocked;
+pub(crate) use self::obstacles::Obstacles;
 pub(crate) use self::path::Condition;
 use self::path::Path;
 pub(crate) use self::transport::SimTransport;

@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 
 use crate::ambient::{Breach, Runtimes, take_breaches};
 use crate::chance::Chance;
+use crate::episode::Episode;
 use crate::fault::Fault;
 use crate::host::Host;
 use crate::invariants::WAITS_END;
@@ -66,6 +67,11 @@ impl<'a> Run<'a> {
             Machine::new(number, seed(number), shared.clone(), program)
         };
         let machines: Vec<_> = programs.into_iter().enumerate().map(machine).collect();
+        let mut judge = Judge::new(&world.checks, world.limits);
+        if world.checks_network {
+            judge.check_network();
+        }
+        *shared.oracle().lock() = Episode::new(machines.len());
         Self {
             world,
             runtimes,
@@ -78,7 +84,7 @@ impl<'a> Run<'a> {
             leaving: BTreeMap::new(),
             failure: None,
             done,
-            judge: Judge::new(&world.checks, world.limits),
+            judge,
         }
     }
 
@@ -194,7 +200,26 @@ impl<'a> Run<'a> {
         let records = self.shared.take_records();
         self.judge.hear(self.now, &records);
         if self.now.as_millis().is_multiple_of(LOOK.as_millis()) {
-            self.judge.look(self.now, &self.standings(), Some(&self.shared));
+            let nodes = self.standings();
+            if self.world.checks_network {
+                self.update_episode(&nodes);
+            }
+            self.judge.look(self.now, &nodes, Some(&self.shared));
+        }
+    }
+
+    fn update_episode(&self, nodes: &[Standing]) {
+        let episode = self.shared.oracle::<Episode>();
+        let mut episode = episode.lock();
+        let is_calm = self.shared.network().obstacles().is_calm;
+        episode.look(self.now, nodes, is_calm);
+        for (number, machine) in self.machines.iter().enumerate() {
+            let Some(node) = machine.node() else { continue };
+            episode.configured(&node.config().peers);
+            // A program can end its node without a fault.
+            if node.system().is_stopping() || !self.shared.network().listens(number) {
+                episode.ended(number);
+            }
         }
     }
 
@@ -232,6 +257,7 @@ impl<'a> Run<'a> {
 
     fn befall(&mut self, fault: &AnyFault) {
         self.shared.network().note(format_args!("{fault:?}"));
+        self.shared.oracle::<Episode>().lock().befell(fault);
         let fault = match fault {
             AnyFault::Basic(fault) => fault,
             AnyFault::Network(fault) => return self.shared.network().befall(fault),

@@ -7,6 +7,8 @@ mod attention;
 #[cfg(feature = "command")]
 mod leases;
 #[cfg(feature = "command")]
+mod network;
+#[cfg(feature = "command")]
 pub(crate) mod ownership;
 #[cfg(feature = "command")]
 pub(crate) mod services;
@@ -115,6 +117,12 @@ pub fn scenarios() -> Vec<Scenario> {
             name: agents::NAME,
             about: "agents that pay, wait for approval, delegate and loop; four crashes or disk faults",
             kind: Kind::of(agents::world, &Mutant::OF_AGENTS),
+        },
+        #[cfg(feature = "command")]
+        Scenario {
+            name: network::NAME,
+            about: "five whole nodes for twenty seconds, asks, a topic, a singleton; two faults of a connection or path",
+            kind: Kind::of(network::world, &[]),
         },
     ]
 }

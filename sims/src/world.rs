@@ -58,6 +58,7 @@ pub struct World {
     pub(crate) lasts: Duration,
     pub(crate) settles_within: Duration,
     pub(crate) checks: Vec<Check>,
+    pub(crate) checks_network: bool,
     pub(crate) limits: Limits,
     pub(crate) mutant: Option<Mutant>,
     pub(crate) keep_lines: bool,
@@ -86,6 +87,7 @@ impl World {
             lasts: Duration::from_secs(10),
             settles_within: Duration::from_secs(40),
             checks: Vec::new(),
+            checks_network: false,
             limits: Limits::default(),
             mutant: None,
             keep_lines: false,
@@ -207,6 +209,21 @@ impl World {
         holds: impl Fn(&Snapshot<'_>) -> Result<(), String> + Send + Sync + 'static,
     ) -> Self {
         self.checks.push(Check::finally(name.into(), holds));
+        self
+    }
+
+    /// Adds two invariants about the nodes that the faults have spared.
+    ///
+    /// * `members-stay`: a node does not declare a peer down that it reaches, and a node that reaches
+    ///   a majority keeps its incarnation. With the default timeouts, a single cut of 2 s causes
+    ///   neither anywhere.
+    /// * `links-carry`: if a lane passes no data, its link is closed within `silence_max` and two
+    ///   pings.
+    ///
+    /// They are off by default, because they also judge the configuration of the nodes. For example,
+    /// a `silence_max` below the delays of a healthy network violates the first one.
+    pub fn check_network(mut self) -> Self {
+        self.checks_network = true;
         self
     }
 

@@ -11,6 +11,9 @@ use super::{Place, WINDOW_BYTES};
 use crate::chance::Chance;
 use crate::network_fault::Lane;
 
+/// The number of writes with which a node greets another one.
+const GREETING_WRITES: u64 = 2;
+
 /// The side of an end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
@@ -146,6 +149,17 @@ impl Connection {
         end.place == Some(place) && !end.dropped
     }
 
+    /// Returns whether both nodes have greeted each other, and neither has dropped its end.
+    pub(super) fn is_in_use(&self) -> bool {
+        self.ends.iter().all(|end| !end.dropped && end.writes_received >= GREETING_WRITES)
+    }
+
+    /// Returns the time since which no packet gets through to this side.
+    pub(super) fn blocked_since(&self, side: Side) -> Option<Duration> {
+        let end = &self.ends[side as usize];
+        end.dead_since.into_iter().chain(end.held_since).min()
+    }
+
     /// Returns whether the connection can be forgotten.
     pub(super) fn is_over(&self) -> bool {
         let [dialler, acceptor] = &self.ends;
@@ -161,6 +175,7 @@ pub(super) struct End {
     pub(super) place: Option<Place>,
     pub(super) identity: Option<Identity>,
     inbox: VecDeque<u8>,
+    writes_received: u64,
     /// The event after the last byte.
     ending: Option<Ending>,
     /// The identity of the acceptor, or the refusal.
@@ -218,6 +233,7 @@ impl End {
             place: None,
             identity: None,
             inbox: VecDeque::new(),
+            writes_received: 0,
             ending: None,
             answer: None,
             unacknowledged: 0,
@@ -283,7 +299,10 @@ impl End {
         let over = self.ending == Some(Ending::Reset);
         match payload {
             _ if over => {}
-            Payload::Bytes(bytes) => self.inbox.extend(bytes),
+            Payload::Bytes(bytes) => {
+                self.writes_received += 1;
+                self.inbox.extend(bytes);
+            }
             Payload::Acknowledge(count) => {
                 self.unacknowledged = self.unacknowledged.saturating_sub(count);
                 return self.writing.take().into_iter().collect();

@@ -73,13 +73,17 @@ impl Path {
         self.outage_until.is_some() || self.narrow.is_some_and(|(bytes_max, _)| bytes > bytes_max)
     }
 
+    pub(super) fn is_slow(&self) -> bool {
+        self.delay.is_some() || self.slow.is_some()
+    }
+
     pub(super) fn is_half_open(&self) -> bool {
         self.half_open_until.is_some()
     }
 
     pub(super) fn is_clear(&self) -> bool {
         let answers = self.half_open_until.is_none() && !self.loses(usize::MAX);
-        answers && self.cut_until.is_none() && self.delay.is_none() && self.slow.is_none()
+        answers && self.cut_until.is_none() && !self.is_slow()
     }
 
     /// Ends the faults that have expired.
