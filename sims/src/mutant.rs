@@ -105,6 +105,14 @@ pub enum Mutant {
     LostResult,
     /// A restarted node does not find its unfinished turns.
     Oversleeps,
+    /// Nodes do not learn what their peers have sent on each lane, so they miss a dead one.
+    NoProbes,
+    /// A publisher waits without a limit for a node that has no room.
+    EndlessPublish,
+    /// The verdicts of a node that was cut off outweigh those of the majority.
+    LoudMinority,
+    /// A node that is cut from the leading voter gets no help from the other voters.
+    NoRelay,
 }
 
 impl Mutant {
@@ -184,6 +192,10 @@ impl Mutant {
     pub const OF_AGENTS: [Self; 5] =
         [Self::PaysAgain, Self::OpenGate, Self::Spendthrift, Self::LostResult, Self::Oversleeps];
 
+    /// The mutants that only faults of a connection or a path reveal.
+    pub const OF_NETWORK: [Self; 4] =
+        [Self::NoProbes, Self::EndlessPublish, Self::LoudMinority, Self::NoRelay];
+
     /// Returns the name of the invariant that must catch this mutant.
     #[must_use]
     pub fn caught_by(self) -> &'static str {
@@ -222,6 +234,10 @@ impl Mutant {
             Self::Spendthrift => "budget-kept",
             Self::LostResult => "calls-paired",
             Self::Oversleeps => "turns-end",
+            Self::NoProbes => "links-carry",
+            Self::EndlessPublish => "topics-flow",
+            Self::LoudMinority => "members-stay",
+            Self::NoRelay => "leases-stay",
         }
     }
 }

@@ -289,7 +289,7 @@ impl Network {
         if stalled || is_cut || connection.end(to).holds() {
             return connection.end(to).hold(payload, self.now);
         }
-        if path.as_ref().is_some_and(|path| path.loses(payload.bytes())) {
+        if path.as_ref().is_some_and(|path| path.loses(connection.packet_bytes(&payload))) {
             self.retries.insert((number, to), Retry::of(&payload, self.now));
             return connection.end(to).hold(payload, self.now);
         }

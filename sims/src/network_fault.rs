@@ -61,7 +61,10 @@ pub enum NetworkFault {
         ms: u64,
     },
     /// Large packets between two machines are lost, as in a tunnel with a wrong MTU. A direction of
-    /// a connection is stuck from its first large write on. New connections work until then.
+    /// a connection is stuck from its first large write on.
+    ///
+    /// The handshake of a new connection has packets of 1,300 bytes. A connection for which its node
+    /// has requested smaller packets than `bytes_max` is not affected.
     LargePacketsLost {
         /// The first machine.
         a: usize,
@@ -149,6 +152,8 @@ impl NetworkFault {
         // With the default settings, a short cut must do no harm, and a long one ends links.
         let (short, long) = (1_000 + chance.below(1_001), 2_000 + chance.below(10_001));
         let (short, long) = (short as u64, long as u64);
+        // The smaller size stops handshakes, too.
+        let bytes_max = if long % 2 == 0 { 1_280 } else { 1_400 };
         match chance.below(10) {
             0 => Self::DeadConnection { a, b, lane },
             1 => Self::DeadDirection { from, to, lane },
@@ -157,7 +162,7 @@ impl NetworkFault {
             4 | 5 => Self::PairCut { a, b, ms: long },
             6 | 7 => Self::HostCut { node: a, ms: short },
             8 => Self::HostCut { node: a, ms: long },
-            _ => Self::LargePacketsLost { a, b, bytes_max: 1_400, ms: long },
+            _ => Self::LargePacketsLost { a, b, bytes_max, ms: long },
         }
     }
 }

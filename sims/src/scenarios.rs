@@ -122,7 +122,7 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario {
             name: network::NAME,
             about: "five whole nodes for twenty seconds, asks, a topic, a singleton; two faults of a connection or path",
-            kind: Kind::of(network::world, &[]),
+            kind: Kind::of(network::world, &Mutant::OF_NETWORK),
         },
     ]
 }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use umbel_cluster::{
-    AddressError, CertificateFault, Connection, Credentials, Listener, Proof, TcpTransport,
-    Transport, TransportError,
+    AddressError, CertificateFault, Connection, Credentials, DialOptions, Listener, Proof,
+    TcpTransport, Transport, TransportError,
 };
 use umbel_protocol::Identity;
 
@@ -56,7 +56,15 @@ impl Transport for Doors {
     }
 
     fn dial(&self, address: &str) -> BoxFuture<'static, Result<Connection, TransportError>> {
-        self.tcp.dial(self.doors.get(address).map_or(address, String::as_str))
+        self.dial_with(address, DialOptions::default())
+    }
+
+    fn dial_with(
+        &self,
+        address: &str,
+        options: DialOptions,
+    ) -> BoxFuture<'static, Result<Connection, TransportError>> {
+        self.tcp.dial_with(self.doors.get(address).map_or(address, String::as_str), options)
     }
 
     fn bulk_on_thread(&self) -> bool {

@@ -14,6 +14,9 @@ use crate::network_fault::Lane;
 /// The number of writes with which a node greets another one.
 const GREETING_WRITES: u64 = 2;
 
+/// The size of the packet with the certificates of an end.
+const WELCOME_BYTES: usize = 1_300;
+
 /// The side of an end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
@@ -105,6 +108,8 @@ pub(super) struct Connection {
     pub(super) address: String,
     /// The lane that the dialler has asked for.
     pub(super) lane: Option<Lane>,
+    /// The size of packets that the dialler has asked for.
+    pub(super) packet_bytes_max: Option<u16>,
     /// The machine of the dialled address.
     to: Option<usize>,
     ends: [End; 2],
@@ -121,11 +126,23 @@ impl Connection {
         let (dialler, acceptor) =
             (End::new(Chance::of(seed, &[0])), End::new(Chance::of(seed, &[1])));
         let dialler = End { place: Some(from), identity: Some(identity), ..dialler };
-        Self { address, lane: None, to, ends: [dialler, acceptor] }
+        Self { address, lane: None, packet_bytes_max: None, to, ends: [dialler, acceptor] }
     }
 
     pub(super) fn end(&mut self, side: Side) -> &mut End {
         &mut self.ends[side as usize]
+    }
+
+    /// Returns the size of the largest packet that carries a payload.
+    pub(super) fn packet_bytes(&self, payload: &Payload) -> usize {
+        let is_welcome = matches!(payload, Payload::Welcome(_));
+        let bytes = if is_welcome { WELCOME_BYTES } else { payload.bytes() };
+        self.packet_bytes_max.map_or(bytes, |max| bytes.min(max.into()))
+    }
+
+    /// Returns the same for the first payload that is held for this side.
+    pub(super) fn first_held_bytes(&self, side: Side) -> Option<usize> {
+        self.ends[side as usize].held.front().map(|payload| self.packet_bytes(payload))
     }
 
     /// Loses everything in both directions from now on.
@@ -264,10 +281,6 @@ impl End {
     pub(super) fn hold(&mut self, payload: Payload, now: Duration) {
         self.held_since.get_or_insert(now);
         self.held.push_back(payload);
-    }
-
-    pub(super) fn first_held(&self) -> Option<&Payload> {
-        self.held.front()
     }
 
     pub(super) fn kill(&mut self, now: Duration) {

@@ -8,10 +8,23 @@ use super::{Network, Side};
 use crate::mutant::Mutant;
 use crate::network_fault::Lane;
 
+/// The first bytes of each part of a greeting.
+const MAGIC: &[u8] = b"umbl";
+
+/// The first byte of a control message that has a tag.
+const TAGGED: u8 = 0x7f;
+
+/// A tag that no node knows, and that each one skips.
+const UNKNOWN_TAG: u8 = 0x7e;
+
+fn hello(bytes: &[u8]) -> Option<Hello> {
+    let body = bytes.strip_prefix(MAGIC)?.get(size_of::<u32>()..)?;
+    codec::decode(body, Limits::default()).ok()
+}
+
 /// Returns the lane that a dialler's first write asks for.
 pub(super) fn lane_of(bytes: &[u8]) -> Option<Lane> {
-    let body = bytes.strip_prefix(b"umbl")?.get(size_of::<u32>()..)?;
-    match codec::decode::<Hello>(body, Limits::default()).ok()?.lane {
+    match hello(bytes)?.lane {
         umbel_protocol::Lane::Control => Some(Lane::Control),
         umbel_protocol::Lane::Data => Some(Lane::Data),
         umbel_protocol::Lane::Bulk => Some(Lane::Bulk),
@@ -23,7 +36,11 @@ impl Network {
     /// Sends the first `count` bytes of a write to the other end, as the planted bug allows.
     pub(super) fn send(&mut self, number: u64, side: Side, bytes: &[u8], count: usize) {
         let Some(connection) = self.connections.get_mut(&number) else { return };
-        let payload = Payload::Bytes(bytes[..count].to_vec());
+        let mut sent = bytes[..count].to_vec();
+        if let (Some(mutant), Some(Lane::Control)) = (self.mutant, connection.lane) {
+            sent = forged(mutant, &sent).unwrap_or(sent);
+        }
+        let payload = Payload::Bytes(sent);
         let mutant = self.mutant.filter(|_| count == bytes.len() && is_of_actors(bytes));
         let drawn = mutant.map(|_| connection.end(side).chance().below(8));
         match (mutant, drawn) {
@@ -42,6 +59,46 @@ impl Network {
             }
         }
     }
+}
+
+/// Returns a write of the control lane as a mutant changes it, or `None` if it stays the same.
+fn forged(mutant: Mutant, bytes: &[u8]) -> Option<Vec<u8>> {
+    match mutant {
+        Mutant::NoProbes => Some(without(bytes, |message| message[0] == 3)),
+        Mutant::EndlessPublish => Some(without(bytes, |message| message[0] == 4)),
+        Mutant::NoRelay => Some(without(bytes, is_relayed)),
+        Mutant::LoudMinority => {
+            let mut hello = hello(bytes)?;
+            hello.held.over.as_mut()?.side.linked = u32::MAX;
+            let mut body = Vec::new();
+            codec::encode(&hello, &mut body, usize::MAX).ok()?;
+            Some([MAGIC, &(body.len() as u32).to_le_bytes(), &body].concat())
+        }
+        _ => None,
+    }
+}
+
+/// Makes the receiver skip the selected control messages. `selects` gets each from its tag on.
+fn without(bytes: &[u8], selects: impl Fn(&[u8]) -> bool) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    let mut rest = &mut bytes[..];
+    // The magic of a greeting reads as a length that exceeds the write.
+    while let Some((length, body)) = rest.split_first_chunk_mut()
+        && let Some((frame, next)) = body.split_at_mut_checked(u32::from_le_bytes(*length) as usize)
+    {
+        if matches!(&*frame, [TAGGED, _, ..]) && selects(&frame[1..]) {
+            frame[1] = UNKNOWN_TAG;
+        }
+        rest = next;
+    }
+    bytes
+}
+
+/// Returns whether a control message is a packet of the ownership to or from a relay.
+fn is_relayed(message: &[u8]) -> bool {
+    let [2, packet @ ..] = message else { return false };
+    let packet = codec::decode::<(String, Vec<u8>)>(packet, Limits::default());
+    packet.is_ok_and(|(name, bytes)| name == "umbel.ownership" && bytes.first() == Some(&0xff))
 }
 
 /// Returns whether the bytes are whole frames with messages of actors. What a mutant changes must

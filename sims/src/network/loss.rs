@@ -78,10 +78,10 @@ impl Network {
         let now = self.now;
         let expired: Vec<_> = self.retries.extract_if(.., |_, retry| retry.at <= now).collect();
         for ((number, side), retry) in expired {
-            let Some(connection) = self.connections.get_mut(&number) else { continue };
+            let Some(connection) = self.connections.get(&number) else { continue };
             let path = connection.way(side).and_then(|way| self.paths.get(&way));
-            let first = connection.end(side).first_held();
-            if path.zip(first).is_some_and(|(path, first)| path.loses(first.bytes())) {
+            let first = connection.first_held_bytes(side);
+            if path.zip(first).is_some_and(|(path, first)| path.loses(first)) {
                 self.retries.insert((number, side), retry.doubled());
             } else {
                 self.release_end(number, side);

@@ -425,3 +425,16 @@ fn a_large_write_on_a_narrow_path_holds_up_its_direction_beyond_the_repair() {
     stage.passes(SECOND);
     assert_eq!(stage.hears(number, Side::Acceptor), [&[2; 1_401][..], b"there"].concat());
 }
+
+#[test]
+fn a_connection_with_small_packets_passes_a_narrow_path() {
+    for (packet_bytes_max, arrives) in [(1_400, 5_000), (1_401, 0)] {
+        let mut stage = Stage::new();
+        let number = stage.connected(0, 1);
+        stage.0.connections.get_mut(&number).unwrap().packet_bytes_max = Some(packet_bytes_max);
+        stage.0.befall(&NetworkFault::LargePacketsLost { a: 0, b: 1, bytes_max: 1_400, ms: 9_000 });
+        stage.says(number, Side::Acceptor, &[1; 5_000]);
+        stage.passes(SOON);
+        assert_eq!(stage.hears(number, Side::Dialler).len(), arrives);
+    }
+}

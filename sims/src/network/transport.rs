@@ -6,7 +6,9 @@ use std::task::Poll;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, poll_fn};
-use umbel_cluster::{CertificateFault, Connection, Listener, Transport, TransportError};
+use umbel_cluster::{
+    CertificateFault, Connection, DialOptions, Listener, Transport, TransportError,
+};
 use umbel_protocol::Identity;
 
 use super::connection::{Payload, Refused};
@@ -42,9 +44,16 @@ impl SimTransport {
         Ok(SimListener { shared, place, identity, address: address.to_owned() })
     }
 
-    async fn call(self, address: String) -> Result<Connection, TransportError> {
+    async fn call(
+        self,
+        address: String,
+        options: DialOptions,
+    ) -> Result<Connection, TransportError> {
         let Self { shared, place, identity } = self;
         let number = shared.network().knock(place, identity.clone(), &address);
+        if let Some(connection) = shared.network().connections.get_mut(&number) {
+            connection.packet_bytes_max = options.packet_bytes_max;
+        }
         // Dropped with this future if the caller stops waiting.
         let stream = SimStream { shared: shared.clone(), number, side: Side::Dialler };
         let answer = answer(&shared, number, Side::Dialler).await;
@@ -111,6 +120,14 @@ impl Transport for SimTransport {
     }
 
     fn dial(&self, address: &str) -> BoxFuture<'static, Result<Connection, TransportError>> {
-        self.clone().call(address.to_owned()).boxed()
+        self.dial_with(address, DialOptions::default())
+    }
+
+    fn dial_with(
+        &self,
+        address: &str,
+        options: DialOptions,
+    ) -> BoxFuture<'static, Result<Connection, TransportError>> {
+        self.clone().call(address.to_owned(), options).boxed()
     }
 }

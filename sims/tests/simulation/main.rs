@@ -14,6 +14,7 @@ mod journal;
 mod leases;
 mod life_cycle;
 mod mutants;
+mod network;
 mod quorum;
 mod regressions;
 mod voters;
