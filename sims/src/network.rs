@@ -290,7 +290,8 @@ impl Network {
             return connection.end(to).hold(payload, self.now);
         }
         if path.as_ref().is_some_and(|path| path.loses(connection.packet_bytes(&payload))) {
-            self.retries.insert((number, to), Retry::of(&payload, self.now));
+            let retry = Retry::of(&payload, self.now, connection.end(to).chance());
+            self.retries.insert((number, to), retry);
             return connection.end(to).hold(payload, self.now);
         }
         // Most packets take some milliseconds. One in fifty meets a queue.

@@ -8,8 +8,8 @@ use crate::chance::Chance;
 /// milliseconds of the world's clock.
 ///
 /// These faults lose packets, and the sender repeats them as TCP does. Each direction of each
-/// connection has a timer of its own, which starts at 0.2 s and doubles up to 120 s. The timer of a
-/// new connection starts at 1 s. So a cut of 2 s is a silence of about 3 s, and the connections
+/// connection has a timer of its own, which starts at about 0.2 s and doubles up to 120 s. The timer
+/// of a new connection starts at 1 s. So a cut of 2 s is a silence of about 3 s, and the connections
 /// return one by one. The end of a world's faults does not reset the timers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::connection::Payload;
 use super::{Condition, Network, Side};
+use crate::chance::Chance;
 use crate::network_fault::{Lane, NetworkFault};
 
 /// The first wait for data, and the longest one: Linux's `TCP_RTO_MIN` and `TCP_RTO_MAX`.
@@ -21,9 +22,13 @@ pub(super) struct Retry {
 }
 
 impl Retry {
-    /// Starts the timer for a packet that is lost now.
-    pub(super) fn of(payload: &Payload, now: Duration) -> Self {
-        let wait = if matches!(payload, Payload::Knock) { CONNECT_WAIT } else { WAIT_MIN };
+    /// Starts the timer for a packet that is lost now. The wait for data is up to a tenth longer,
+    /// because TCP adds the round trip that it has measured.
+    pub(super) fn of(payload: &Payload, now: Duration, chance: &mut Chance) -> Self {
+        let wait = match payload {
+            Payload::Knock => CONNECT_WAIT,
+            _ => chance.between(WAIT_MIN, WAIT_MIN + WAIT_MIN / 10),
+        };
         Self { at: now + wait, wait }
     }
 
@@ -96,7 +101,7 @@ mod tests {
 
     #[test]
     fn the_timer_doubles_up_to_two_minutes() {
-        let first = Retry::of(&Payload::Done, Duration::ZERO);
+        let first = Retry { at: WAIT_MIN, wait: WAIT_MIN };
         let retries = std::iter::successors(Some(first), |retry| Some(retry.doubled()));
         let times: Vec<_> = retries.take(12).map(|retry| retry.at.as_millis()).collect();
         assert_eq!(times[..5], [200, 600, 1_400, 3_000, 6_200]);

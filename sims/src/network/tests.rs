@@ -396,18 +396,19 @@ fn after_a_cut_each_connection_waits_for_its_own_timer() {
     stage.passes(SECOND);
     stage.0.mend();
     stage.says(early, Side::Dialler, b"two");
-    let is_at = |stage: &Stage, ms| {
-        let at = began + Duration::from_millis(ms);
-        (at..=at + SOON).contains(&stage.0.now())
+    let is_at = |stage: &Stage, lost_ms, wait_ms| {
+        let at = began + Duration::from_millis(lost_ms + wait_ms);
+        (at..=at + Duration::from_millis(wait_ms / 10) + SOON).contains(&stage.0.now())
     };
     stage.takes(late, Side::Acceptor, 4);
-    assert!(is_at(&stage, 1_000 + 1_400));
+    assert!(is_at(&stage, 1_000, 1_400));
     stage.takes(early, Side::Acceptor, 7);
-    assert!(is_at(&stage, 3_000));
+    assert!(is_at(&stage, 0, 3_000));
+    assert!(!stage.is_heard(dial));
     while !stage.is_heard(dial) {
         stage.passes(Duration::from_millis(1));
     }
-    assert!(is_at(&stage, 500 + 3_000));
+    assert!(is_at(&stage, 500, 3_000));
 }
 
 #[test]
@@ -421,8 +422,8 @@ fn a_large_write_on_a_narrow_path_holds_up_its_direction_beyond_the_repair() {
     assert_eq!(stage.hears(number, Side::Acceptor), [1; 1_400]);
     assert_eq!(stage.carries(number), [false, true]);
     stage.passes(12 * SECOND);
-    assert_eq!(stage.hears(number, Side::Acceptor), b"", "the timer expires after 12.6 s");
-    stage.passes(SECOND);
+    assert_eq!(stage.hears(number, Side::Acceptor), b"", "the timer expires after 12.6 s or more");
+    stage.passes(2 * SECOND);
     assert_eq!(stage.hears(number, Side::Acceptor), [&[2; 1_401][..], b"there"].concat());
 }
 
