@@ -166,14 +166,14 @@ impl Connection {
         end.place == Some(place) && !end.dropped
     }
 
-    /// Returns whether both nodes have greeted each other, and neither has dropped its end.
-    pub(super) fn is_in_use(&self) -> bool {
-        self.ends.iter().all(|end| !end.dropped && end.writes_received >= GREETING_WRITES)
-    }
-
-    /// Returns the time since which no packet gets through to this side.
+    /// Returns the time since which no packet gets through to this side, if its node waits for data
+    /// after the greetings. The other end may be dropped already, when a connection is replaced.
     pub(super) fn blocked_since(&self, side: Side) -> Option<Duration> {
         let end = &self.ends[side as usize];
+        let is_greeted = self.ends.iter().all(|end| end.writes_received >= GREETING_WRITES);
+        if !is_greeted || end.dropped || end.ending.is_some() {
+            return None;
+        }
         end.dead_since.into_iter().chain(end.held_since).min()
     }
 

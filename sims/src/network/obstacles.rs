@@ -15,7 +15,7 @@ pub(crate) struct Obstacles {
     pub(crate) is_calm: bool,
 }
 
-/// A direction of a lane that passes no data, although both nodes keep its connection open.
+/// A direction of a lane that passes no data, although the receiving node waits for some.
 #[derive(Debug)]
 pub(crate) struct Blocked {
     /// The sending and the receiving machine.
@@ -26,7 +26,7 @@ pub(crate) struct Blocked {
 
 impl Network {
     pub(crate) fn obstacles(&self) -> Obstacles {
-        let open = self.connections.values().filter(|connection| connection.is_in_use());
+        let open = self.connections.values();
         let ends = open.flat_map(|connection| Side::BOTH.map(|side| (connection, side)));
         let blocked = ends.filter_map(|(connection, side)| {
             let since = connection.blocked_since(side)?;

@@ -396,7 +396,7 @@ fn after_a_cut_each_connection_waits_for_its_own_timer() {
     stage.passes(SECOND);
     stage.0.mend();
     stage.says(early, Side::Dialler, b"two");
-    let is_at = |stage: &Stage, lost_ms, wait_ms| {
+    let is_at = |stage: &Stage, lost_ms: u64, wait_ms: u64| {
         let at = began + Duration::from_millis(lost_ms + wait_ms);
         (at..=at + Duration::from_millis(wait_ms / 10) + SOON).contains(&stage.0.now())
     };

@@ -24,7 +24,7 @@ fn a_dead_lane_is_found_only_on_request_and_its_report_replays_it() {
     let plan = Plan::new()
         .at(300, Fault::ClockJump { node: 2, by_ms: 5 })
         .at(500, NetworkFault::DeadConnection { a: 0, b: 1, lane: Lane::Data });
-    // The nodes of this seed do not replace their connections.
+    // The nodes of this seed replace their connections, so the sender drops the dead one.
     let world = three(1).lasts(Duration::from_secs(8)).mutant(Mutant::NoProbes).plan(plan);
     let unchecked = world.run_once();
     assert!(unchecked.ok, "{unchecked}");
