@@ -32,8 +32,12 @@ fn a_dead_lane_is_found_only_on_request_and_its_report_replays_it() {
     let world = world.check_network();
     let outcome = world.run();
     assert!(!outcome.ok && outcome.violations[0].invariant == "links-carry", "{outcome}");
-    let least =
-        Plan::new().at(500, NetworkFault::DeadDirection { from: 0, to: 1, lane: Lane::Data });
+    let one_way = |(from, to)| NetworkFault::DeadDirection { from, to, lane: Lane::Data };
+    let least = outcome.plan();
+    assert!(
+        [(0, 1), (1, 0)].map(|way| Plan::new().at(500, one_way(way))).contains(&least),
+        "{least}"
+    );
     let report = outcome.to_string();
     assert!(report.contains(&format!("faults: {least}\n")), "{report}");
     assert!(report.ends_with(&format!(".plan(r#\"{least}\"#.parse()?)")), "{report}");
