@@ -3,11 +3,11 @@
 mod bulk;
 mod control;
 mod extensions;
+mod lane_checks;
 mod lane_connection;
 mod link;
 mod link_error_log;
 mod opening;
-mod probes;
 mod progress;
 mod renewal;
 mod rides;

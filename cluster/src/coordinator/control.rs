@@ -39,7 +39,7 @@ impl Turn<'_> {
                 return self.stepped(id, Ok(()));
             }
             ControlMessage::Sent(sent) => {
-                link.probes.reported(sent);
+                link.lane_checks.reported(sent);
                 return self.stepped(id, Ok(()));
             }
         };

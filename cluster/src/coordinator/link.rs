@@ -16,8 +16,8 @@ use umbel_protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
 
 use super::Coordinate;
 use super::bulk::BulkDial;
+use super::lane_checks::LaneChecks;
 use super::lane_connection::LaneConnection;
-use super::probes::Probes;
 use super::progress::Progress;
 use crate::context::{NodeContext, PendingPings};
 use crate::lane::{
@@ -56,7 +56,7 @@ pub(super) struct Link {
     /// The oldest ping without an answer.
     pinged: Option<(u64, Instant)>,
     round_trip: Option<Duration>,
-    pub(super) probes: Probes,
+    pub(super) lane_checks: LaneChecks,
     ping_interval: Duration,
     /// The number of missed pings at which a lane has stalled.
     missed_max: u32,
@@ -94,8 +94,8 @@ impl Link {
         let data = DataLane::new(context.clone(), peer.id.name.as_str().into(), &bounds);
         let control = ControlSender::new(streams.protocol);
         let (reader, writer) = ControlLane::new(streams.control).split();
-        let mut probes = Probes::default();
-        let stream = probes.watch(Lane::Data, streams.data);
+        let mut lane_checks = LaneChecks::default();
+        let stream = lane_checks.watch(Lane::Data, streams.data);
         let tasks = Tasks {
             data: spawn_owned(drive(id, data.clone().run(stream), own.clone())),
             control_reader: spawn_owned(read_control(id, reader, own.clone())),
@@ -128,7 +128,7 @@ impl Link {
             heard_at: Instant::now(),
             pinged: None,
             round_trip: None,
-            probes,
+            lane_checks,
             ping_interval: context.config.peers.ping_interval,
             missed_max: Progress::missed_max(&context.config.peers),
         }
@@ -136,7 +136,7 @@ impl Link {
 
     pub(super) fn ping(&mut self, token: u64) {
         self.pinged.get_or_insert((token, Instant::now()));
-        self.probes.ping();
+        self.lane_checks.ping();
         self.control.send(&Control::Ping { token });
     }
 
@@ -144,19 +144,19 @@ impl Link {
     pub(super) fn pinged_by_peer(&mut self, token: u64) {
         self.control.send(&Control::Pong { token });
         if PendingPings::is_heartbeat(token) {
-            let sent = ControlMessage::Sent(self.probes.answer(&self.data));
+            let sent = ControlMessage::Sent(self.lane_checks.answer(&self.data));
             ControlSender::send_to_all([&self.control], &sent);
         }
     }
 
     /// Returns whether a lane has delivered nothing for so long that the link must end.
     pub(super) fn has_stalled(&self) -> bool {
-        self.probes.worst().is_some_and(|(_, missed)| missed >= self.missed_max)
+        self.lane_checks.worst().is_some_and(|(_, missed)| missed >= self.missed_max)
     }
 
     /// Returns a lane that has missed at least two pings, and the time that they took.
     pub(super) fn stalled_lane(&self) -> Option<(Lane, Duration)> {
-        let (lane, missed) = self.probes.worst().filter(|(_, missed)| *missed >= 2)?;
+        let (lane, missed) = self.lane_checks.worst().filter(|(_, missed)| *missed >= 2)?;
         Some((lane, self.ping_interval.saturating_mul(missed)))
     }
 
@@ -218,7 +218,7 @@ impl Link {
         limit: Option<u64>,
         own: &Address<Coordinate>,
     ) {
-        let stream = self.probes.watch(Lane::Bulk, stream);
+        let stream = self.lane_checks.watch(Lane::Bulk, stream);
         let running = drive(self.id, Bulk::run(self.data.clone(), stream, limit), own.clone());
         self.tasks.bulk = Some(spawn_owned_on(self.thread.runtime().as_ref(), running));
     }

@@ -52,7 +52,7 @@ impl Rides {
         transport: &Arc<dyn Transport>,
     ) {
         let Some(rider) = &self.rider else { return };
-        let (link, peer, meter) = (up.id, up.peer.id.clone(), up.probes.meter(Lane::Rider));
+        let (link, peer, meter) = (up.id, up.peer.id.clone(), up.lane_checks.meter(Lane::Rider));
         let dialled_by_us = up.dialled.is_some();
         let task = up.dialled.clone().map(|endpoint| {
             let dialler = Dialler {

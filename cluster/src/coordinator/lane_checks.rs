@@ -10,15 +10,15 @@ use crate::transport::{ByteStream, Meter};
 
 /// Watches the lanes of a link, except the control lane, whose pings it uses as its clock.
 #[derive(Default)]
-pub(super) struct Probes(BTreeMap<Lane, Probe>);
+pub(super) struct LaneChecks(BTreeMap<Lane, LaneCheck>);
 
 #[derive(Default)]
-struct Probe {
+struct LaneCheck {
     meter: Meter,
     progress: Progress,
 }
 
-impl Probes {
+impl LaneChecks {
     /// Starts to watch a lane. Returns the stream that the lane must use.
     pub(super) fn watch(&mut self, lane: Lane, stream: impl ByteStream) -> Box<dyn ByteStream> {
         self.meter(lane).measure(stream)
@@ -32,7 +32,7 @@ impl Probes {
     /// Answers a ping of the peer on each lane, and returns the report for the control lane.
     pub(super) fn answer(&mut self, data: &DataLane) -> SentBytes {
         let mut written = |lane| {
-            let Probe { meter, progress } = self.0.get_mut(&lane)?;
+            let LaneCheck { meter, progress } = self.0.get_mut(&lane)?;
             let totals = meter.totals();
             meter.wake_reader();
             progress.answer(totals).then_some(totals.written_bytes)
@@ -54,15 +54,15 @@ impl Probes {
     /// Handles the report in the peer's answer to a ping.
     pub(super) fn reported(&mut self, SentBytes { data, bulk, rider }: SentBytes) {
         for (lane, sent) in [(Lane::Data, data), (Lane::Bulk, bulk), (Lane::Rider, rider)] {
-            if let (Some(probe), Some(sent)) = (self.0.get_mut(&lane), sent) {
-                probe.progress.reported(sent);
+            if let (Some(check), Some(sent)) = (self.0.get_mut(&lane), sent) {
+                check.progress.reported(sent);
             }
         }
     }
 
     /// Judges each lane when this node sends a ping.
     pub(super) fn ping(&mut self) {
-        for Probe { meter, progress } in self.0.values_mut() {
+        for LaneCheck { meter, progress } in self.0.values_mut() {
             if !progress.ping(meter.totals()) {
                 // The next ping then shows whether the lane's task runs.
                 meter.wake_reader();
@@ -72,7 +72,7 @@ impl Probes {
 
     /// Returns the lane that has missed the most pings, and their number.
     pub(super) fn worst(&self) -> Option<(Lane, u32)> {
-        let lanes = self.0.iter().rev().map(|(lane, probe)| (*lane, probe.progress.missed()));
+        let lanes = self.0.iter().rev().map(|(lane, check)| (*lane, check.progress.missed()));
         lanes.max_by_key(|(_, missed)| *missed)
     }
 }
