@@ -4,7 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use umbel_cluster::Observe;
+use umbel_cluster::{Observe, Severity};
 use umbel_observe::schema::{Data, Finding, Request};
 use umbel_sims::{Fault, Host, Lane, NetworkFault, Plan, World};
 
@@ -18,6 +18,9 @@ fn under(plan: Plan, seconds: u32, subject: &'static str) -> (Vec<(u64, Finding)
         let result = shared.clone();
         async move {
             let node = host.node().observe(Observe::new().without_socket()).start().await?;
+            // These make the node's answers longer than a packet.
+            let (observer, text) = (node.observer().unwrap(), "x".repeat(250));
+            (0..8).for_each(|_| observer.note(Severity::Normal, "filler", &text));
             let own = node.clone();
             if host.number() == 0 {
                 tokio::spawn(async move {
