@@ -60,7 +60,7 @@ pub struct Listing {
 /// The purpose for which an instance is chosen.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Pins the instance, so that later messages follow this one.
+    /// Pins the instance, so that later tells follow this one.
     Tell,
     /// May be the trial of an avoided instance.
     Ask,
@@ -70,16 +70,16 @@ pub(crate) enum Purpose {
 
 struct Chosen {
     version: u64,
-    instance: Arc<Instance>,
-    is_pinned: bool,
+    /// The instance for asks. It is the pinned one, unless that is avoided.
+    asked: Arc<Instance>,
+    pinned: Option<Arc<Instance>>,
     trial_at: Option<Instant>,
 }
 
 #[derive(Default)]
 struct State {
     instances: BTreeMap<ActorPath, Arc<Instance>>,
-    /// The node's name and the id of the actor that got the last tell. A local actor keeps both when
-    /// its node begins a new incarnation.
+    /// The [identity](Instance::identity) of the actor that got the last tell.
     pinned: Option<(Arc<str>, u64)>,
 }
 
@@ -117,8 +117,9 @@ impl Named {
     ) -> R {
         let chosen = self.chosen.load();
         let version = self.version.load(Ordering::Acquire);
-        match chosen.as_ref().filter(|chosen| chosen.version == version && chosen.serves(purpose)) {
-            Some(chosen) => work(Some(&chosen.instance)),
+        let current = chosen.as_ref().filter(|chosen| chosen.version == version);
+        match current.and_then(|chosen| chosen.instance(purpose)) {
+            Some(instance) => work(Some(instance)),
             None => work(self.choose(purpose).as_ref()),
         }
     }
@@ -129,11 +130,15 @@ impl Named {
     }
 
     /// Waits until the name leads to an instance other than `known`, and returns it.
-    pub(crate) async fn other_than(&self, known: Option<&Arc<Instance>>) -> Arc<Instance> {
+    pub(crate) async fn other_than(
+        &self,
+        known: Option<&Arc<Instance>>,
+        purpose: Purpose,
+    ) -> Arc<Instance> {
         loop {
             let changed = pin!(self.changed.notified());
             let is_other = |it: &Arc<Instance>| known.is_none_or(|known| !Arc::ptr_eq(known, it));
-            if let Some(instance) = self.instance(Purpose::Look).filter(is_other) {
+            if let Some(instance) = self.instance(purpose).filter(is_other) {
                 return instance;
             }
             changed.await;
@@ -153,10 +158,10 @@ impl Named {
         if instance.suspect(|avoidance| avoidance.timed_out(Instant::now(), waited)) {
             tracing::warn!(
                 target: "umbel", name = %self.directory, actor = %instance.path,
-                "an actor does not answer; this node prefers the other actors of its name until it does",
+                "an actor does not answer; this node asks the other actors of its name until it does",
             );
         }
-        self.choose_again();
+        self.invalidate();
     }
 
     /// Records that an instance has ended or cannot be reached. Returns whether it was avoided
@@ -164,14 +169,9 @@ impl Named {
     pub(crate) fn refused(&self, instance: &Instance) -> bool {
         let was_avoided = instance.trial_at().is_some();
         instance.suspect(|avoidance| avoidance.refused(Instant::now()));
-        self.choose_again();
-        was_avoided
-    }
-
-    /// Chooses at once, because a pinned instance is left only while its failure is recent.
-    fn choose_again(&self) {
+        self.state.lock().pinned.take_if(|pinned| *pinned == instance.identity());
         self.invalidate();
-        self.choose(Purpose::Look);
+        was_avoided
     }
 
     #[cold]
@@ -181,42 +181,46 @@ impl Named {
         let mut state = self.state.lock();
         let (version, now) = (self.version.load(Ordering::Acquire), Instant::now());
         known = std::mem::take(&mut state.instances);
-        let instances: Vec<_> = (self.directory.instances().into_iter())
+        let mut instances: Vec<_> = (self.directory.instances().into_iter())
             .filter_map(|it| known.get(&it.path).cloned().or_else(|| Instance::new(it, self)))
             .collect();
         state.instances = instances.iter().map(|it| (it.path.clone(), it.clone())).collect();
 
+        let pinned = instances.iter().position(|it| Some(it.identity()) == state.pinned);
+        if let Some(pinned) = pinned {
+            instances[..=pinned].rotate_right(1);
+        }
         let trials: Vec<_> = instances.iter().map(|it| it.trial_at()).collect();
-        let identity = |it: &Instance| Some((it.path.node.clone(), it.path.actor));
-        let pinned = instances.iter().position(|it| identity(it) == state.pinned);
-        let Some(Choice { index, trial }) = Choice::among(&trials, pinned, now) else {
+        let Some(Choice { index, mut trial }) = Choice::among(&trials) else {
             _former = self.chosen.swap(None);
             return None;
         };
-        let instance = instances[index].clone();
-        let is_pinned = purpose == Purpose::Tell || pinned == Some(index);
-        state.pinned = identity(&instance).filter(|_| is_pinned);
-
-        let trial = trial.filter(|_| !is_pinned);
+        let asked = instances[index].clone();
+        let mut pinned = pinned.map(|_| instances[0].clone());
+        if pinned.is_none() && purpose == Purpose::Tell {
+            (pinned, trial) = (Some(asked.clone()), None);
+        }
+        state.pinned = pinned.as_deref().map(Instance::identity);
         if let Some((tried, _)) = trial.filter(|(_, at)| purpose == Purpose::Ask && *at <= now) {
             instances[tried].suspect(|avoidance| avoidance.begin_trial(now));
             _former = self.chosen.swap(None);
             return Some(instances[tried].clone());
         }
-        let trial_at = trial.map(|(_, at)| at);
-        let chosen = Chosen { version, instance: instance.clone(), is_pinned, trial_at };
+        let instance = pinned.clone().filter(|_| purpose == Purpose::Tell).unwrap_or(asked.clone());
+        let chosen = Chosen { version, asked, pinned, trial_at: trial.map(|(_, at)| at) };
         _former = self.chosen.swap(Some(Arc::new(chosen)));
         Some(instance)
     }
 }
 
 impl Chosen {
+    /// Returns the instance for a purpose, or `None` if the sender has to choose again.
     #[inline]
-    fn serves(&self, purpose: Purpose) -> bool {
+    fn instance(&self, purpose: Purpose) -> Option<&Arc<Instance>> {
         match purpose {
-            Purpose::Tell => self.is_pinned,
-            Purpose::Ask => self.trial_at.is_none_or(|at| Instant::now() < at),
-            Purpose::Look => true,
+            Purpose::Tell => self.pinned.as_ref(),
+            Purpose::Ask if self.trial_at.is_some_and(|at| at <= Instant::now()) => None,
+            Purpose::Ask | Purpose::Look => Some(&self.asked),
         }
     }
 }

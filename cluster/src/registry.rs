@@ -340,10 +340,10 @@ impl Node {
     ///   `NoInstance`, whose text is that of a [`ResolveError`].
     /// - A message goes to a second actor only if the first one certainly did not handle it.
     /// - A node sends to one actor of the name at a time, and prefers its own. After a tell it stays
-    ///   with that actor while the actor is healthy and answers, so that messages keep their order.
-    /// - An actor whose asks time out is avoided while there is another one.
+    ///   with that actor while the actor is registered and healthy, so that messages keep their order.
+    /// - When asks to an actor time out, later asks go to another one, if there is one. Tells stay.
     /// - In a message to another node, the address follows the name on that node.
-    /// - [`Address::watch`] watches the actor that gets the messages, or the next one.
+    /// - [`Address::watch`] watches the actor that gets the asks, or the next one.
     #[must_use]
     pub fn follow<M: RemoteMessage>(&self, query: impl Into<Query>) -> Address<M> {
         Address::named(self.context().followed.get(&query.into(), schema::<M>()))

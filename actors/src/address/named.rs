@@ -216,7 +216,7 @@ impl Named {
         }
         tokio::select! {
             biased;
-            _ = self.other_than(None) => Instant::now() < until,
+            _ = self.other_than(None, Purpose::Look) => Instant::now() < until,
             () = self.system.stopped() => false,
             () = time_out(Some(until), self.runtime.as_ref()) => false,
         }
@@ -235,9 +235,10 @@ impl Named {
             TellError::Full(message) | TellError::Restarting(message) => message,
             why => return Err(Missed::Failed(why)),
         };
+        let purpose = if ask.is_some() { Purpose::Look } else { Purpose::Tell };
         let mut is_replaced = false;
         let replaced = async {
-            self.other_than(Some(instance)).await;
+            self.other_than(Some(instance), purpose).await;
             is_replaced = true;
         };
         let sent = if let Some(slot) = instance.slot() {
@@ -276,7 +277,7 @@ impl Named {
         TellError::NoInstance { message, why }
     }
 
-    /// Watches the instance that gets the messages, or the next one if there is none.
+    /// Watches the instance that gets the asks, or the next one if there is none.
     pub(super) fn watch(self: &Arc<Self>) -> Watch {
         if let Some(instance) = self.instance(Purpose::Look) {
             return instance.watch();
@@ -287,7 +288,7 @@ impl Named {
             let next = async {
                 let watch = tokio::select! {
                     biased;
-                    instance = this.other_than(None) => instance.watch(),
+                    instance = this.other_than(None, Purpose::Look) => instance.watch(),
                     () = this.system.stopped() => return Exit::NoSuchActor,
                 };
                 watch.await

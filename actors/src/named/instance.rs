@@ -48,6 +48,12 @@ impl Instance {
         Some(Arc::new(Self { path, refusals_are_exact, place, answers, is_suspected, avoidance }))
     }
 
+    /// Returns the name of the actor's node, and the actor's id. A local actor keeps both when its
+    /// node begins a new incarnation.
+    pub(super) fn identity(&self) -> (Arc<str>, u64) {
+        (self.path.node.clone(), self.path.actor)
+    }
+
     /// Returns the slot of a local actor, if its messages are of the type `M`.
     #[inline]
     pub(crate) fn slot<M: Message>(&self) -> Option<&Slot<M>> {

@@ -74,23 +74,35 @@ async fn when_all_actors_hang_they_are_asked_in_turn_and_the_first_that_recovers
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_ask_without_time_does_not_move_the_tells_but_a_real_timeout_does_for_good() {
+async fn asks_that_time_out_do_not_move_the_tells_and_return_to_their_actor_after_a_trial() {
     for Office { first, second, clerk, _nodes } in offices().await {
         first.block(true);
         clerk.tell(Job::Note(1)).await.unwrap();
-        clerk.ask_within(SECOND / 1000, |reply| Job::Do(0, reply)).await.unwrap_err();
-        clerk.tell(Job::Note(2)).await.unwrap();
         who(&clerk).await.unwrap_err();
-        clerk.tell(Job::Note(3)).await.unwrap();
+        clerk.tell(Job::Note(2)).await.unwrap();
+        clerk.ask(|reply| Job::Do(3, reply)).await.unwrap();
+        clerk.tell(Job::Note(4)).await.unwrap();
         first.block(false);
         tokio::time::sleep(LONG).await;
-        clerk.ask(|reply| Job::Do(4, reply)).await.unwrap();
-        assert_eq!((first.done(), second.done()), (vec![1, 2], vec![3, 4]));
+        for number in [5, 6] {
+            clerk.ask(|reply| Job::Do(number, reply)).await.unwrap();
+        }
+        assert_eq!((first.done(), second.done()), (vec![1, 2, 4, 5, 6], vec![3]));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_that_wait_for_room_at_a_hung_actor_go_to_the_next_one_and_none_is_lost() {
+async fn an_ask_without_time_does_not_get_its_actor_avoided() {
+    for Office { first, clerk, _nodes, .. } in offices().await {
+        first.block(true);
+        clerk.ask_within(SECOND / 1000, |reply| Job::Do(0, reply)).await.unwrap_err();
+        first.block(false);
+        assert_eq!(who(&clerk).await, Ok(first.name));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn asks_that_wait_for_room_at_a_hung_actor_go_to_the_next_one_and_tells_keep_their_order() {
     for Office { first, second, clerk, _nodes } in offices().await {
         first.block(true);
         let mut count = 0;
@@ -99,13 +111,16 @@ async fn messages_that_wait_for_room_at_a_hung_actor_go_to_the_next_one_and_none
         }
         assert!(count >= MAILBOX_CAPACITY as u64 / 4, "{count}");
         let patient = clerk.ask_within(LONG, |reply| Job::Large("x".into(), reply));
-        let (told, patient, hasty) =
-            tokio::join!(clerk.tell(Job::Note(count)), patient, who(&clerk));
-        assert_eq!(hasty, Err(AskError::NoRoom(SECOND)));
-        assert_eq!((told.is_ok(), patient), (true, Ok(second.name.clone())));
-        first.block(false);
-        until("all notes are handled", || first.done().len() as u64 == count).await;
-        assert_eq!((first.done(), second.done()), (Vec::from_iter(0..count), vec![count]));
+        let asking = async {
+            let answers = tokio::join!(patient, who(&clerk));
+            first.block(false);
+            answers
+        };
+        let (told, answers) = tokio::join!(clerk.tell(Job::Note(count)), asking);
+        assert_eq!(answers, (Ok(second.name.clone()), Err(AskError::NoRoom(SECOND))));
+        told.unwrap();
+        until("all notes are handled", || first.done().len() as u64 > count).await;
+        assert_eq!((first.done(), second.done()), (Vec::from_iter(0..=count), vec![]));
     }
 }
 
