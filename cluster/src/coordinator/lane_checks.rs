@@ -70,6 +70,11 @@ impl LaneChecks {
         }
     }
 
+    /// Returns the number of bytes that the connection of a lane has accepted.
+    pub(super) fn written_bytes(&self, lane: Lane) -> u64 {
+        self.0.get(&lane).map_or(0, |check| check.meter.totals().written_bytes)
+    }
+
     /// Returns the lane that has missed the most pings, and their number.
     pub(super) fn worst(&self) -> Option<(Lane, u32)> {
         let lanes = self.0.iter().rev().map(|(lane, check)| (*lane, check.progress.missed()));

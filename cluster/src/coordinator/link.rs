@@ -172,7 +172,7 @@ impl Link {
             peer: self.peer.id.clone(),
             heard_at: self.heard_at,
             round_trip: self.round_trip,
-            sent_bytes: self.data.sent_bytes(),
+            sent_bytes: self.lane_checks.written_bytes(Lane::Data),
             unsent_bytes: (self.data.bytes() + self.control.bytes()) as u64,
             open_asks: self.data.open_asks().ours as u64,
             paused_actor: self.data.paused_actor(),

@@ -346,11 +346,6 @@ impl DataLane {
         self.outbox.grant(bytes);
     }
 
-    /// Returns the number of bytes that were passed to the connection.
-    pub(crate) fn sent_bytes(&self) -> u64 {
-        self.outbox.taken_bytes()
-    }
-
     /// Returns an actor of the peer that has used up its share of the credit.
     pub(crate) fn paused_actor(&self) -> Option<u64> {
         self.send_pauses.first_paused()

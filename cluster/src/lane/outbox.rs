@@ -33,7 +33,6 @@ pub(crate) struct Outbox {
 #[derive(Debug, Default)]
 struct State {
     buffer: Vec<u8>,
-    taken_bytes: u64,
     /// Wakes the lane's task while it has nothing to write.
     waker: Option<Waker>,
     /// Wakes the lane's task while it is blocked in a write.
@@ -174,13 +173,8 @@ impl Outbox {
         if self.is_long(state.buffer.len()) {
             self.shortened.notify_waiters();
         }
-        state.taken_bytes += state.buffer.len() as u64;
         std::mem::swap(&mut state.buffer, empty);
         true
-    }
-
-    pub(crate) fn taken_bytes(&self) -> u64 {
-        self.state.lock().taken_bytes
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -65,7 +65,7 @@ pub struct LinkReading {
     pub heard_at: Instant,
     /// The duration of the last ping.
     pub round_trip: Option<Duration>,
-    /// Total size of the frames sent on the data lane.
+    /// Number of bytes that the data lane's connection has accepted.
     pub sent_bytes: u64,
     /// Size of the frames that wait to be written.
     pub unsent_bytes: u64,

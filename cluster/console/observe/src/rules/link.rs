@@ -127,7 +127,7 @@ fn flaps(between: &str) -> Finding {
 
 fn asks_time_out(me: &str, peer: &str) -> Finding {
     Finding::warning("asks_time_out", "cluster", format!("The link is up, but asks from {me} to {peer} keep timing out."))
-        .cause("No lane is known to have stalled. The actors are probably stuck or overloaded, or the deadlines are too short.")
+        .cause("No lane is known to have stalled. The actors are stuck or overloaded, the asks wait behind more messages than the network carries, or the deadlines are too short.")
         .consequence("Each caller waits for its whole deadline, and does not learn whether its request was handled.")
         .next("Look for actors that stay in one message: `umbel actors --by stuck`")
         .next("Look for unsent bytes and a long round trip: `umbel links`")
