@@ -145,6 +145,10 @@ impl Directory for Lookup {
 
     fn why_none(&self, waited: Duration) -> String {
         let Some(context) = self.context.upgrade() else { return "this node has stopped".into() };
+        // The registry can change between the sender's deadline and this call.
+        if !self.instances().is_empty() {
+            return format!("an actor named \"{self}\" was found only after {waited:?}");
+        }
         context.resolve_error(&self.query, self.schema.clone(), waited).to_string()
     }
 }
