@@ -105,7 +105,7 @@ pub struct Published {
     /// was not sent to them.
     pub nodes_with_other_messages: usize,
     /// Number of cluster members that are not linked with this node. The message was not sent to
-    /// them, and it is unknown whether they subscribe.
+    /// them, and it is unknown whether they subscribe. A node that was declared down is no member.
     pub nodes_not_linked: usize,
 }
 
