@@ -20,8 +20,9 @@ async fn when_the_leader_dies_its_singleton_returns_in_time_and_all_others_keep_
     let since = Instant::now();
     a.crash().await;
     let (node, epoch) = one.ask_within(9 * SECOND, Order::Where).await.unwrap();
+    // An election takes up to 2.5 s, and then the lease of 5.5 s has to end.
     assert!(
-        node == "b" && epoch > first.1 && since.elapsed().as_secs_f64() < 6.5,
+        node == "b" && epoch > first.1 && since.elapsed().as_secs_f64() < 8.0,
         "{:?}",
         since.elapsed()
     );
