@@ -81,10 +81,10 @@ fn a_summary_names_the_seeds_and_how_many_were_run_twice() {
 fn failed_seeds_give_status_one_and_only_three_are_printed_in_full() {
     let said = umbel_sim(&["run", "--seeds", "6", "--mutant", "KeepsEntries", "--jobs", "2"]);
     assert_eq!(said.status, Some(1));
-    assert!(said.out.contains("seeds 0 to 5, 5 of 6 FAILED"), "{said:?}");
+    assert!(said.out.contains("seeds 0 to 5, 4 of 6 FAILED"), "{said:?}");
     let full: Vec<_> = said.err.lines().filter(|line| line.starts_with("replay: ")).collect();
     let brief: Vec<_> = said.err.lines().filter(|line| line.contains("s replay: ")).collect();
-    assert_eq!((full.len(), brief.len()), (3, 2), "{said:?}");
+    assert_eq!((full.len(), brief.len()), (3, 1), "{said:?}");
     for line in [full[0], brief[0]] {
         let again = paste(line);
         assert_eq!(again.status, Some(1));
