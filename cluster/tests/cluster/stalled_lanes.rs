@@ -70,7 +70,7 @@ impl Rider for Ticker {
                 sleep(Duration::from_secs(1)).await;
             }
         };
-        async { Ok(tokio::join!(reading, writing).0) }.boxed()
+        async { tokio::join!(reading, writing) }.map(|_| Ok(())).boxed()
     }
 }
 
