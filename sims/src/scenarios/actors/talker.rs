@@ -116,6 +116,10 @@ impl Talker {
         let picks_absent = self.mutant == Some(Mutant::PicksAbsent);
         let query = if picks_absent { query.whatever_health() } else { query };
         let mut players = self.node.discover::<Part>(query);
+        // A restart is short, so a random choice would seldom meet one.
+        if picks_absent && players.iter().any(|player| player.address.is_restarting()) {
+            players.retain(|player| player.address.is_restarting());
+        }
         let count = players.len() as u64;
         (count > 0).then(|| players.swap_remove(self.below(count) as usize))
     }
