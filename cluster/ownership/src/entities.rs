@@ -1,5 +1,6 @@
 //! Small states that the cluster starts by their first message, and spreads over its nodes.
 
+mod census;
 mod entity;
 mod mail;
 mod options;
@@ -19,6 +20,7 @@ use umbel_actors::codec::{self, EncodeError};
 use umbel_actors::{ASK_DEADLINE, Address, AskError, Reply, TellError};
 use umbel_grants::{Key, Name};
 
+pub(crate) use self::census::Census;
 pub use self::entity::{Entity, EntityContext};
 use self::mail::Mail;
 pub use self::options::EntityOptions;

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::__private::owned::Lease;
 use umbel_grants::{Command, Ending, Key, Move, Row, SessionId};
 
+use crate::entities::Census;
 use crate::inbox;
 use crate::probe::Safeguard;
 use crate::shared::Shared;
@@ -58,6 +59,12 @@ pub(crate) trait Runner: Send + Sync {
 
     /// Returns the type of the actor's messages.
     fn messages(&self) -> TypeId;
+
+    /// Returns the numbers of the entities, if this runs entities.
+    #[allow(dead_code)]
+    fn census(&self) -> Option<Census> {
+        None
+    }
 }
 
 impl Holding {
