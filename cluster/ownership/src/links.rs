@@ -93,13 +93,19 @@ impl Links {
         node == self.me.as_str() || node.parse::<NodeName>().is_ok_and(is_linked)
     }
 
+    /// Returns whether a node has announced that it is of this release or a later one. The answer is
+    /// final as soon as the node is present, and holds until its link ends.
+    pub(crate) fn is_current(&self, node: &NodeName) -> bool {
+        *node == self.me || self.roster.lock().current.contains(node)
+    }
+
     /// Changes the status of this node, and announces it if it differs in more than its index.
     pub(crate) fn update(&self, change: impl FnOnce(&mut Status)) {
         let mut roster = self.roster.lock();
         let before = roster.own.clone();
         change(&mut roster.own);
         if roster.own != (Status { index: roster.own.index, ..before }) {
-            self.announce(&roster.own, roster.linked.values());
+            self.announce(&roster, roster.linked.values());
             self.choose_leader(&mut roster);
         }
     }
@@ -110,7 +116,7 @@ impl Links {
             {
                 let mut roster = self.roster.lock();
                 roster.forget_silent(Instant::now());
-                self.announce(&roster.own, roster.linked.values());
+                self.announce(&roster, roster.linked.values());
                 self.choose_leader(&mut roster);
             }
             sleep(STATUS_INTERVAL).await;
@@ -154,12 +160,26 @@ impl Links {
     }
 
     /// Sends the status of this node to some peers.
-    fn announce<'a>(&self, own: &Status, peers: impl IntoIterator<Item = &'a NodeId>) {
+    fn announce<'a>(&self, roster: &Roster, peers: impl IntoIterator<Item = &'a NodeId>) {
         if let Some(handle) = &*self.handle.read() {
+            let own = &roster.own;
             for peer in peers {
                 // The next status replaces a lost one.
-                let _ = handle.send(peer, encode(&Packet::Status(own.clone())));
+                let standing = encode(&Packet::Standing(own.clone(), own.standing.clone()));
+                if handle.send(peer, standing).is_ok() && !roster.current.contains(&peer.name) {
+                    let _ = handle.send(peer, encode(&Packet::Status(own.clone())));
+                }
             }
+        }
+    }
+
+    fn hear(&self, node: &NodeName, status: Status) {
+        let (mut roster, leads) = (self.roster.lock(), status.leads.is_some());
+        let before = roster.hear(Instant::now(), node.clone(), status);
+        self.announce(&roster, roster.linked.get(node).filter(|_| before.is_none()));
+        // The choice reads all statuses, so it must not follow each of them.
+        if leads || before.is_some_and(|it| it.leads.is_some()) {
+            self.choose_leader(&mut roster);
         }
     }
 
@@ -181,20 +201,14 @@ impl Links {
 
     fn dispatch(&self, from: &Path, packet: Packet) -> Result<(), PacketError> {
         match packet {
-            Packet::Status(status) if from.via.is_none() => {
-                let (mut roster, leads) = (self.roster.lock(), status.leads.is_some());
-                let before = roster.hear(Instant::now(), from.node.clone(), status);
-                self.announce(
-                    &roster.own,
-                    roster.linked.get(&from.node).filter(|_| before.is_none()),
-                );
-                // The choice reads all statuses, so it must not follow each of them.
-                if leads || before.is_some_and(|it| it.leads.is_some()) {
-                    self.choose_leader(&mut roster);
-                }
-            }
             // Only a node's own link shows that it is present.
-            Packet::Status(_) => {}
+            Packet::Status(_) | Packet::Standing(..) if from.via.is_some() => {}
+            Packet::Status(_) if self.is_current(&from.node) => {}
+            Packet::Status(status) => self.hear(&from.node, status),
+            Packet::Standing(status, standing) => {
+                self.roster.lock().current.insert(from.node.clone());
+                self.hear(&from.node, Status { standing, ..status });
+            }
             Packet::Seek { round } => {
                 let leader = self.leader.borrow().clone();
                 match leader {
@@ -236,8 +250,8 @@ impl Extension for Links {
 
     fn peer_up(&self, peer: &NodeId) {
         let mut roster = self.roster.lock();
-        roster.linked.insert(peer.name.clone(), peer.clone());
-        self.announce(&roster.own, [peer]);
+        roster.link(peer);
+        self.announce(&roster, [peer]);
     }
 
     fn peer_down(&self, peer: &NodeId) {

@@ -30,6 +30,8 @@ pub(crate) enum Packet {
         round: u64,
         status: Status,
     },
+    /// A status with its standing. Older nodes drop it, so it also shows the sender's release.
+    Standing(Status, Standing),
 }
 
 /// A packet on its way through a relay. Older nodes drop it.
@@ -70,7 +72,14 @@ pub(crate) struct Status {
     /// The voters, if the node leads them.
     pub(crate) voters: Vec<NodeName>,
     pub(crate) is_leaving: bool,
+    /// Travels beside the status. It is the default for an older node, and through a relay.
+    #[serde(skip)]
+    pub(crate) standing: Standing,
 }
+
+/// The part of a node's state that older nodes neither announce nor read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Standing {}
 
 /// The time in which one node leads a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -22,6 +22,8 @@ pub(crate) struct Roster {
     pub(crate) own: Status,
     /// The linked nodes that can carry packets.
     pub(crate) linked: BTreeMap<NodeName, NodeId>,
+    /// The linked nodes that have announced a standing.
+    pub(crate) current: BTreeSet<NodeName>,
     heard: BTreeMap<NodeName, (Instant, Status)>,
     /// The best answer in the current round of seeking.
     best: Option<Finding>,
@@ -52,8 +54,8 @@ pub(crate) enum Outage {
 
 impl Roster {
     pub(crate) fn new(me: NodeName) -> Self {
-        let (own, linked, heard, best, detour, last_leader) = Default::default();
-        Self { me, own, linked, heard, best, detour, last_leader }
+        let (own, linked, current, heard, best, detour, last_leader) = Default::default();
+        Self { me, own, linked, current, heard, best, detour, last_leader }
     }
 
     /// Returns the status of each node that is present, including this one.
@@ -72,10 +74,18 @@ impl Roster {
         self.heard.insert(node, (now, status)).map(|(_, before)| before)
     }
 
+    /// Records a link. Another incarnation of a node may be of another release.
+    pub(crate) fn link(&mut self, peer: &NodeId) {
+        if self.linked.insert(peer.name.clone(), peer.clone()).as_ref() != Some(peer) {
+            self.current.remove(&peer.name);
+        }
+    }
+
     /// Forgets a node whose link has ended.
     pub(crate) fn unlink(&mut self, peer: &NodeId) {
         if self.linked.get(&peer.name) == Some(peer) {
             self.linked.remove(&peer.name);
+            self.current.remove(&peer.name);
             self.heard.remove(&peer.name);
             self.detour.take_if(|it| it.path.via.as_ref() == Some(&peer.name));
         }
