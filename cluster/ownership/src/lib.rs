@@ -44,6 +44,7 @@
 //! go directly to the holder. A node that reaches no majority stops its owned actors before they start
 //! elsewhere. The page `docs/guides/ownership.md` of the repository has the guarantees and the failures.
 
+mod balancing;
 mod builder;
 mod clean_up;
 mod entities;
@@ -56,6 +57,7 @@ mod inspect;
 mod leader;
 mod leave;
 mod links;
+mod notes;
 mod ownership;
 mod packet;
 mod placed;
@@ -72,6 +74,7 @@ mod shared;
 mod supervised;
 mod voter;
 
+pub use balancing::PlannedMove;
 pub use builder::OwnershipBuilder;
 pub use entities::{
     Entities, Entity, EntityContext, EntityOptions, KeyChanges, KeyStore, KeyStoreError,

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use umbel_actors::{Address, RemoteMessage, codec};
 use umbel_cluster::Node;
 use umbel_grants::{
-    self as grants, ARGUMENT_BYTES_MAX, Command, Grants, Key, Name, Refusal, SessionId,
+    self as grants, ARGUMENT_BYTES_MAX, Command, Grants, Key, Name, RESERVED, Refusal, SessionId,
 };
 use umbel_protocol::NodeId;
 
@@ -19,7 +19,7 @@ use crate::clean_up::on_drop;
 use crate::entities::{Entities, Entity, EntityOptions, ShardRunner};
 use crate::error::{OwnershipError, StartError};
 use crate::holding::Runner;
-use crate::packet::{Answer, Request};
+use crate::packet::Answer;
 use crate::placed::{ActorRunner, Kind, Ownable, Placed};
 use crate::shared::Shared;
 
@@ -29,7 +29,7 @@ use crate::shared::Shared;
 /// the lease plus 6 s.
 #[derive(Clone)]
 pub struct Ownership {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 /// The node that holds a name or a shard.
@@ -326,8 +326,7 @@ impl Ownership {
     /// Reads the table when it has all commands that were committed before this call.
     async fn read<R>(&self, read: impl FnOnce(&Grants) -> R) -> Result<R, OwnershipError> {
         let current = async {
-            let index = self.shared.links.insist(|| Request::Index).await;
-            self.shared.catch_up(index.map_err(|_| OwnershipError::NoQuorum)?).await;
+            self.shared.refresh().await.map_err(|_| OwnershipError::NoQuorum)?;
             Ok(read(&self.shared.state.lock().table))
         };
         self.in_time(current, OwnershipError::NoQuorum).await?
@@ -357,6 +356,9 @@ impl Ownership {
 fn checked(name: &str) -> Result<Name, OwnershipError> {
     if name.is_empty() {
         return Err(OwnershipError::invalid("name", "it is empty"));
+    }
+    if name.starts_with(RESERVED) {
+        return Err(OwnershipError::invalid("name", format!("`{RESERVED}` is reserved")));
     }
     Name::new(name).map_err(|why| OwnershipError::invalid("name", why))
 }

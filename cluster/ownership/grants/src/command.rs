@@ -10,7 +10,8 @@ use umbel_protocol::NodeName;
 use crate::row::{Key, Kind, Name, Policy};
 use crate::session::{Enrolment, SessionId};
 
-/// A change of the table. Voters store commands, so variants are only ever appended.
+/// A change of the table. Nodes of earlier releases would skip a new variant, so there is none: a new
+/// fact becomes a [note](crate::Grants::note).
 ///
 /// A command names the session, epoch or reign that it was decided for. So one that arrives late or
 /// twice does no harm. The exceptions are `Claim` and `Spawn`, which a node never repeats.

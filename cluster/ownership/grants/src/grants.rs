@@ -93,6 +93,12 @@ impl Grants {
         self.sessions.values().any(|session| session.accepts(row))
     }
 
+    /// Returns the planned moves in progress. A move lasts until the next holder has opened the row.
+    pub fn moves(&self) -> impl Iterator<Item = (&Key, Grant)> {
+        let grants = self.rows.iter().filter_map(|(key, row)| Some((key, row.grant?)));
+        grants.filter(|(_, it)| it.moving.is_some() || (it.follows.is_some() && it.actor.is_none()))
+    }
+
     /// Counts a command that cannot be read.
     pub fn skip(&mut self, index: u64) -> Refusal {
         self.index = index;

@@ -22,6 +22,7 @@ mod command;
 mod electorate;
 mod grants;
 mod leases;
+mod notes;
 mod plan;
 mod row;
 mod session;
@@ -35,6 +36,7 @@ pub use grants::{
     ARGUMENT_BYTES_MAX, Grants, KINDS_MAX, RESTARTS_MAX, ROWS_MAX, SESSIONS_MAX, SHARDS_MAX,
 };
 pub use leases::{Leases, Verdict};
+pub use notes::{BALANCING_PAUSED, RESERVED};
 pub use plan::Plan;
 pub use row::{Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row};
 pub use session::{Enrolment, Session, SessionId};

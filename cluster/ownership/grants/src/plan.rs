@@ -57,7 +57,7 @@ impl Plan {
             && table.sessions().iter().all(|(id, it)| responsive.contains(id) && !it.is_leaving);
         self.failed_at.retain(|_, at| now.saturating_sub(*at) < QUARANTINE);
         self.failed_at.extend(shards().filter_map(|(_, row)| Some((row.failed_on.clone()?, now))));
-        if is_calm {
+        if is_calm && !table.is_balancing_paused() {
             draft
                 .candidates
                 .retain(|_, it| !self.failed_at.contains_key(&it.session.enrolment.node.name));

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use umbel_protocol::{NodeName, Role, Text};
 
 use crate::command::Ending;
+use crate::notes::RESERVED;
 use crate::session::SessionId;
 
 /// The name of an owned actor, of a kind of actors, or of a type of entities.
@@ -149,11 +150,23 @@ impl Kind {
         let (Self::Actor(name) | Self::Singleton(name) | Self::Entities(name, _)) = self;
         name
     }
+
+    /// Returns whether this is a fact about the node, and no constructor.
+    #[must_use]
+    pub fn is_label(&self) -> bool {
+        self.name().as_str().starts_with(RESERVED)
+    }
 }
 
 impl Grant {
     pub(crate) fn new(session: SessionId, epoch: u64) -> Self {
         Self { session, epoch, actor: None, moving: None, follows: None }
+    }
+
+    /// Returns the session that holds the row when the move in progress, if any, is complete.
+    #[must_use]
+    pub fn destination(&self) -> SessionId {
+        self.moving.map_or(self.session, |moving| moving.to)
     }
 }
 

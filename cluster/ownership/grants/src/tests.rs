@@ -189,6 +189,35 @@ fn commands_beyond_the_bounds_of_the_table_are_refused() {
 }
 
 #[test]
+fn a_note_is_kept_without_a_session_and_is_never_placed() {
+    let mut cluster = Cluster::default();
+    let session = cluster.join("a", "");
+    for (name, value) in [("x/b", 1), ("x/a", 2), ("y", 3), ("x/b", 4)] {
+        cluster.table.put_note(name, &[value]).unwrap();
+    }
+    assert_eq!(cluster.table.put_note("z", &[0; ARGUMENT_BYTES_MAX + 1]), Err(Refusal::Invalid));
+    cluster.settle(0.0);
+    assert_eq!(cluster.loads(), [16]);
+    cluster.apply(Command::Close { session }).unwrap();
+    assert_eq!(cluster.table.notes("x/").collect::<Vec<_>>(), [("a", &[2][..]), ("b", &[4])]);
+    cluster.apply(cluster.table.erasure("y").unwrap()).unwrap();
+    assert_eq!((cluster.table.note("y"), cluster.table.erasure("y")), (None, None));
+}
+
+#[test]
+fn a_late_copy_of_a_write_does_not_bring_an_erased_note_back() {
+    let mut cluster = Cluster::default();
+    cluster.table.put_note("x", &[]).unwrap();
+    cluster.apply(cluster.table.erasure("x").unwrap()).unwrap();
+    cluster.apply(Command::enrol_clerk()).unwrap();
+    let [offer, _] = Command::write_note(SessionId(cluster.table.index()), "y", &[]).unwrap();
+    cluster.apply(offer).unwrap();
+    for late in Command::write_note(SessionId(1), "x", &[]).unwrap() {
+        cluster.apply(late).unwrap_err();
+    }
+}
+
+#[test]
 fn a_lease_counts_from_the_sending_and_never_returns_after_its_lapse() {
     let mut tenure = Tenure::new(secs(0.0), LEASE);
     let first = tenure.renew(secs(0.0)).unwrap();
