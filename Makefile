@@ -1,5 +1,5 @@
 # `verify` never writes to the sources; `fix` does.
-.PHONY: verify fix test demo sim chaos hosts upgrade bench deny
+.PHONY: verify fix test demo sim chaos hosts moves upgrade bench deny
 
 CARGO ?= cargo
 TARGET = $(or $(CARGO_TARGET_DIR),target)
@@ -29,14 +29,21 @@ sim:
 chaos:
 	$(CARGO) run -p umbel-sims --bin umbel-sim -- chaos --minutes 10
 
-# These two need root, iproute2 and nftables. Without TRIALS, all run.
+# Without TRIALS, all run.
+moves:
+	$(CARGO) build -p umbel-hosts -p umbel-cli
+	$(TARGET)/debug/umbel-hosts moves $(TRIALS)
+
+# These two need root, iproute2 and nftables.
 hosts:
 	$(CARGO) build -p umbel-hosts -p umbel-cli
 	$(TARGET)/debug/umbel-hosts $(TRIALS)
 
 upgrade:
 	$(CARGO) build -p umbel-hosts -p umbel-cli
-	old=$$(sims/hosts/build-old $(OLD)) && $(TARGET)/debug/umbel-hosts upgrade --old "$$old"
+	old=$$(sims/hosts/build-old $(OLD)) \
+		&& $(TARGET)/debug/umbel-hosts upgrade --old "$$old" \
+		&& $(TARGET)/debug/umbel-hosts moves upgrade --old "$$old" --sync-ms 0
 
 bench:
 	$(CARGO) bench -p umbel-actors --bench local -- --json

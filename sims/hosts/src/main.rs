@@ -2,12 +2,18 @@
 //!
 //! `trial` has the faults, `network` and `cluster` carry them out, and `node` is the program on each
 //! host. `history` collects what the nodes report, and `verdict` judges it.
+//!
+//! `moves` has the trials of restarts and scaling, which need no namespaces. Both kinds use `homes`
+//! and `process`.
 
 mod cluster;
 mod event;
 mod history;
+mod homes;
+mod moves;
 mod network;
 mod node;
+mod process;
 mod trial;
 mod verdict;
 
@@ -56,31 +62,40 @@ struct Arguments {
     #[arg(long)]
     timeline: bool,
     #[command(subcommand)]
-    internal: Option<Internal>,
+    command: Option<Command>,
 }
 
 #[derive(Subcommand)]
-enum Internal {
+enum Command {
+    Moves(moves::Arguments),
     #[command(hide = true)]
     Node(node::NodeArguments),
+    #[command(hide = true)]
+    Bank(moves::BankArguments),
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let mut arguments = Arguments::parse();
-    let ended = match arguments.internal.take() {
-        Some(Internal::Node(node)) => node::run(node).await.map(|()| ExitCode::SUCCESS),
-        // Dropping a trial kills its processes and removes its files.
-        None => tokio::select! {
-            biased;
-            signal = interrupted() => signal.map(|()| ExitCode::from(130)),
-            ended = run_all(&arguments) => ended,
-        },
+    let ended = match arguments.command.take() {
+        Some(Command::Node(node)) => node::run(node).await.map(|()| ExitCode::SUCCESS),
+        Some(Command::Bank(bank)) => moves::run_bank(bank).await.map(|()| ExitCode::SUCCESS),
+        Some(Command::Moves(moves)) => until_interrupted(moves::run_all(&moves)).await,
+        None => until_interrupted(run_all(&arguments)).await,
     };
     ended.unwrap_or_else(|why| {
         eprintln!("umbel-hosts: {why}");
         ExitCode::from(2)
     })
+}
+
+/// Runs trials until a signal arrives. Dropping a trial kills its processes and removes its files.
+async fn until_interrupted(trials: impl Future<Output = Result<ExitCode>>) -> Result<ExitCode> {
+    tokio::select! {
+        biased;
+        signal = interrupted() => signal.map(|()| ExitCode::from(130)),
+        ended = trials => ended,
+    }
 }
 
 async fn interrupted() -> Result<()> {
@@ -99,9 +114,8 @@ async fn interrupted() -> Result<()> {
 
 async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
     Network::check().await?;
-    let own = std::env::current_exe()?.parent().ok_or("the program has no folder")?.to_owned();
     let settings = Settings {
-        new: programs(own, "2.0.0")?,
+        new: programs(own_folder()?, "2.0.0")?,
         old: arguments.old.clone().map(|old| programs(old, "1.0.0")).transpose()?,
         fault: Duration::from_secs(arguments.seconds),
         cuts: arguments.cuts.into(),
@@ -123,8 +137,12 @@ async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
         rows.push(row(value.get_name(), &verdict, recovery));
         println!();
     }
-    print_table(&rows);
+    print_table(COLUMNS, &rows);
     Ok(status)
+}
+
+fn own_folder() -> Result<PathBuf> {
+    Ok(std::env::current_exe()?.parent().ok_or("the program has no folder")?.to_owned())
 }
 
 fn programs(directory: PathBuf, version: &'static str) -> Result<Programs> {
@@ -197,8 +215,8 @@ fn row(name: &str, verdict: &Verdict, recovery: Option<Duration>) -> [String; 10
     ]
 }
 
-fn print_table(rows: &[[String; 10]]) {
-    let head = COLUMNS.map(str::to_owned);
+fn print_table<const N: usize>(columns: [&str; N], rows: &[[String; N]]) {
+    let head = columns.map(str::to_owned);
     let rows = || [&head].into_iter().chain(rows);
     let width = |column: usize| rows().map(|row| row[column].len()).max().unwrap_or(0);
     for row in rows() {

@@ -1,7 +1,6 @@
 //! The program on each host. It uses only released API, so that it also builds with an old Umbel.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,15 +9,15 @@ use clap::Args;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 use umbel::actors::storage::DirStorage;
-use umbel::cluster::{ClusterDirectory, Credentials, MemberChange};
+use umbel::cluster::{ClusterDirectory, MemberChange};
 use umbel::ownership::Ownership;
 use umbel::services::{self, Handle, Method, Methods, Service, ServiceHost, ServiceManager};
 use umbel::{Actor, ActorResult, Address, AskError, Context, Message, Node, Reply};
 
-use crate::Result;
 use crate::event::{Event, Failure, Host, Order, Probe, Serial, now};
+use crate::process::{self, report};
+use crate::{Result, homes};
 
 /// Each host has its own network, so all use the same port.
 const PORT: u16 = 7000;
@@ -48,6 +47,18 @@ struct Load {
     rests: bool,
     leaves: bool,
     padding: BTreeMap<Probe, usize>,
+}
+
+impl Load {
+    fn obey(&mut self, me: Host, order: Order) {
+        match order {
+            Order::Pad(peer, bytes) => _ = self.padding.insert(Probe::Ask(peer), bytes),
+            Order::PadPublications(bytes) => _ = self.padding.insert(Probe::Topic(me), bytes),
+            Order::Rest => self.rests = true,
+            Order::Resume => self.rests = false,
+            Order::Leave => self.leaves = true,
+        }
+    }
 }
 
 #[derive(Message, Serialize, Deserialize)]
@@ -125,15 +136,11 @@ impl Rounds {
 pub(crate) async fn run(arguments: NodeArguments) -> Result<()> {
     let (orders, mut load) = watch::channel(Load::default());
     let me = Host(arguments.host);
-    std::thread::spawn(move || obey(me, &orders));
-    let logs = tracing_subscriber::fmt().with_ansi(false).without_time().with_target(false);
-    logs.with_writer(io::stderr).with_env_filter("warn,umbel=info,openraft=off").init();
+    process::attach(move |order| orders.send_modify(|load| load.obey(me, order)));
 
-    let file = |name: &str| arguments.directory.join(name);
-    let (certificate, key) = (file(&format!("{me}.pem")), file(&format!("{me}-key.pem")));
     let seeds = Host::SEEDS.into_iter().filter(|seed| *seed != me);
     let node = Node::builder()
-        .credentials(Credentials::load(certificate, key, file("ca.pem"))?)
+        .credentials(homes::credentials(&arguments.directory, me)?)
         .version(arguments.release)
         .listen(format!("0.0.0.0:{PORT}"))
         .advertise(format!("{}:{PORT}", arguments.ip))
@@ -161,7 +168,7 @@ pub(crate) async fn run(arguments: NodeArguments) -> Result<()> {
     };
     let ownership = Ownership::builder(&node)
         .voters(Host::ALL.map(|host| host.to_string()))
-        .storage(Arc::new(DirStorage::open(file("disk")).await?))
+        .storage(Arc::new(DirStorage::open(homes::disk(&arguments.directory)).await?))
         .start()
         .await?;
     let singleton = ownership.singleton("singleton", || Worker).await?;
@@ -180,7 +187,7 @@ pub(crate) async fn run(arguments: NodeArguments) -> Result<()> {
         tasks.spawn(ask_peer(node.clone(), peer, rounds(Probe::Ask(peer), pause)));
     }
     tasks.spawn(ask_singleton(singleton, rounds(Probe::Singleton, PAUSE)));
-    tasks.spawn(watch_lag());
+    tasks.spawn(process::watch_lag(Event::Lag));
     tasks.spawn(watch_leader(ownership.clone()));
     let (service, mut calls) = (services.service("pinged"), rounds(Probe::Service, PAUSE));
     tasks.spawn(async move {
@@ -204,29 +211,6 @@ pub(crate) async fn run(arguments: NodeArguments) -> Result<()> {
     tasks.shutdown().await;
     node.leave(LEAVE_WITHIN).await;
     Ok(())
-}
-
-/// Reads orders on a thread of its own, so that a node that hangs still ends with its trial.
-fn obey(me: Host, load: &watch::Sender<Load>) {
-    let lines = io::stdin().lines().map_while(Result::ok);
-    for order in lines.filter_map(|line| serde_json::from_str(&line).ok()) {
-        load.send_modify(|load| match order {
-            Order::Pad(peer, bytes) => _ = load.padding.insert(Probe::Ask(peer), bytes),
-            Order::PadPublications(bytes) => _ = load.padding.insert(Probe::Topic(me), bytes),
-            Order::Rest => load.rests = true,
-            Order::Resume => load.rests = false,
-            Order::Leave => load.leaves = true,
-        });
-    }
-    std::process::exit(1);
-}
-
-fn report(event: &Event) {
-    let line = serde_json::to_string(&(now(), event)).expect("an event has a JSON form") + "\n";
-    if io::stdout().write_all(line.as_bytes()).is_err() {
-        // The trial has ended.
-        std::process::exit(1);
-    }
 }
 
 fn failure(why: impl ToString, was_not_handled: bool) -> Failure {
@@ -285,19 +269,6 @@ async fn watch_members(node: Node) {
             if let Some(host) = Host::named(id.name.as_str()) {
                 report(&Event::Down(host, format!("{id:?}")));
             }
-        }
-    }
-}
-
-/// Measures how long the process waits for a processor, which is a fault that no trial has planned.
-async fn watch_lag() {
-    let mut longest = Duration::ZERO;
-    loop {
-        let due = Instant::now() + PAUSE;
-        tokio::time::sleep_until(due).await;
-        if due.elapsed() > longest {
-            longest = due.elapsed();
-            report(&Event::Lag(longest));
         }
     }
 }

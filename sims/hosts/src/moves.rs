@@ -1,0 +1,145 @@
+//! The trials of planned operations: nodes leave and join under load, and nothing may be lost.
+//!
+//! `trial` has the operations, `fleet` carries them out, and `bank` is the program of each node, with
+//! its `accounts` and a slow `disk`. `ledger` counts what the nodes report.
+
+mod accounts;
+mod bank;
+mod disk;
+mod event;
+mod fleet;
+mod ledger;
+mod trial;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use clap::{Args, ValueEnum};
+
+pub(crate) use self::bank::{BankArguments, run as run_bank};
+use self::fleet::{Fleet, Load};
+use self::ledger::Balance;
+use self::trial::Trial;
+use crate::event::now;
+use crate::{Result, TIMELINE_MAX, VIOLATIONS_MAX, own_folder, print_table, programs};
+
+/// Restarts, adds and removes nodes under load, and counts what is lost
+///
+/// It needs Linux and the command `umbel` beside this program, but no root.
+/// Status: 0 nothing was lost, 1 something was, 2 the trials cannot run, 130 ended by a signal.
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// The trials to run. Without any, all run, but `upgrade` only with --old
+    trials: Vec<Trial>,
+    /// How often `restarts` restarts every node
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u16).range(1..))]
+    rounds: u16,
+    /// The number of nodes in `restarts`
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=10))]
+    nodes: u8,
+    /// The number of callers on each node
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..))]
+    callers: u16,
+    /// The time that is added to each sync of a disk
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(..=10_000))]
+    sync_ms: u64,
+    /// The folder that `sims/hosts/build-old` has printed
+    #[arg(long, value_name = "FOLDER", required_if_eq("trials", "upgrade"))]
+    old: Option<PathBuf>,
+    /// Print the whole timeline of every trial, and not only a part of a failed one's
+    #[arg(long)]
+    timeline: bool,
+}
+
+const COLUMNS: [&str; 11] = [
+    "trial",
+    "result",
+    "acknowledged",
+    "failed",
+    "states moved",
+    "states lost",
+    "messages lost",
+    "doubled",
+    "leases lost",
+    "longest ask",
+    "lag",
+];
+
+pub(crate) async fn run_all(arguments: &Arguments) -> Result<ExitCode> {
+    let mut trials = arguments.trials.clone();
+    if trials.is_empty() {
+        trials.extend(Trial::value_variants());
+        trials.retain(|trial| *trial != Trial::Upgrade || arguments.old.is_some());
+    }
+    let (mut rows, mut status) = (Vec::new(), ExitCode::SUCCESS);
+    for trial in trials {
+        let value = trial.to_possible_value().expect("every trial has a name");
+        println!("{}: {}", value.get_name(), value.get_help().expect("and a comment"));
+        let balance = run(trial, arguments).await?;
+        if !balance.violations.is_empty() {
+            status = ExitCode::FAILURE;
+        }
+        rows.push(row(value.get_name(), &balance));
+        println!();
+    }
+    print_table(COLUMNS, &rows);
+    Ok(status)
+}
+
+async fn run(trial: Trial, arguments: &Arguments) -> Result<Balance> {
+    let new = programs(own_folder()?, "new")?;
+    let old = arguments.old.clone().map(|old| programs(old, "old")).transpose()?;
+    let load = Load {
+        callers: arguments.callers,
+        sync_ms: arguments.sync_ms,
+        // On earlier releases, moving entities that ask each other can block until their deadlines.
+        transfers: trial != Trial::Upgrade,
+    };
+    let mut fleet = Fleet::create(&new, load).await?;
+    let began = now();
+    let carried_out = match (trial, &old) {
+        (Trial::Restarts, _) => {
+            trial::restarts(&mut fleet, &new, (arguments.nodes, arguments.rounds)).await
+        }
+        (Trial::Scaling, _) => trial::scaling(&mut fleet, &new).await,
+        (Trial::Upgrade, Some(old)) => trial::upgrade(&mut fleet, old, &new).await,
+        (Trial::Upgrade, None) => return Err("this trial needs --old".into()),
+    };
+    let mut ledger = fleet.end().await;
+    let mut balance = ledger.balance();
+    balance.violations.splice(..0, carried_out.err().map(|why| why.to_string()));
+
+    if arguments.timeline || !balance.violations.is_empty() {
+        ledger.timeline.sort_by_key(|(at, ..)| *at);
+        let mut lines = &ledger.timeline[..];
+        if !arguments.timeline {
+            // The cause of the first harm is shortly before it.
+            let harm = lines.partition_point(|(at, ..)| ledger.harmed.is_none_or(|it| *at < it));
+            lines = &lines[harm.saturating_sub(TIMELINE_MAX / 2)..];
+            lines = &lines[..lines.len().min(TIMELINE_MAX)];
+        }
+        for (at, host, text) in lines {
+            println!("  {:7.2} {host} {text}", at.saturating_sub(began).as_secs_f64());
+        }
+    }
+    for violation in balance.violations.iter().take(VIOLATIONS_MAX) {
+        println!("  VIOLATED: {violation}");
+    }
+    Ok(balance)
+}
+
+fn row(name: &str, balance: &Balance) -> [String; 11] {
+    [
+        name.to_owned(),
+        if balance.violations.is_empty() { "held" } else { "FAILED" }.to_owned(),
+        balance.acknowledged.to_string(),
+        balance.failed.to_string(),
+        balance.states_moved.to_string(),
+        balance.states_lost.to_string(),
+        balance.messages_lost.to_string(),
+        balance.doubled.to_string(),
+        balance.leases_lost.to_string(),
+        format!("{:.1} s", balance.longest_ask.as_secs_f64()),
+        format!("{:.1} s", balance.lag.as_secs_f64()),
+    ]
+}

@@ -1,0 +1,157 @@
+//! The program of each node. It uses only released API, so that it also builds with an old Umbel.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{RwLock, mpsc};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use umbel::actors::storage::DirStorage;
+use umbel::ownership::Ownership;
+use umbel::{Actor, ActorResult, Address, Context, Message, Node, Reply};
+
+use super::accounts::{ACCOUNTS, Accounts, attempt};
+use super::disk::SlowDisk;
+use super::event::{Event, Order, Receipt, View};
+use crate::event::{Host, Time};
+use crate::process::{self, POLL, report};
+use crate::{Result, homes};
+
+pub(super) const LEAVE_WITHIN: Duration = Duration::from_secs(30);
+/// The pause between two requests of one caller.
+const PAUSE: Duration = Duration::from_millis(50);
+/// The number of concurrent asks in an audit.
+const AUDITORS: u32 = 200;
+
+#[derive(Args)]
+pub(crate) struct BankArguments {
+    host: u8,
+    /// A number that no other process of the trial has.
+    process: u32,
+    /// The directory with the host's certificate and its disk.
+    directory: PathBuf,
+    listen: String,
+    #[arg(long)]
+    seed: Vec<String>,
+    #[arg(long)]
+    voter: Vec<String>,
+    #[arg(long)]
+    callers: u16,
+    #[arg(long)]
+    sync_ms: u64,
+    /// Let accounts ask other accounts.
+    #[arg(long)]
+    transfers: bool,
+}
+
+#[derive(Message, Serialize, Deserialize)]
+#[message(remote)]
+struct Ticket(Reply<Receipt>);
+
+/// The singleton. Its state does not move.
+struct Teller {
+    process: u32,
+}
+
+impl Actor for Teller {
+    type Message = Ticket;
+
+    async fn handle(&mut self, Ticket(reply): Ticket, context: &mut Context<Self>) -> ActorResult {
+        report(&Event::Serves(context.epoch().ok_or("a singleton has an epoch")?));
+        reply.send(Receipt { opened: Time::ZERO, count: 0, process: self.process });
+        Ok(())
+    }
+}
+
+/// Runs a node until it is ordered to leave, or until its standard input ends.
+pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
+    let BankArguments { host, process, directory, callers, transfers, .. } = arguments;
+    let (obey, mut orders) = mpsc::unbounded_channel();
+    process::attach(move |order: Order| _ = obey.send(order));
+    let node = Node::builder().credentials(homes::credentials(&directory, Host(host))?);
+    let node = node.listen(arguments.listen).join(arguments.seed).start().await?;
+    report(&Event::Listens(node.address().ok_or("the node does not listen")?));
+    let inner = DirStorage::open(homes::disk(&directory)).await?;
+    let disk = Arc::new(SlowDisk { inner, delay: Duration::from_millis(arguments.sync_ms) });
+    let ownership = Ownership::builder(&node).voters(arguments.voter).storage(disk).start().await?;
+    let teller = ownership.singleton("teller", move || Teller { process }).await?;
+    let accounts = Accounts::offer(&ownership, process).await?;
+
+    // Each request holds this lock for reading, so the writer waits until all have their answers.
+    let (open, mut tasks) = (Arc::new(RwLock::new(())), JoinSet::new());
+    for caller in 0..callers {
+        tasks.spawn(call_accounts(accounts.clone(), open.clone(), (process, caller), transfers));
+    }
+    tasks.spawn(call_teller(teller, open.clone()));
+    tasks.spawn(process::watch_lag(Event::Lag));
+    tasks.spawn(watch_view(ownership, accounts.clone()));
+    let mut _closed = None;
+    loop {
+        match orders.recv().await {
+            Some(Order::Rest) => {
+                _closed = Some(open.write().await);
+                report(&Event::Rests);
+            }
+            Some(Order::Audit) => audit(&accounts).await,
+            Some(Order::Leave) | None => break,
+        }
+    }
+    let left = node.leave(LEAVE_WITHIN).await;
+    if left.lost_messages > 0 || !left.killed.is_empty() || !left.failed.is_empty() {
+        report(&Event::LeftWith(format!("{left:?}")));
+    }
+    Ok(())
+}
+
+/// Calls accounts of the lower half, which ask those of the upper half. So no asks form a cycle.
+async fn call_accounts(accounts: Accounts, open: Arc<RwLock<()>>, id: (u32, u16), transfers: bool) {
+    const HALF: u32 = ACCOUNTS / 2;
+    for round in 0_u64.. {
+        let random = BuildHasherDefault::<DefaultHasher>::new().hash_one((id, round));
+        let (key, payee) = (random as u32 % ACCOUNTS, HALF + (random >> 32) as u32 % HALF);
+        sleep(PAUSE).await;
+        let _open = open.read().await;
+        accounts.note_and_pay(key, (transfers && key < HALF).then_some(payee)).await;
+    }
+}
+
+async fn call_teller(teller: Address<Ticket>, open: Arc<RwLock<()>>) {
+    loop {
+        sleep(PAUSE).await;
+        let _open = open.read().await;
+        attempt(None, false, teller.ask(Ticket)).await;
+    }
+}
+
+async fn audit(accounts: &Accounts) {
+    let auditors = (0..AUDITORS).map(|first| {
+        let accounts = accounts.clone();
+        async move {
+            for key in (first..ACCOUNTS).step_by(AUDITORS as usize) {
+                accounts.pay(key, None).await;
+            }
+        }
+    });
+    auditors.collect::<JoinSet<_>>().join_all().await;
+    report(&Event::Audited);
+}
+
+async fn watch_view(ownership: Ownership, accounts: Accounts) {
+    let mut known = None;
+    loop {
+        let mut shards = BTreeMap::new();
+        for holder in accounts.entities.holders().into_iter().flatten() {
+            *shards.entry(holder.node.name.to_string()).or_default() += 1;
+        }
+        let view = View { leader: ownership.leader(), voters: ownership.voters(), shards };
+        if known.as_ref() != Some(&view) {
+            report(&Event::Sees(known.insert(view).clone()));
+        }
+        sleep(POLL).await;
+    }
+}

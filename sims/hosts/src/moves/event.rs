@@ -1,0 +1,68 @@
+//! The lines that a trial of moves and its nodes exchange.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::event::{Failure, Time};
+
+/// The answer of an account.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Receipt {
+    /// The time at which the account's state began. It differs after a loss.
+    pub(super) opened: Time,
+    /// The number of messages that this state has handled, with this one.
+    pub(super) count: u64,
+    /// The process that has handled the message.
+    pub(super) process: u32,
+}
+
+/// A node's view of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct View {
+    pub(super) leader: Option<String>,
+    pub(super) voters: Vec<String>,
+    /// The number of shards that each node holds.
+    pub(super) shards: BTreeMap<String, u16>,
+}
+
+/// A report of a node. Its line also has the time.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Event {
+    /// The node listens at this address.
+    Listens(String),
+    /// The view has changed. The first one shows that the node has a lease, and is under load.
+    Sees(View),
+    /// A timer of the node was this late, and none was later before.
+    Lag(Duration),
+    /// An ask has returned.
+    Asked {
+        /// The account, or `None` for the singleton.
+        key: Option<u32>,
+        /// True if the account has accepted a tell of the same sender just before.
+        follows_tell: bool,
+        took: Duration,
+        outcome: Result<Receipt, Failure>,
+    },
+    /// A tell was refused.
+    Refused(String),
+    /// The singleton handles a message in this epoch.
+    Serves(u64),
+    /// All callers have their answers.
+    Rests,
+    /// The node has asked every account.
+    Audited,
+    /// The report of the node's leave has these losses.
+    LeftWith(String),
+}
+
+/// An order to a node.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Order {
+    /// Lets the callers finish, and starts no further requests.
+    Rest,
+    /// Asks every account once, so that no loss stays unnoticed.
+    Audit,
+    Leave,
+}

@@ -1,0 +1,252 @@
+//! The processes of a trial of moves, on loopback addresses.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::process::Command;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::accounts::SHARDS;
+use super::bank::LEAVE_WITHIN;
+use super::event::{Order, View};
+use super::ledger::{Ledger, Progress};
+use crate::Result;
+use crate::cluster::Programs;
+use crate::event::{Host, Time, now};
+use crate::homes::Homes;
+use crate::process::{POLL, Process};
+
+const HOSTS_MAX: u8 = 10;
+/// The time for each step of a trial. It has room for a busy machine.
+const STEP_WITHIN: Duration = Duration::from_secs(120);
+
+/// The settings of all nodes of a trial.
+pub(super) struct Load {
+    pub(super) callers: u16,
+    pub(super) sync_ms: u64,
+    pub(super) transfers: bool,
+}
+
+pub(super) struct Fleet {
+    load: Load,
+    first_voters: Vec<Host>,
+    members: BTreeMap<Host, Member>,
+    /// The address of each host that has run. A host keeps it when it restarts.
+    addresses: BTreeMap<Host, String>,
+    started: u32,
+    ledger: Arc<Mutex<Ledger>>,
+    readers: JoinSet<()>,
+    homes: Homes,
+}
+
+struct Member {
+    process: Process,
+    number: u32,
+    version: &'static str,
+}
+
+impl Fleet {
+    /// Creates the certificates, and starts no node yet.
+    pub(super) async fn create(programs: &Programs, load: Load) -> Result<Self> {
+        let hosts = (1..=HOSTS_MAX).map(Host);
+        let homes = Homes::create(&std::env::temp_dir(), programs, hosts).await?;
+        let (first_voters, members, addresses, ledger, readers) = Default::default();
+        Ok(Self { load, first_voters, members, addresses, started: 0, ledger, readers, homes })
+    }
+
+    /// Starts the first voters.
+    pub(super) async fn form(&mut self, voters: &[Host], programs: &Programs) -> Result<()> {
+        self.first_voters = voters.to_vec();
+        self.start(voters, programs).await
+    }
+
+    /// Starts nodes, and waits until each of them has a lease and is under load.
+    pub(super) async fn start(&mut self, hosts: &[Host], programs: &Programs) -> Result<()> {
+        for &host in hosts {
+            self.spawn(host, programs)?;
+            let address = self.until_node(host, "listen", |it| it.address.clone()).await?;
+            self.addresses.insert(host, address);
+        }
+        for &host in hosts {
+            self.until_node(host, "start", |it| it.view.clone()).await?;
+        }
+        Ok(())
+    }
+
+    /// Lets the callers of a node finish, and then lets the node leave.
+    pub(super) async fn leave(&mut self, host: Host) -> Result<()> {
+        let mut member = self.rest(host).await?;
+        self.note(host, "is ordered to leave");
+        member.process.order(Order::Leave).await?;
+        member.process.left(2 * LEAVE_WITHIN).await?;
+        self.note(host, "has left");
+        Ok(())
+    }
+
+    /// Kills a node, and waits until the others hold its shards. Requests may fail meanwhile, and the
+    /// node's own states are lost.
+    pub(super) async fn kill(&mut self, host: Host) -> Result<()> {
+        // The receipts of the audit show which states the node has.
+        self.settle().await?;
+        self.audit().await?;
+        let member = self.rest(host).await?;
+        self.note(host, "is killed");
+        self.ledger.lock().kill(member.number, now());
+        member.process.kill().await?;
+        let has_all = |view: &View| {
+            !view.shards.contains_key(&host.to_string())
+                && view.shards.values().sum::<u16>() == SHARDS
+        };
+        self.until_all("the shards of the killed node have no holder", has_all).await?;
+        let since = now();
+        for host in self.hosts() {
+            self.until_node(host, "reach the singleton", |it| (it.served > since).then_some(()))
+                .await?;
+        }
+        self.ledger.lock().recover(now());
+        Ok(())
+    }
+
+    /// Waits until all nodes hold even shares, and returns their common view.
+    pub(super) async fn settle(&mut self) -> Result<View> {
+        let hosts: Vec<_> = self.hosts().iter().map(Host::to_string).collect();
+        let least = SHARDS / hosts.len() as u16;
+        let is_even = |view: &View| {
+            let shares = || hosts.iter().map(|host| view.shards.get(host).copied().unwrap_or(0));
+            shares().all(|share| (least..=least + 1).contains(&share))
+                && shares().sum::<u16>() == SHARDS
+        };
+        self.until_all("the shards are not even", is_even).await
+    }
+
+    /// Returns the leader of the voters, once all nodes name the same one.
+    pub(super) async fn leader(&mut self) -> Result<Host> {
+        let hosts = self.hosts();
+        let leader =
+            |view: &View| hosts.iter().copied().find(|host| view.leader == Some(host.to_string()));
+        let view = self.until_all("no running node leads", |view| leader(view).is_some()).await?;
+        Ok(leader(&view).expect("the view has a leader"))
+    }
+
+    /// Lets all callers finish, and asks every account a last time.
+    pub(super) async fn close(&mut self) -> Result<()> {
+        for host in self.hosts() {
+            let member = self.rest(host).await?;
+            self.members.insert(host, member);
+        }
+        self.audit().await
+    }
+
+    /// Kills all nodes, and returns all that they have reported.
+    pub(super) async fn end(mut self) -> Ledger {
+        self.members.clear();
+        self.readers.join_all().await;
+        std::mem::take(&mut self.ledger.lock())
+    }
+
+    pub(super) fn hosts(&self) -> Vec<Host> {
+        self.members.keys().copied().collect()
+    }
+
+    /// Returns the name of the build that a running node has.
+    pub(super) fn version(&self, host: Host) -> &'static str {
+        self.members[&host].version
+    }
+
+    fn spawn(&mut self, host: Host, programs: &Programs) -> Result<()> {
+        self.started += 1;
+        let number = self.started;
+        let mut command = Command::new(programs.directory.join("umbel-hosts"));
+        command.args(["bank", &host.0.to_string(), &number.to_string()]).arg(self.homes.of(host));
+        command.arg(self.addresses.get(&host).cloned().unwrap_or_else(|| first_address(host)));
+        command.args(self.members.keys().map(|peer| format!("--seed={}", self.addresses[peer])));
+        command.args(self.first_voters.iter().map(|voter| format!("--voter={voter}")));
+        let Load { callers, sync_ms, transfers } = self.load;
+        command.args([format!("--callers={callers}"), format!("--sync-ms={sync_ms}")]);
+        command.args(transfers.then_some("--transfers"));
+        let (events, logs) = (self.ledger.clone(), self.ledger.clone());
+        let on_event = move |line: String| match serde_json::from_str::<(Time, _)>(&line) {
+            Ok((at, event)) => events.lock().add((host, number), at, event),
+            Err(why) => events.lock().violate(now(), format!("{host} printed `{line}`: {why}")),
+        };
+        let on_log = move |line: String| logs.lock().log(host, now(), line.trim());
+        let command = (host, self.homes.enter(host, &mut command));
+        let process = Process::start(command, &mut self.readers, on_event, on_log)?;
+        self.members.insert(host, Member { process, number, version: programs.version });
+        self.note(host, &format!("is started with the {} build", programs.version));
+        Ok(())
+    }
+
+    /// Waits until the callers of a node have their answers, and takes it out of the fleet.
+    async fn rest(&mut self, host: Host) -> Result<Member> {
+        self.order(host, Order::Rest).await?;
+        self.until_node(host, "finish its requests", |it| it.rests.then_some(())).await?;
+        Ok(self.members.remove(&host).expect("it has taken an order"))
+    }
+
+    async fn audit(&mut self) -> Result<()> {
+        let (host, since) = (*self.members.keys().next().ok_or("no node runs")?, now());
+        self.order(host, Order::Audit).await?;
+        self.until_node(host, "ask all accounts", |it| (it.audited > since).then_some(())).await
+    }
+
+    async fn order(&mut self, host: Host, order: Order) -> Result<()> {
+        self.members.get_mut(&host).ok_or("the host has no process")?.process.order(order).await
+    }
+
+    fn note(&self, host: Host, text: &str) {
+        self.ledger.lock().timeline.push((now(), host, text.to_owned()));
+    }
+
+    async fn until_node<T>(
+        &mut self,
+        host: Host,
+        step: &str,
+        done: impl Fn(&Progress) -> Option<T>,
+    ) -> Result<T> {
+        self.until(|fleet, ledger| {
+            let progress = ledger.progress.get(&fleet.members[&host].number);
+            progress.and_then(&done).ok_or_else(|| format!("{host} did not {step}"))
+        })
+        .await
+    }
+
+    /// Waits until all nodes have the same view, and it meets a condition.
+    async fn until_all(&mut self, otherwise: &str, holds: impl Fn(&View) -> bool) -> Result<View> {
+        self.until(|fleet, ledger| {
+            let view = |member: &Member| ledger.progress.get(&member.number)?.view.as_ref();
+            let mut views: Vec<_> = fleet.members.values().map(view).collect();
+            views.dedup();
+            match views[..] {
+                [Some(view)] if holds(view) => Ok(view.clone()),
+                _ => Err(format!("{otherwise}: {views:?}")),
+            }
+        })
+        .await
+    }
+
+    async fn until<T>(&mut self, done: impl Fn(&Self, &Ledger) -> Result<T, String>) -> Result<T> {
+        let deadline = now() + STEP_WITHIN;
+        loop {
+            self.members.values_mut().try_for_each(|member| member.process.check())?;
+            let outcome = done(self, &self.ledger.lock());
+            match outcome {
+                Ok(value) => return Ok(value),
+                Err(why) if now() > deadline => {
+                    return Err(format!("after {STEP_WITHIN:?}, {why}").into());
+                }
+                Err(_) => sleep(POLL).await,
+            }
+        }
+    }
+}
+
+/// Returns a loopback address that belongs to this run. So no other program takes the port of a node
+/// that restarts, and no node connects to another program.
+fn first_address(host: Host) -> String {
+    let [_, _, high, low] = std::process::id().to_be_bytes();
+    format!("127.{}.{low}.{}:0", high.max(1), host.0)
+}

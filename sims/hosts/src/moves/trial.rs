@@ -1,0 +1,105 @@
+//! The trials of moves: each is a sequence of operations that an operator has planned.
+
+use clap::ValueEnum;
+
+use super::fleet::Fleet;
+use crate::Result;
+use crate::cluster::Programs;
+use crate::event::Host;
+
+const VOTERS: [Host; 3] = [Host(1), Host(2), Host(3)];
+
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+pub(super) enum Trial {
+    /// One node after the other leaves and starts again
+    Restarts,
+    /// The cluster has 1, 3, 10, 3 and 1 nodes
+    Scaling,
+    /// The voters of `--old` are replaced and put back, and a leader of each build is killed halfway
+    Upgrade,
+}
+
+/// Restarts each node as soon as the one before has started. So moves for balance overlap with leaves.
+pub(super) async fn restarts(
+    fleet: &mut Fleet,
+    programs: &Programs,
+    (nodes, rounds): (u8, u16),
+) -> Result<()> {
+    fleet.form(&VOTERS, programs).await?;
+    grow(fleet, programs, nodes).await?;
+    for round in 1..=rounds {
+        let mut leaders = 0;
+        for host in fleet.hosts() {
+            leaders += usize::from(fleet.leader().await? == host);
+            restart(fleet, host, programs).await?;
+        }
+        println!("  round {round} of {rounds}: {leaders} of {nodes} nodes led when they left");
+    }
+    fleet.close().await
+}
+
+pub(super) async fn scaling(fleet: &mut Fleet, programs: &Programs) -> Result<()> {
+    fleet.form(&[Host(1)], programs).await?;
+    for nodes in [1, 3, 10] {
+        grow(fleet, programs, nodes).await?;
+    }
+    for nodes in [3, 1] {
+        while let count = fleet.hosts().len()
+            && count > nodes
+        {
+            // The leader is the hardest node to lose, and every other leave is of a follower.
+            let leader = fleet.leader().await?;
+            let follower = fleet.hosts().into_iter().find(|host| *host != leader);
+            fleet.leave(follower.filter(|_| count % 2 == 1).unwrap_or(leader)).await?;
+        }
+        settle(fleet).await?;
+    }
+    fleet.close().await
+}
+
+/// Each build leads a mixed group, leaves it as its leader, and is killed as its leader.
+pub(super) async fn upgrade(fleet: &mut Fleet, old: &Programs, new: &Programs) -> Result<()> {
+    fleet.form(&VOTERS, old).await?;
+    settle(fleet).await?;
+    for (from, to) in [(old, new), (new, old)] {
+        let last = fleet.leader().await?;
+        for follower in VOTERS.into_iter().filter(|host| *host != last) {
+            restart(fleet, follower, to).await?;
+        }
+        settle(fleet).await?;
+        // Only nodes of the other build can take over.
+        restart(fleet, last, from).await?;
+        settle(fleet).await?;
+        // The election needs the votes of both builds.
+        let leader = fleet.leader().await?;
+        println!("  {leader} ({}) is killed", fleet.version(leader));
+        fleet.kill(leader).await?;
+        fleet.start(&[leader], if leader == last { from } else { to }).await?;
+        settle(fleet).await?;
+        restart(fleet, last, to).await?;
+        settle(fleet).await?;
+    }
+    fleet.close().await
+}
+
+async fn restart(fleet: &mut Fleet, host: Host, programs: &Programs) -> Result<()> {
+    fleet.leave(host).await?;
+    // A leader that returned at once would lead again, and spare the others their election.
+    fleet.leader().await?;
+    fleet.start(&[host], programs).await
+}
+
+async fn grow(fleet: &mut Fleet, programs: &Programs, nodes: u8) -> Result<()> {
+    let new: Vec<_> = (1..=nodes).skip(fleet.hosts().len()).map(Host).collect();
+    fleet.start(&new, programs).await?;
+    settle(fleet).await
+}
+
+async fn settle(fleet: &mut Fleet) -> Result<()> {
+    let (view, leader) = (fleet.settle().await?, fleet.leader().await?);
+    let hosts = fleet.hosts();
+    let builds: Vec<_> = hosts.iter().map(|it| format!("{it} ({})", fleet.version(*it))).collect();
+    let (builds, voters) = (builds.join(", "), view.voters.join(", "));
+    println!("  even shares on {builds}; {leader} leads {voters}");
+    Ok(())
+}
