@@ -9,9 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tempfile::TempDir;
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::storage::DirStorage;
@@ -22,6 +25,8 @@ use umbel_testkit::harness::{self, Case, Latencies, Options, Sample, Stopwatch};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 const MILLION: u64 = 1_000_000;
+/// The key of the entity that has too many senders, and the time that it takes for each message.
+const HOT: (u64, Duration) = (u64::MAX, Duration::from_millis(10));
 
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -51,6 +56,28 @@ impl Entity for Counter {
     }
 }
 
+/// A counter that waits in each message if it has the hot key.
+#[derive(Default, Serialize, Deserialize)]
+struct Writer(Counter);
+
+impl Entity for Writer {
+    type Key = u64;
+    type Message = Count;
+
+    fn handle(&mut self, message: Count, context: &mut EntityContext<'_, Self>) {
+        self.0.count(message);
+        if *context.key() == HOT.0 {
+            context.wait(sleep(HOT.1), |_, (), _| {});
+        }
+    }
+}
+
+/// A type of entities that the benchmarks can run.
+trait Counts: Entity<Key = u64, Message = Count> + Serialize + DeserializeOwned {}
+
+impl Counts for Counter {}
+impl Counts for Writer {}
+
 impl Actor for Counter {
     type Message = Count;
 
@@ -63,13 +90,14 @@ impl Actor for Counter {
 fn main() {
     let about = "Measures entities and claims, beside plain actors and the disk. An operation of `idle` \
                  is one millisecond of one node. One of `rebalance` is an ask while a third node joins.";
-    let cases = vec![
-        case("activate", "umbel", MILLION, activate).apart(),
-        case("remote_tell", "umbel", 2 * MILLION, tell_entities),
+    let mut cases = vec![
+        case("activate", "umbel", MILLION, activate::<Counter>).apart(),
+        case("local_tell", "umbel", 4 * MILLION, |ops| tell_entities::<Counter>(ops, 0)),
+        case("remote_tell", "umbel", 2 * MILLION, |ops| tell_entities::<Counter>(ops, 1)),
         case("remote_tell", "plain", 2 * MILLION, tell_plain),
         case("remote_ask", "umbel", 10_000, |ops| async move {
             let cluster = Cluster::start().await;
-            let counters = cluster.remote_entities(MILLION).await;
+            let counters = cluster.started::<Counter>(MILLION, 1).await;
             timed(ops, 1, |key| counters.ask(key, Count::Total)).await
         }),
         case("remote_ask", "plain", 10_000, |ops| async move {
@@ -89,18 +117,29 @@ fn main() {
         case("idle", "plain", 9_000, |ops| idle(nodes(), ops)),
         case("rebalance", "umbel", MILLION, rebalance),
     ];
+    for (asks, asker) in [("remote", 1), ("local", 0)] {
+        let case = |peer, senders| {
+            let round = move |ops| in_runtime(ask_beside_hot_entity(ops, asker, senders));
+            Case::new("beside_hot_entity", peer, json!({ "asks": asks }), 100_000, round)
+        };
+        cases.push(case("idle", None));
+        cases.push(case("umbel", Some(0)).variant(json!({ "senders": "local" })));
+        cases.push(case("umbel", Some(1)).variant(json!({ "senders": "remote" })));
+    }
     harness::run(&Options::from_args(about, &[]), cases);
 }
 
-/// Returns a case whose rounds each run in a task of a new runtime.
 fn case<F>(bench: &'static str, peer: &'static str, ops: u64, round: fn(u64) -> F) -> Case
 where
     F: Future<Output = Sample> + Send + 'static,
 {
-    Case::new(bench, peer, json!({}), ops, move |ops| {
-        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-        runtime.block_on(runtime.spawn(round(ops))).expect("the round succeeds")
-    })
+    Case::new(bench, peer, json!({}), ops, move |ops| in_runtime(round(ops)))
+}
+
+/// Runs a round in a task of a new runtime.
+fn in_runtime(round: impl Future<Output = Sample> + Send + 'static) -> Sample {
+    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+    runtime.block_on(runtime.spawn(round)).expect("the round succeeds")
 }
 
 async fn nodes() -> Vec<Node> {
@@ -128,15 +167,19 @@ impl Cluster {
         Self(join_all(voters).await)
     }
 
-    async fn entities(&self, node: usize) -> Entities<Counter> {
+    async fn entities<E: Counts>(&self, node: usize) -> Entities<E> {
         let options = EntityOptions::new().move_states();
         self.0[node].0.entities_with("counters", options).await.expect("entities")
     }
 
-    /// Starts entities on one node, and returns the handle of another one.
-    async fn remote_entities(&self, count: u64) -> Entities<Counter> {
-        add(&self.entities(0).await, count).await;
-        self.0[1].0.find_entities("counters").await.expect("a quorum").expect("entities")
+    /// Starts entities on the first node, and returns the handle of `node`.
+    async fn started<E: Counts>(&self, count: u64, node: usize) -> Entities<E> {
+        add(&self.entities::<E>(0).await, count).await;
+        self.find(node).await
+    }
+
+    async fn find<E: Counts>(&self, node: usize) -> Entities<E> {
+        self.0[node].0.find_entities("counters").await.expect("a quorum").expect("entities")
     }
 }
 
@@ -148,22 +191,22 @@ async fn remote_actor() -> Address<Count> {
 }
 
 /// Sends messages to up to a million entities of one node, and waits until they are handled.
-async fn add(counters: &Entities<Counter>, messages: u64) {
+async fn add<E: Counts>(counters: &Entities<E>, messages: u64) {
     for number in 0..messages {
         counters.tell(number % MILLION, Count::Add(1)).await.expect("it is sent");
     }
-    counters.ask(0, Count::Total).await.expect("an answer");
+    counters.ask((messages - 1) % MILLION, Count::Total).await.expect("an answer");
 }
 
-async fn activate(ops: u64) -> Sample {
+async fn activate<E: Counts>(ops: u64) -> Sample {
     let cluster = Cluster::start().await;
-    let counters = cluster.entities(0).await;
+    let counters = cluster.entities::<E>(0).await;
     add(&counters, 1).await;
     let (before, watch) = (resident_bytes(), Stopwatch::start());
     add(&counters, ops).await;
     let sample = watch.stop().sample(ops, Latencies::new());
     if let Some((before, after)) = before.zip(resident_bytes()) {
-        eprintln!("{} bytes an entity", after.saturating_sub(before) / ops);
+        eprintln!("{} bytes a {}", after.saturating_sub(before) / ops, std::any::type_name::<E>());
     }
     sample
 }
@@ -173,9 +216,9 @@ fn resident_bytes() -> Option<u64> {
     Some(status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
 
-async fn tell_entities(ops: u64) -> Sample {
+async fn tell_entities<E: Counts>(ops: u64, node: usize) -> Sample {
     let cluster = Cluster::start().await;
-    let counters = cluster.remote_entities(ops.min(MILLION)).await;
+    let counters = cluster.started::<E>(ops.min(MILLION), node).await;
     let watch = Stopwatch::start();
     add(&counters, ops).await;
     watch.stop().sample(ops, Latencies::new())
@@ -189,6 +232,49 @@ async fn tell_plain(ops: u64) -> Sample {
     }
     assert_eq!(counter.ask(Count::Total).await, Ok(ops));
     watch.stop().sample(ops, Latencies::new())
+}
+
+/// Asks a thousand entities from the node `asker`, while `count` tasks on the node `senders` send
+/// messages to the hot entity.
+async fn ask_beside_hot_entity(count: u64, asker: usize, senders: Option<usize>) -> Sample {
+    const OTHERS: u64 = 1_000;
+    let cluster = Cluster::start().await;
+    let writers = cluster.started::<Writer>(OTHERS, asker).await;
+    let mut tells = JoinSet::new();
+    if let Some(node) = senders {
+        let (writers, (starting, mut started)) = (cluster.find(node).await, mpsc::channel::<()>(1));
+        for _ in 0..count {
+            let (writers, starting): (Entities<Writer>, _) = (writers.clone(), starting.clone());
+            tells.spawn(async move {
+                drop(starting);
+                while writers.tell(HOT.0, Count::Add(1)).await.is_ok() {}
+            });
+        }
+        drop(starting);
+        started.recv().await;
+    }
+    // The messages for which there is room arrive meanwhile.
+    sleep(Duration::from_secs(1)).await;
+
+    // In a full run the hot entity handles a thousand messages, so senders get their turns, too.
+    let until = Instant::now() + HOT.1 * (count / 100) as u32;
+    let (watch, mut latencies) = (Stopwatch::start(), Latencies::new());
+    let (mut asks, mut failed, mut longest) = (0, 0, Duration::ZERO);
+    while let asked = Instant::now()
+        && asked < until
+    {
+        failed += u64::from(writers.ask(asks % OTHERS, Count::Total).await.is_err());
+        latencies.record(asked.elapsed());
+        (asks, longest) = (asks + 1, longest.max(asked.elapsed()));
+    }
+    let sample = watch.stop().sample(asks, latencies);
+    let refused = std::iter::from_fn(|| tells.try_join_next()).count();
+    eprintln!(
+        "{failed} of {asks} asks failed, and the longest took {longest:.1?}; \
+         {} senders still wait, and {refused} were refused",
+        tells.len()
+    );
+    sample
 }
 
 async fn claim(ops: u64, callers: u64) -> Sample {
@@ -209,15 +295,15 @@ async fn idle(nodes: impl Future, ops: u64) -> Sample {
 /// Asks entities from the arrival of a third node until it has its share. None may fail.
 async fn rebalance(count: u64) -> Sample {
     let cluster = Cluster::start().await;
-    let counters = cluster.remote_entities(count).await;
+    let counters = cluster.started::<Counter>(count, 1).await;
     let share = |node| {
         counters.holders().iter().flatten().filter(|it| it.node.name.as_str() == node).count()
     };
-    cluster.entities(1).await;
+    cluster.entities::<Counter>(1).await;
     while share("b") < 128 {
         sleep(Duration::from_millis(100)).await;
     }
-    cluster.entities(2).await;
+    cluster.entities::<Counter>(2).await;
     let (since, watch, mut latencies) = (Instant::now(), Stopwatch::start(), Latencies::new());
     let (mut asks, mut longest) = (0, Duration::ZERO);
     while asks % 64 != 1 || share("c") < 85 {
