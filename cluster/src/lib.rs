@@ -91,6 +91,7 @@ mod refusals;
 pub mod registry;
 mod rider;
 mod seeds;
+mod simulation;
 mod task;
 mod tls;
 pub mod topics;
@@ -136,6 +137,7 @@ pub use transport::{
 #[doc(hidden)]
 pub mod __private {
     pub use crate::owner::Owner;
+    pub use crate::simulation::Simulation;
 
     pub mod fuzzing {
         pub use crate::fuzzing::*;

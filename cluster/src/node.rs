@@ -85,6 +85,13 @@ impl Node {
         &self.inner.context
     }
 
+    /// Returns the machine of a simulated node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn simulation(&self) -> Option<&dyn crate::simulation::Simulation> {
+        self.inner.transport.simulation()
+    }
+
     /// Returns the node's name and current incarnation.
     ///
     /// The incarnation changes if the cluster declares the node down while it is unreachable: see

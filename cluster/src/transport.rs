@@ -8,6 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use umbel_protocol::Identity;
 
 use crate::certs::{CertsError, Credentials};
+use crate::simulation::Simulation;
 
 #[doc(hidden)]
 pub mod conformance;
@@ -112,6 +113,12 @@ pub trait Transport: Send + Sync + 'static {
     /// authority is no longer trusted.
     fn judge(&self, _: &Proof) -> Result<Duration, CertificateFault> {
         Ok(Duration::MAX)
+    }
+
+    /// Returns the simulated machine that this transport belongs to.
+    #[doc(hidden)]
+    fn simulation(&self) -> Option<&dyn Simulation> {
+        None
     }
 
     /// Returns the current credentials of this node, or `None` if the transport uses none.

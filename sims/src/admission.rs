@@ -6,6 +6,7 @@ use umbel_derive::DebugAsDisplay;
 
 use crate::fault::Fault;
 use crate::network_fault::NetworkFault;
+use crate::operation::Operation;
 use crate::plan::{AnyFault, Plan};
 
 /// Maximum error of a clock's rate: 1 %. The limits of the invariants allow for it.
@@ -84,6 +85,19 @@ pub enum NotAdmitted {
         /// The number of the last machine that faults can affect.
         last: usize,
     },
+    /// An [`Operation`] names a machine that does not exist, or a downtime of more than a day.
+    #[error(
+        "fault {number}, {operation:?}, cannot occur: the machines are 0 to {last}, and a downtime \
+         lasts {LONGEST_MS_MAX} ms at most"
+    )]
+    Operation {
+        /// The number of the operation in the list, from 1.
+        number: usize,
+        /// The operation.
+        operation: Operation,
+        /// The number of the last machine that operations can affect.
+        last: usize,
+    },
 }
 
 /// Checks whether these faults can occur in a world with this many nodes, whose faults end at
@@ -94,22 +108,32 @@ pub(crate) fn admit(plan: &Plan, nodes: usize, lasts: Duration) -> Result<(), No
     };
     plan.0.iter().zip(1..).try_for_each(|(entry, number)| {
         let at = entry.at();
+        let in_time =
+            if at < lasts { Ok(()) } else { Err(NotAdmitted::TooLate { number, at, lasts }) };
         let fault = match entry.fault.clone() {
             AnyFault::Basic(fault) => fault,
             AnyFault::Network(fault) => {
                 let (a, b) = fault.machines();
-                return if a.max(b) > last || fault.ms() > Some(LONGEST_MS_MAX) {
-                    Err(NotAdmitted::Network { number, fault, last })
-                } else if at >= lasts {
-                    Err(NotAdmitted::TooLate { number, at, lasts })
+                let fits = a.max(b) <= last && fault.ms() <= Some(LONGEST_MS_MAX);
+                return if fits {
+                    in_time
                 } else {
-                    Ok(())
+                    Err(NotAdmitted::Network { number, fault, last })
+                };
+            }
+            AnyFault::Operation(operation) => {
+                let fits =
+                    operation.machine() <= Some(last) && operation.down_ms() <= LONGEST_MS_MAX;
+                return if fits {
+                    in_time
+                } else {
+                    Err(NotAdmitted::Operation { number, operation, last })
                 };
             }
         };
         match &fault {
             _ if fault.highest() > last => Err(NotAdmitted::NoSuchMachine { number, fault, last }),
-            _ if at >= lasts => Err(NotAdmitted::TooLate { number, at, lasts }),
+            _ if in_time.is_err() => in_time,
             _ if longest_ms(&fault) > LONGEST_MS_MAX => Err(NotAdmitted::TooLong { number, fault }),
             Fault::ClockDrift { millionths, .. }
                 if millionths.unsigned_abs() > DRIFT_MILLIONTHS_MAX =>
@@ -172,6 +196,17 @@ mod tests {
         for fault in [cut(3, 1), cut(2, LONGEST_MS_MAX + 1)] {
             let refused = admitted(1, fault.clone());
             assert_eq!(refused, Err(NotAdmitted::Network { number: 1, fault, last: 2 }));
+        }
+    }
+
+    #[test]
+    fn operations_have_the_same_limits() {
+        let restart = |node, down_ms| Operation::Restart { node, down_ms };
+        assert_eq!(admitted(9_999, restart(2, LONGEST_MS_MAX)), Ok(()));
+        assert!(matches!(admitted(10_000, restart(2, 1)), Err(NotAdmitted::TooLate { .. })));
+        for operation in [restart(3, 1), restart(2, LONGEST_MS_MAX + 1)] {
+            let refused = admitted(1, operation.clone());
+            assert_eq!(refused, Err(NotAdmitted::Operation { number: 1, operation, last: 2 }));
         }
     }
 

@@ -150,6 +150,13 @@ impl Disk {
         self.0.lock().next_life();
     }
 
+    /// Removes all files and ends the process. The faults of the disk stay.
+    pub(crate) fn erase(&self) {
+        let mut state = self.0.lock();
+        state.names = Names::new();
+        state.next_life();
+    }
+
     /// Limits the capacity of the disk: the total length of all files, in bytes. A write that
     /// exceeds it stores what fits, and returns
     /// [`Full`](umbel_actors::storage::StorageError::Full).

@@ -55,6 +55,8 @@ impl Episode {
         let fault = match fault {
             AnyFault::Basic(fault) => fault,
             AnyFault::Network(fault) => return self.affect(fault.machines()),
+            // An operation affects its machines when it begins.
+            AnyFault::Operation(_) => return,
         };
         match *fault {
             Fault::Kill { node, .. }

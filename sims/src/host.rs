@@ -7,18 +7,17 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use umbel_actors::storage::Storage;
 use umbel_actors::{Buggify, Clock, System};
+use umbel_cluster::__private::Simulation;
 use umbel_cluster::{Node, NodeBuilder, NodeConfig};
 use umbel_protocol::{Identity, NodeName};
 
 use crate::disk::SimStorage;
+use crate::fleet::LEASES_KEPT;
 use crate::machine::MachineClock;
 use crate::mutant::Mutant;
 use crate::network::{Place, SimTransport};
 use crate::record::Record;
 use crate::shared::Shared;
-
-/// All other machines join through the machines below this number.
-const SEEDS: usize = 2;
 
 /// Interval of the check whether the faults have ended.
 const LOOK: Duration = Duration::from_millis(50);
@@ -80,12 +79,14 @@ impl Host {
             // Connections are replaced all the time.
             config.link_age_max = Duration::from_secs(2);
         }
+        let transport = SimTransport::new(self.shared.clone(), self.place, identity);
+        let seeds = self.shared.fleet().seeds();
         Node::builder()
             .config(config)
-            .transport(SimTransport::new(self.shared.clone(), self.place, identity))
+            .transport(transport.on(self.clone()))
             .system(system.start())
             .listen(address(self.place.machine))
-            .join((0..SEEDS).filter(|seed| *seed != self.place.machine).map(address))
+            .join(seeds.into_iter().filter(|seed| *seed != self.place.machine).map(address))
     }
 
     /// Returns a random number of the world, which differs between incarnations of the process.
@@ -146,6 +147,20 @@ impl Host {
         while !self.faults_are_over() {
             tokio::time::sleep(LOOK).await;
         }
+    }
+}
+
+impl Simulation for Host {
+    fn voters(&self) -> Vec<String> {
+        self.shared.fleet().voters.iter().map(|machine| format!("n{machine}")).collect()
+    }
+
+    fn storage(&self) -> Option<Arc<dyn Storage>> {
+        (self.number() < self.shared.fleet().clients_from).then(|| Host::storage(self))
+    }
+
+    fn lease_lost(&self) {
+        self.shared.fleet().harmed(LEASES_KEPT, format!("{} has lost its lease", self.name()));
     }
 }
 

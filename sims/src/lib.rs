@@ -24,7 +24,8 @@
 //! | [`Host`] | a program's access to its machine |
 //! | [`Fault`], [`Faults`] | faults of machines, disks and the network, drawn or listed |
 //! | [`NetworkFault`] | faults of one connection, direction or path, with the retransmissions of TCP |
-//! | [`Plan`] | a list of faults of both kinds, which can be replayed and edited |
+//! | [`Operation`] | planned changes: rolling restarts, new disks, more and fewer nodes |
+//! | [`Plan`] | a list of faults and operations, which can be replayed and edited |
 //! | [`Snapshot`], [`Standing`] | the state of all nodes, for invariants |
 //! | [`Outcome`], [`Violation`] | the result of a run |
 //! | [`Disk`] | a disk that loses and tears data, fills up and fails; usable alone |
@@ -56,6 +57,7 @@ pub mod decisions;
 mod disk;
 mod episode;
 mod fault;
+mod fleet;
 mod host;
 mod invariants;
 mod judge;
@@ -63,6 +65,7 @@ mod machine;
 mod mutant;
 mod network;
 mod network_fault;
+mod operation;
 mod outcome;
 mod plan;
 mod progress;
@@ -87,6 +90,7 @@ pub use disk::{DISK_BYTES, Disk, FailedSync, Losses, SimStorage};
 pub use fault::{Fault, Faults, NotFaults, Planned};
 pub use host::Host;
 pub use network_fault::{Lane, NetworkFault};
+pub use operation::Operation;
 pub use outcome::{Outcome, Violation};
 pub use plan::{AnyFault, Plan};
 pub use record::{Conclusion, Record, Step};

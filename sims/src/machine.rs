@@ -22,6 +22,7 @@ use umbel_cluster::Node;
 pub(crate) use self::clock::MachineClock;
 use crate::ambient::{Runtimes, set_now};
 use crate::disk::{DISK_BYTES, Disk, FailedSync};
+use crate::fleet::LEAVES_CLEAN;
 use crate::host::Host;
 use crate::mutant::Mutant;
 use crate::network::Place;
@@ -41,9 +42,6 @@ const LOST: u64 = u64::MAX;
 /// The purpose of the random number that seeds tokio.
 const RUNTIME: u64 = u64::MAX - 1;
 
-/// Maximum time for a node to leave.
-const LEAVE_WITHIN: Duration = Duration::from_secs(5);
-
 /// Time after which the tasks of a node that has left must be gone. They are aborted, and end at
 /// their next turn.
 const TASKS_GONE_WITHIN: Duration = Duration::from_millis(50);
@@ -55,6 +53,8 @@ pub(crate) struct Machine {
     clock: MachineClock,
     disk: Disk,
     disk_ails: Ailments,
+    /// True if the next process finds an empty disk.
+    gets_new_disk: bool,
     program: Program,
     lives: u32,
     drifts_until: Option<Duration>,
@@ -103,6 +103,7 @@ impl Machine {
             clock,
             disk: Disk::new(),
             disk_ails: Ailments::default(),
+            gets_new_disk: false,
             program,
             lives: 0,
             drifts_until: None,
@@ -155,6 +156,9 @@ impl Machine {
             return;
         }
         self.lives += 1;
+        if std::mem::take(&mut self.gets_new_disk) {
+            self.disk.erase();
+        }
         if self.shared.mutant() == Some(Mutant::StoppedClock) {
             self.clock.turn_back();
         }
@@ -229,15 +233,23 @@ impl Machine {
         self.disk.power_loss(&mut StdRng::seed_from_u64(seed));
     }
 
+    /// Replaces the disk with an empty one before the next start.
+    pub(crate) fn replace_disk(&mut self) {
+        self.gets_new_disk = true;
+    }
+
     /// Asks the node to leave. The process ends afterwards. Returns `false` if no node is up.
-    pub(crate) fn leave(&mut self) -> bool {
+    pub(crate) fn leave(&mut self, within: Duration) -> bool {
         let Some(node) = self.node() else { return false };
         let Some(process) = &mut self.process else { return false };
         self.shared.record(process.place, Record::Leaves { node: node.id() });
         let done = Arc::new(Mutex::new(false));
-        let told = done.clone();
+        let (told, shared) = (done.clone(), self.shared.clone());
         process.runtime.spawn(async move {
-            node.leave(LEAVE_WITHIN).await;
+            let report = node.leave(within).await;
+            if !report.is_clean() {
+                shared.fleet().harmed(LEAVES_CLEAN, format!("{} has left: {report}", node.id()));
+            }
             drop(node);
             *told.lock() = true;
         });

@@ -9,6 +9,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::fault::{Fault, NotFaults, Planned};
 use crate::network_fault::NetworkFault;
+use crate::operation::Operation;
 
 /// A list of faults of all kinds, with their times. [`World::plan`](crate::World::plan) takes it.
 ///
@@ -44,6 +45,8 @@ pub enum AnyFault {
     Basic(Fault),
     /// A fault of one connection, direction or path, with the retransmissions of TCP.
     Network(NetworkFault),
+    /// A planned change of the cluster.
+    Operation(Operation),
 }
 
 impl Plan {
@@ -53,7 +56,7 @@ impl Plan {
         Self::default()
     }
 
-    /// Adds a [`Fault`] or a [`NetworkFault`], `at_ms` milliseconds after the start.
+    /// Adds a [`Fault`], a [`NetworkFault`] or an [`Operation`], `at_ms` milliseconds after the start.
     #[must_use]
     pub fn at(mut self, at_ms: u64, fault: impl Into<AnyFault>) -> Self {
         self.0.push(Entry { at_ms, fault: fault.into() });
@@ -69,7 +72,7 @@ impl Plan {
     pub(crate) fn basic(&self) -> Vec<Planned> {
         let basic = |(at_ms, fault): (u64, &AnyFault)| match fault {
             AnyFault::Basic(fault) => Some(Planned { at_ms, fault: fault.clone() }),
-            AnyFault::Network(_) => None,
+            AnyFault::Network(_) | AnyFault::Operation(_) => None,
         };
         self.faults().filter_map(basic).collect()
     }
@@ -109,6 +112,7 @@ impl AnyFault {
         match self {
             Self::Basic(fault) => fault.milder().into_iter().map(Self::Basic).collect(),
             Self::Network(fault) => fault.milder().into_iter().map(Self::Network).collect(),
+            Self::Operation(it) => it.milder().into_iter().map(Self::Operation).collect(),
         }
     }
 }
@@ -125,12 +129,19 @@ impl From<NetworkFault> for AnyFault {
     }
 }
 
+impl From<Operation> for AnyFault {
+    fn from(operation: Operation) -> Self {
+        Self::Operation(operation)
+    }
+}
+
 /// Writes the fault without the name of its kind.
 impl fmt::Debug for AnyFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Basic(fault) => fault.fmt(f),
             Self::Network(fault) => fault.fmt(f),
+            Self::Operation(operation) => operation.fmt(f),
         }
     }
 }
@@ -157,6 +168,8 @@ impl<'de> Visitor<'de> for ByName {
         let fault = MapAccessDeserializer::new(Named { name: Some(&name), rest });
         if NetworkFault::NAMES.contains(&name.as_str()) {
             NetworkFault::deserialize(fault).map(AnyFault::Network)
+        } else if Operation::NAMES.contains(&name.as_str()) {
+            Operation::deserialize(fault).map(AnyFault::Operation)
         } else {
             Fault::deserialize(fault).map(AnyFault::Basic)
         }
@@ -177,7 +190,8 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Named<'_, A> {
         seed: K,
     ) -> Result<Option<K::Value>, A::Error> {
         let unknown = |why: de::value::Error| {
-            de::Error::custom(format_args!("{why}, `{}`", NetworkFault::NAMES.join("`, `")))
+            let others = [&NetworkFault::NAMES[..], &Operation::NAMES].concat();
+            de::Error::custom(format_args!("{why}, `{}`", others.join("`, `")))
         };
         let name = self.name.take().map(|name| seed.deserialize(name.into_deserializer()));
         name.transpose().map_err(unknown)
@@ -206,6 +220,20 @@ mod tests {
             names.insert(text.split('"').nth(5).unwrap().to_owned());
         }
         assert_eq!(names, NetworkFault::NAMES.map(str::to_owned).into());
+    }
+
+    #[test]
+    fn every_operation_can_be_parsed_again() {
+        let (node, down_ms) = (1, 2);
+        let operations = [
+            Operation::Restart { node, down_ms },
+            Operation::RollingRestart { down_ms },
+            Operation::ReplaceDisk { node, down_ms },
+            Operation::Add { node },
+            Operation::Remove { node },
+        ];
+        let plan = operations.into_iter().fold(Plan::new(), |plan, it| plan.at(1, it));
+        assert_eq!(plan.to_string().parse::<Plan>().unwrap(), plan);
     }
 
     #[test]

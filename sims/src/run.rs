@@ -1,5 +1,7 @@
 //! A running world.
 
+mod operator;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -7,10 +9,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 
+use self::operator::Operator;
 use crate::ambient::{Breach, Runtimes, take_breaches};
 use crate::chance::Chance;
 use crate::episode::Episode;
 use crate::fault::Fault;
+use crate::fleet::Fleet;
 use crate::host::Host;
 use crate::invariants::WAITS_END;
 use crate::judge::Judge;
@@ -30,6 +34,9 @@ const LOOK: Duration = Duration::from_millis(100);
 /// Time after which a program that did not start is started again, as a process manager does.
 const STARTS_AGAIN: Duration = Duration::from_secs(1);
 
+/// Maximum time for a node to leave in [`Fault::Leave`].
+const LEAVE_WITHIN: Duration = Duration::from_secs(5);
+
 /// Time for which everything must stay healthy.
 const STAYS: Duration = Duration::from_secs(1);
 
@@ -43,6 +50,7 @@ pub(crate) struct Run<'a> {
     /// The machines under faults, followed by the machines of the clients.
     machines: Vec<Machine>,
     plan: Plan,
+    operator: Operator,
     /// The machines that will be started again, by time.
     restarts: BTreeSet<(Duration, usize)>,
     /// The downtime of machines whose nodes are leaving.
@@ -59,6 +67,7 @@ impl<'a> Run<'a> {
         let machines = world.programs.len() + world.clients.len();
         let network = Network::new(machines, world.seed, world.keep_lines).mutant(world.mutant);
         let shared = Shared::new(network, world.mutant);
+        *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
         let seed = |machine: usize| Chance::of(world.seed, &[machine as u64]).next();
         let done = Arc::default();
         let clients = world.clients.iter().map(|work| client(work.clone(), &done));
@@ -80,6 +89,7 @@ impl<'a> Run<'a> {
             now: Duration::ZERO,
             machines,
             plan,
+            operator: Operator::default(),
             restarts: BTreeSet::new(),
             leaving: BTreeMap::new(),
             failure: None,
@@ -91,20 +101,22 @@ impl<'a> Run<'a> {
     /// Runs the world: first with faults, then without. Then everything must become healthy in
     /// time.
     pub(crate) fn finish(mut self) -> Outcome {
-        for machine in &mut self.machines {
-            machine.start(self.runtimes);
-        }
+        (0..self.machines.len()).for_each(|machine| self.start(machine));
         let plan = self.plan.clone();
         let mut plan = plan.0.iter().peekable();
-        while self.now < self.world.lasts && self.judge.violations().is_empty() {
+        while (self.now < self.world.lasts || self.operator.is_busy())
+            && self.judge.violations().is_empty()
+        {
             self.shared.network().set_now(self.now);
             while let Some(planned) = plan.next_if(|planned| planned.at() <= self.now) {
                 self.befall(&planned.fault);
             }
+            self.operate();
             self.step();
         }
         self.heal();
-        let deadline = self.world.lasts + self.world.settles_within;
+        let healed_at = self.now;
+        let deadline = healed_at + self.world.settles_within;
         let mut well_since = None;
         while self.judge.violations().is_empty() {
             self.step();
@@ -122,7 +134,14 @@ impl<'a> Run<'a> {
                 break;
             }
         }
-        self.end(well_since)
+        self.end(well_since.map(|at| at - healed_at))
+    }
+
+    /// Starts the program of a machine, unless the machine is spare or removed.
+    fn start(&mut self, machine: usize) {
+        if self.shared.fleet().in_service.contains(&machine) {
+            self.machines[machine].start(self.runtimes);
+        }
     }
 
     /// Runs on until each hook that now waits to send a message has stopped waiting.
@@ -138,7 +157,7 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn end(mut self, well_since: Option<Duration>) -> Outcome {
+    fn end(mut self, settled_after: Option<Duration>) -> Outcome {
         // A process whose machine ends reports nothing more.
         for machine in &mut self.machines {
             machine.kill(true);
@@ -152,7 +171,7 @@ impl<'a> Run<'a> {
             trace: format!("{:016x}", trace.hash()),
             events: trace.events(),
             sim_seconds: self.now.as_secs_f64(),
-            settled_after_seconds: well_since.map(|at| (at - self.world.lasts).as_secs_f64()),
+            settled_after_seconds: settled_after.map(|after| after.as_secs_f64()),
             violations: self.judge.into_violations(),
             replay: self.world.replay_line(&self.plan),
             faults: self.plan.basic(),
@@ -167,7 +186,7 @@ impl<'a> Run<'a> {
             && at <= self.now
         {
             self.restarts.pop_first();
-            self.machines[machine].start(self.runtimes);
+            self.start(machine);
         }
         let end = self.now + self.world.step;
         for number in 0..self.machines.len() {
@@ -242,8 +261,8 @@ impl<'a> Run<'a> {
             });
         }
         let nodes = self.standings();
-        if nodes.len() < self.machines.len() {
-            let (up, all) = (nodes.len(), self.machines.len());
+        let (up, all) = (nodes.len(), self.shared.fleet().in_service.len());
+        if up < all {
             let is_down =
                 |(machine, _): &&(usize, String)| self.machines[*machine].node().is_none();
             let failure = self.failure.as_ref().filter(is_down);
@@ -258,7 +277,10 @@ impl<'a> Run<'a> {
     fn befall(&mut self, fault: &AnyFault) {
         self.shared.network().note(format_args!("{fault:?}"));
         self.shared.oracle::<Episode>().lock().befell(fault);
+        self.shared.fleet().is_disturbed |=
+            !matches!(fault, AnyFault::Operation(_) | AnyFault::Basic(Fault::DiskSlow { .. }));
         let fault = match fault {
+            AnyFault::Operation(it) => return self.operator.add(self.now, it.clone()),
             AnyFault::Basic(fault) => fault,
             AnyFault::Network(fault) => return self.shared.network().befall(fault),
         };
@@ -274,7 +296,7 @@ impl<'a> Run<'a> {
             }
             Fault::Leave { node, down_ms } => {
                 let up = until(down_ms);
-                if self.machines[*node].leave() {
+                if self.machines[*node].leave(LEAVE_WITHIN) {
                     self.leaving.insert(*node, Duration::from_millis(*down_ms));
                 } else {
                     self.end_process(*node, false, up);

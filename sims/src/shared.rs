@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::fleet::Fleet;
 use crate::invariants::Audits;
 use crate::mutant::Mutant;
 use crate::network::{Network, Place};
@@ -22,6 +23,7 @@ pub(crate) struct Shared {
     oracles: Mutex<BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>>,
     faults_over: AtomicBool,
     audits: Audits,
+    fleet: Mutex<Fleet>,
 }
 
 impl Shared {
@@ -33,6 +35,7 @@ impl Shared {
             oracles: Mutex::default(),
             faults_over: AtomicBool::new(false),
             audits: Audits::default(),
+            fleet: Mutex::default(),
         })
     }
 
@@ -42,6 +45,10 @@ impl Shared {
 
     pub(crate) fn network(&self) -> MutexGuard<'_, Network> {
         self.network.lock()
+    }
+
+    pub(crate) fn fleet(&self) -> MutexGuard<'_, Fleet> {
+        self.fleet.lock()
     }
 
     pub(crate) fn audits(&self) -> &Audits {

@@ -1,5 +1,6 @@
 //! A simulated world for tests of a clustered application.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::future::Future;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use crate::admission::{NotAdmitted, admit};
 use crate::ambient::{Ambient, Runtimes, in_force};
 use crate::chance::Chance;
 use crate::fault::{Faults, Planned};
+use crate::fleet::{LEASES_KEPT, LEAVES_CLEAN};
 use crate::host::Host;
 use crate::invariants::{Check, Limits};
 use crate::machine::Program;
@@ -47,6 +49,8 @@ pub struct World {
     pub(crate) name: String,
     pub(crate) seed: u64,
     pub(crate) programs: Vec<Program>,
+    /// The machines that are off at the start.
+    pub(crate) spares: BTreeSet<usize>,
     pub(crate) clients: Vec<Workload>,
     faults: Faults,
     network_faults: usize,
@@ -79,6 +83,7 @@ impl World {
             name: "world".to_owned(),
             seed,
             programs: Vec::new(),
+            spares: BTreeSet::new(),
             clients: Vec::new(),
             faults: Faults::Random(4),
             network_faults: 0,
@@ -103,7 +108,7 @@ impl World {
 
     /// Adds machines that run `program`. It starts a node on the given machine and returns it. It
     /// is called again after each end of its process. All other nodes join through the first two
-    /// machines.
+    /// machines that are neither spare nor removed.
     ///
     /// # Panics
     /// Panics if there would be more machines than [`MACHINES_MAX`].
@@ -122,6 +127,26 @@ impl World {
         self.has_room_for(count);
         self.programs.extend(std::iter::repeat_n(program, count));
         self
+    }
+
+    /// Adds machines as [`World::nodes`] does. They stay off until an
+    /// [`Operation::Add`](crate::Operation::Add) starts them.
+    ///
+    /// # Panics
+    /// Panics if there would be more machines than [`MACHINES_MAX`].
+    pub fn spares<F, E>(
+        self,
+        count: usize,
+        program: impl Fn(Host) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<Node, E>> + Send + 'static,
+        E: Display,
+    {
+        let first = self.programs.len();
+        let mut world = self.nodes(count, program);
+        world.spares.extend(first..first + count);
+        world
     }
 
     fn has_room_for(&self, more: usize) {
@@ -225,6 +250,20 @@ impl World {
     pub fn check_network(mut self) -> Self {
         self.checks_network = true;
         self
+    }
+
+    /// Adds two invariants about planned [`Operation`](crate::Operation)s.
+    ///
+    /// * `leases-kept`: no node loses the lease of its ownership.
+    /// * `leaves-clean`: the report of each node that leaves is clean. It has handed over all its
+    ///   states, and its actors have handled all their messages.
+    ///
+    /// Both end with the first fault that is neither an operation nor a slow disk. They are off by
+    /// default, because they also judge the plan. For example, no lease outlasts the only voter.
+    pub fn check_operations(self) -> Self {
+        [LEASES_KEPT, LEAVES_CLEAN].into_iter().fold(self, |world, name| {
+            world.invariant(name, move |it| it.shared.map_or(Ok(()), |it| it.fleet().holds(name)))
+        })
     }
 
     /// Sets the limits of what may accumulate at each node. Default: the limits of every node.

@@ -88,7 +88,18 @@ impl OwnershipBuilder {
     /// # Errors
     /// Returns a [`StartError`].
     pub async fn start(self) -> Result<Ownership, StartError> {
-        self.starting().await
+        self.or_simulated().starting().await
+    }
+
+    /// Takes the voters and the disk from a simulation, if the program has set neither.
+    fn or_simulated(mut self) -> Self {
+        if let Some(machine) = self.node.simulation()
+            && self.voters.is_empty()
+            && self.storage.is_none()
+        {
+            (self.voters, self.storage) = (machine.voters(), machine.storage());
+        }
+        self
     }
 
     /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.

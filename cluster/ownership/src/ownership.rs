@@ -52,6 +52,8 @@ impl Ownership {
     /// Starts the ownership of a [development node](Node::dev). It joins the quorum of its peers, or
     /// forms one after two seconds. Nothing is kept when all nodes end.
     ///
+    /// In a simulation, the first three machines are the voters, and use their simulated disks.
+    ///
     /// # Errors
     /// Returns [`StartError::NoVoters`] for any other node: use [`Ownership::builder`].
     pub async fn start(node: &Node) -> Result<Self, StartError> {

@@ -6,6 +6,7 @@ use std::task::Poll;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, poll_fn};
+use umbel_cluster::__private::Simulation;
 use umbel_cluster::{
     CertificateFault, Connection, DialOptions, Listener, Transport, TransportError,
 };
@@ -15,6 +16,7 @@ use super::connection::{Payload, Refused};
 use super::listener::{Door, SimListener};
 use super::stream::SimStream;
 use super::{Place, Side};
+use crate::host::Host;
 use crate::shared::Shared;
 
 /// The transport of a process in a simulated world. Identities are not verified.
@@ -23,15 +25,21 @@ pub(crate) struct SimTransport {
     shared: Arc<Shared>,
     place: Place,
     identity: Identity,
+    host: Option<Host>,
 }
 
 impl SimTransport {
     pub(crate) fn new(shared: Arc<Shared>, place: Place, identity: Identity) -> Self {
-        Self { shared, place, identity }
+        Self { shared, place, identity, host: None }
+    }
+
+    /// Lets the node of this transport reach its machine.
+    pub(crate) fn on(self, host: Host) -> Self {
+        Self { host: Some(host), ..self }
     }
 
     fn open(&self, address: &str) -> Result<SimListener, TransportError> {
-        let Self { shared, place, identity } = self.clone();
+        let Self { shared, place, identity, .. } = self.clone();
         let mut network = shared.network();
         let taken = network.doors.contains_key(address) || !network.runs(place);
         if taken || network.addresses.get(address).is_some_and(|owner| *owner != place.machine) {
@@ -49,7 +57,7 @@ impl SimTransport {
         address: String,
         options: DialOptions,
     ) -> Result<Connection, TransportError> {
-        let Self { shared, place, identity } = self;
+        let Self { shared, place, identity, .. } = self;
         let number = shared.network().knock(place, identity.clone(), &address);
         if let Some(connection) = shared.network().connections.get_mut(&number) {
             connection.packet_bytes_max = options.packet_bytes_max;
@@ -109,6 +117,10 @@ pub(super) fn judge(
 impl Transport for SimTransport {
     fn identity(&self) -> &Identity {
         &self.identity
+    }
+
+    fn simulation(&self) -> Option<&dyn Simulation> {
+        Some(self.host.as_ref()?)
     }
 
     fn listen(

@@ -15,6 +15,7 @@ mod leases;
 mod life_cycle;
 mod mutants;
 mod network;
+mod operations;
 mod quorum;
 mod regressions;
 mod voters;

@@ -1,0 +1,52 @@
+//! The roles of a world's machines, and the harm that planned operations have done to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// No node loses its lease during planned operations.
+pub(crate) const LEASES_KEPT: &str = "leases-kept";
+
+/// A node that leaves as planned reports no loss.
+pub(crate) const LEAVES_CLEAN: &str = "leaves-clean";
+
+/// Number of machines through which the others join.
+const SEEDS: usize = 2;
+
+/// The roles of a world's machines, and the harm that planned operations have done to them.
+#[derive(Debug, Default)]
+pub(crate) struct Fleet {
+    /// The first voters of an ownership that names none.
+    pub(crate) voters: Vec<usize>,
+    /// The number of the first machine of a client.
+    pub(crate) clients_from: usize,
+    /// The machines that are neither spare nor removed, including those of clients.
+    pub(crate) in_service: BTreeSet<usize>,
+    /// True from the first fault on that is neither an operation nor a slow disk.
+    pub(crate) is_disturbed: bool,
+    harm: BTreeMap<&'static str, String>,
+}
+
+impl Fleet {
+    pub(crate) fn new(nodes: usize, clients: usize, spares: &BTreeSet<usize>) -> Self {
+        let in_service: BTreeSet<_> =
+            (0..nodes + clients).filter(|machine| !spares.contains(machine)).collect();
+        let mut voters: Vec<_> = in_service.range(..nodes).copied().collect();
+        voters.truncate(if voters.len() < 3 { 1 } else { 3 });
+        Self { voters, clients_from: nodes, in_service, ..Self::default() }
+    }
+
+    /// Returns the machines through which a node joins.
+    pub(crate) fn seeds(&self) -> Vec<usize> {
+        self.in_service.iter().copied().take(SEEDS).collect()
+    }
+
+    /// Records a violation, unless a fault excuses it.
+    pub(crate) fn harmed(&mut self, invariant: &'static str, what: String) {
+        if !self.is_disturbed {
+            self.harm.entry(invariant).or_insert(what);
+        }
+    }
+
+    pub(crate) fn holds(&self, invariant: &str) -> Result<(), String> {
+        self.harm.get(invariant).cloned().map_or(Ok(()), Err)
+    }
+}
