@@ -12,17 +12,19 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::error::{ChangeMembershipError, ClientWriteError, Fatal, InitializeError, RaftError};
-use openraft::{BasicNode, Config, Raft, SnapshotPolicy};
+use openraft::error::{Fatal, InitializeError, RaftError};
+use openraft::{BasicNode, Config, Membership, Raft, SnapshotPolicy};
 use parking_lot::RwLock;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{RwLock as AsyncRwLock, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use umbel_actors::System;
 use umbel_actors::storage::{Storage, StoragePath};
 
 mod callers;
+mod change;
 mod election;
 mod error;
+mod file;
 pub(crate) mod format;
 mod group;
 mod kept;
@@ -31,20 +33,27 @@ mod log;
 mod machine;
 mod packet;
 mod peers;
+mod recovery;
 mod runtime;
 mod table;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod wire;
 
-pub use error::{ChangeError, FormError, NotLeader, StartError, Undecided};
-pub use leadership::{Leadership, Progress};
+pub use election::patience;
+pub use error::{
+    ChangeError, FormError, NotLeader, RecoveryError, StartError, TransferError, Undecided,
+};
+pub use leadership::{Follower, Leadership, Progress};
+pub use log::DiskUse;
+pub use recovery::Recovery;
 pub use table::Table;
 pub use wire::{PACKET_BYTES_MAX, Wire};
 
 use callers::{Doubt, Proposal};
 use group::Group;
-use kept::Owner;
+use kept::{KIND, Owner};
 use log::Log;
 use machine::{Machine, State};
 use peers::Peers;
@@ -56,7 +65,8 @@ pub const COMMAND_BYTES_MAX: usize = 16 * 1024;
 /// The length of the parts in which a snapshot is sent.
 const PART_BYTES: u64 = 16 * 1024;
 
-/// Interval at which the leader contacts the other voters. Also their time to answer.
+/// Interval at which a request is repeated. openraft sends a heartbeat after one and a half of them.
+/// It does not follow the lease, because each voter may have another one.
 const HEARTBEAT: Duration = Duration::from_millis(250);
 
 /// Time in which a voter must store a part of a snapshot.
@@ -74,7 +84,7 @@ pub struct Voter {
     pub node: String,
 }
 
-/// The place of a voter, and the limits of its file.
+/// The place of a voter, its timing, and the limits of its file.
 #[derive(Clone, Debug)]
 pub struct VoterOptions {
     /// The storage that contains the voter's file.
@@ -85,6 +95,8 @@ pub struct VoterOptions {
     pub cluster: String,
     /// The name of the node.
     pub node: String,
+    /// The lease that must outlast an election. The timeouts follow from it: see [`patience`].
+    pub lease: Duration,
     /// The length of the file at which a snapshot replaces the log, without the previous snapshot.
     /// Choose 64 MiB, or less for a small disk.
     pub log_bytes_max: u64,
@@ -103,6 +115,8 @@ pub struct Quorum<T> {
     log: Log,
     peers: Peers,
     state: Arc<RwLock<State<T>>>,
+    /// Held for reading while an entry is added, and for writing while the lead is handed over.
+    log_end: Arc<AsyncRwLock<()>>,
     proposals: mpsc::Sender<Proposal>,
     doubts: mpsc::Sender<Doubt>,
     leadership: watch::Receiver<Leadership>,
@@ -126,28 +140,29 @@ impl<T: Table> Quorum<T> {
         table: T,
         wire: impl Wire,
     ) -> Result<Self, StartError> {
-        let VoterOptions { storage, path, cluster, node, log_bytes_max, entries_kept } = options;
+        let VoterOptions { storage, path, cluster, node, lease, log_bytes_max, entries_kept } =
+            options;
+        let patience = patience(lease);
         let config = Config {
             cluster_name: cluster.clone(),
             heartbeat_interval: millis(HEARTBEAT),
             enable_elect: false,
-            election_timeout_min: millis(election::VOTE_TIMEOUT),
+            election_timeout_min: millis(HEARTBEAT),
             // openraft refuses votes for this long after it has heard a leader.
-            election_timeout_max: millis(election::SILENCE),
+            election_timeout_max: millis(patience),
             install_snapshot_timeout: millis(PART_TIMEOUT),
             snapshot_max_chunk_size: PART_BYTES,
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: entries_kept,
             ..Config::default()
         };
-        let kind = "umbel quorum".to_owned();
-        let owner = Owner { kind, cluster, node, voter: system.random() };
+        let owner = Owner { kind: KIND.to_owned(), cluster, node, voter: system.random() };
         let log = Log::open(storage, path, owner).await?;
         let machine = Machine::open(table, log.clone())?;
         let state = machine.state().clone();
-        let peers = Peers::new(wire, log.clone(), system.random());
+        let peers = Peers::new(wire, log.clone(), patience, system.random());
         let raft = Raft::new(log.voter(), Arc::new(config), peers.clone(), log.clone(), machine);
-        let scope = Scope::new(system);
+        let scope = Scope::new(system, patience);
         let raft = scope.run(raft).await;
         let stopped = |why: Fatal<u64>| StartError::Stopped(why.to_string());
         let raft = raft.map_err(stopped)?;
@@ -156,13 +171,25 @@ impl<T: Table> Quorum<T> {
         let (proposals, proposed) = mpsc::channel(CALLERS_MAX);
         let (doubts, doubted) = mpsc::channel(CALLERS_MAX);
         let (led, leadership) = watch::channel((&*raft.metrics().borrow()).into());
+        let log_end = Arc::new(AsyncRwLock::new(()));
         let mut tasks = JoinSet::new();
         tasks.spawn(election::run(raft.clone(), peers.clone(), system.clone()));
-        tasks.spawn(callers::propose(raft.clone(), proposed));
+        tasks.spawn(callers::propose(raft.clone(), log_end.clone(), proposed));
         tasks.spawn(callers::confirm(raft.clone(), doubted));
         tasks.spawn(leadership::follow(raft.metrics(), led));
         tasks.spawn(compact(raft.clone(), log.grown_bytes(), log_bytes_max));
-        Ok(Self { raft, scope, log, peers, state, proposals, doubts, leadership, _tasks: tasks })
+        Ok(Self {
+            raft,
+            scope,
+            log,
+            peers,
+            state,
+            log_end,
+            proposals,
+            doubts,
+            leadership,
+            _tasks: tasks,
+        })
     }
 
     /// Returns the id of this voter.
@@ -174,10 +201,7 @@ impl<T: Table> Quorum<T> {
     /// Returns the voters of the group, as far as this voter knows. Empty before the group is formed.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<Voter> {
-        let metrics = self.raft.metrics();
-        let members = metrics.borrow().membership_config.membership().clone();
-        let voter = |id| Some(Voter { id, node: members.get_node(&id)?.addr.clone() });
-        members.voter_ids().filter_map(voter).collect()
+        voters_of(self.raft.metrics().borrow().membership_config.membership())
     }
 
     /// Returns whether a change of the voters has begun and is not complete.
@@ -244,6 +268,18 @@ impl<T: Table> Quorum<T> {
         (&*self.raft.metrics().borrow()).into()
     }
 
+    /// Returns the other members of the group if this voter leads it, and otherwise none.
+    #[must_use]
+    pub fn followers(&self) -> Vec<Follower> {
+        leadership::followers(&self.raft.metrics().borrow(), &self.peers)
+    }
+
+    /// Returns the length of this voter's file, and the time of its syncs.
+    #[must_use]
+    pub fn disk(&self) -> DiskUse {
+        self.log.disk()
+    }
+
     /// Passes this voter's copy of the table to `look`. It may lack the newest commands: call
     /// [`confirm`](Self::confirm) first, on the leader, to see all of them.
     ///
@@ -263,22 +299,28 @@ impl<T: Table> Quorum<T> {
     /// Replaces the voters of the group. New ones first get the table, and the group works all the
     /// time. Only the leader can do this.
     ///
+    /// The call waits for the new voters without a limit. If the caller gives up, they go on receiving
+    /// the table until a later call makes them voters or leaves them out.
+    ///
     /// # Errors
     /// Returns a [`ChangeError`].
     pub async fn change_voters(
         &self,
         voters: impl IntoIterator<Item = Voter>,
     ) -> Result<(), ChangeError> {
-        let voters = nodes(voters);
-        let known = self.voters();
-        for (id, node) in &voters {
-            if known.iter().all(|voter| voter.id != *id) {
-                self.raft.add_learner(*id, node.clone(), true).await.map_err(change_error)?;
-            }
-        }
-        let ids: BTreeSet<_> = voters.into_keys().collect();
-        self.raft.change_membership(ids, false).await.map_err(change_error)?;
-        Ok(())
+        change::run(&self.raft, &self.log_end, nodes(voters)).await
+    }
+
+    /// Hands the lead to the voter with the id `to`, which may be of an earlier release. Returns when
+    /// it leads, after four times the [`patience`] at most. Commands wait meanwhile.
+    ///
+    /// This voter stops leading before the call returns. If the call is dropped then, the voters elect
+    /// a leader as after a failure.
+    ///
+    /// # Errors
+    /// Returns a [`TransferError`], which says whether this voter still leads.
+    pub async fn transfer_lead(&self, to: u64) -> Result<(), TransferError> {
+        transfer::run(&self.raft, &self.peers, &self.log_end, to).await
     }
 
     /// Stops the voter, also one that has failed. When this method returns, nothing more is written,
@@ -300,20 +342,9 @@ fn nodes(voters: impl IntoIterator<Item = Voter>) -> BTreeMap<u64, BasicNode> {
     voters.into_iter().map(|voter| (voter.id, BasicNode { addr: voter.node })).collect()
 }
 
-fn change_error(why: RaftError<u64, ClientWriteError<u64, BasicNode>>) -> ChangeError {
-    use ChangeMembershipError::{EmptyMembership, InProgress};
-    match why {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(leader)) => {
-            ChangeError::NotLeader(leader.into())
-        }
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(InProgress(_))) => {
-            ChangeError::InProgress
-        }
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(EmptyMembership(_))) => {
-            ChangeError::NoVoters
-        }
-        _ => ChangeError::Unknown,
-    }
+fn voters_of(members: &Membership<u64, BasicNode>) -> BTreeSet<Voter> {
+    let voter = |id| Some(Voter { id, node: members.get_node(&id)?.addr.clone() });
+    members.voter_ids().filter_map(voter).collect()
 }
 
 /// Has a snapshot replace the log whenever the log has grown beyond its limit.

@@ -123,6 +123,7 @@ async fn open(
         path: FILE.parse().expect("the name of the file is valid"),
         cluster: node.cluster().to_string(),
         node: links.me.to_string(),
+        lease: shared.lease,
         log_bytes_max,
         entries_kept,
     };

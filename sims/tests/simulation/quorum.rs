@@ -1,6 +1,12 @@
 //! A group of three voters on simulated machines, whose table must keep every acknowledged command.
 
+mod changes;
 mod disks;
+mod group;
+mod pace;
+mod recovery;
+mod timing;
+mod transfer;
 mod voter;
 
 use std::collections::BTreeMap;
@@ -12,16 +18,17 @@ use umbel_sims::{Faults, Host, World};
 
 use voter::{Copy, Leaders, Mail};
 
-/// A table of numbers, by the index of the command that brought them.
+/// A table of numbers, by the index of the command that brought them, and their sum.
 #[derive(Default)]
-struct Numbers(BTreeMap<u64, u64>);
+struct Numbers(BTreeMap<u64, u64>, u64);
 
 impl Table for Numbers {
     fn apply(&mut self, index: u64, command: &[u8]) -> Vec<u8> {
         let number = command.first_chunk().map_or(0, |number| u64::from_le_bytes(*number));
         self.0.insert(index, number);
+        self.1 = self.1.wrapping_add(number);
         // The answer differs if the voters have executed other commands.
-        self.0.values().fold(0, |sum: u64, number| sum.wrapping_add(*number)).to_le_bytes().into()
+        self.1.to_le_bytes().into()
     }
 
     fn snapshot(&self) -> Vec<u8> {
@@ -39,6 +46,7 @@ impl Table for Numbers {
             return Err(format!("{} bytes are no pairs of numbers", snapshot.len()));
         }
         self.0 = pairs.iter().map(|pair| pair.map(u64::from_le_bytes).into()).collect();
+        self.1 = self.0.values().fold(0, |sum, number| sum.wrapping_add(*number));
         Ok(())
     }
 }

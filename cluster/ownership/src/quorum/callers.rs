@@ -1,13 +1,14 @@
 //! The tasks between callers and openraft. Callers that wait at the same time share one entry of
 //! the log, or one check of the leader.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::BasicNode;
 use openraft::Raft;
 use openraft::error::{CheckIsLeaderError, ClientWriteError, ForwardToLeader, RaftError};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{RwLock, mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::error::{NotLeader, Undecided};
@@ -24,7 +25,11 @@ pub(super) struct Proposal {
 }
 
 /// Proposes the commands of all callers, one entry at a time.
-pub(super) async fn propose(raft: Raft<Group>, mut proposals: mpsc::Receiver<Proposal>) {
+pub(super) async fn propose(
+    raft: Raft<Group>,
+    log_end: Arc<RwLock<()>>,
+    mut proposals: mpsc::Receiver<Proposal>,
+) {
     let mut next = None;
     loop {
         let first = match next.take() {
@@ -34,6 +39,7 @@ pub(super) async fn propose(raft: Raft<Group>, mut proposals: mpsc::Receiver<Pro
                 None => return,
             },
         };
+        let _growing = log_end.read().await;
         let mut bytes = first.command.len();
         let mut batch = vec![first];
         while let Ok(proposal) = proposals.try_recv() {

@@ -108,3 +108,36 @@ pub enum ChangeError {
     #[error("the outcome of the change is unknown; compare the voters, then repeat it")]
     Unknown,
 }
+
+/// The reason why the lead was not handed over.
+#[derive(Clone, DebugAsDisplay, Error, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TransferError {
+    /// Another voter leads the group, or none does.
+    #[error(transparent)]
+    NotLeader(#[from] NotLeader),
+    /// The successor is not a voter. This voter still leads.
+    #[error("the successor is not a voter; choose another one")]
+    NotAVoter,
+    /// The successor lacks entries, or it or a majority does not answer. This voter still leads.
+    #[error("the successor or a majority is behind or does not answer; choose another voter")]
+    NotReady,
+    /// This voter has resigned. The successor leads, or the voters elect a leader as after a failure.
+    #[error("the successor has not confirmed that it leads; wait for the election")]
+    Unknown,
+}
+
+/// The reason why a group was not recovered.
+#[derive(DebugAsDisplay, Error)]
+#[non_exhaustive]
+pub enum RecoveryError {
+    /// There is no file, or its voter was never a member of a group. Nothing was changed.
+    #[error("this storage has no table of the voters; use that of another voter")]
+    NoGroup,
+    /// The file could not be read. Nothing was changed.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// The new file could not be written. The storage has the old file or the new one.
+    #[error("cannot write the recovered file: {0}; remove the fault and repeat the recovery")]
+    Write(String),
+}

@@ -9,7 +9,7 @@ use openraft::{
     StoredMembership, Vote,
 };
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 use umbel_actors::codec::{self, DecodeError, Limits};
 
@@ -37,6 +37,23 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unreadable>
     match bytes.split_first() {
         Some((&VERSION, value)) => Ok(codec::decode(value, Limits::default())?),
         other => Err(Unreadable::Version(other.map(|(version, _)| *version))),
+    }
+}
+
+/// Bytes that are copied at once. Their encoding is that of a `Vec<u8>`, which serde visits byte by
+/// byte: too slowly for a snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Bytes(pub(super) Vec<u8>);
+
+impl Serialize for Bytes {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Bytes {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        <&[u8]>::deserialize(deserializer).map(|bytes| Self(bytes.to_vec()))
     }
 }
 

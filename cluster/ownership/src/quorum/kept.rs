@@ -6,8 +6,11 @@ use std::sync::Arc;
 use openraft::{Entry, LogState};
 use serde::{Deserialize, Serialize};
 
-use super::format::{Applied, Ballot, Line, Position};
+use super::format::{Applied, Ballot, Bytes, Line, Position};
 use super::group::Group;
+
+/// The kind of a voter's file, in its first record.
+pub(super) const KIND: &str = "umbel quorum";
 
 /// A record of the file.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,7 +43,7 @@ pub(super) struct Owner {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Base {
     pub(super) applied: Applied,
-    pub(super) table: Vec<u8>,
+    pub(super) table: Bytes,
 }
 
 /// The state that follows from the records.
@@ -76,18 +79,18 @@ impl Kept {
         self.dropped = self.dropped.max(Some(position));
     }
 
-    /// Returns the records of a new file with this base, except for the owner. Returns `None` if the
-    /// base is outdated, because there is a newer one or one is being installed.
-    pub(super) fn rebased(&self, base: &Arc<Base>) -> Option<Vec<Record>> {
+    /// Returns whether there is a newer base than this one, or one is being installed.
+    pub(super) fn is_outdated(&self, base: &Base) -> bool {
         let last = base.applied.last;
-        let is_newer = self.base.as_ref().is_none_or(|old| old.applied.last < last);
-        if !is_newer || self.dropped > last {
-            return None;
-        }
-        let after = last.map_or(0, |last| last.index + 1);
+        self.base.as_ref().is_some_and(|old| old.applied.last >= last) || self.dropped > last
+    }
+
+    /// Returns the records that follow this base in a new file, unless it is outdated.
+    pub(super) fn records_after(&self, base: &Base) -> Option<Vec<Record>> {
+        let after = base.applied.last.map_or(0, |last| last.index + 1);
         let vote = self.vote.map(Record::Vote);
         let entries = self.entries.range(after..).map(|(_, entry)| Record::Entry(entry.into()));
-        Some(vote.into_iter().chain([Record::Base(base.clone())]).chain(entries).collect())
+        (!self.is_outdated(base)).then(|| vote.into_iter().chain(entries).collect())
     }
 
     pub(super) fn log_state(&self) -> LogState<Group> {

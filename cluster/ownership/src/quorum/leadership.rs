@@ -1,9 +1,15 @@
+use std::time::Duration;
+
 use openraft::error::Fatal;
-use openraft::{BasicNode, RaftMetrics};
+use openraft::{BasicNode, Raft, RaftMetrics};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::Voter;
+use super::error::NotLeader;
+use super::format::Position;
+use super::group::Group;
+use super::peers::Peers;
 
 /// The state of a voter in the elections of its group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,7 +39,61 @@ pub struct Progress {
     pub applied: Option<(u64, u64)>,
 }
 
-type Metrics = RaftMetrics<u64, BasicNode>;
+/// Another member of the group, as the leader sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Follower {
+    /// The member.
+    pub voter: Voter,
+    /// Whether it votes. A new member first gets the table.
+    pub votes: bool,
+    /// The number of entries that it is not known to have.
+    pub lag: u64,
+    /// The time since its last answer, if it has answered.
+    pub silence: Option<Duration>,
+}
+
+pub(super) type Metrics = RaftMetrics<u64, BasicNode>;
+
+/// Returns the other members if this voter leads.
+pub(super) fn followers(metrics: &Metrics, peers: &Peers) -> Vec<Follower> {
+    let members = &metrics.membership_config;
+    let entries = |last: Option<u64>| last.map_or(0, |index| index + 1);
+    let follower = |(&id, node): (&u64, &BasicNode)| Follower {
+        voter: Voter { id, node: node.addr.clone() },
+        votes: members.voter_ids().any(|voter| voter == id),
+        lag: entries(metrics.last_log_index)
+            .saturating_sub(entries(matched(metrics, id).map(|it| it.index))),
+        silence: peers.since_answer(id),
+    };
+    let leads = metrics.replication.is_some();
+    members.nodes().filter(|(id, _)| leads && **id != metrics.id).map(follower).collect()
+}
+
+/// Returns the last entry that the leader knows another member to have.
+pub(super) fn matched(metrics: &Metrics, member: u64) -> Option<Position> {
+    metrics.replication.as_ref()?.get(&member)?.map(Into::into)
+}
+
+/// Waits until `look` finds something, for as long as this voter leads.
+pub(super) async fn while_leading<R>(
+    raft: &Raft<Group>,
+    look: impl Fn(&Metrics) -> Option<R>,
+) -> Result<R, NotLeader> {
+    let mut changes = raft.metrics();
+    loop {
+        {
+            let metrics = changes.borrow_and_update();
+            let Leadership { is_here, leader, .. } = (&*metrics).into();
+            if !is_here || !metrics.state.is_leader() {
+                return Err(NotLeader { leader });
+            }
+            if let Some(found) = look(&metrics) {
+                return Ok(found);
+            }
+        }
+        changes.changed().await.map_err(|_| NotLeader::default())?;
+    }
+}
 
 impl From<&Metrics> for Progress {
     fn from(metrics: &Metrics) -> Self {

@@ -6,25 +6,22 @@ use std::fmt::Debug;
 use std::ops::RangeBounds;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{
     AnyError, Entry, EntryPayload, LogId, LogState, RaftLogReader, StorageIOError, Vote,
 };
 use parking_lot::Mutex;
-use thiserror::Error;
 use tokio::sync::{Mutex as AsyncMutex, watch};
-use umbel_actors::storage::{
-    Journal, JournalError, JournalOptions, Storage, StorageError, StoragePath,
-};
+use tokio::time::Instant;
+use umbel_actors::storage::{Journal, Storage, StoragePath};
 
 use super::error::StartError;
-use super::format::{Line, decode, encode};
+use super::file::{self, Replacement, WriteError};
+use super::format::{Line, Position, encode};
 use super::group::Group;
 use super::kept::{Base, Kept, Owner, Record};
-
-/// Maximum length of a record. The longest one is the snapshot.
-const RECORD_BYTES_MAX: u32 = 1 << 30;
 
 /// Maximum total length of the entries in one request to another voter. A longer entry is sent
 /// alone.
@@ -42,24 +39,29 @@ struct Inner {
     /// The file, unless the log is closed. It also closes if a write fails or is abandoned: nothing
     /// must follow a record whose fate is unknown.
     journal: AsyncMutex<Option<Journal>>,
+    /// Held while a new file is written. It is taken before `journal`.
+    replacing: AsyncMutex<()>,
     kept: Mutex<Kept>,
+    disk: Mutex<DiskUse>,
     /// The length of the file without its snapshot.
     grown_bytes: watch::Sender<u64>,
 }
 
-/// The reason why something was not stored. The voter stops then.
-#[derive(Debug, Error)]
-pub(super) enum LogError {
-    #[error(transparent)]
-    Journal(#[from] JournalError),
-    #[error(transparent)]
-    Storage(#[from] StorageError),
-    #[error("the log was closed, or an earlier write failed")]
-    Closed,
+/// The length of a voter's file, and the syncs of its votes and entries since it started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskUse {
+    /// The length of the file, with its snapshot.
+    pub file_bytes: u64,
+    /// The number of syncs.
+    pub syncs: u64,
+    /// The total time of the syncs, with their writes.
+    pub sync_time: Duration,
+    /// The time of the newest sync.
+    pub last_sync: Duration,
 }
 
-impl From<LogError> for openraft::StorageError<u64> {
-    fn from(why: LogError) -> Self {
+impl From<WriteError> for openraft::StorageError<u64> {
+    fn from(why: WriteError) -> Self {
         StorageIOError::write(AnyError::new(&why)).into()
     }
 }
@@ -72,29 +74,14 @@ impl Log {
         path: StoragePath,
         new: Owner,
     ) -> Result<Self, StartError> {
-        let (mut owner, mut kept, mut number) = (None, Kept::default(), 0);
-        let mut refused = None;
-        let mut journal = Journal::open(&*storage, &path, options(), |record| {
-            number += 1;
-            match decode(record) {
-                _ if refused.is_some() => {}
-                Ok(Record::Owner(found)) => owner = Some(found),
-                Ok(record) => kept.add(record),
-                Err(why) => {
-                    let (path, why) = (path.clone(), why.to_string());
-                    refused = Some(StartError::Unreadable { path, number, why });
-                }
-            }
-        })
-        .await?;
-        let owner = match (refused, owner) {
-            (Some(why), _) => return Err(why),
-            (None, Some(owner)) if (Owner { voter: new.voter, ..owner.clone() }) == new => owner,
-            (None, None) if number == 0 => {
+        let (mut journal, owner, kept) = file::open(&*storage, &path).await?;
+        let owner = match owner {
+            Some(owner) if (Owner { voter: new.voter, ..owner.clone() }) == new => owner,
+            None if journal.replayed().records == 0 => {
                 journal.append_and_sync(&[encode(&Record::Owner(new.clone()))]).await?;
                 new
             }
-            (None, owner) => {
+            owner => {
                 let owner = owner.map(|it| format!("node {} of {}", it.node, it.cluster));
                 let owner = owner.unwrap_or_else(|| "another program".to_owned());
                 return Err(StartError::Foreign { path, owner });
@@ -105,7 +92,9 @@ impl Log {
             path,
             owner,
             journal: AsyncMutex::new(None),
+            replacing: AsyncMutex::new(()),
             kept: Mutex::new(kept),
+            disk: Mutex::default(),
             grown_bytes: watch::Sender::new(0),
         }));
         log.put_back(&mut *log.0.journal.lock().await, journal);
@@ -127,56 +116,68 @@ impl Log {
         self.0.grown_bytes.subscribe()
     }
 
-    /// Closes the log, after the write that is in progress.
+    /// Returns the position of the last entry.
+    pub(super) fn last(&self) -> Option<Position> {
+        self.0.kept.lock().log_state().last_log_id.map(Into::into)
+    }
+
+    pub(super) fn disk(&self) -> DiskUse {
+        *self.0.disk.lock()
+    }
+
+    /// Closes the log, after the writes that are in progress.
     pub(super) async fn close(&self) {
+        let _replacing = self.0.replacing.lock().await;
         self.0.journal.lock().await.take();
     }
 
     /// Begins a new file with a snapshot, which replaces the entries before it. Does nothing if the
     /// snapshot is outdated. When this method returns, the file is durable.
-    pub(super) async fn rebase(&self, base: &Arc<Base>) -> Result<(), LogError> {
+    ///
+    /// Other writes go on while the snapshot is written. openraft neither sends nor answers a
+    /// heartbeat while one of them waits.
+    pub(super) async fn rebase(&self, base: &Arc<Base>) -> Result<(), WriteError> {
         let Inner { storage, path, owner, .. } = &*self.0;
-        let mut place = self.0.journal.lock().await;
-        let old = place.take().ok_or(LogError::Closed)?;
-        let Some(records) = self.0.kept.lock().rebased(base) else {
-            *place = Some(old);
+        let _replacing = self.0.replacing.lock().await;
+        self.0.journal.lock().await.as_ref().ok_or(WriteError::Closed)?;
+        if self.0.kept.lock().is_outdated(base) {
             return Ok(());
-        };
-        let new = path.with_suffix(".new").map_err(|_| LogError::Closed)?;
-        match storage.remove(&new).await {
-            Ok(()) | Err(StorageError::NotFound { .. }) => {}
-            Err(why) => return Err(why.into()),
         }
-        let mut journal = Journal::open(&**storage, &new, options(), |_| {}).await?;
-        let owner = Record::Owner(owner.clone());
-        let records: Vec<_> = [owner].iter().chain(&records).map(encode).collect();
-        journal.append_and_sync(&records).await?;
-        storage.rename(&new, path).await?;
-        storage.sync_directory(&path.parent()).await?;
+        let new = Replacement::begin(&**storage, path, owner.clone(), base.clone()).await?;
+        let mut place = self.0.journal.lock().await;
+        let Some(records) = self.0.kept.lock().records_after(base) else { return Ok(()) };
+        let _old = place.take().ok_or(WriteError::Closed)?;
+        let journal = new.finish(&records).await?;
         self.0.kept.lock().base = Some(base.clone());
         self.put_back(&mut place, journal);
         Ok(())
     }
 
     /// Writes records. When this method returns, they are durable.
-    async fn write(&self, records: Vec<Record>) -> Result<(), LogError> {
+    async fn write(&self, records: Vec<Record>) -> Result<(), WriteError> {
         let mut place = self.0.journal.lock().await;
-        let mut journal = place.take().ok_or(LogError::Closed)?;
+        let mut journal = place.take().ok_or(WriteError::Closed)?;
+        let since = Instant::now();
         journal.append_and_sync(&records.iter().map(encode).collect::<Vec<_>>()).await?;
+        self.count_sync(since.elapsed());
         records.into_iter().for_each(|record| self.0.kept.lock().add(record));
         self.put_back(&mut place, journal);
         Ok(())
     }
 
+    fn count_sync(&self, time: Duration) {
+        let mut disk = self.0.disk.lock();
+        disk.syncs += 1;
+        disk.sync_time += time;
+        disk.last_sync = time;
+    }
+
     fn put_back(&self, place: &mut Option<Journal>, journal: Journal) {
-        let base_bytes = self.base().map_or(0, |base| base.table.len() as u64);
+        let base_bytes = self.base().map_or(0, |base| base.table.0.len() as u64);
         self.0.grown_bytes.send_replace(journal.length_bytes().saturating_sub(base_bytes));
+        self.0.disk.lock().file_bytes = journal.length_bytes();
         *place = Some(journal);
     }
-}
-
-fn options() -> JournalOptions {
-    JournalOptions { record_bytes_max: RECORD_BYTES_MAX, ..JournalOptions::default() }
 }
 
 type Stored<T> = Result<T, openraft::StorageError<u64>>;

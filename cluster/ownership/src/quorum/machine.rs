@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 
 use super::Table;
 use super::error::StartError;
-use super::format::{Applied, decode, encode};
+use super::format::{Applied, Bytes, decode, encode};
 use super::group::Group;
 use super::kept::Base;
 use super::log::Log;
@@ -21,13 +21,23 @@ use super::log::Log;
 pub(super) struct State<T> {
     pub(super) table: T,
     /// The number of commands that were applied.
-    commands: u64,
-    last: Option<LogId<u64>>,
-    members: StoredMembership<u64, BasicNode>,
+    pub(super) commands: u64,
+    pub(super) last: Option<LogId<u64>>,
+    pub(super) members: StoredMembership<u64, BasicNode>,
 }
 
 impl<T: Table> State<T> {
-    fn apply(&mut self, entry: Entry<Group>) -> Vec<(u64, Vec<u8>)> {
+    /// Creates the state from an empty table and a snapshot.
+    pub(super) fn open(table: T, base: Option<&Base>) -> Result<Self, StartError> {
+        let mut state =
+            Self { table, commands: 0, last: None, members: StoredMembership::default() };
+        if let Some(base) = base {
+            state.restore(base).map_err(StartError::Table)?;
+        }
+        Ok(state)
+    }
+
+    pub(super) fn apply(&mut self, entry: Entry<Group>) -> Vec<(u64, Vec<u8>)> {
         self.last = Some(entry.log_id);
         match entry.payload {
             EntryPayload::Blank => Vec::new(),
@@ -36,23 +46,24 @@ impl<T: Table> State<T> {
                 Vec::new()
             }
             EntryPayload::Normal(batch) => {
-                let apply = |command: Vec<u8>| {
-                    self.commands += 1;
-                    (self.commands, self.table.apply(self.commands, &command))
-                };
-                batch.commands.into_iter().map(apply).collect()
+                batch.commands.iter().map(|command| self.execute(command)).collect()
             }
         }
     }
 
-    fn snapshot(&self) -> Base {
+    /// Executes a command. Returns its index and its answer.
+    pub(super) fn execute(&mut self, command: &[u8]) -> (u64, Vec<u8>) {
+        self.commands += 1;
+        (self.commands, self.table.apply(self.commands, command))
+    }
+
+    pub(super) fn snapshot(&self) -> Base {
         let applied = Applied::new(self.last, &self.members);
-        Base { applied, table: encode(&(self.commands, self.table.snapshot())) }
+        Base { applied, table: Bytes(encode(&(self.commands, Bytes(self.table.snapshot())))) }
     }
 
     fn restore(&mut self, base: &Base) -> Result<(), String> {
-        let (commands, table) =
-            decode::<(u64, Vec<u8>)>(&base.table).map_err(|why| why.to_string())?;
+        let (commands, Bytes(table)) = decode(&base.table.0).map_err(|why| why.to_string())?;
         self.table.restore(&table)?;
         self.commands = commands;
         self.last = base.applied.last.map(Into::into);
@@ -70,11 +81,7 @@ pub(super) struct Machine<T> {
 impl<T: Table> Machine<T> {
     /// Creates a state machine from an empty table and the newest snapshot in the log.
     pub(super) fn open(table: T, log: Log) -> Result<Self, StartError> {
-        let members = StoredMembership::default();
-        let mut state = State { table, commands: 0, last: None, members };
-        if let Some(base) = log.base() {
-            state.restore(&base).map_err(StartError::Table)?;
-        }
+        let state = State::open(table, log.base().as_deref())?;
         Ok(Self { state: Arc::new(RwLock::new(state)), log })
     }
 
@@ -118,7 +125,7 @@ impl<T: Table> RaftStateMachine<Group> for Machine<T> {
         table: Box<Cursor<Vec<u8>>>,
     ) -> Stored<()> {
         let applied = Applied::new(meta.last_log_id, &meta.last_membership);
-        let base = Arc::new(Base { applied, table: table.into_inner() });
+        let base = Arc::new(Base { applied, table: Bytes(table.into_inner()) });
         let restored = self.state.write().restore(&base);
         restored.map_err(|why| StorageIOError::read_snapshot(None, AnyError::error(why)))?;
         Ok(self.log.rebase(&base).await?)
@@ -147,5 +154,5 @@ fn snapshot(base: &Base) -> Snapshot<Group> {
     // Equal on all voters, as the state is.
     let snapshot_id = last_log_id.map_or_else(|| "empty".to_owned(), |last| last.to_string());
     let meta = SnapshotMeta { last_log_id, last_membership: base.applied.members(), snapshot_id };
-    Snapshot { meta, snapshot: Box::new(Cursor::new(base.table.clone())) }
+    Snapshot { meta, snapshot: Box::new(Cursor::new(base.table.0.clone())) }
 }

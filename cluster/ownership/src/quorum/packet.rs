@@ -8,7 +8,7 @@ use openraft::raft::{
 use openraft::{Raft, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 
-use super::election::is_leaderless;
+use super::election;
 use super::format::{Applied, Ballot, Line, Position};
 use super::group::Group;
 use super::peers::Peers;
@@ -51,7 +51,7 @@ pub(super) enum Request {
         part: Vec<u8>,
         is_last: bool,
     },
-    /// Asks whether the voter would vote for a log that ends here. Changes nothing.
+    /// Asks whether the voter would vote for a log that ends here. Nothing is stored.
     PreVote { last: Option<Position> },
 }
 
@@ -92,12 +92,11 @@ impl Answer {
 }
 
 impl Request {
-    /// Lets the voter of this node handle the request.
-    pub(super) async fn serve(self, raft: &Raft<Group>, peers: &Peers) -> Answer {
+    /// Lets the voter of this node handle the request of the voter `from`.
+    pub(super) async fn serve(self, raft: &Raft<Group>, peers: &Peers, from: u64) -> Answer {
         match self {
             Self::PreVote { last } => {
-                let is_granted = is_leaderless(raft, peers) && last >= peers.last().await;
-                Answer::PreVoted { is_granted }
+                Answer::PreVoted { is_granted: election::pre_vote(raft, peers, from, last) }
             }
             Self::Append { leader, after, entries, committed } => {
                 let request = AppendEntriesRequest {

@@ -1,11 +1,13 @@
 //! The other voters, as openraft's network.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::future::{Either, FutureExt};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use openraft::error::{
     InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, SnapshotMismatch,
     Unreachable,
@@ -15,13 +17,13 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     VoteRequest, VoteResponse,
 };
-use openraft::storage::RaftLogStorage;
-use openraft::{BasicNode, Raft, SnapshotSegmentId};
+use openraft::{BasicNode, Membership, Raft, SnapshotSegmentId};
 use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::sync::{Semaphore, oneshot};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
+use super::election::Stance;
 use super::format::{Position, decode, encode};
 use super::group::Group;
 use super::log::Log;
@@ -32,6 +34,9 @@ use super::{HEARTBEAT, Wire};
 /// their senders repeat them. Each of the other voters has a few at most.
 const REQUESTS_MAX: usize = 64;
 
+/// Maximum number of voters whose last answer is remembered. The oldest answer is forgotten.
+const ANSWERS_MAX: usize = 64;
+
 /// The connection to the other voters. Clones are the same connection.
 #[derive(Clone)]
 pub(super) struct Peers(Arc<Inner>);
@@ -40,7 +45,11 @@ struct Inner {
     wire: Box<dyn Wire>,
     me: u64,
     log: Log,
+    patience: Duration,
+    stance: Mutex<Stance>,
     is_muted: AtomicBool,
+    /// The time of each voter's last answer.
+    answered_at: Mutex<BTreeMap<u64, Instant>>,
     /// The last time at which this voter followed a leader or voted for a candidate.
     followed_at: Mutex<Instant>,
     /// The number of the next request. The first one is random, so that no answer to an earlier
@@ -51,11 +60,14 @@ struct Inner {
 }
 
 impl Peers {
-    pub(super) fn new(wire: impl Wire, log: Log, first: u64) -> Self {
+    pub(super) fn new(wire: impl Wire, log: Log, patience: Duration, first: u64) -> Self {
         Self(Arc::new(Inner {
             wire: Box::new(wire),
             me: log.voter(),
+            patience,
+            stance: Mutex::new(Stance::Idle),
             is_muted: AtomicBool::new(false),
+            answered_at: Mutex::default(),
             log,
             followed_at: Mutex::new(Instant::now()),
             next: AtomicU64::new(first),
@@ -83,13 +95,37 @@ impl Peers {
         let Ok(permit) = self.0.requests.clone().try_acquire_owned() else { return };
         let (peers, raft, node) = (self.clone(), raft.clone(), node.to_owned());
         tokio::spawn(async move {
-            let answer = request.serve(&raft, &peers).await;
-            if answer.accepts_sender() {
-                *peers.0.followed_at.lock() = Instant::now();
-            }
-            peers.send(&node, from, number, Body::Answer(answer));
+            let body = Body::Answer(peers.serve(&raft, from, request).await);
+            peers.0.wire.send(&node, encode(&Packet { to: from, from: to, number, body }));
             drop(permit);
         });
+    }
+
+    /// Lets this voter handle a request of the voter `from`.
+    pub(super) async fn serve(&self, raft: &Raft<Group>, from: u64, request: Request) -> Answer {
+        let answer = request.serve(raft, self, from).await;
+        if answer.accepts_sender() {
+            *self.0.followed_at.lock() = Instant::now();
+        }
+        answer
+    }
+
+    pub(super) fn me(&self) -> u64 {
+        self.0.me
+    }
+
+    pub(super) fn patience(&self) -> Duration {
+        self.0.patience
+    }
+
+    pub(super) fn stance(&self) -> Stance {
+        *self.0.stance.lock()
+    }
+
+    /// Changes the stance if the present one allows it. Returns whether it does.
+    pub(super) fn take_stance(&self, new: Stance, allows: impl FnOnce(Stance) -> bool) -> bool {
+        let mut stance = self.0.stance.lock();
+        allows(*stance).then(|| *stance = new).is_some()
     }
 
     /// Sets whether requests fail instead of being sent.
@@ -107,31 +143,68 @@ impl Peers {
         self.0.followed_at.lock().elapsed()
     }
 
+    /// Returns the time since another voter last answered this one.
+    pub(super) fn since_answer(&self, voter: u64) -> Option<Duration> {
+        self.0.answered_at.lock().get(&voter).map(Instant::elapsed)
+    }
+
     /// Returns the position of the last entry in this voter's log.
-    pub(super) async fn last(&self) -> Option<Position> {
-        self.0.log.clone().get_log_state().await.ok()?.last_log_id.map(Into::into)
+    pub(super) fn last(&self) -> Option<Position> {
+        self.0.log.last()
     }
 
-    /// Returns the id of another voter if it would vote for this one. The caller limits the time.
-    pub(super) async fn pre_vote(&self, voter: u64, node: &BasicNode) -> Option<u64> {
-        let peer = self.clone().new_client(voter, node).await;
-        let answer = peer.ask(Request::PreVote { last: self.last().await }).await;
-        matches!(answer, Ok(Answer::PreVoted { is_granted: true })).then_some(voter)
+    pub(super) fn peer(&self, voter: u64, node: &BasicNode) -> Peer {
+        Peer { peers: self.clone(), voter, node: node.addr.clone() }
     }
 
-    fn send(&self, node: &str, to: u64, number: u64, body: Body) -> bool {
-        let packet = Packet { to, from: self.0.me, number, body };
-        let is_muted =
-            matches!(packet.body, Body::Request(_)) && self.0.is_muted.load(Ordering::Relaxed);
-        !is_muted && self.0.wire.send(node, encode(&packet))
+    /// Asks all voters at once: this one by `own`, and the others by `ask`. Returns whether a majority
+    /// agrees that includes the voter `needed`. The caller limits the time.
+    pub(super) async fn canvass<F: Future<Output = bool>>(
+        &self,
+        members: &Membership<u64, BasicNode>,
+        needed: u64,
+        own: impl Future<Output = bool>,
+        ask: impl Fn(Peer) -> F,
+    ) -> bool {
+        let named = |id, agrees: Either<_, F>| agrees.map(move |it: bool| it.then_some(id));
+        let mut answers = FuturesUnordered::new();
+        answers.push(named(self.me(), Either::Left(own)));
+        for id in members.voter_ids().filter(|id| *id != self.me()) {
+            let Some(node) = members.get_node(&id) else { continue };
+            answers.push(named(id, Either::Right(ask(self.peer(id, node)))));
+        }
+        let mut agreed = BTreeSet::new();
+        while !(agreed.contains(&needed) && is_majority(members, |id| agreed.contains(&id))) {
+            let Some(answer) = answers.next().await else { return false };
+            agreed.extend(answer);
+        }
+        true
     }
+
+    fn note_answer(&self, voter: u64) {
+        let mut answered_at = self.0.answered_at.lock();
+        answered_at.insert(voter, Instant::now());
+        if answered_at.len() > ANSWERS_MAX {
+            let oldest = answered_at.values().min().copied();
+            answered_at.retain(|_, at| Some(*at) != oldest);
+        }
+    }
+}
+
+/// Returns whether the voters that count are a majority. During a change, both sets need one.
+pub(super) fn is_majority(
+    members: &Membership<u64, BasicNode>,
+    counts: impl Fn(u64) -> bool,
+) -> bool {
+    let is_won = |all: &BTreeSet<u64>| 2 * all.iter().filter(|id| counts(**id)).count() > all.len();
+    members.get_joint_config().iter().all(is_won)
 }
 
 impl RaftNetworkFactory<Group> for Peers {
     type Network = Peer;
 
     async fn new_client(&mut self, voter: u64, node: &BasicNode) -> Peer {
-        Peer { peers: self.clone(), voter, node: node.addr.clone() }
+        self.peer(voter, node)
     }
 }
 
@@ -144,7 +217,7 @@ pub(super) struct Peer {
 
 /// The reason why a request has no usable answer.
 #[derive(Debug, Error)]
-enum NoAnswer {
+pub(super) enum NoAnswer {
     #[error("the node is not connected")]
     NotConnected,
     #[error("the voter has stopped")]
@@ -164,19 +237,34 @@ impl<E: std::error::Error> From<NoAnswer> for RPCError<u64, BasicNode, E> {
 
 impl Peer {
     /// Sends a request and waits for the answer. The caller limits the time.
-    async fn ask(&self, request: impl Into<Request>) -> Result<Answer, NoAnswer> {
+    ///
+    /// The request is repeated meanwhile. So neither a lost packet nor a late answer leaves the other
+    /// voter without heartbeats.
+    pub(super) async fn ask(&self, request: impl Into<Request>) -> Result<Answer, NoAnswer> {
         let inner = &*self.peers.0;
         let number = inner.next.fetch_add(1, Ordering::Relaxed);
-        let (sender, answer) = oneshot::channel();
+        let (sender, mut answer) = oneshot::channel();
         inner.waiting.lock().insert(number, sender);
         let _waiting = Waiting { inner, number };
-        if !self.peers.send(&self.node, self.voter, number, Body::Request(request.into())) {
-            return Err(NoAnswer::NotConnected);
-        }
-        match answer.await {
-            Ok(Answer::Stopped) | Err(_) => Err(NoAnswer::Stopped),
-            Ok(answer) => Ok(answer),
-        }
+        let body = Body::Request(request.into());
+        // A voter that gets the last part of a snapshot twice asks for the whole snapshot again.
+        let is_repeated = !matches!(body, Body::Request(Request::Snapshot { .. }));
+        let packet = Packet { to: self.voter, from: inner.me, number, body };
+        let answer = loop {
+            if inner.is_muted.load(Ordering::Relaxed)
+                || !inner.wire.send(&self.node, encode(&packet))
+            {
+                return Err(NoAnswer::NotConnected);
+            }
+            if !is_repeated {
+                break answer.await;
+            }
+            if let Ok(answer) = timeout(HEARTBEAT, &mut answer).await {
+                break answer;
+            }
+        };
+        let answer = answer.ok().filter(|it| !matches!(it, Answer::Stopped));
+        answer.inspect(|_| self.peers.note_answer(self.voter)).ok_or(NoAnswer::Stopped)
     }
 }
 

@@ -1,6 +1,9 @@
 //! The runtime of openraft: tokio, with the random numbers of a [`System`].
 //!
 //! So a simulation determines the timeouts of elections, and repeats a run exactly.
+//!
+//! openraft 0.9 gives a voter only one interval of the heartbeats to answer. This runtime extends that
+//! time, so that distant voters and slow disks do not need rare heartbeats.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,12 +25,14 @@ tokio::task_local! {
 #[derive(Clone)]
 pub(super) struct Scope {
     system: System,
+    /// The minimum of openraft's timeouts. All that its tasks have are for answers of other voters.
+    patience: Duration,
     tasks: Arc<Mutex<Vec<AbortHandle>>>,
 }
 
 impl Scope {
-    pub(super) fn new(system: &System) -> Self {
-        Self { system: system.clone(), tasks: Arc::default() }
+    pub(super) fn new(system: &System, patience: Duration) -> Self {
+        Self { system: system.clone(), patience, tasks: Arc::default() }
     }
 
     /// Runs `future` in this scope. All code that starts tasks of openraft needs one.
@@ -86,7 +91,8 @@ impl AsyncRuntime for SystemRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
+        let patience = SCOPE.try_with(|scope| scope.patience).unwrap_or_default();
+        TokioRuntime::timeout(duration.max(patience), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + Send>(

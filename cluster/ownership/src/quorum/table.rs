@@ -1,7 +1,7 @@
 /// The replicated state. Each voter has a copy, and all copies are equal after the same command.
 pub trait Table: Send + Sync + 'static {
     /// Executes a command and returns its answer. `index` is the number of the command, which
-    /// increases by one from 1.
+    /// increases by one from 1. Only a [`Recovery`](super::Recovery) can skip numbers.
     ///
     /// The result must depend only on the arguments and on earlier commands. A command from a newer
     /// or a faulty node must have an answer, too: this method never panics.

@@ -71,6 +71,7 @@ async fn a_file_in_format_1_with_a_snapshot_and_every_command_opens_whole() {
         path: "log".parse().unwrap(),
         cluster: "test".to_owned(),
         node: "a".to_owned(),
+        lease: Duration::from_secs(5),
         log_bytes_max: u64::MAX,
         entries_kept: 0,
     };

@@ -1,122 +1,13 @@
-//! Voters on simulated disks, connected in memory.
+//! Voters whose disks fail, lose power or are lost.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use parking_lot::Mutex;
-use rand::SeedableRng;
-use rand::rngs::StdRng;
-use umbel::System;
 use umbel_ownership::__private::quorum::{
-    COMMAND_BYTES_MAX, ChangeError, FormError, NotLeader, PACKET_BYTES_MAX, Quorum, StartError,
-    Undecided, Voter, VoterOptions, Wire,
+    COMMAND_BYTES_MAX, ChangeError, FormError, NotLeader, StartError, Undecided, Voter,
 };
 use umbel_sims::{Disk, FailedSync};
 
-use super::Numbers;
-
-type Member = Arc<Quorum<Numbers>>;
-
-/// The running voters, by the names of their nodes.
-#[derive(Clone, Default)]
-struct Switch(Arc<Mutex<BTreeMap<String, Weak<Quorum<Numbers>>>>>);
-
-/// The connection of one voter.
-struct Port(Switch, String);
-
-impl Wire for Port {
-    fn send(&self, node: &str, packet: Vec<u8>) -> bool {
-        assert!(packet.len() <= PACKET_BYTES_MAX, "a packet has {} bytes", packet.len());
-        let receiver = self.0.0.lock().get(node).and_then(Weak::upgrade);
-        receiver.map(|receiver| receiver.heard(&self.1, &packet)).is_some()
-    }
-}
-
-/// The disks of a group's nodes.
-#[derive(Default)]
-struct Group {
-    switch: Switch,
-    disks: BTreeMap<String, Disk>,
-    started: u64,
-}
-
-impl Group {
-    async fn try_start(&mut self, node: &str) -> Result<Member, StartError> {
-        self.started += 1;
-        let system = System::builder(node).seed(self.started).start();
-        let disk = self.disks.entry(node.to_owned()).or_default();
-        let options = VoterOptions {
-            storage: Arc::new(disk.storage()),
-            path: "quorum".parse().unwrap(),
-            cluster: "test".to_owned(),
-            node: node.to_owned(),
-            log_bytes_max: 64 * 1024,
-            entries_kept: 10,
-        };
-        let port = Port(self.switch.clone(), node.to_owned());
-        let voter = Arc::new(Quorum::start(&system, options, Numbers::default(), port).await?);
-        self.switch.0.lock().insert(node.to_owned(), Arc::downgrade(&voter));
-        Ok(voter)
-    }
-
-    async fn start(&mut self, node: &str) -> Member {
-        self.try_start(node).await.expect("it starts")
-    }
-
-    /// Starts three voters, and forms a group of them.
-    async fn formed(&mut self) -> [Member; 3] {
-        let voters = [self.start("a").await, self.start("b").await, self.start("c").await];
-        voters[0].form(all(&voters)).await.expect("it is formed");
-        voters
-    }
-
-    /// Ends a voter as a power cut does.
-    async fn cut_power(&mut self, node: &str, voter: Member) {
-        self.switch.0.lock().remove(node);
-        self.disks[node].power_loss(&mut StdRng::seed_from_u64(self.started));
-        drop(voter);
-    }
-}
-
-fn all<'a>(voters: impl IntoIterator<Item = &'a Member>) -> Vec<Voter> {
-    let names = ["a", "b", "c"].into_iter();
-    names.zip(voters).map(|(node, voter)| Voter { id: voter.id(), node: node.to_owned() }).collect()
-}
-
-/// Waits until one of the voters leads all of them.
-async fn leader(voters: &[Member]) -> &Member {
-    let mut changes: Vec<_> = voters.iter().map(|voter| voter.leadership()).collect();
-    loop {
-        let now: Vec<_> = changes.iter_mut().map(|it| it.borrow_and_update().clone()).collect();
-        let agree = now.iter().all(|it| it.leader.is_some() && it.leader == now[0].leader);
-        if let Some(leader) = now.iter().position(|it| it.is_here).filter(|_| agree) {
-            return &voters[leader];
-        }
-        let changes = changes.iter_mut().map(|it| Box::pin(it.changed()));
-        futures_util::future::select_all(changes).await.0.expect("they are running");
-    }
-}
-
-async fn propose(leader: &Member, number: u64) -> u64 {
-    leader.propose(number.to_le_bytes().to_vec()).await.expect("there is a majority").0
-}
-
-/// Waits until a voter has executed a command.
-async fn has(voter: &Member, index: u64) {
-    while !voter.read(|table| table.0.contains_key(&index)) {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-}
-
-/// Runs a test with a clock that advances when all tasks wait.
-fn run(test: impl AsyncFnOnce(&mut Group)) {
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
-        let limit = Duration::from_secs(600);
-        tokio::time::timeout(limit, test(&mut Group::default())).await.expect("it ends");
-    });
-}
+use super::group::{all, has, leader, propose, run};
 
 #[test]
 fn a_formed_group_and_its_commands_survive_a_power_loss_of_all_voters() {

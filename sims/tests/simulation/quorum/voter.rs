@@ -86,6 +86,7 @@ async fn start(host: &Host, node: &Node) -> Result<Quorum<Numbers>, StartError> 
         path: "quorum".parse().expect("a path"),
         cluster: "sim".to_owned(),
         node: host.name().to_string(),
+        lease: Duration::from_millis(5500),
         log_bytes_max: 4 * 1024,
         entries_kept: 10,
     };
