@@ -101,8 +101,10 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
             Some(Order::Leave) | None => break,
         }
     }
-    let left = node.leave(LEAVE_WITHIN).await;
-    if left.lost_messages > 0 || !left.killed.is_empty() || !left.failed.is_empty() {
+    let mut left = node.leave(LEAVE_WITHIN).await;
+    // All other fields count harm, and they differ between releases.
+    left.stopped = 0;
+    if left != Default::default() {
         report(&Event::LeftWith(format!("{left:?}")));
     }
     Ok(())
