@@ -15,7 +15,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 use umbel_protocol::Identity;
 
-use crate::tls::{PeerVerifier, certified_identity, provider};
+use crate::tls::{PeerVerifier, provider};
 
 mod authority;
 mod development;
@@ -23,6 +23,7 @@ mod error;
 mod expiry;
 mod files;
 mod ledger;
+mod name;
 mod revocation;
 mod view;
 
@@ -33,6 +34,7 @@ pub(crate) use expiry::warn_before_expiry;
 pub use files::Overwrite;
 use files::{PemFile, Secrecy};
 pub use ledger::{IssuedCertificate, Ledger};
+pub(crate) use name::CertifiedName;
 pub use revocation::ListDates;
 pub use rustls;
 pub use view::{CertificateView, RevocationListView};
@@ -48,7 +50,7 @@ pub(crate) const AUTHORITY_FILE: &str = "ca.pem";
 /// [`validity`](Self::validity).
 #[derive(Clone)]
 pub struct Credentials {
-    identity: Identity,
+    name: CertifiedName,
     validity: Validity,
     certificate_pem: String,
     key_pem: String,
@@ -87,7 +89,7 @@ impl Credentials {
 
     fn read(certificate: PemFile, key: PemFile, trusted: PemFile) -> Result<Self, CertsError> {
         let chain = certificate.certificates()?;
-        let identity = certified_identity(&chain[0]).map_err(|reason| {
+        let name = CertifiedName::of(&chain[0]).map_err(|reason| {
             if is_authority(&chain[0]) {
                 return certificate.misplaced("an authority's certificate", "a node's");
             }
@@ -122,11 +124,11 @@ impl Credentials {
             })?;
         }
         let authorities = Arc::new(authorities);
-        let verifier = Self::verifier_of(&identity, &authorities, Vec::new(), ListDates::default())
+        let verifier = Self::verifier_of(&name, &authorities, Vec::new(), ListDates::default())
             .map_err(|error| trusted.unusable(&error.to_string()))?;
 
         let credentials = Self {
-            identity,
+            name,
             validity,
             certificate_pem: certificate.text,
             key_pem: key.text,
@@ -187,7 +189,7 @@ impl Credentials {
             return Err(file.unusable("it contains no revocation list"));
         }
         let dates = self.list_dates;
-        let verifier = Self::verifier_of(&self.identity, &self.authorities, lists.clone(), dates)
+        let verifier = Self::verifier_of(&self.name, &self.authorities, lists.clone(), dates)
             .map_err(|error| file.unusable(&error.to_string()))?;
         self.revocation_lists = lists;
         self.verifier = Arc::new(verifier);
@@ -199,7 +201,7 @@ impl Credentials {
     #[must_use]
     pub fn with_list_dates(mut self, dates: ListDates) -> Self {
         let lists = self.revocation_lists.clone();
-        let verifier = Self::verifier_of(&self.identity, &self.authorities, lists, dates)
+        let verifier = Self::verifier_of(&self.name, &self.authorities, lists, dates)
             .expect("these authorities and lists were accepted before");
         self.list_dates = dates;
         self.verifier = Arc::new(verifier);
@@ -207,12 +209,12 @@ impl Credentials {
     }
 
     fn verifier_of(
-        identity: &Identity,
+        name: &CertifiedName,
         authorities: &Arc<RootCertStore>,
         lists: Vec<CertificateRevocationListDer<'static>>,
         dates: ListDates,
     ) -> Result<PeerVerifier, VerifierBuilderError> {
-        PeerVerifier::new(identity.cluster.clone(), Arc::clone(authorities), lists, dates)
+        PeerVerifier::new(name.clone(), Arc::clone(authorities), lists, dates)
     }
 
     /// Writes the credentials to `directory`, as `<node>.pem`, `<node>-key.pem` and `ca.pem`.
@@ -231,7 +233,7 @@ impl Credentials {
         directory: impl AsRef<Path>,
         overwrite: Overwrite,
     ) -> Result<(), CertsError> {
-        let (directory, node) = (directory.as_ref(), &self.identity.node);
+        let (directory, node) = (directory.as_ref(), &self.name.identity.node);
         if node.as_str() == "ca" || node.as_str().ends_with("-key") {
             return Err(CertsError::ReservedName(node.clone()));
         }
@@ -251,7 +253,16 @@ impl Credentials {
     /// Returns the node that these credentials belong to.
     #[must_use]
     pub fn identity(&self) -> &Identity {
-        &self.identity
+        &self.name.identity
+    }
+
+    /// Returns the URI by which the certificate names the node: `umbel://<cluster>/<node>`, or a
+    /// SPIFFE ID that ends in `/umbel/<cluster>/node/<node>`.
+    ///
+    /// The node accepts only peers whose URI differs from this one in the node's name alone.
+    #[must_use]
+    pub fn uri(&self) -> &str {
+        &self.name.uri
     }
 
     /// Returns the dates between which peers accept the certificate. Replace it well before the
@@ -328,7 +339,7 @@ impl PartialEq for Credentials {
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials")
-            .field("identity", &self.identity)
+            .field("identity", &self.name.identity)
             .field("validity", &self.validity)
             .finish_non_exhaustive()
     }

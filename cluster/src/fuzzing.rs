@@ -28,11 +28,11 @@ use umbel_protocol::{
 };
 
 use crate::certs::CertificateView;
+use crate::certs::CertifiedName;
 use crate::config::NodeConfig;
 use crate::context::PROTOCOL;
 use crate::greeting;
 use crate::lane::{ControlLane, ControlMessage, DataLane, FRAME_BYTES_MAX, LaneHost, Publication};
-use crate::tls::certified_identity;
 use crate::transport::ByteStream;
 
 /// The maximum number of polls before a reader counts as hanging. Its input is always ready, and
@@ -173,7 +173,7 @@ pub fn codec(bytes: &[u8]) {
 
 /// Parses a certificate as received by TLS, and as the content of a file.
 pub fn certificate(bytes: &[u8]) {
-    let _ = certified_identity(&CertificateDer::from(bytes));
+    let _ = CertifiedName::of(&CertificateDer::from(bytes));
     let _ = CertificateView::of(&CertificateDer::from(bytes));
     if let Ok(text) = std::str::from_utf8(bytes) {
         let _ = Identity::from_uri(text);

@@ -250,9 +250,9 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// Returns [`CertsError::OtherIdentity`] if the credentials belong to another node, and
-    /// [`CertsError::NotUsed`] if the node's transport uses no credentials. The node then keeps its
-    /// current credentials.
+    /// Returns [`CertsError::OtherIdentity`] or [`CertsError::OtherUri`] if the credentials belong
+    /// to another node, and [`CertsError::NotUsed`] if the node's transport uses no credentials.
+    /// The node then keeps its current credentials.
     pub async fn rotate(&self, credentials: Credentials) -> Result<(), CertsError> {
         let before = self.credentials();
         self.inner.transport.rotate(&credentials)?;

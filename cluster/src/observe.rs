@@ -1,5 +1,6 @@
 //! The connection between a node and its observer.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -91,8 +92,10 @@ impl ObservedNode for Observed {
         self.node.context().refusals.latest()
     }
 
-    fn certificate_end(&self) -> Option<Duration> {
-        Some(Duration::from_secs(self.node.credentials()?.chain_validity().not_after.as_secs()))
+    fn certificate_dates(&self) -> Option<Range<Duration>> {
+        let dates = self.node.credentials()?.chain_validity();
+        let [from, until] = [dates.not_before, dates.not_after].map(|at| at.as_secs());
+        Some(Duration::from_secs(from)..Duration::from_secs(until))
     }
 
     fn send(&self, to: &NodeId, packet: Vec<u8>) -> Result<(), &'static str> {

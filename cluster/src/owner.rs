@@ -14,6 +14,9 @@ pub trait Owner: Send + Sync + 'static {
     /// Resolves the path of an owned actor. Returns `None` for all other paths.
     fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>>;
 
+    /// Returns whether this node does its share for the quorum, so that the next one may be restarted.
+    fn is_ready(&self) -> bool;
+
     /// Moves the owned actors to other nodes, because this one leaves.
     fn hand_over(&self) -> BoxFuture<'_, ()>;
 
@@ -26,6 +29,12 @@ impl Node {
     /// Sets the part of this node that runs owned actors.
     pub fn set_owner(&self, owner: Weak<dyn Owner>) {
         *self.context().owner.write() = Some(owner);
+    }
+
+    /// Returns the part of this node that runs owned actors, while there is one.
+    #[must_use]
+    pub fn owner(&self) -> Option<Arc<dyn Owner>> {
+        self.context().owner()
     }
 
     /// Returns the name of the cluster.

@@ -19,11 +19,8 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, OtherError,
     PeerIncompatible, RootCertStore, ServerConfig, SignatureScheme, version,
 };
-use thiserror::Error;
-use umbel_protocol::{ClusterName, Identity, IdentityError};
-use x509_parser::extensions::GeneralName;
 
-use crate::certs::{Credentials, ListDates};
+use crate::certs::{CertifiedName, Credentials, ListDates};
 use crate::transport::CertificateFault;
 
 /// The TLS configurations for one set of credentials. They are created at each rotation and used by
@@ -99,7 +96,8 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 /// to other hosts, and so that any authority can issue certificates without one.
 #[derive(Debug)]
 pub(crate) struct PeerVerifier {
-    cluster: ClusterName,
+    /// The name in this node's own certificate.
+    ours: CertifiedName,
     authorities: Arc<RootCertStore>,
     clients: Arc<dyn ClientCertVerifier>,
     /// Rejects chains that contain a revoked authority. `None` without revocation lists.
@@ -113,7 +111,7 @@ impl PeerVerifier {
     /// # Errors
     /// Returns an error if there is no authority, or if a revocation list cannot be parsed.
     pub(crate) fn new(
-        cluster: ClusterName,
+        ours: CertifiedName,
         authorities: Arc<RootCertStore>,
         revocation_lists: Vec<CertificateRevocationListDer<'static>>,
         dates: ListDates,
@@ -137,7 +135,7 @@ impl PeerVerifier {
         // be unknown.
         let chains = verifier().allow_unknown_revocation_status();
         let chains = (!revocation_lists.is_empty()).then(|| chains.build()).transpose()?;
-        Ok(Self { cluster, authorities, clients, chains, algorithms })
+        Ok(Self { ours, authorities, clients, chains, algorithms })
     }
 
     fn check_client(
@@ -153,18 +151,18 @@ impl PeerVerifier {
     }
 
     fn check_cluster(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        let identity = certified_identity(certificate).map_err(|fault| {
+        let name = CertifiedName::of(certificate).map_err(|fault| {
             Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(fault))))
         })?;
-        if identity.cluster == self.cluster {
+        if name.is_of_the_cluster_of(&self.ours) {
             return Ok(());
         }
         // This error and the one above use different alerts, so the peer learns which one occurred.
-        let expected = DnsName::try_from(self.cluster.as_str().to_owned())
+        let expected = DnsName::try_from(self.ours.identity.cluster.as_str().to_owned())
             .unwrap_or_else(|_| DnsName::try_from("cluster").expect("a host name"));
         Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext {
             expected: ServerName::DnsName(expected),
-            presented: vec![identity.to_uri()],
+            presented: vec![name.uri],
         }))
     }
 }
@@ -256,38 +254,4 @@ impl ClientCertVerifier for PeerVerifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.clients.supported_verify_schemes()
     }
-}
-
-/// Returns the node that a certificate names. This is its only subject alternative name with the
-/// scheme `umbel`. Names of other kinds are ignored.
-pub(crate) fn certified_identity(
-    certificate: &CertificateDer<'_>,
-) -> Result<Identity, NoCertifiedIdentity> {
-    let (_, certificate) = x509_parser::parse_x509_certificate(certificate)
-        .map_err(|_| NoCertifiedIdentity::Unreadable)?;
-    let names =
-        certificate.subject_alternative_name().map_err(|_| NoCertifiedIdentity::Unreadable)?;
-    let mut uris =
-        names.iter().flat_map(|names| &names.value.general_names).filter_map(|name| match name {
-            GeneralName::URI(uri) if uri.starts_with("umbel:") => Some(*uri),
-            _ => None,
-        });
-    match (uris.next(), uris.next()) {
-        (None, _) => Err(NoCertifiedIdentity::None),
-        (Some(_), Some(_)) => Err(NoCertifiedIdentity::Several),
-        (Some(uri), None) => Ok(Identity::from_uri(uri)?),
-    }
-}
-
-/// The reason why a certificate does not identify a node.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(crate) enum NoCertifiedIdentity {
-    #[error("no umbel:// URI among its names")]
-    None,
-    #[error("more than one umbel:// URI among its names")]
-    Several,
-    #[error(transparent)]
-    Malformed(#[from] IdentityError),
-    #[error("its names cannot be read")]
-    Unreadable,
 }

@@ -48,10 +48,10 @@ groups:
         labels: { severity: warning }
         annotations: { summary: "A remote actor holds back senders on {{ $labels.instance }}", command: umbel why credit_used_up }
       - alert: UmbelCertificate
-        expr: umbel_certificate_expires_seconds < 7 * 86400
-        for: 10m
+        expr: umbel_certificate_expires_seconds < 7 * 86400 unless umbel_certificate_expires_seconds >= umbel_certificate_lifetime_seconds / 4
+        for: 2m
         labels: { severity: critical }
-        annotations: { summary: "The certificate of {{ $labels.instance }} has less than a week left", command: umbel why certificate }
+        annotations: { summary: "The certificate of {{ $labels.instance }} was not renewed in time", command: umbel why certificate }
       - alert: UmbelAlone
         expr: umbel_attention{rule="alone"} > 0
         for: 5m

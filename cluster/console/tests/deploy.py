@@ -56,13 +56,15 @@ def systemd():
 
 def alerts():
     """Each alert fires with its fault, and no other one does. Without faults none fires."""
-    healthy = {'umbel_members{state="up"}': 3, "umbel_certificate_expires_seconds": 9_000_000, 'up{job="umbel"}': 1}
+    healthy = {'umbel_members{state="up"}': 3, 'up{job="umbel"}': 1}
+    # A certificate for a day, shortly before cert-manager renews it.
+    healthy |= {"umbel_certificate_expires_seconds": 29_000, "umbel_certificate_lifetime_seconds": 86_400}
     faults = {
         "UmbelNodeDown": {'umbel_members{state="down"}': 1},
         "UmbelLinkBroken": {'umbel_members{state="suspect"}': 1},
         "UmbelNotScraped": {'up{job="umbel"}': 0},
         "UmbelCreditUsedUp": {"umbel_links_paused": 1},
-        "UmbelCertificate": {"umbel_certificate_expires_seconds": 500_000},
+        "UmbelCertificate": {"umbel_certificate_expires_seconds": 21_000},
     }
     for rule in yaml.safe_load((DEPLOY / "alerts.yaml").read_text())["groups"][0]["rules"]:
         name = re.sub("([A-Z])", r"_\1", rule["alert"]).lower().removeprefix("_umbel_")

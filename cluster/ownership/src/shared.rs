@@ -147,6 +147,10 @@ impl Owner for Shared {
         routes::parse(path).map(|(key, since)| self.whereabouts(key, since))
     }
 
+    fn is_ready(&self) -> bool {
+        self.state.lock().session().is_some()
+    }
+
     fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(leave::hand_over(self))
     }

@@ -82,7 +82,7 @@ pub enum CertsError {
         key: PathBuf,
     },
     /// The certificate does not name a node.
-    #[error("the certificate {} does not name a node: {reason}; issue one with the subject alternative name umbel://<cluster>/<node>", file.display())]
+    #[error("the certificate {} does not name a node: {reason}; issue one with the subject alternative name umbel://<cluster>/<node> or spiffe://<domain>/umbel/<cluster>/node/<node>", file.display())]
     NoIdentity {
         /// The file with the certificate.
         file: PathBuf,
@@ -109,6 +109,17 @@ pub enum CertsError {
         ours: Identity,
         /// The node that the new credentials belong to.
         theirs: Identity,
+    },
+    /// The new credentials name the node by another scheme, trust domain or path, so its peers would
+    /// refuse it. The current ones stay in use.
+    #[error(
+        "a certificate for {theirs} cannot replace that for {ours}; to change these names, stop all nodes and start them with the new certificates"
+    )]
+    OtherUri {
+        /// The URI in the certificate that is in use.
+        ours: String,
+        /// The URI in the new certificate.
+        theirs: String,
     },
     /// The node's transport uses no certificates, because it is not TCP with TLS.
     #[error("this node's transport uses no certificates, so there are none to replace")]

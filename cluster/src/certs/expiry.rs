@@ -84,8 +84,10 @@ pub(crate) async fn warn_before_expiry(transport: Arc<dyn Transport>, system: Sy
         while let Some(credentials) = transport.credentials() {
             let now = UnixTime::since_unix_epoch(system.clock().now());
             let left = |dates: Validity| dates.not_after.as_secs() as f64 - now.as_secs() as f64;
-            metrics::gauge!("umbel_certificate_expires_seconds")
-                .set(left(credentials.chain_validity()));
+            let chain = credentials.chain_validity();
+            metrics::gauge!("umbel_certificate_expires_seconds").set(left(chain));
+            metrics::gauge!("umbel_certificate_lifetime_seconds")
+                .set(chain.not_after.as_secs().saturating_sub(chain.not_before.as_secs()) as f64);
             if let Some(dates) = credentials.list_validity() {
                 metrics::gauge!("umbel_revocation_list_expires_seconds").set(left(dates));
             }

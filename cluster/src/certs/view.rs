@@ -8,8 +8,7 @@ use umbel_protocol::Identity;
 use x509_parser::extensions::GeneralName;
 
 use super::files::{PemFile, Secrecy};
-use super::{CertsError, Validity};
-use crate::tls::certified_identity;
+use super::{CertifiedName, CertsError, Validity};
 
 /// The contents of a certificate, for display. Reading them does not verify the certificate; nodes
 /// do that for each connection.
@@ -59,7 +58,7 @@ impl CertificateView {
             subject: certificate.subject().to_string(),
             issuer: certificate.issuer().to_string(),
             serial: certificate.raw_serial_as_string(),
-            node: certified_identity(der).ok(),
+            node: CertifiedName::of(der).ok().map(|name| name.identity),
             uris: uris.collect(),
             is_authority: certificate.is_ca(),
             validity: Validity::of(der)?,

@@ -185,10 +185,10 @@ pub enum CertificateFault {
     NotValidNow,
     /// The certificate was not issued by an authority of this cluster.
     ForeignAuthority,
-    /// The certificate belongs to a node of another cluster.
+    /// The certificate belongs to a node of another cluster, trust domain or SPIFFE path.
     OtherCluster,
     /// The certificate does not contain exactly one valid name of the form
-    /// `umbel://<cluster>/<node>`.
+    /// `umbel://<cluster>/<node>`, nor a SPIFFE ID that ends in `/umbel/<cluster>/node/<node>`.
     NoIdentity,
     /// The peer presented no certificate.
     Missing,
@@ -267,7 +267,9 @@ impl fmt::Display for CertificateFault {
             }
             Self::ForeignAuthority => "it is not from an authority of this cluster",
             Self::OtherCluster => "it belongs to another cluster",
-            Self::NoIdentity => "it does not name exactly one node as umbel://<cluster>/<node>",
+            Self::NoIdentity => {
+                "it does not name exactly one node as umbel://<cluster>/<node> or by a SPIFFE ID"
+            }
             Self::Missing => "there is none",
             Self::Revoked => "it has been revoked",
             Self::Unchecked => {

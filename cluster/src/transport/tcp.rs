@@ -20,8 +20,8 @@ use super::{
     AddressError, CertificateFault, Connection, DialOptions, Incoming, Listener, Proof, Sensor,
     Step, Transport, TransportError,
 };
-use crate::certs::{CertsError, Credentials, Validity};
-use crate::tls::{TlsConfigs, certified_identity};
+use crate::certs::{CertifiedName, CertsError, Credentials, Validity};
+use crate::tls::TlsConfigs;
 pub(super) use descriptor::Descriptor;
 use socket::{BurstTracker, Socket};
 
@@ -164,6 +164,10 @@ impl Transport for TcpTransport {
                 theirs: credentials.identity().clone(),
             });
         }
+        let ours = self.tls.load().credentials.uri().to_owned();
+        if credentials.uri() != ours {
+            return Err(CertsError::OtherUri { ours, theirs: credentials.uri().to_owned() });
+        }
         self.tls.store(Arc::new(TlsConfigs::new(credentials, Arc::clone(&self.clock))));
         Ok(())
     }
@@ -285,11 +289,11 @@ fn authenticated_peer(
     let chain = chain.unwrap_or_default();
     let peer = chain
         .first()
-        .and_then(|certificate| certified_identity(certificate).ok())
+        .and_then(|certificate| CertifiedName::of(certificate).ok())
         .expect("the handshake has verified the identity in this certificate");
     let ours = tls.credentials.validity().not_after;
     let ends = chain.iter().filter_map(Validity::of).map(|validity| validity.not_after);
-    (peer, Proof::new(chain.to_vec(), ends.fold(ours, std::cmp::min)))
+    (peer.identity, Proof::new(chain.to_vec(), ends.fold(ours, std::cmp::min)))
 }
 
 /// Converts the error of a failed handshake. If this end sent an alert, waits until the peer could

@@ -1,5 +1,6 @@
 //! The interface through which an observer reads its node.
 
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -21,8 +22,8 @@ pub trait ObservedNode: Send + Sync {
     fn topics(&self, max: usize) -> Vec<TopicReading>;
     /// Returns each cause of refusals, its count and a recent text.
     fn refusals(&self) -> Vec<(&'static str, u64, String)>;
-    /// Returns the Unix time at which the node's certificate expires.
-    fn certificate_end(&self) -> Option<Duration>;
+    /// Returns the Unix times between which the node's certificate is valid.
+    fn certificate_dates(&self) -> Option<Range<Duration>>;
     /// Queues at most 32 KiB for the observer of a peer.
     fn send(&self, to: &NodeId, packet: Vec<u8>) -> Result<(), &'static str>;
     /// Begins to leave the cluster after a delay.

@@ -174,14 +174,15 @@ impl Sampler {
     }
 
     fn sample_certificate(&mut self) -> Option<Finding> {
-        let (observer, end) = (&self.observer, self.observer.node.certificate_end()?);
+        let (observer, dates) = (&self.observer, self.observer.node.certificate_dates()?);
+        let (end, time) = (dates.end, |at| crate::schema::Time(millis(at)));
         if self.certificate_end.replace(end).is_some_and(|before| before != end) {
             observer.record(
                 ("certificate", Severity::Normal),
                 [&observer.me, "has a new certificate", ""],
             );
         }
-        rules::certificate(&observer.me, crate::schema::Time(millis(end)), observer.now())
+        rules::certificate(&observer.me, time(dates.start)..time(end), observer.now())
     }
 
     fn sample_views(&mut self) -> Vec<Finding> {

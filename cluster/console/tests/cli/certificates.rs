@@ -3,11 +3,14 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use rustix::process::Signal;
 use serde_json::Value;
+use umbel_cluster::certs::rustls::pki_types::UnixTime;
+use umbel_cluster::{Authority, IssueOptions, Overwrite};
 
-use crate::support::{Running, file, run, stderr, umbel};
+use crate::support::{Running, file, http, run, stderr, stdout, umbel, until_text};
 
 fn certs(directory: &Path, arguments: &[&str]) {
     let mut command = umbel(&[&["certs"], arguments].concat());
@@ -139,4 +142,38 @@ fn a_hangup_stops_a_node_without_certificates() {
     dev.line("\"started\"");
     dev.signal(Signal::HUP);
     assert_eq!(dev.wait().code(), Some(0));
+}
+
+#[test]
+fn a_certificate_for_a_day_needs_attention_only_in_its_last_quarter() {
+    let directory = tempfile::tempdir().unwrap();
+    let directory = directory.path();
+    let authority = Authority::create("shop".parse().unwrap()).unwrap();
+    let save = |name: &str, hours_ago: u64| {
+        let mut options = IssueOptions::new();
+        options.valid_for = Duration::from_secs(24 * 3600);
+        let at = Duration::from_secs(UnixTime::now().as_secs() - hours_ago * 3600);
+        options.issued_at = Some(UnixTime::since_unix_epoch(at));
+        let credentials = authority.issue(&name.parse().unwrap(), &options).unwrap();
+        credentials.save(directory, Overwrite::Refuse).unwrap();
+    };
+    save("a", 17);
+    save("b", 19);
+    let start = |name: &str, more: &str| {
+        let config = format!("listen = '127.0.0.1:0'\n{more}\n{}", section(name));
+        let mut command = node(&file(directory, &format!("{name}.toml"), config));
+        command.env("UMBEL_RUN_DIR", directory.join("run"));
+        Running::start(command)
+    };
+    // `a` takes its first sample before `b` starts.
+    let mut a = start("a", "observe.listen = '127.0.0.1:0'");
+    let [seed, probes] = ["started", "probes"].map(|it| event(&mut a, it)["address"].clone());
+    until_text(&["umbel_members"], || http(probes.as_str().unwrap(), "GET /metrics", (&[], "")));
+    let _b = start("b", &format!("join = [{seed}]"));
+    let status = until_text(&["The certificate of b expires in"], || {
+        let mut status = umbel(&["status", "--node", "a"]);
+        status.env("UMBEL_RUN_DIR", directory.join("run"));
+        stdout(&run(status))
+    });
+    assert!(!status.contains("certificate of a"), "{status}");
 }

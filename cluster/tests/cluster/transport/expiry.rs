@@ -55,6 +55,8 @@ async fn a_node_whose_certificate_and_list_expire_soon_sets_gauges_and_warns_onc
     let credentials = company.credentials(&company.issue(&[NODE], in_ten_days), &[&company]);
     let (gauges, log) = run(credentials.unwrap().with_revocation_lists(list.path()).unwrap()).await;
     assert_eq!([gauges[CERTIFICATE], gauges[LIST]], [10.0 * DAY_SECONDS, 31.0 * DAY_SECONDS]);
+    let lifetime = date_time_ymd(2095, 12, 11) - CertificateParams::default().not_before;
+    assert_eq!(gauges["umbel_certificate_lifetime_seconds"], lifetime.as_seconds_f64());
     assert!(log.contains("the certificate of this node expires in 10 days"), "{log}");
     assert!(log.contains("a revocation list of this node expires in 31 days"), "{log}");
     assert_eq!(log.lines().count(), 2, "{log}");

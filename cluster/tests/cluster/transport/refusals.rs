@@ -390,3 +390,52 @@ async fn a_dialler_that_is_writing_learns_the_reason_of_a_refusal() {
     let told = TransportError::from_io(&address, told);
     assert_eq!(told.fault(), Some(Fault::NotValidNow), "{told}");
 }
+
+const SVID: &str = "spiffe://acme/ns/prod/umbel/shop/node/a";
+
+#[tokio::test]
+async fn nodes_with_spiffe_ids_of_one_path_know_each_other_by_the_last_segment() {
+    let company = Company::new("acme");
+    let [a, b] = [SVID, "spiffe://acme/ns/prod/umbel/shop/node/b-1"]
+        .map(|uri| TcpTransport::new(&company.node(uri)));
+    let (dialled, accepted) = meet(&a, &mut *listen(&b).await).await;
+    assert_eq!(dialled.unwrap().peer.to_string(), "shop/b-1");
+    assert_eq!(accepted.unwrap().peer.to_string(), "shop/a");
+}
+
+#[tokio::test]
+async fn a_node_with_a_spiffe_id_refuses_other_workloads_paths_domains_and_schemes() {
+    let company = Company::new("acme");
+    let node = TcpTransport::new(&company.node(SVID));
+    let mut listener = listen(&node).await;
+    for (uri, fault) in [
+        ("spiffe://acme/ns/prod/sa/shop", Fault::NoIdentity),
+        ("spiffe://acme/ns/prod/umbel/bank/node/b", Fault::OtherCluster),
+        ("spiffe://acme/ns/test/umbel/shop/node/b", Fault::OtherCluster),
+        ("spiffe://acme/ns/prod/umbel/shop/node/c/umbel/shop/node/b", Fault::OtherCluster),
+        ("spiffe://other/ns/prod/umbel/shop/node/b", Fault::OtherCluster),
+        ("umbel://shop/b", Fault::OtherCluster),
+    ] {
+        let (issued, address) = (company.issue(&[uri], |_| {}), listener.address());
+        let (_, refused) = tokio::join!(
+            dial_with(&address, Some((vec![issued.certificate], issued.key))),
+            refusing(&mut *listener)
+        );
+        assert_eq!(refused.fault(), Some(fault), "{refused}");
+        assert!(refused.to_string().contains(uri), "{refused}");
+    }
+    let plain = TcpTransport::new(&company.node("umbel://shop/b"));
+    assert_eq!(refused_by_the_dialler(&plain, &node).await, [Fault::OtherCluster; 2]);
+    assert_eq!(refused_by_the_dialler(&node, &plain).await, [Fault::OtherCluster; 2]);
+}
+
+#[test]
+fn a_renewal_with_the_same_names_under_another_path_is_refused() {
+    let company = Company::new("acme");
+    let node = TcpTransport::new(&company.node(SVID));
+    for uri in ["spiffe://acme/ns/test/umbel/shop/node/a", "umbel://shop/a"] {
+        let why = node.rotate(&company.node(uri)).unwrap_err().to_string();
+        assert!(why.contains(uri) && why.contains(SVID), "{why}");
+    }
+    node.rotate(&company.node(SVID)).unwrap();
+}

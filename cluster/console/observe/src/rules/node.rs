@@ -242,14 +242,17 @@ pub(crate) fn dead_letters(row: &Letter, added: u64) -> Finding {
     .next("See all receivers and reasons: `umbel letters`")
 }
 
-pub(crate) fn certificate(node: &str, end: Time, now: Time) -> Option<Finding> {
+/// Reports a certificate in the last quarter of its lifetime, but not before its last week. Issuers
+/// renew earlier: cert-manager with a third left, and SPIRE with half.
+pub(crate) fn certificate(node: &str, dates: std::ops::Range<Time>, now: Time) -> Option<Finding> {
+    let end = dates.end;
     let finding = match end.since(now) {
         0 => Finding::critical(
             "certificate",
             "cluster",
             format!("The certificate of {node} has expired."),
         ),
-        left @ 1..WEEK_MS => Finding::warning(
+        left if left < WEEK_MS.min(end.since(dates.start) / 4) => Finding::warning(
             "certificate",
             "cluster",
             format!("The certificate of {node} expires in {}.", span(left)),
