@@ -46,6 +46,7 @@
 //! |---|---|
 //! | `cluster` | nodes that reach each other's actors over mutual TLS, with a registry and topics |
 //! | `ownership` | singletons, unique names, remote spawn and sharded entities, each on one node at a time |
+//! | `hosting` | a node as a process under Kubernetes or systemd: probes, metrics, renewed certificates and signals |
 //! | `services` | typed methods behind a queue and workers, called by name, with retries and middleware |
 //! | `modules` | parts of a program that are loaded, reloaded and unloaded while the others run |
 //! | `http` | an HTTP server whose routes can change while it runs |
@@ -189,6 +190,9 @@ pub use umbel_code as code;
 #[cfg(feature = "database")]
 #[doc(inline)]
 pub use umbel_database as database;
+#[cfg(feature = "hosting")]
+#[doc(inline)]
+pub use umbel_hosting as hosting;
 #[cfg(feature = "http")]
 #[doc(inline)]
 pub use umbel_http as http;

@@ -4,7 +4,10 @@ use std::fmt;
 use std::io::{self, Write};
 
 use umbel_cluster::{CertsError, StartError, TransportError};
+use umbel_hosting::HostError;
 use umbel_screens::Stop;
+
+use crate::certs;
 
 /// The exit status if the reader of standard output has closed it. It is the status that a shell
 /// reports for a process killed by SIGPIPE (128 + 13).
@@ -163,6 +166,30 @@ impl From<StartError> for Failure {
                 };
                 Self::new(format!("could not listen on {address}: {source}"), advice)
             }
+            why => Self::unexpected(why),
+        }
+    }
+}
+
+impl From<HostError> for Failure {
+    fn from(why: HostError) -> Self {
+        match why {
+            HostError::Certs(why) => why.into(),
+            HostError::NotValidNow { file, validity } => {
+                let [from, until] =
+                    [validity.not_before, validity.not_after].map(|at| certs::date(at.as_secs()));
+                let file = file.display();
+                Self::new(
+                    format!(
+                        "the certificate {file} is not valid now, but from {from} until {until}"
+                    ),
+                    "issue a new one with `umbel certs issue`, or set the clock",
+                )
+            }
+            HostError::Listen { address, source } => Self::new(
+                format!("could not listen on {address}: {source}"),
+                "set `observe.listen` to a free host:port",
+            ),
             why => Self::unexpected(why),
         }
     }

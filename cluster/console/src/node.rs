@@ -8,6 +8,7 @@ use clap::Args;
 use serde_json::json;
 use umbel_actors::{Signal, Signals};
 use umbel_cluster::Node;
+use umbel_hosting::Probes;
 use umbel_protocol::{NodeId, PeerState};
 
 use crate::failure::Failure;
@@ -15,13 +16,10 @@ use crate::logging::{self, LogFormat};
 use crate::node::certificates::Certificates;
 use crate::node::config::Config;
 use crate::node::events::Events;
-use crate::node::probes::Probes;
 
 mod certificates;
 mod config;
 mod events;
-mod probes;
-mod recorder;
 
 /// The example configuration.
 pub(crate) const EXAMPLE: &str = include_str!("node/example.toml");
@@ -65,11 +63,14 @@ async fn serve(config: &Config, file: &Path, events: Events) -> Result<(), Failu
     let (name, builder) = config.builder(file)?;
     logging::start_as(config.log_format, config.log()?, Some(name))?;
     let mut signals = Signals::new()?;
-    let probes = Probes::start(config.observe.listen.as_deref()).await?;
+    let probes = match &config.observe.listen {
+        Some(address) => Probes::listen(address).await?,
+        None => Probes::default(),
+    };
     let node = builder.start().await?;
     let observer = node.observer();
     let leave_deadline = config.bounds.leave_deadline.map_or(LEAVE_DEADLINE, |span| span.0);
-    let mut certificates = Certificates::of(&node, config, file, &events);
+    let mut certificates = Certificates::of(&node, config, file, &events)?;
     let outcome = tokio::select! {
         signal = until_stopped(&mut signals, certificates.as_mut()) => signal.map(|it| it.to_string()),
         failure = follow(&node, &events, &probes) => match observer {
@@ -132,7 +133,7 @@ async fn until_stopped(
 async fn follow(node: &Node, events: &Events, probes: &Probes) -> Failure {
     let printing = async {
         started(node, events)?;
-        if let Some(address) = &probes.address {
+        if let Some(address) = probes.address() {
             let sentence = format!("probes and metrics are at http://{address}");
             events.print(&sentence, json!({"event": "probes", "address": address}))?;
         }

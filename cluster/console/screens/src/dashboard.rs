@@ -11,10 +11,10 @@ use subtle::ConstantTimeEq;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use umbel_actors::WallClock;
+use umbel_hosting::__private::http::{self, Response, plain, response};
 use umbel_observe::schema::{Answer, Request, Time};
 
 use crate::client::{Client, Stop};
-use crate::http::{self, Response, plain, response};
 use crate::place::{self, field};
 use crate::{html, views};
 

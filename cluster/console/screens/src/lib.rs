@@ -8,7 +8,6 @@
 mod client;
 mod dashboard;
 mod html;
-mod http;
 mod place;
 mod screen;
 mod terminal;
@@ -20,6 +19,5 @@ mod views;
 
 pub use client::{Client, Stop};
 pub use dashboard::Dashboard;
-pub use http::serve_texts;
 pub use tool::Tool;
 pub use top::{has_terminal, top};

@@ -1,15 +1,15 @@
-//! Reloading of a running node's certificates.
+//! The certificates of `umbel node`: their section of the configuration, and their events.
 
 use std::io;
 use std::path::Path;
 
 use serde_json::json;
-use tokio::time::{Interval, MissedTickBehavior, interval};
 use umbel_cluster::Node;
+use umbel_hosting::CertificateWatch;
 
 use crate::certs;
 use crate::failure::Failure;
-use crate::node::config::{Certs, Config};
+use crate::node::config::Config;
 use crate::node::events::Events;
 
 /// Reloads the certificates of a running node when their files change.
@@ -19,12 +19,7 @@ pub(super) struct Certificates<'a> {
     config: &'a Config,
     file: &'a Path,
     events: &'a Events,
-    /// The `certs` section of the configuration, as last read.
-    certs: Certs,
-    /// The timer for checking the files. `None` if they are only read after a signal.
-    checks: Option<Interval>,
-    /// The error that was reported last. It is not reported again while it stays the same.
-    last_error: Option<String>,
+    watch: CertificateWatch,
 }
 
 impl<'a> Certificates<'a> {
@@ -34,41 +29,29 @@ impl<'a> Certificates<'a> {
         config: &'a Config,
         file: &'a Path,
         events: &'a Events,
-    ) -> Option<Self> {
-        let certs = config.certs.clone()?;
-        let checks = checks(&certs);
-        Some(Self { node, config, file, events, certs, checks, last_error: None })
+    ) -> Result<Option<Self>, Failure> {
+        let Some(certs) = &config.certs else { return Ok(None) };
+        let watch = CertificateWatch::new(node, certs.files(file)?);
+        Ok(Some(Self { node, config, file, events, watch }))
     }
 
     /// Waits until the files are due to be checked.
-    pub(super) async fn due(&mut self) {
-        match &mut self.checks {
-            Some(checks) => _ = checks.tick().await,
-            None => std::future::pending().await,
-        }
+    pub(super) async fn due(&self) {
+        self.watch.due().await;
     }
 
     /// Reads the files, and applies any changes. If the operator has `asked` for it with a signal,
     /// reads the configuration again first, and reports the outcome even if nothing has changed.
     pub(super) async fn reread(&mut self, asked: bool) -> Result<(), Failure> {
-        let outcome = match if asked { self.reread_config() } else { Ok(Vec::new()) } {
-            Ok(restart_for) => self.try_reread().await.map(|changed| (changed, restart_for)),
-            Err(why) => Err(why),
+        let restart_for = match if asked { self.reread_config() } else { Ok(Vec::new()) } {
+            Ok(keys) => keys,
+            Err(why) => return Ok(self.report_error(&why.line())?),
         };
-        match outcome {
-            Ok((changed, restart_for)) => {
-                if changed || asked || self.last_error.is_some() {
-                    self.report_used(changed, &restart_for)?;
-                }
-                self.last_error = None;
-            }
-            Err(why) => {
-                let why = why.line();
-                if asked || self.last_error.as_ref() != Some(&why) {
-                    self.report_error(&why)?;
-                }
-                self.last_error = Some(why);
-            }
+        let reread = self.watch.reread().await;
+        match reread.changed {
+            _ if !reread.is_news && !asked => {}
+            Ok(changed) => self.report_used(changed, &restart_for)?,
+            Err(why) => self.report_error(&Failure::from(why).line())?,
         }
         Ok(())
     }
@@ -77,22 +60,10 @@ impl<'a> Certificates<'a> {
     /// have changed.
     fn reread_config(&mut self) -> Result<Vec<&'static str>, Failure> {
         let config = Config::read(self.file)?;
-        let restart_for = config.needing_restart(self.config);
-        if let Some(certs) = config.certs.filter(|certs| *certs != self.certs) {
-            self.checks = checks(&certs);
-            self.certs = certs;
+        if let Some(certs) = &config.certs {
+            self.watch.set_files(certs.files(self.file)?);
         }
-        Ok(restart_for)
-    }
-
-    /// Reads the files, and applies any changes. Returns whether there were changes.
-    async fn try_reread(&self) -> Result<bool, Failure> {
-        let credentials = self.certs.load(self.file.parent().unwrap_or(Path::new("")))?;
-        if self.node.credentials().is_some_and(|used| used == credentials) {
-            return Ok(false);
-        }
-        self.node.rotate(credentials).await?;
-        Ok(true)
+        Ok(config.needing_restart(self.config))
     }
 
     fn report_used(&self, changed: bool, restart_for: &[&str]) -> io::Result<()> {
@@ -115,14 +86,4 @@ impl<'a> Certificates<'a> {
         let sentence = format!("certificates not replaced, the previous ones stay in use: {why}");
         self.events.print(&sentence, event)
     }
-}
-
-/// Returns the timer for checking the files.
-fn checks(certs: &Certs) -> Option<Interval> {
-    certs.reread().map(|span| {
-        let mut checks = interval(span);
-        checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        checks.reset();
-        checks
-    })
 }

@@ -5,11 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
-use umbel_actors::{Clock, WallClock};
-use umbel_cluster::{Credentials, ListDates, Node, NodeBuilder, NodeConfig, Observe, Permission};
+use umbel_cluster::{ListDates, Node, NodeBuilder, NodeConfig, Observe, Permission};
 use umbel_config::{ConfigError, ConfigReader, Source, environment, read_text};
+use umbel_hosting::CertificateFiles;
 
-use crate::certs;
 use crate::failure::Failure;
 use crate::logging::{self, LogFormat};
 
@@ -33,9 +32,6 @@ const OTHER_VARIABLES: &[&str] = &[
 
 /// Prefixes of the variables for the configurations of agents, services and module runtimes.
 const OTHER_PREFIXES: [&str; 3] = ["UMBEL_AGENTS_", "UMBEL_SERVICES_", "UMBEL_RUNTIME_"];
-
-/// Default interval for checking the certificate files for changes.
-const REREAD: Duration = Duration::from_secs(60);
 
 const SEE: &str = "see `umbel node --example-config`";
 
@@ -113,7 +109,6 @@ impl Config {
 
     /// Returns the node's name and its builder. Paths are relative to the directory of `file`.
     pub(crate) fn builder(&self, file: &Path) -> Result<(String, NodeBuilder), Failure> {
-        let beside = file.parent().unwrap_or(Path::new(""));
         let (name, mut builder) = match (self.dev.unwrap_or_default(), &self.certs, &self.name) {
             (true, Some(_), _) => {
                 let message = "`dev` and `certs` are both set";
@@ -136,7 +131,7 @@ impl Config {
                 return Err(Failure::new(message, advice));
             }
             (false, Some(certs), None) => {
-                let credentials = certs.load(beside)?;
+                let credentials = certs.files(file)?.load()?;
                 (credentials.identity().node.to_string(), Node::builder().credentials(credentials))
             }
         };
@@ -186,40 +181,28 @@ impl Config {
 }
 
 impl Certs {
-    /// Returns the interval for checking the files, or `None` if they are only read after a signal.
-    pub(crate) fn reread(&self) -> Option<Duration> {
-        let span = self.reread.map_or(REREAD, |span| span.0);
-        (!span.is_zero()).then_some(span)
-    }
-
-    /// Reads the files. Paths are relative to `beside`.
-    pub(crate) fn load(&self, beside: &Path) -> Result<Credentials, Failure> {
+    /// Returns the files. Paths are relative to the directory of the configuration, `config`.
+    pub(crate) fn files(&self, config: &Path) -> Result<CertificateFiles, Failure> {
+        let beside = config.parent().unwrap_or(Path::new(""));
         let path = |path: &Option<PathBuf>, key: &str| match path {
             Some(path) => Ok(beside.join(path)),
             None => Err(Failure::new(format!("`certs.{key}` is not set"), SEE)),
         };
-        let certificate = path(&self.certificate, "certificate")?;
-        let (key, authorities) = (path(&self.key, "key")?, path(&self.authorities, "authorities")?);
-        let mut credentials = Credentials::load(&certificate, key, authorities)?;
-        if self.enforce_dates.unwrap_or_default() {
-            credentials = credentials.with_list_dates(ListDates::Enforced);
-        }
+        let mut files = CertificateFiles::new(
+            path(&self.certificate, "certificate")?,
+            path(&self.key, "key")?,
+            path(&self.authorities, "authorities")?,
+        );
         if let Some(revoked) = &self.revoked {
-            credentials = credentials.with_revocation_lists(beside.join(revoked))?;
+            files = files.revocation_lists(beside.join(revoked));
         }
-        let (validity, now) = (credentials.validity(), WallClock.now().as_secs());
-        if !(validity.not_before.as_secs()..=validity.not_after.as_secs()).contains(&now) {
-            let (from, until) = (validity.not_before.as_secs(), validity.not_after.as_secs());
-            let (from, until) = (certs::date(from), certs::date(until));
-            return Err(Failure::new(
-                format!(
-                    "the certificate {} is not valid now, but from {from} until {until}",
-                    certificate.display()
-                ),
-                "issue a new one with `umbel certs issue`, or set the clock",
-            ));
+        if self.enforce_dates.unwrap_or_default() {
+            files = files.list_dates(ListDates::Enforced);
         }
-        Ok(credentials)
+        if let Some(Span(interval)) = self.reread {
+            files = files.reread_every(interval);
+        }
+        Ok(files)
     }
 }
 

@@ -1,4 +1,4 @@
-//! A small HTTP/1 server with fixed bounds, for the dashboard and for the probes of `umbel node`.
+//! A small HTTP/1 server with fixed bounds, for the probes and for the dashboard of `umbel`.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -23,11 +23,17 @@ const REQUEST_BYTES_MAX: usize = 32 << 10;
 
 const REQUEST_WITHIN: Duration = Duration::from_secs(10);
 
-pub(crate) type Request = hyper::Request<String>;
-pub(crate) type Response = hyper::Response<String>;
-pub(crate) type Handler = Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>;
+/// A request with its whole body.
+pub type Request = hyper::Request<String>;
 
-pub(crate) fn response(status: u16, media: &str, body: String) -> Response {
+/// A response with its whole body.
+pub type Response = hyper::Response<String>;
+
+/// A function that answers requests.
+pub type Handler = Arc<dyn Fn(Request) -> BoxFuture<'static, Response> + Send + Sync>;
+
+/// Returns a response that browsers neither cache nor embed.
+pub fn response(status: u16, media: &str, body: String) -> Response {
     let response = hyper::Response::builder()
         .status(status)
         .header("content-type", format!("{media}; charset=utf-8"))
@@ -41,25 +47,13 @@ pub(crate) fn response(status: u16, media: &str, body: String) -> Response {
     response.body(body).expect("the status and the headers are constants")
 }
 
-pub(crate) fn plain(status: u16, text: &str) -> Response {
+/// Returns a response of plain text.
+pub fn plain(status: u16, text: &str) -> Response {
     response(status, "text/plain", format!("{text}\n"))
 }
 
-/// Answers each request with the status and the text for its path, until the future is dropped.
-pub fn serve_texts(
-    listener: TcpListener,
-    answer: impl Fn(&str) -> (u16, String) + Send + Sync + 'static,
-) -> BoxFuture<'static, ()> {
-    serve(
-        listener,
-        Arc::new(move |request| {
-            let (status, text) = answer(request.uri().path());
-            Box::pin(std::future::ready(plain(status, text.trim_end())))
-        }),
-    )
-}
-
-pub(crate) fn serve(listener: TcpListener, handler: Handler) -> BoxFuture<'static, ()> {
+/// Answers each request by `handler`, until the future is dropped.
+pub fn serve(listener: TcpListener, handler: Handler) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         let (mut tasks, mut open) = (JoinSet::new(), VecDeque::<AbortHandle>::new());
         loop {

@@ -1,0 +1,197 @@
+//! A node together with all that its process needs.
+
+use std::fmt;
+use std::future::pending;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::sync::Notify;
+use tokio_util::task::AbortOnDropHandle;
+use umbel_actors::{ShutdownReport, Signal, Signals};
+use umbel_cluster::{Node, NodeBuilder};
+
+use crate::error::HostError;
+use crate::files::CertificateFiles;
+use crate::probes::Probes;
+use crate::watch::CertificateWatch;
+
+/// Default time to leave. It fits into the 30 s that Kubernetes gives a pod by default.
+const LEAVE_WITHIN: Duration = Duration::from_secs(20);
+
+/// A running node with its [`Probes`], its [`CertificateWatch`] and the signals of its process.
+///
+/// From its start on, the host makes the node leave at SIGTERM or Ctrl-C. SIGHUP reads the
+/// certificates again, or makes a node without such files leave. Dropping the host ends these
+/// services, but not the node.
+#[derive(Debug)]
+#[must_use = "the node becomes ready only in `run`"]
+pub struct Host {
+    node: Node,
+    probes: Arc<Probes>,
+    task: AbortOnDropHandle<Result<ShutdownReport, HostError>>,
+}
+
+/// The configuration of a [`Host`].
+#[must_use = "a builder does nothing until `start`"]
+pub struct HostBuilder {
+    node: NodeBuilder,
+    files: Option<CertificateFiles>,
+    probes: Option<String>,
+    render: Option<Box<dyn Fn() -> String + Send + Sync>>,
+    leave_within: Duration,
+}
+
+impl Host {
+    /// Returns a builder for the host of this node.
+    pub fn builder(node: NodeBuilder) -> HostBuilder {
+        HostBuilder { node, files: None, probes: None, render: None, leave_within: LEAVE_WITHIN }
+    }
+
+    /// Returns the node.
+    #[must_use]
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// Returns the address of the probes, with the actual port.
+    #[must_use]
+    pub fn probes_address(&self) -> Option<SocketAddr> {
+        self.probes.address()
+    }
+
+    /// Lets the node become ready, and waits until it has left. Call it when the program has started
+    /// its ownership and its actors.
+    ///
+    /// The node leaves at a signal, or by `umbel leave`. In the second case the report is empty.
+    ///
+    /// # Errors
+    /// Returns [`HostError::Interrupted`] at a second signal, and [`HostError::Stopped`] if the node
+    /// stops for another reason. The program should then exit with a failure.
+    pub async fn run(self) -> Result<ShutdownReport, HostError> {
+        tokio::select! {
+            biased;
+            ended = self.task => ended.unwrap_or(Err(HostError::Stopped)),
+            never = self.probes.follow(&self.node) => match never {},
+        }
+    }
+}
+
+impl HostBuilder {
+    /// Sets the files of the node's credentials, which the host reads again while it runs.
+    pub fn certificates(self, files: CertificateFiles) -> Self {
+        Self { files: Some(files), ..self }
+    }
+
+    /// Sets the `host:port` for `/healthz`, `/readyz` and `/metrics`. They have no authentication.
+    /// Default: none, so the host serves no HTTP and records no metrics.
+    pub fn probes(self, address: impl Into<String>) -> Self {
+        Self { probes: Some(address.into()), ..self }
+    }
+
+    /// Sets the source of `/metrics` in a process that has its own recorder: see
+    /// [`Probes::with_metrics`]. By default the host installs a recorder.
+    pub fn metrics(self, render: impl Fn() -> String + Send + Sync + 'static) -> Self {
+        Self { render: Some(Box::new(render)), ..self }
+    }
+
+    /// Sets the deadline of [`Node::leave`] after a signal. It must end before the supervisor kills
+    /// the process. Default: 20 s.
+    pub fn leave_within(self, leave_within: Duration) -> Self {
+        Self { leave_within, ..self }
+    }
+
+    /// Starts the probes and the node. `/healthz` answers from now on.
+    ///
+    /// # Errors
+    /// Returns a [`HostError`] if the certificates cannot be used, or if a part fails to start.
+    pub async fn start(self) -> Result<Host, HostError> {
+        self.starting().await
+    }
+
+    /// Returns the start in a box, so that it is compiled here and not in each program that awaits it.
+    fn starting(self) -> BoxFuture<'static, Result<Host, HostError>> {
+        Box::pin(async move {
+            let Self { mut node, files, probes, render, leave_within } = self;
+            if let Some(files) = &files {
+                node = node.credentials(files.load()?);
+            }
+            let probes = Arc::new(match (probes, render) {
+                (Some(address), Some(render)) => Probes::with_metrics(&address, render).await?,
+                (Some(address), None) => Probes::listen(&address).await?,
+                (None, _) => Probes::default(),
+            });
+            let signals = Signals::new().map_err(HostError::Signals)?;
+            let node = node.start().await?;
+            let watch = files.map(|files| CertificateWatch::new(&node, files));
+            let process = Process { node: node.clone(), probes: probes.clone(), signals };
+            let task = AbortOnDropHandle::new(tokio::spawn(process.run(watch, leave_within)));
+            Ok(Host { node, probes, task })
+        })
+    }
+}
+
+/// The part of a host that runs in the background, also while the program starts.
+struct Process {
+    node: Node,
+    probes: Arc<Probes>,
+    signals: Signals,
+}
+
+impl Process {
+    async fn run(
+        mut self,
+        watch: Option<CertificateWatch>,
+        leave_within: Duration,
+    ) -> Result<ShutdownReport, HostError> {
+        // The node drops its observer when it stops.
+        let observer = self.node.observer();
+        let signal = self.until_stopped(watch).await;
+        self.probes.leaving();
+        let Some(signal) = signal else {
+            let is_asked = observer.is_some_and(|observer| observer.is_asked_to_leave());
+            return if is_asked { Ok(ShutdownReport::default()) } else { Err(HostError::Stopped) };
+        };
+        tracing::info!(target: "umbel", %signal, "leaving the cluster");
+        tokio::select! {
+            report = self.node.leave(leave_within) => Ok(report),
+            signal = self.signals.next() => Err(HostError::Interrupted(signal)),
+        }
+    }
+
+    /// Renews the certificates until a signal ends the node. Returns `None` if it stops without one.
+    async fn until_stopped(&mut self, mut watch: Option<CertificateWatch>) -> Option<Signal> {
+        let (hangup, has_files) = (Notify::new(), watch.is_some());
+        let renewing = async {
+            match &mut watch {
+                Some(watch) => watch.follow(|| hangup.notified()).await,
+                None => pending().await,
+            }
+        };
+        let signal = async {
+            loop {
+                match self.signals.next().await {
+                    Signal::Hangup if has_files => hangup.notify_one(),
+                    signal => return signal,
+                }
+            }
+        };
+        tokio::select! {
+            signal = signal => Some(signal),
+            () = self.node.system().stopped() => None,
+            never = renewing => match never {},
+        }
+    }
+}
+
+impl fmt::Debug for HostBuilder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HostBuilder")
+            .field("node", &self.node)
+            .field("files", &self.files)
+            .field("probes", &self.probes)
+            .field("leave_within", &self.leave_within)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,179 @@
+//! The state of a node for its supervisor: HTTP for Kubernetes and Prometheus, datagrams for systemd.
+
+use std::convert::Infallible;
+use std::future::ready;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+use umbel_cluster::Node;
+
+use crate::error::HostError;
+use crate::http::{self, plain};
+use crate::systemd::notify;
+
+/// Longest time between two checks of the readiness.
+const INTERVAL: Duration = Duration::from_millis(500);
+
+/// Interval at which the samples of histograms go into their buckets. They would pile up otherwise.
+const UPKEEP: Duration = Duration::from_secs(5);
+
+/// Upper bounds of the buckets of all durations, the same as in `umbel-http`.
+const SECONDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
+
+/// A server for `/healthz`, `/readyz` and `/metrics`. It stops when it is dropped.
+///
+/// `/healthz` answers 200 for as long as the process serves, because a restart cures no fault of the
+/// cluster. `/readyz` answers 503 with the reason, except while [`follow`](Self::follow) finds the
+/// node ready:
+///
+/// * A node with an ownership needs a lease. If it votes, it must also have caught up.
+/// * Any other node needs a link, unless it has no seed but itself.
+///
+/// The default value serves nothing, and only notifies systemd.
+#[derive(Debug, Default)]
+pub struct Probes {
+    address: Option<SocketAddr>,
+    state: watch::Sender<Readiness>,
+    tasks: JoinSet<()>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Readiness {
+    #[default]
+    Starting,
+    Alone,
+    OutsideQuorum,
+    Ready,
+    Leaving,
+}
+
+impl Probes {
+    /// Listens on `address`, and installs a recorder for the metrics of the whole process. Call it
+    /// before the node starts, so that the recorder gets all of its metrics.
+    ///
+    /// # Errors
+    /// Returns [`HostError::Listen`] or [`HostError::RecorderTaken`].
+    pub async fn listen(address: &str) -> Result<Self, HostError> {
+        let bound = bind(address).await?;
+        let recorder = PrometheusBuilder::new()
+            .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &SECONDS)
+            .expect("there are buckets")
+            .build_recorder();
+        let (rendered, kept) = (recorder.handle(), recorder.handle());
+        metrics::set_global_recorder(recorder).map_err(|_| HostError::RecorderTaken)?;
+        let mut probes = Self::serve(bound, Arc::new(move || rendered.render()));
+        probes.tasks.spawn(async move {
+            loop {
+                sleep(UPKEEP).await;
+                kept.run_upkeep();
+            }
+        });
+        Ok(probes)
+    }
+
+    /// Listens on `address` in a process that has its own recorder. `render` returns the metrics in
+    /// the text format of Prometheus, and must not block.
+    ///
+    /// # Errors
+    /// Returns [`HostError::Listen`].
+    pub async fn with_metrics(
+        address: &str,
+        render: impl Fn() -> String + Send + Sync + 'static,
+    ) -> Result<Self, HostError> {
+        Ok(Self::serve(bind(address).await?, Arc::new(render)))
+    }
+
+    fn serve(
+        (listener, address): (TcpListener, SocketAddr),
+        render: Arc<dyn Fn() -> String + Send + Sync>,
+    ) -> Self {
+        let mut probes = Self { address: Some(address), ..Self::default() };
+        let state = probes.state.subscribe();
+        let answer = move |path: &str| match path {
+            "/healthz" => plain(200, "alive"),
+            "/readyz" => state.borrow().response(),
+            "/metrics" => plain(200, render().trim_end()),
+            _ => plain(404, "the paths are /healthz, /readyz and /metrics"),
+        };
+        probes.tasks.spawn(http::serve(
+            listener,
+            Arc::new(move |request| Box::pin(ready(answer(request.uri().path())))),
+        ));
+        probes
+    }
+
+    /// Returns the address of the server, with the actual port.
+    #[must_use]
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.address
+    }
+
+    /// Keeps the readiness current. Notifies systemd that the process has started, and feeds its
+    /// watchdog while the node answers.
+    ///
+    /// Call it when the program has started its ownership and its actors. Before that, a voter would
+    /// count as ready with a link alone.
+    pub async fn follow(&self, node: &Node) -> Infallible {
+        notify("READY=1");
+        loop {
+            let linked = node.linked();
+            if let Ok(view) = node.peers().await {
+                notify("WATCHDOG=1");
+                self.set(match node.owner() {
+                    _ if is_asked_to_leave(node) => Readiness::Leaving,
+                    Some(owner) if !owner.is_ready() => Readiness::OutsideQuorum,
+                    None if linked.is_empty() && !view.seeds.is_empty() => Readiness::Alone,
+                    _ => Readiness::Ready,
+                });
+            }
+            let _ = timeout(INTERVAL, node.links_changed(&linked)).await;
+        }
+    }
+
+    /// Ends the readiness for good, and notifies systemd. Call it before [`Node::leave`].
+    pub fn leaving(&self) {
+        self.set(Readiness::Leaving);
+        notify("STOPPING=1");
+    }
+
+    fn set(&self, next: Readiness) {
+        self.state.send_modify(|state| {
+            if *state != Readiness::Leaving {
+                *state = next;
+            }
+        });
+    }
+}
+
+impl Readiness {
+    fn response(self) -> http::Response {
+        let reason = match self {
+            Self::Ready => return plain(200, "ready"),
+            Self::Starting => "the program is starting",
+            Self::Alone => "not linked with any node; see `umbel status`",
+            Self::OutsideQuorum => {
+                "no lease, or not yet caught up as a voter; see `umbel status` and `umbel voters`"
+            }
+            Self::Leaving => "leaving",
+        };
+        plain(503, reason)
+    }
+}
+
+fn is_asked_to_leave(node: &Node) -> bool {
+    node.observer().is_some_and(|observer| observer.is_asked_to_leave())
+}
+
+async fn bind(address: &str) -> Result<(TcpListener, SocketAddr), HostError> {
+    let failed = |source: io::Error| HostError::Listen { address: address.to_owned(), source };
+    let listener = TcpListener::bind(address).await.map_err(failed)?;
+    let bound = listener.local_addr().map_err(failed)?;
+    Ok((listener, bound))
+}

@@ -1,0 +1,115 @@
+//! The renewal of a running node's credentials from their files.
+
+use std::convert::Infallible;
+use std::future::pending;
+
+use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
+use umbel_cluster::Node;
+
+use crate::error::HostError;
+use crate::files::CertificateFiles;
+
+/// Passes changed [`CertificateFiles`] to [`Node::rotate`].
+///
+/// ```no_run
+/// use umbel::hosting::{CertificateFiles, CertificateWatch};
+/// use umbel::{Node, tokio};
+///
+/// # async fn start() -> Result<(), Box<dyn std::error::Error>> {
+/// let files = CertificateFiles::in_directory("/certs");
+/// let node = Node::builder().credentials(files.load()?).listen("10.0.0.1:7401").start().await?;
+/// tokio::spawn(CertificateWatch::new(&node, files).run());
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct CertificateWatch {
+    node: Node,
+    files: CertificateFiles,
+    read_at: Instant,
+    /// The error of the last read.
+    last_error: Option<String>,
+}
+
+/// The outcome of [`CertificateWatch::reread`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Reread {
+    /// Whether the node has new credentials. After an error it keeps the previous ones.
+    pub changed: Result<bool, HostError>,
+    /// False if the outcome only repeats the previous one, so that it needs no report.
+    pub is_news: bool,
+}
+
+impl CertificateWatch {
+    /// Creates a watch for a node that was started from these files.
+    #[must_use]
+    pub fn new(node: &Node, files: CertificateFiles) -> Self {
+        Self { node: node.clone(), files, read_at: Instant::now(), last_error: None }
+    }
+
+    /// Reads the files at their interval until the node stops. Logs each change, and each error once.
+    pub async fn run(mut self) {
+        let system = self.node.system().clone();
+        tokio::select! {
+            () = system.stopped() => {}
+            never = self.follow(pending) => match never {},
+        }
+    }
+
+    /// Waits until the interval since the last read has passed. This method is cancel safe.
+    pub async fn due(&self) {
+        if self.files.interval.is_zero() {
+            return pending().await;
+        }
+        sleep(self.files.interval.saturating_sub(self.read_at.elapsed())).await;
+    }
+
+    /// Reads the files now, and applies any changes.
+    pub async fn reread(&mut self) -> Reread {
+        let changed = self.rotate().await;
+        self.read_at = Instant::now();
+        let error = changed.as_ref().err().map(ToString::to_string);
+        let is_news = matches!(changed, Ok(true)) || error != self.last_error;
+        self.last_error = error;
+        Reread { changed, is_news }
+    }
+
+    /// Replaces the files for all later reads.
+    pub fn set_files(&mut self, files: CertificateFiles) {
+        self.files = files;
+    }
+
+    /// Reads the files at their interval, and whenever `request` completes.
+    pub(crate) async fn follow<F: Future<Output = ()>>(
+        &mut self,
+        request: impl Fn() -> F,
+    ) -> Infallible {
+        loop {
+            let is_asked = tokio::select! {
+                () = request() => true,
+                () = self.due() => false,
+            };
+            let Reread { changed, is_news } = self.reread().await;
+            match changed {
+                _ if !is_news && !is_asked => {}
+                Ok(true) => tracing::info!(target: "umbel", "certificates replaced"),
+                Ok(false) => tracing::info!(target: "umbel", "certificates unchanged"),
+                Err(why) => tracing::warn!(target: "umbel", %why, "certificates not replaced"),
+            }
+        }
+    }
+
+    async fn rotate(&self) -> Result<bool, HostError> {
+        // A volume that hangs must not hold a thread of the node.
+        let files = self.files.clone();
+        let loaded = spawn_blocking(move || files.load()).await;
+        let credentials = loaded.map_err(|_| HostError::Stopped)??;
+        if self.node.credentials().is_some_and(|used| used == credentials) {
+            return Ok(false);
+        }
+        self.node.rotate(credentials).await?;
+        Ok(true)
+    }
+}
