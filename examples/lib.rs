@@ -10,6 +10,7 @@
 //! | `singleton.rs` | one actor for the whole cluster, which moves when its node leaves |
 //! | `entities.rs` | up to a million entities that start by their first message, and move with their states |
 //! | `elsewhere.rs` | an actor that is spawned on another node, and returns after that node's death |
+//! | `kubernetes/main.rs` | a service of three voters on Kubernetes, with its manifest; it runs only in a pod |
 //! | `bank.rs` | a bank on three nodes, tested by simulation: the bug that it finds, and the fix |
 //! | `services.rs` | a service called from another node, with a bounded queue, a fallback and a breaker |
 //! | `judge.rs` | a judge for programming exercises on three nodes, which runs untrusted code |

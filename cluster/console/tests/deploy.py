@@ -1,4 +1,7 @@
-"""Checks the files in deploy/ with the programs that read them: deploy.py PATH_OF_UMBEL."""
+"""Checks the files in deploy/ with the programs that read them: deploy.py PATH_OF_UMBEL.
+
+The example `kubernetes` must be built, too.
+"""
 
 import contextlib
 import json
@@ -15,6 +18,7 @@ from pathlib import Path
 import yaml
 
 DEPLOY = Path(__file__).resolve().parent.parent / "deploy"
+EXAMPLE = DEPLOY.parents[2] / "examples/kubernetes"
 UMBEL = str(Path(sys.argv[1]).resolve())
 
 
@@ -42,7 +46,7 @@ def until(what, look):
 
 def kubernetes():
     validate = [sys.executable, "-m", "kubernetes_validate", "--strict"]
-    run(*validate, DEPLOY / "kubernetes.yaml")
+    run(*validate, DEPLOY / "kubernetes.yaml", EXAMPLE / "visits.yaml")
     Path("misspelt.yaml").write_text((DEPLOY / "kubernetes.yaml").read_text().replace("subPathExpr", "subpathExpr"))
     wrong = subprocess.run([*validate, "misspelt.yaml"], capture_output=True, text=True)
     assert wrong.returncode != 0 and "subpathExpr" in wrong.stdout + wrong.stderr
@@ -109,16 +113,23 @@ def grafana():
 
 
 def image():
-    """The image has no shell, and its program runs with the image's own libraries."""
-    run(DEPLOY / "image", UMBEL, "image")
-    run("umoci", "unpack", "--rootless", "--image", "image:latest", "bundle")
-    root = Path("bundle/rootfs").resolve()
-    assert [program.name for program in root.glob("**/bin/*")] == ["umbel"]
-    assert json.loads(Path("bundle/config.json").read_text())["process"]["user"]["uid"] == 65532
+    """The image has no shell, and its programs run with the image's own libraries, as the pods of the example."""
+    run(DEPLOY / "image", "/usr/bin/true", "plain")
+    run(DEPLOY / "image", UMBEL, "own", Path(UMBEL).parent / "examples/kubernetes")
+    for name, programs, start in (
+        ("plain", ["umbel"], ["/usr/bin/umbel", "node", "--config=/etc/umbel/node.toml"]),
+        ("own", ["program", "umbel"], ["/usr/bin/program"]),
+    ):
+        run("umoci", "unpack", "--rootless", "--image", f"{name}:latest", f"{name}-bundle")
+        root = Path(f"{name}-bundle/rootfs")
+        assert sorted(program.name for program in root.glob("**/bin/*")) == programs
+        assert "BEGIN CERTIFICATE" in (root / "etc/ssl/certs/ca-certificates.crt").read_text()
+        process = json.loads((root.parent / "config.json").read_text())["process"]
+        assert (process["user"]["uid"], process["args"]) == (65532, start)
     if os.geteuid() == 0:
-        assert run("chroot", "--userspec=65532:65532", root, "/usr/bin/umbel", "--version").startswith("umbel")
+        run("unshare", "--net", sys.executable, DEPLOY.parent / "tests/pods.py", "own-bundle")
     else:
-        print("SKIPPED: only root can run the program inside the image")
+        print("SKIPPED: only root can run the programs inside the image")
 
 
 for check in kubernetes, systemd, alerts, grafana, image:
