@@ -26,6 +26,12 @@ const LEASE: Duration = Duration::from_millis(5500);
 /// Interval at which a starting node logs what it waits for.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
+/// Time for which a development node looks for a leader before it forms a quorum by itself.
+const SEARCH: Duration = Duration::from_secs(2);
+
+/// Time in which a dial becomes a link, over which the peer announces its group.
+const GREETING: Duration = Duration::from_secs(1);
+
 /// The configuration of an [`Ownership`].
 #[derive(Debug)]
 #[must_use = "a builder does nothing until `start`"]
@@ -35,6 +41,7 @@ pub struct OwnershipBuilder {
     storage: Option<Arc<dyn Storage>>,
     lease: Duration,
     start_within: Duration,
+    may_form: bool,
     probe: Option<Box<dyn Probe>>,
 }
 
@@ -47,14 +54,25 @@ impl OwnershipBuilder {
             storage: None,
             lease,
             start_within,
+            may_form: true,
             probe: None,
         }
     }
 
     /// Names the 1, 3 or 5 nodes that form the quorum, the same on every node. It is formed once, when
     /// all of them run with empty disks. Afterwards a majority is enough.
+    ///
+    /// A single named voter with an empty disk first listens for 6 s, or for half of
+    /// [`start_within`](Self::start_within), in case its quorum already exists on other nodes.
     pub fn voters<S: Into<String>>(self, nodes: impl IntoIterator<Item = S>) -> Self {
         Self { voters: nodes.into_iter().map(Into::into).collect(), ..self }
+    }
+
+    /// Forbids this node to form a quorum: with an empty disk, it waits for the one that exists.
+    ///
+    /// Use this after the first start of a cluster, above all if it names only one voter.
+    pub fn join_only(self) -> Self {
+        Self { may_form: false, ..self }
     }
 
     /// Sets the storage for the file `ownership.journal`. It must survive restarts. Each named voter
@@ -106,7 +124,8 @@ impl OwnershipBuilder {
     fn starting(self) -> BoxFuture<'static, Result<Ownership, StartError>> {
         Box::pin(async move {
             let first_voters = self.check()?;
-            let Self { node, storage, lease, start_within, probe, .. } = self;
+            let forms_after = self.may_form.then(|| self.listening(first_voters.len()));
+            let Self { node, storage, lease, start_within, may_form, probe, .. } = self;
             let links = Links::new(node.id().name, node.system().random());
             let handle = node.extend(links.clone()).await.map_err(|why| match why {
                 ExtendError::NameTaken(_) => StartError::AlreadyStarted,
@@ -124,8 +143,8 @@ impl OwnershipBuilder {
                 probe,
             });
             let voter = match storage {
-                Some(storage) => Some(Voter::start(&shared, storage).await?),
-                None if shared.is_dev() => Some(Voter::temporary(&shared).await?),
+                Some(storage) => Some(Voter::start(&shared, storage, forms_after).await?),
+                None if shared.is_dev() => Some(Voter::temporary(&shared, forms_after).await?),
                 None => None,
             };
             let (started, outcome) = oneshot::channel();
@@ -133,10 +152,10 @@ impl OwnershipBuilder {
             let has_lease = tokio::select! {
                 biased;
                 _ = &mut root => return Err(StartError::Stopping),
-                waited = timeout(start_within, wait_for_lease(&shared)) => waited.is_ok(),
+                waited = timeout(start_within, wait_for_lease(&shared, may_form)) => waited.is_ok(),
             };
             if !has_lease {
-                let why = missing_voters(&shared);
+                let why = missing_voters(&shared, may_form);
                 drop(started);
                 let _ = root.await;
                 return Err(StartError::NoQuorum { waited: start_within, why });
@@ -149,6 +168,18 @@ impl OwnershipBuilder {
             }
             Ok(Ownership::new(shared))
         })
+    }
+
+    /// Returns the time for which an empty disk listens for a group before it forms one.
+    fn listening(&self, first_voters: usize) -> Duration {
+        // The peers dial a node that they miss at least this often.
+        let redial = self.node.address().map(|_| self.node.config().peers.backoff_max);
+        match first_voters {
+            0 => SEARCH,
+            1 => redial.unwrap_or_default().saturating_add(GREETING).min(self.start_within / 2),
+            // The other first voters witness that there is no group.
+            _ => Duration::ZERO,
+        }
     }
 
     /// Checks the settings, and returns the first voters.
@@ -170,19 +201,19 @@ impl OwnershipBuilder {
     }
 }
 
-async fn wait_for_lease(shared: &Shared) {
+async fn wait_for_lease(shared: &Shared, may_form: bool) {
     loop {
         tokio::select! {
             biased;
             _ = shared.until(|state| state.session()) => return,
             () = sleep(PROGRESS_INTERVAL) => {}
         }
-        tracing::warn!(target: "umbel", "waiting for the voters: {}", missing_voters(shared));
+        tracing::warn!(target: "umbel", "waiting for the voters: {}", missing_voters(shared, may_form));
     }
 }
 
 /// Explains why there is no quorum.
-fn missing_voters(shared: &Shared) -> String {
+fn missing_voters(shared: &Shared, may_form: bool) -> String {
     let (linked, present) = (shared.node.linked(), shared.links.present());
     let is_formed = present.values().any(|status| status.has_log || status.group.is_some());
     let trouble = |voter: &NodeName| {
@@ -196,10 +227,13 @@ fn missing_voters(shared: &Shared) -> String {
         };
         Some(format!("voter {voter} {trouble}"))
     };
-    let mut troubles: Vec<_> = shared.first_voters.iter().filter_map(trouble).collect();
-    let rule = if !is_formed {
+    let voters = shared.links.known_voters(&shared.first_voters);
+    let mut troubles: Vec<_> = voters.iter().filter_map(trouble).collect();
+    let rule = if !is_formed && !may_form {
+        "no linked node knows a quorum, and `join_only` forbids this node to form one"
+    } else if !is_formed {
         "the first start needs all voters, and the same list of them on every node"
-    } else if 2 * troubles.len() < shared.first_voters.len() {
+    } else if 2 * troubles.len() < voters.len() {
         "a majority of the voters runs, but this node reaches no leader among them"
     } else {
         "a majority of the voters must run with their disks"

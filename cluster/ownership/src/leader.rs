@@ -1,7 +1,9 @@
 //! The work of the leader: it answers requests, expires sessions, places actors and keeps the voters.
 
 mod clients;
+mod seats;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,10 +12,10 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_cluster::PacketError;
-use umbel_grants::{Command, Electorate, Leases, Plan, Refusal, Verdict, Voters};
+use umbel_grants::{Command, Leases, Plan, Refusal, SessionId, Verdict};
 use umbel_protocol::NodeName;
 
 use self::clients::Clients;
@@ -22,7 +24,7 @@ use crate::links::{Call, Links};
 use crate::packet::{Answer, Packet, Path, Reign, Request};
 use crate::probe::Probe;
 use crate::quorum::format::{decode, encode};
-use crate::quorum::{Quorum, Undecided, Voter};
+use crate::quorum::{Quorum, Undecided};
 use crate::replicated::Replicated;
 use crate::shared::Shared;
 
@@ -35,9 +37,6 @@ const PLAN_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of requests in progress. Renewals may exceed it by as many again.
 const REQUESTS_MAX: usize = 4096;
 
-/// Time for a new voter to get the table.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Pause after each update that goes through a relay. A relay drops what it cannot pass on.
 const RELAY_PAUSE: Duration = Duration::from_millis(10);
 
@@ -48,6 +47,8 @@ struct Leader<'a> {
     since: Instant,
     leases: Mutex<Leases>,
     clients: Mutex<Clients>,
+    /// The leaving nodes that the voters no longer need.
+    dismissed: Mutex<BTreeSet<NodeName>>,
 }
 
 /// Leads the group until another reign begins.
@@ -60,14 +61,15 @@ pub(crate) async fn run(shared: &Shared, quorum: &Arc<Quorum<Replicated>>) {
     let (calls, called) = mpsc::channel(REQUESTS_MAX);
     links.receivers.write().leader = Some((group, calls));
     links.update(|status| status.group = status.group.or(Some(group)));
-    let _resign = on_drop(|| links.update(|it| (it.leads, it.voters) = Default::default()));
+    let _resign = on_drop(|| {
+        links.update(|it| (it.leads, it.voters, it.standing.away_seconds) = Default::default());
+    });
     let (reign, leases) = (Reign { group, number }, Mutex::new(Leases::new(number)));
-    let (since, clients) = (Instant::now(), Mutex::default());
-    let leader = Leader { links, quorum, reign, since, leases, clients };
-    let electorate = if shared.is_dev() { Electorate::temporary } else { Electorate::durable };
+    let (since, (clients, dismissed)) = (Instant::now(), Default::default());
+    let leader = Leader { links, quorum, reign, since, leases, clients, dismissed };
     tokio::select! {
         biased;
-        () = leader.keep_voters(electorate(links.me.clone())) => {}
+        () = leader.keep_voters(shared) => {}
         () = leader.announce() => {}
         () = leader.place(shared.probe.as_deref()) => {}
         () = leader.serve(called) => {}
@@ -106,34 +108,47 @@ impl Leader<'_> {
                 self.clients.lock().set_feed(&from.node, self.feed(from.clone(), after));
                 continue;
             }
+            let node = from.node.clone();
             let reply = move |answer| drop(self.links.send(&from, Packet::Answer { id, answer }));
             let factor = if matches!(request, Request::Renew(_)) { 2 } else { 1 };
             if is_admitted && running.len() < factor * REQUESTS_MAX {
-                running.push(async move { reply(self.answer(request).await) });
+                running.push(async move { reply(self.answer(&node, request).await) });
             } else {
                 reply(Answer::NotExecuted);
             }
         }
     }
 
-    async fn answer(&self, request: Request) -> Answer {
-        if let Request::Propose(command) = request {
-            return match self.quorum.propose(command).await {
-                Ok((index, refusal)) => match decode(&refusal) {
-                    Ok(None) => Answer::Done(index),
-                    Ok(Some(why)) => Answer::Refused(why),
-                    Err(_) => Answer::Unknown,
-                },
-                Err(Undecided::TooLong { .. }) => Answer::Refused(Refusal::Invalid),
-                Err(Undecided::NotLeader(_) | Undecided::Stopped) => Answer::NotExecuted,
-                Err(Undecided::Unknown) => Answer::Unknown,
-            };
+    async fn answer(&self, node: &NodeName, request: Request) -> Answer {
+        match request {
+            Request::Propose(command) => self.execute(command).await,
+            Request::Dismiss => self.dismiss(node),
+            Request::Abdicate(to) => self.abdicate(to).await,
+            Request::Renew(session) => self.confirm(Some(session)).await,
+            Request::Index | Request::Follow(_) => self.confirm(None).await,
         }
+    }
+
+    async fn execute(&self, command: Vec<u8>) -> Answer {
+        match self.quorum.propose(command).await {
+            Ok((index, refusal)) => match decode(&refusal) {
+                Ok(None) => Answer::Done(index),
+                Ok(Some(why)) => Answer::Refused(why),
+                Err(_) => Answer::Unknown,
+            },
+            Err(Undecided::TooLong { .. }) => Answer::Refused(Refusal::Invalid),
+            Err(Undecided::NotLeader(_) | Undecided::Stopped) => Answer::NotExecuted,
+            Err(Undecided::Unknown) => Answer::Unknown,
+        }
+    }
+
+    /// Returns the newest index, after a majority has confirmed the reign. Renews a session at it.
+    async fn confirm(&self, session: Option<SessionId>) -> Answer {
         if self.quorum.confirm().await.is_err() {
             return Answer::NotExecuted;
         }
         self.quorum.read(|Replicated { grants, .. }| {
-            let Request::Renew(session) = request else { return Answer::Done(grants.index()) };
+            let Some(session) = session else { return Answer::Done(grants.index()) };
             match self.leases.lock().renew(self.since.elapsed(), grants, session) {
                 Verdict::Confirmed => Answer::Done(grants.index()),
                 Verdict::Lapsed => Answer::Refused(Refusal::Outdated),
@@ -199,30 +214,6 @@ impl Leader<'_> {
                 biased;
                 Ok(()) = replan.changed() => due = Duration::ZERO,
                 () = self.tick() => {}
-            }
-        }
-    }
-
-    async fn keep_voters(&self, mut electorate: Electorate) {
-        loop {
-            let voter = |Voter { id, node }| Some((node.parse().ok()?, id));
-            let current: Voters = self.quorum.voters().into_iter().filter_map(voter).collect();
-            self.links.update(|status| status.voters = current.keys().cloned().collect());
-            self.tick().await;
-            let mut present = self.links.present();
-            present.retain(|_, it| it.group == Some(self.reign.group) && !it.is_leaving);
-            let present =
-                present.into_iter().filter_map(|(node, it)| Some((node, it.disk?))).collect();
-            let count = self.quorum.read(|table| table.grants.voter_count());
-            let wanted = electorate.step(self.since.elapsed(), &current, &present, count);
-            if wanted != current || self.quorum.is_changing() {
-                let voter =
-                    |(node, id): (&NodeName, &u64)| Voter { id: *id, node: node.to_string() };
-                let voters: Vec<_> = wanted.iter().map(voter).collect();
-                if timeout(CHANGE_TIMEOUT, self.quorum.change_voters(voters)).await == Ok(Ok(())) {
-                    let voters: Vec<_> = wanted.keys().map(NodeName::as_str).collect();
-                    tracing::info!(target: "umbel", ?voters, "the voters have changed");
-                }
             }
         }
     }

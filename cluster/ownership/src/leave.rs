@@ -5,9 +5,12 @@ use std::time::Duration;
 use tokio::time::timeout;
 use umbel_grants::{Command, Grants, SessionId};
 
+use crate::clean_up::on_drop;
+use crate::packet::{Request, Status};
+use crate::quorum::patience;
 use crate::shared::Shared;
 
-/// Time for which a leaving node waits for the end of an election.
+/// Minimum time for which a leaving node waits for the end of an election.
 const ELECTION: Duration = Duration::from_secs(2);
 
 /// Time for which a leaving node waits for the start of the actors that have moved.
@@ -15,12 +18,57 @@ const OPENING: Duration = Duration::from_millis(500);
 
 /// Moves everything that can move, stops the rest, and closes the session. The caller limits the time.
 pub(crate) async fn hand_over(shared: &Shared) {
+    shared.links.update(|status| status.standing.is_resigning = true);
+    let _report = on_drop(|| report_majority(shared));
+    // The vote goes at the same time, so that slow actors cannot use up its time.
+    let both = async { tokio::join!(give_up_vote(shared), give_up_everything(shared)) };
     tokio::select! {
         biased;
-        () = give_up_everything(shared) => {}
+        _ = both => {}
         () = leaderless(shared) => {}
     }
     shared.links.update(|status| status.is_leaving = true);
+}
+
+/// Waits until the leader is another node and needs this one no longer, or until no node stays.
+///
+/// A spare waits too, because the leader may be giving it a vote at this moment.
+async fn give_up_vote(shared: &Shared) {
+    let links = &shared.links;
+    if links.own().disk.is_some() {
+        tokio::select! {
+            biased;
+            () = shared.until(|_| has_old_leader(shared).then_some(())) => {}
+            _ = links.insist(|| Request::Dismiss) => {}
+        }
+    }
+}
+
+/// Returns whether the leader is one that dismisses no node: an older one, or one behind a relay.
+fn has_old_leader(shared: &Shared) -> bool {
+    let leader = shared.links.leader.borrow().clone();
+    leader.is_some_and(|(path, _)| !shared.links.is_current(&path.node))
+}
+
+/// Logs the consequence if the voters have no majority without the nodes that leave.
+fn report_majority(shared: &Shared) {
+    let links = &shared.links;
+    let (voters, mut staying) = (links.known_voters(&shared.first_voters), links.present());
+    staying.retain(|_, status| !status.leaves());
+    let can_vote = |it: &Status| it.disk.is_some();
+    let left = voters.iter().filter(|voter| staying.get(*voter).is_some_and(can_vote)).count();
+    if 2 * left > voters.len() || !voters.contains(&links.me) {
+        return;
+    }
+    let voters: Vec<_> = voters.iter().map(|voter| voter.as_str()).collect();
+    if !staying.is_empty() {
+        tracing::warn!(
+            target: "umbel", ?voters,
+            "this node leaves the voters without a majority, so all owned actors stop: start it again with its disk"
+        );
+    } else if !shared.is_dev() {
+        tracing::info!(target: "umbel", ?voters, "the cluster needs a majority of these voters to start again");
+    }
 }
 
 async fn give_up_everything(shared: &Shared) {
@@ -39,8 +87,8 @@ async fn give_up_everything(shared: &Shared) {
     shared.until(|state| (!state.routes.hold_back()).then_some(())).await;
     links.update(|status| status.is_leaving = true);
     let _ = links.decide(Command::Close { session }).await;
-    if shared.is_dev() {
-        // The disk ends with this node, so another one must take over its vote.
+    if shared.is_dev() && has_old_leader(shared) {
+        // The disk ends with this node, and such a leader only now looks for another voter.
         let votes = || links.status_of_leader().is_some_and(|it| it.voters.contains(&links.me));
         let others_stay = || links.present().values().any(|status| !status.is_leaving);
         shared.until(|_| (!votes() || !others_stay()).then_some(())).await;
@@ -69,9 +117,10 @@ fn is_opening(table: &Grants) -> bool {
 /// Returns when there has been no leader for longer than an election takes.
 async fn leaderless(shared: &Shared) {
     let mut leader = shared.links.leader.subscribe();
+    let election = ELECTION.max(2 * patience(shared.lease));
     loop {
         let _ = leader.wait_for(Option::is_none).await;
-        if timeout(ELECTION, leader.wait_for(Option::is_some)).await.is_err() {
+        if timeout(election, leader.wait_for(Option::is_some)).await.is_err() {
             return;
         }
     }

@@ -39,6 +39,7 @@
 //! | [`Ownership::spawn`] | an actor on any node that has room, with a restart policy |
 //! | [`Ownership::entities`] | millions of small states, each started by its first message |
 //! | [`Ownership::builder`] | voters and disks in production |
+//! | [`Ownership::voter_states`], [`Survivor`] | the care for the voters, and the recovery from one disk |
 //!
 //! A few voters decide by Raft which node holds what. Every node has a copy of their table, so messages
 //! go directly to the holder. A node that reaches no majority stops its owned actors before they start
@@ -73,6 +74,7 @@ mod session;
 mod shared;
 mod supervised;
 mod voter;
+mod voters;
 
 pub use balancing::PlannedMove;
 pub use builder::OwnershipBuilder;
@@ -82,6 +84,7 @@ pub use entities::{
 pub use error::{OwnershipError, StartError};
 pub use ownership::{Holder, Ownership};
 pub use placed::{Kind, Ownable, Placed};
+pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, VoterState};
 
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]

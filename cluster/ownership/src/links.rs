@@ -87,6 +87,16 @@ impl Links {
         roster.leader().is_none().then(|| roster.outage(first_voters))
     }
 
+    /// Returns the newest voters that this node has heard of, also without a leader.
+    pub(crate) fn known_voters(&self, first_voters: &BTreeSet<NodeName>) -> Vec<NodeName> {
+        self.roster.lock().known_voters(first_voters)
+    }
+
+    /// Returns the time for which voters have been away, as the last leader has counted it.
+    pub(crate) fn absences(&self) -> BTreeMap<NodeName, Duration> {
+        self.roster.lock().absences()
+    }
+
     /// Returns whether packets can be sent to a node.
     pub(crate) fn reaches(&self, node: &str) -> bool {
         let is_linked = |node| self.roster.lock().linked.contains_key(&node);

@@ -77,9 +77,29 @@ pub(crate) struct Status {
     pub(crate) standing: Standing,
 }
 
+impl Status {
+    /// Returns whether the node has begun to leave. An older node shows that only at the end.
+    pub(crate) fn leaves(&self) -> bool {
+        self.is_leaving || self.standing.is_resigning
+    }
+}
+
 /// The part of a node's state that older nodes neither announce nor read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Standing {}
+pub(crate) struct Standing {
+    /// True from the start of a leave. The node then wants to give up its vote and the lead.
+    pub(crate) is_resigning: bool,
+    /// True if the node's disk votes, and has caught up since the node's start.
+    pub(crate) is_caught_up: bool,
+    /// The floor of the last recovery, if the node has checked that its disk is not outdated by it.
+    pub(crate) floor: u64,
+    /// The group and the floor of the last recovery that the node's disk knows. No earlier reign counts.
+    pub(crate) recovery: Option<Reign>,
+    /// The voters according to the node's disk, after the length that its log had when it found them.
+    pub(crate) voters_on_disk: (u64, Vec<NodeName>),
+    /// The time for which voters have been away, if the node leads them.
+    pub(crate) away_seconds: Vec<(NodeName, u64)>,
+}
 
 /// The time in which one node leads a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,6 +119,10 @@ pub(crate) enum Request {
     Index,
     /// Asks for all updates of the table after this index. It has no answer.
     Follow(u64),
+    /// Asks whether the sender, which leaves, may go. Older leaders drop it.
+    Dismiss,
+    /// Asks the leader to hand the lead to this voter, or to any. Older leaders drop it.
+    Abdicate(Option<NodeName>),
 }
 
 /// An answer of the leader.

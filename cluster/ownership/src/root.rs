@@ -11,10 +11,10 @@ use umbel_cluster::ExtensionHandle;
 use umbel_grants::Grants;
 
 use crate::clean_up::on_drop;
-use crate::packet::Status;
 use crate::probe::Safeguard;
 use crate::shared::Shared;
 use crate::voter::Voter;
+use crate::voters::{SECOND_QUORUM_ADVICE, SecondQuorum, second_quorum};
 use crate::{follower, inbox, seeker, session, supervised};
 
 /// Interval at which a node looks for the leader of another group.
@@ -62,6 +62,7 @@ pub(crate) async fn run(
             () = vote => false,
             () = outranked(&shared) => true,
         };
+        let forms_after = voter.as_ref().and_then(|it| it.forms_after);
         if let Some(voter) = voter.take() {
             voter.stop().await;
         }
@@ -70,9 +71,12 @@ pub(crate) async fn run(
         }
         tracing::warn!(target: "umbel", "this development node gives up its quorum and joins another one");
         shared.state.lock().table = Grants::default();
-        shared.links.update(|it| *it = Status { is_leaving: it.is_leaving, ..Status::default() });
+        shared.links.update(|it| {
+            let old = std::mem::take(it);
+            (it.is_leaving, it.standing.is_resigning) = (old.is_leaving, old.standing.is_resigning);
+        });
         // Without a disk the node still works, and does not vote.
-        voter = Voter::temporary(&shared).await.ok();
+        voter = Voter::temporary(&shared, forms_after).await.ok();
     }
 }
 
@@ -85,20 +89,15 @@ async fn outranked(shared: &Shared) {
         if shared.links.leader.borrow().is_some() {
             led_at = Instant::now();
         }
-        let Some(own) = shared.links.own().group else { continue };
-        let leaders = shared.links.present().into_iter();
-        let groups = leaders.filter_map(|(node, status)| Some((status.leads?.group, node)));
-        let Some((group, leader)) = groups.filter(|(group, _)| *group != own).min() else {
-            continue;
-        };
+        let Some(SecondQuorum { leader, is_own_younger }) = second_quorum(shared) else { continue };
         if shared.is_dev() {
-            if group < own || leader == shared.links.me || led_at.elapsed() > shared.lease {
+            if is_own_younger || leader == shared.links.me || led_at.elapsed() > shared.lease {
                 return;
             }
-        } else if reported.replace(group) != Some(group) {
+        } else if reported.replace(leader.clone()).as_ref() != Some(&leader) {
             tracing::error!(
-                target: "umbel", %leader,
-                "a second quorum exists, so owned actors can run twice: name the same voters on every node"
+                target: "umbel", %leader, is_own_younger, next = SECOND_QUORUM_ADVICE,
+                "a second quorum exists, so owned actors can run twice"
             );
         }
     }

@@ -29,8 +29,10 @@ pub(crate) struct Roster {
     best: Option<Finding>,
     /// The best answer of the last round that had one, if it came through a relay.
     detour: Option<Finding>,
-    /// The newest leader that this node has known, with its voters.
-    last_leader: Option<(NodeName, Vec<NodeName>)>,
+    /// The newest leader that this node has known, with its last status.
+    last_leader: Option<(NodeName, Status)>,
+    /// The newest recovery that any node has announced.
+    recovery: Option<Reign>,
 }
 
 /// A leader's answer to a seek. It proves that a path works in both directions.
@@ -54,8 +56,8 @@ pub(crate) enum Outage {
 
 impl Roster {
     pub(crate) fn new(me: NodeName) -> Self {
-        let (own, linked, current, heard, best, detour, last_leader) = Default::default();
-        Self { me, own, linked, current, heard, best, detour, last_leader }
+        let (own, linked, current, heard, best, detour, last_leader, recovery) = Default::default();
+        Self { me, own, linked, current, heard, best, detour, last_leader, recovery }
     }
 
     /// Returns the status of each node that is present, including this one.
@@ -71,6 +73,8 @@ impl Roster {
 
     /// Records the status of a linked node. Returns its previous one.
     pub(crate) fn hear(&mut self, now: Instant, node: NodeName, status: Status) -> Option<Status> {
+        let known = self.recovery.into_iter().chain(status.standing.recovery);
+        self.recovery = known.max_by_key(|it| it.number);
         self.heard.insert(node, (now, status)).map(|(_, before)| before)
     }
 
@@ -100,7 +104,8 @@ impl Roster {
     /// Begins a round of seeking. Returns the nodes to ask: the last leader and some relays.
     pub(crate) fn begin_round(&mut self) -> Vec<NodeName> {
         self.best = None;
-        let (leader, voters) = self.last_leader.as_ref().map(|(node, all)| (node, all)).unzip();
+        let (leader, voters) =
+            self.last_leader.as_ref().map(|(node, it)| (node, &it.voters)).unzip();
         let mut relays: Vec<_> =
             self.heard.iter().filter(|(node, _)| Some(*node) != leader).collect();
         relays.sort_by_key(|(node, (_, status))| {
@@ -146,16 +151,30 @@ impl Roster {
     pub(crate) fn choose_leader(&mut self) -> Option<(Path, Reign)> {
         let (path, status) = self.leader()?;
         let reign = status.leads?;
-        self.last_leader = Some((path.node.clone(), status.voters.clone()));
+        self.last_leader = Some((path.node.clone(), status.clone()));
         Some((path, reign))
     }
 
-    /// Explains why there is no leader. `first_voters` count until a leader has named the voters.
-    pub(crate) fn outage(&self, first_voters: &BTreeSet<NodeName>) -> Outage {
-        let mut voters = match &self.last_leader {
-            Some((_, voters)) if !voters.is_empty() => voters.clone(),
+    /// Returns the voters as the last leader has named them. Before that, the newest disk counts, and
+    /// without any `first_voters`.
+    pub(crate) fn known_voters(&self, first_voters: &BTreeSet<NodeName>) -> Vec<NodeName> {
+        let on_disk = || self.statuses().map(|(_, it)| &it.standing.voters_on_disk).max();
+        let led = self.last_leader.as_ref().map(|(_, status)| &status.voters);
+        match led.or_else(|| on_disk().map(|(_, voters)| voters)) {
+            Some(voters) if !voters.is_empty() => voters.clone(),
             _ => first_voters.iter().cloned().collect(),
-        };
+        }
+    }
+
+    /// Returns the time for which voters have been away, as the last leader has counted it.
+    pub(crate) fn absences(&self) -> BTreeMap<NodeName, Duration> {
+        let away = self.last_leader.iter().flat_map(|(_, it)| &it.standing.away_seconds);
+        away.map(|(node, seconds)| (node.clone(), Duration::from_secs(*seconds))).collect()
+    }
+
+    /// Explains why there is no leader.
+    pub(crate) fn outage(&self, first_voters: &BTreeSet<NodeName>) -> Outage {
+        let mut voters = self.known_voters(first_voters);
         let count = voters.len();
         voters.retain(|voter| self.status(voter).is_none_or(|it| it.disk.is_none()));
         match &self.last_leader {
@@ -168,7 +187,10 @@ impl Roster {
     /// Returns the rank of a leader that this node may follow: older groups and newer reigns win.
     fn rank(&self, status: &Status) -> Option<(Reverse<u64>, u64)> {
         let Reign { group, number } = status.leads?;
-        self.own.group.is_none_or(|own| own == group).then_some((Reverse(group), number))
+        let mut recoveries = self.recovery.iter().chain(&self.own.standing.recovery);
+        let is_outdated = recoveries.any(|it| it.group == group && it.number > number);
+        let is_own = self.own.group.is_none_or(|own| own == group);
+        (is_own && !is_outdated).then_some((Reverse(group), number))
     }
 }
 

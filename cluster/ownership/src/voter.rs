@@ -6,21 +6,18 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
-use umbel_actors::storage::{DirStorage, JournalError, Storage};
+use umbel_actors::storage::{DirStorage, JournalError, Storage, StorageError, StoragePath};
 use umbel_protocol::NodeName;
 
 use crate::error::StartError;
 use crate::leader;
+use crate::packet::Reign;
 use crate::quorum::{self, Quorum, VoterOptions};
 use crate::replicated::Replicated;
 use crate::shared::Shared;
+use crate::voters::{is_caught_up, notes};
 
-/// The name of a voter's file in its storage.
-const FILE: &str = "ownership.journal";
-
-/// Time for which a development node looks for a leader before it forms a quorum by itself.
-const SEARCH: Duration = Duration::from_secs(2);
-
+const SURVEY_INTERVAL: Duration = Duration::from_millis(250);
 const FORM_INTERVAL: Duration = Duration::from_millis(50);
 const RESTART_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -28,6 +25,8 @@ const RESTART_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct Voter {
     quorum: Arc<Quorum<Replicated>>,
     storage: Arc<dyn Storage>,
+    /// The time for which an empty disk listens before it may form a group. `None` for never.
+    pub(crate) forms_after: Option<Duration>,
     _directory: Option<TempDir>,
 }
 
@@ -35,15 +34,20 @@ impl Voter {
     pub(crate) async fn start(
         shared: &Shared,
         storage: Arc<dyn Storage>,
+        forms_after: Option<Duration>,
     ) -> Result<Self, StartError> {
-        Ok(Self { quorum: open(shared, &storage).await?, storage, _directory: None })
+        Ok(Self { quorum: open(shared, &storage).await?, storage, forms_after, _directory: None })
     }
 
     /// Starts a voter whose disk ends with it.
-    pub(crate) async fn temporary(shared: &Shared) -> Result<Self, StartError> {
+    pub(crate) async fn temporary(
+        shared: &Shared,
+        forms_after: Option<Duration>,
+    ) -> Result<Self, StartError> {
         let directory = TempDir::with_prefix("umbel-ownership-").map_err(StartError::storage)?;
         let storage = DirStorage::open(directory.path()).await.map_err(StartError::storage)?;
-        Ok(Self { _directory: Some(directory), ..Self::start(shared, Arc::new(storage)).await? })
+        let voter = Self::start(shared, Arc::new(storage), forms_after).await?;
+        Ok(Self { _directory: Some(directory), ..voter })
     }
 
     /// Serves for ever. After a fault of the disk, tries it again once a second.
@@ -57,14 +61,20 @@ impl Voter {
                     .ok()
                     .and_then(|it| it.fault.clone())
             };
-            let fault = tokio::select! {
+            let is_outdated = tokio::select! {
                 biased;
-                fault = fault => fault,
-                () = self.serve(shared) => None,
+                fault = fault => {
+                    tracing::error!(target: "umbel", fault, "this node stops voting until its disk works again");
+                    false
+                }
+                () = self.survey(shared) => true,
+                () = self.serve(shared) => false,
             };
-            tracing::error!(target: "umbel", fault, "this node stops voting until its disk works again");
             shared.links.update(|status| status.disk = None);
             self.stop().await;
+            if is_outdated && let Err(why) = self.set_file_aside().await {
+                tracing::error!(target: "umbel", %why, "cannot set the outdated `ownership.journal` aside");
+            }
             self.quorum = loop {
                 sleep(RESTART_INTERVAL).await;
                 match open(shared, &self.storage).await {
@@ -77,6 +87,66 @@ impl Voter {
 
     pub(crate) async fn stop(&self) {
         self.quorum.stop().await;
+    }
+
+    /// Announces the state of the disk. Returns if the group was recovered from another disk since this
+    /// one was written: its log may then conflict with the group's, and it could revive the old group.
+    async fn survey(&self, shared: &Shared) {
+        loop {
+            let voters = self.quorum.voters().into_iter().filter_map(|it| it.node.parse().ok());
+            let voters: Vec<NodeName> = voters.collect::<BTreeSet<_>>().into_iter().collect();
+            let (floor, group) = {
+                let table = &shared.state.lock().table;
+                (notes::floor(table), table.group())
+            };
+            let predates = |disk: &Replicated| {
+                notes::floor(&disk.grants) < floor
+                    && disk.grants.group().is_none_or(|own| Some(own) == group)
+            };
+            // The leader sends nothing to a disk before this check, so it is made only once.
+            let is_checked = shared.links.own().standing.floor == floor;
+            if !is_checked && !voters.is_empty() && self.quorum.read(predates) {
+                return;
+            }
+            let (is_caught_up, last) = (is_caught_up(shared), self.quorum.progress().last);
+            let recovery = self.quorum.read(|disk| {
+                let number = Some(notes::floor(&disk.grants)).filter(|floor| *floor > 0)?;
+                Some(Reign { group: disk.grants.group()?, number })
+            });
+            shared.links.update(|status| {
+                status.standing.recovery = recovery;
+                status.has_log = !voters.is_empty();
+                (status.standing.is_caught_up, status.standing.floor) = (is_caught_up, floor);
+                if status.standing.voters_on_disk.1 != voters {
+                    self.advise(shared, &voters);
+                    status.standing.voters_on_disk = (last.unwrap_or(0), voters);
+                }
+            });
+            sleep(SURVEY_INTERVAL).await;
+        }
+    }
+
+    /// Warns a sole first voter whose group can now go on without its disk.
+    fn advise(&self, shared: &Shared, voters: &[NodeName]) {
+        let me = &shared.links.me;
+        let founds_alone = shared.first_voters.iter().eq([me]) && self.forms_after.is_some();
+        if founds_alone && voters.iter().any(|voter| voter != me) {
+            tracing::warn!(
+                target: "umbel",
+                "the quorum has outgrown its only named voter, which could form a second one with an \
+                 empty disk: name three voters, or use `join_only`"
+            );
+        }
+    }
+
+    async fn set_file_aside(&self) -> Result<(), StorageError> {
+        let aside = file().with_suffix(".outdated").expect("the name of the file is valid");
+        self.storage.rename(&file(), &aside).await?;
+        tracing::warn!(
+            target: "umbel", %aside,
+            "the quorum was recovered from another disk: this node sets its file aside, and joins anew"
+        );
+        self.storage.sync_directory(&aside.parent()).await
     }
 
     async fn serve(&self, shared: &Shared) {
@@ -100,8 +170,10 @@ impl Voter {
             if shared.links.own().group.is_some() {
                 return;
             }
-            let founders = if shared.is_dev() { alone(shared, since) } else { all_named(shared) };
-            if let Some(founders) = founders {
+            let founders = || if shared.is_dev() { alone(shared) } else { all_named(shared) };
+            if self.forms_after.is_some_and(|it| since.elapsed() >= it)
+                && let Some(founders) = founders()
+            {
                 // The loop sees the outcome.
                 let _ = self.quorum.form(founders).await;
             }
@@ -109,6 +181,11 @@ impl Voter {
         }
         shared.links.update(|status| status.has_log = true);
     }
+}
+
+/// Returns the path of a voter's file in its storage.
+pub(crate) fn file() -> StoragePath {
+    "ownership.journal".parse().expect("the name of the file is valid")
 }
 
 async fn open(
@@ -120,7 +197,7 @@ async fn open(
     let (log_bytes_max, entries_kept) = if is_short { (1 << 10, 2) } else { (8 << 20, 1000) };
     let options = VoterOptions {
         storage: storage.clone(),
-        path: FILE.parse().expect("the name of the file is valid"),
+        path: file(),
         cluster: node.cluster().to_string(),
         node: links.me.to_string(),
         lease: shared.lease,
@@ -151,10 +228,10 @@ fn all_named(shared: &Shared) -> Option<BTreeSet<quorum::Voter>> {
 }
 
 /// Returns this node alone if it has found no leader, and is the first of the nodes without a group.
-fn alone(shared: &Shared, since: Instant) -> Option<BTreeSet<quorum::Voter>> {
+fn alone(shared: &Shared) -> Option<BTreeSet<quorum::Voter>> {
     let links = &shared.links;
     let (first, _) = links.present().into_iter().find(|(_, status)| status.group.is_none())?;
-    let is_due = first == links.me && since.elapsed() >= SEARCH && links.leader.borrow().is_none();
+    let is_due = first == links.me && links.leader.borrow().is_none();
     founder(shared, &first).filter(|_| is_due).map(|me| [me].into())
 }
 

@@ -31,7 +31,7 @@ mod tenure;
 mod tests;
 
 pub use command::{Changed, Command, Ending, Refusal};
-pub use electorate::{Electorate, Voters};
+pub use electorate::{Electorate, Poll, Step, Voters};
 pub use grants::{
     ARGUMENT_BYTES_MAX, Grants, KINDS_MAX, RESTARTS_MAX, ROWS_MAX, SESSIONS_MAX, SHARDS_MAX,
 };

@@ -244,28 +244,3 @@ fn an_expiry_is_final_in_its_reign_and_void_in_the_next() {
     assert_eq!(leases.renew(secs(54.0), &cluster.table, session), Verdict::Deposed);
     assert_eq!(cluster.apply(expire), Err(Refusal::Outdated));
 }
-
-/// Returns one voter for each letter. A capital is the same node with another disk.
-fn voters(letters: &str) -> Voters {
-    let voter = |it: char| (it.to_lowercase().to_string().parse().unwrap(), u64::from(it));
-    letters.chars().map(voter).collect()
-}
-
-#[test]
-fn the_leader_keeps_an_odd_number_of_voters_and_replaces_lost_ones() {
-    let mut electorate = Electorate::durable("b".parse().unwrap());
-    for (now, current, present, count, expected) in [
-        (0.0, "b", "ab", None, "b"),
-        (0.0, "b", "abc", None, "abc"),
-        (0.0, "abc", "abCd", None, "abC"),
-        (0.0, "abc", "abcde", Some(5), "abcde"),
-        (0.0, "abc", "abcdefghij", None, "abcde"),
-        (0.0, "abc", "abc", Some(1), "b"),
-        (0.0, "abc", "abd", None, "abc"),
-        (600.0, "abc", "ab", None, "abc"),
-        (600.0, "abc", "abd", None, "abd"),
-    ] {
-        let chosen = electorate.step(secs(now), &voters(current), &voters(present), count);
-        assert_eq!(chosen, voters(expected), "{current} among {present}");
-    }
-}

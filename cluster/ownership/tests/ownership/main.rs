@@ -5,7 +5,10 @@ mod actors;
 mod cluster;
 mod entities;
 mod fencing;
+mod fleet;
 mod placed;
 #[cfg(unix)]
 mod processes;
+mod resizing;
+mod steering;
 mod voters;
