@@ -24,6 +24,8 @@ pub(crate) struct HookContext {
     owns_timers: AtomicBool,
     /// True if timers to other actors are included.
     owns_all_timers: AtomicBool,
+    /// True if the code is not a hook, but one of the actor's [guests](crate::owned::Guests).
+    is_guest: bool,
 }
 
 scoped_tls::scoped_thread_local!(static CURRENT: HookContext);
@@ -36,7 +38,18 @@ impl HookContext {
     ) -> Self {
         let grant = slot.head().grant.get().cloned();
         let (owns_timers, owns_all_timers) = (AtomicBool::new(true), AtomicBool::new(false));
-        Self { system, slot, incarnation, grant, owns_timers, owns_all_timers }
+        Self { system, slot, incarnation, grant, owns_timers, owns_all_timers, is_guest: false }
+    }
+
+    pub(crate) fn for_guests(&self) -> Self {
+        let (system, slot) = (self.system.clone(), self.slot.clone());
+        Self { is_guest: true, ..Self::new(system, slot, self.incarnation.clone()) }
+    }
+
+    /// Runs `part` in this context, without any check.
+    #[inline]
+    pub(crate) fn enter<R>(&self, part: impl FnOnce() -> R) -> R {
+        CURRENT.set(self, part)
     }
 
     /// Returns whether the actor is owned, and has lost its right to run.
@@ -83,20 +96,26 @@ impl HookContext {
 /// Passes the context of the hook that runs on this thread to `read`.
 #[inline]
 pub(crate) fn with<R>(read: impl FnOnce(&HookContext) -> R) -> Option<R> {
+    with_any(|current| (!current.is_guest).then(|| read(current)))?
+}
+
+/// Passes the context of the hook or the guest that runs on this thread to `read`.
+#[inline]
+fn with_any<R>(read: impl FnOnce(&HookContext) -> R) -> Option<R> {
     CURRENT.is_set().then(|| CURRENT.with(read))
 }
 
 /// Passes the grant of the owned actor whose hook is running on this thread to `read`.
 #[inline]
 pub(crate) fn with_grant<R>(read: impl FnOnce(&Arc<Grant>) -> R) -> Option<R> {
-    with(|current| current.grant.as_ref().map(read))?
+    with_any(|current| current.grant.as_ref().map(read))?
 }
 
 /// Returns whether the running hook belongs to an owned actor that has lost its right to run.
 ///
 /// Not inlined: other crates could reach the thread-local only through a function pointer.
 pub(crate) fn is_fenced() -> bool {
-    with(HookContext::is_fenced) == Some(true)
+    with_any(HookContext::is_fenced) == Some(true)
 }
 
 /// Returns whether one of an actor's own hooks is running on this thread. Its mailbox gets no room
@@ -123,7 +142,7 @@ pub(crate) fn describe() -> Option<String> {
 
 /// Returns the identity of the incarnation whose hook is running on this thread.
 pub(crate) fn taker() -> Option<Taker> {
-    with(|current| taker_of(current.incarnation.lifecycle()))
+    with_any(|current| taker_of(current.incarnation.lifecycle()))
 }
 
 /// Returns the identity under which an incarnation takes requests.

@@ -1,6 +1,7 @@
 //! The bounded mailbox of an actor: its bound, its messages, and what it keeps during a restart.
 
 pub(crate) mod backlog;
+pub(crate) mod caller;
 pub(crate) mod claim;
 pub(crate) mod coop_budget;
 pub(crate) mod envelope;

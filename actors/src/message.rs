@@ -4,6 +4,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::codec::{self, DecodeError, EncodeError, Limits};
+use crate::mailbox::caller::Caller;
 
 /// A message that an actor handles. Derive it with `#[derive(Message)]`.
 ///
@@ -74,6 +75,11 @@ pub trait Message: ractor::Message {
     /// Records the epoch of the holder to which the message is about to be sent.
     #[doc(hidden)]
     fn set_epoch(&mut self, _: u64) {}
+
+    /// Records the caller of a message that an actor is taking from its mailbox.
+    #[doc(hidden)]
+    #[inline]
+    fn set_caller(&mut self, _: impl FnOnce() -> Option<Caller>) {}
 }
 
 /// A message that can be sent to another node: `#[derive(Message, Serialize, Deserialize)]

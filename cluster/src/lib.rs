@@ -136,7 +136,7 @@ pub use transport::{
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::owner::Owner;
+    pub use crate::owner::{Account, Owner};
     pub use crate::simulation::Simulation;
 
     pub mod fuzzing {

@@ -314,7 +314,7 @@ impl Node {
     /// 4. Shuts the system down as [`System::shutdown`] does, with the rest of `deadline`.
     ///
     /// A node with singletons or entities first moves them to other nodes, for at most half of
-    /// `deadline`. The steps above share the rest.
+    /// `deadline`. The steps above share the rest. The report names those that were not handed over.
     ///
     /// In a hook of one of the node's own actors, this method returns at once with an empty report,
     /// and the node leaves in the background. The actor can thus finish its work and answer. Use
@@ -341,8 +341,11 @@ impl Node {
     async fn leave_and_wait(&self, deadline: Duration) -> ShutdownReport {
         let begun = Instant::now();
         let left = || deadline.saturating_sub(begun.elapsed());
+        let mut losses = None;
         if let Some(owner) = self.context().owner() {
+            let account = owner.account();
             let _ = tokio::time::timeout(deadline / 2, owner.hand_over()).await;
+            losses = Some((account, owner.unmoved()));
         }
         if let Some(acceptor) = &self.inner.acceptor {
             acceptor.abort();
@@ -353,9 +356,13 @@ impl Node {
         if let Some(observer) = self.observer() {
             observer.remove_socket();
         }
-        let report = self.system().shutdown(left()).await;
+        let mut report = self.system().shutdown(left()).await;
         if let Some(owner) = self.context().owner() {
             let _ = tokio::time::timeout(left(), owner.ended()).await;
+        }
+        if let Some((account, unmoved)) = losses {
+            report.failed.extend(unmoved);
+            account(&mut report);
         }
         report
     }

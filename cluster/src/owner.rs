@@ -4,10 +4,14 @@ use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
 use umbel_actors::__private::owned::{Stamp, Whereabouts};
+use umbel_actors::ShutdownReport;
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_protocol::{ClusterName, NodeId, Profile};
 
 use crate::node::Node;
+
+/// A function that adds the losses since its creation to a report.
+pub type Account = Box<dyn FnOnce(&mut ShutdownReport) + Send>;
 
 /// The part of a node that runs owned actors.
 pub trait Owner: Send + Sync + 'static {
@@ -19,6 +23,12 @@ pub trait Owner: Send + Sync + 'static {
 
     /// Moves the owned actors to other nodes, because this one leaves.
     fn hand_over(&self) -> BoxFuture<'_, ()>;
+
+    /// Begins to count the messages and states that this node loses.
+    fn account(&self) -> Account;
+
+    /// Returns the actors that a hand-over has not moved in time, each with the reason.
+    fn unmoved(&self) -> Vec<String>;
 
     /// Waits until this part has closed its files, after the system has stopped.
     fn ended(&self) -> BoxFuture<'_, ()>;

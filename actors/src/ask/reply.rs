@@ -65,10 +65,13 @@ struct RemoteRight<T> {
 }
 
 impl<T> RemoteAsk for RemoteRight<T> {
+    fn is_abandoned(&self) -> bool {
+        self.until.is_some_and(|until| until <= Instant::now())
+            || self.answers.is_cancelled(self.correlation)
+    }
+
     fn take(&self, taker: Taker) -> bool {
-        let is_abandoned = self.until.is_some_and(|until| until <= Instant::now())
-            || self.answers.is_cancelled(self.correlation);
-        self.claim.take(taker) && !is_abandoned
+        self.claim.take(taker) && !self.is_abandoned()
     }
 }
 

@@ -122,6 +122,9 @@ pub(crate) trait PendingAsk: Send + Sync {
 
 /// An ask whose caller is on another node.
 pub(crate) trait RemoteAsk: Send + Sync {
+    /// Returns whether the caller no longer waits.
+    fn is_abandoned(&self) -> bool;
+
     /// Takes the request. Returns `false` if its caller no longer waits.
     fn take(&self, taker: Taker) -> bool;
 }

@@ -78,6 +78,18 @@ impl Lease {
         self.until_nanos.store(until.as_nanos() as u64, Ordering::Release);
     }
 
+    /// Sets the end of the lease.
+    pub fn end_at(&self, end: Instant) {
+        self.set_end(end.saturating_duration_since(self.origin));
+    }
+
+    /// Returns the time until the end.
+    #[must_use]
+    pub fn remaining(&self) -> Duration {
+        let until = Duration::from_nanos(self.until_nanos.load(Ordering::Acquire));
+        until.saturating_sub(self.origin.elapsed())
+    }
+
     /// Returns whether the end is still ahead.
     #[must_use]
     pub fn is_valid(&self) -> bool {

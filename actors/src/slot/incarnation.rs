@@ -17,6 +17,7 @@ use crate::hooks;
 use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Phase, Request};
 use crate::mailbox::MailboxOptions;
 use crate::mailbox::backlog::Backlog;
+use crate::mailbox::caller::Caller;
 use crate::mailbox::envelope::{Admission, Envelope, Meta, RareMeta, has_spans};
 use crate::mailbox::ractor_mailbox::RactorMailbox;
 use crate::message::Message;
@@ -244,11 +245,11 @@ impl<M: Message> Incarnation<M> {
     /// Records that the actor takes a message out of its mailbox. Returns `None` and drops the
     /// message if it is a request whose callers no longer wait.
     #[inline(always)]
-    pub(crate) fn take(&self, Envelope { message, meta }: Envelope<M>) -> Option<(M, Turn)> {
+    pub(crate) fn take(&self, Envelope { mut message, meta }: Envelope<M>) -> Option<(M, Turn)> {
         let Meta { admission, ask, rare } = meta;
         self.lifecycle.gate.leave_as(admission);
         let taker = hooks::taker_of(&self.lifecycle);
-        let is_awaited = ask.is_none_or(|ask| ask.take(taker))
+        let is_awaited = ask.as_ref().is_none_or(|ask| ask.take(taker))
             && rare.as_ref().is_none_or(|rare| {
                 rare.asks.is_empty() || rare.asks.iter().filter(|ask| ask.take(taker)).count() > 0
             });
@@ -258,6 +259,7 @@ impl<M: Message> Incarnation<M> {
             return None;
         }
         self.handled.increment(1);
+        message.set_caller(|| Caller::of(ask, rare.as_ref().map_or(&[], |rare| &rare.asks)));
         let turn = if rare.is_some() || has_spans() { self.turn(rare) } else { Turn::default() };
         Some((message, turn))
     }

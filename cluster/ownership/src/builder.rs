@@ -40,6 +40,7 @@ pub struct OwnershipBuilder {
     voters: Vec<String>,
     storage: Option<Arc<dyn Storage>>,
     lease: Duration,
+    move_within: Duration,
     start_within: Duration,
     may_form: bool,
     probe: Option<Box<dyn Probe>>,
@@ -53,6 +54,7 @@ impl OwnershipBuilder {
             voters: Vec::new(),
             storage: None,
             lease,
+            move_within: Duration::from_secs(5),
             start_within,
             may_form: true,
             probe: None,
@@ -90,6 +92,15 @@ impl OwnershipBuilder {
         Self { lease, ..self }
     }
 
+    /// Sets the time in which an owned actor must handle its mailbox and stop, when it moves from this
+    /// node. It is killed afterwards. Its senders wait meanwhile, for at most their lease plus 6 s.
+    /// Less than 2 s count as 2 s, and more than an hour as an hour. Default: 5 s.
+    ///
+    /// Entities have [`finish_within`](crate::EntityOptions::finish_within) instead.
+    pub fn move_within(self, time: Duration) -> Self {
+        Self { move_within: time.clamp(Duration::from_secs(2), Duration::from_secs(3600)), ..self }
+    }
+
     /// Sets the time for which [`start`](Self::start) waits for the voters. Default: 60 s.
     pub fn start_within(self, start_within: Duration) -> Self {
         Self { start_within, ..self }
@@ -125,7 +136,8 @@ impl OwnershipBuilder {
         Box::pin(async move {
             let first_voters = self.check()?;
             let forms_after = self.may_form.then(|| self.listening(first_voters.len()));
-            let Self { node, storage, lease, start_within, may_form, probe, .. } = self;
+            let Self { node, storage, lease, move_within, start_within, may_form, probe, .. } =
+                self;
             let links = Links::new(node.id().name, node.system().random());
             let handle = node.extend(links.clone()).await.map_err(|why| match why {
                 ExtendError::NameTaken(_) => StartError::AlreadyStarted,
@@ -135,6 +147,7 @@ impl OwnershipBuilder {
             let shared = Arc::new(Shared {
                 node,
                 lease,
+                move_within,
                 first_voters,
                 runtime,
                 links,

@@ -1,126 +1,106 @@
-//! Small states that the cluster starts by their first message, and spreads over its nodes.
+//! Actors with a key, which the cluster starts by their first message and spreads over its nodes.
+//!
+//! ```no_run
+//! use serde::{Deserialize, Serialize};
+//! use umbel::ownership::entities::{AsyncEntity, EntityError};
+//! use umbel::ownership::{EntityContext, Ownership};
+//! use umbel::{ActorResult, Message, Node, Reply};
+//!
+//! #[derive(Message, Serialize, Deserialize)]
+//! #[message(remote)]
+//! enum Order {
+//!     Deposit(u64, Reply<u64>),
+//!     Give(String, u64),
+//! }
+//!
+//! struct Wallet(u64);
+//!
+//! impl AsyncEntity for Wallet {
+//!     type Key = String;
+//!     type Message = Order;
+//!     type Resources = ();
+//!
+//!     async fn start(_: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
+//!         Ok(Self(0))
+//!     }
+//!
+//!     async fn handle(&mut self, order: Order, context: &mut EntityContext<'_, Self>) -> ActorResult {
+//!         match order {
+//!             Order::Deposit(cents, reply) => {
+//!                 self.0 += cents;
+//!                 reply.send(self.0);
+//!             }
+//!             Order::Give(to, cents) if cents <= self.0 => {
+//!                 context.entities().ask(to, |reply| Order::Deposit(cents, reply)).await?;
+//!                 self.0 -= cents;
+//!             }
+//!             Order::Give(..) => {}
+//!         }
+//!         Ok(())
+//!     }
+//! }
+//!
+//! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+//! let node = Node::dev("a").listen("127.0.0.1:7401").start().await?;
+//! let wallets = Ownership::start(&node).await?.entities::<Wallet>("wallets").await?;
+//! wallets.ask("ada".into(), |reply| Order::Deposit(100, reply)).await?;
+//! wallets.tell("ada".into(), Order::Give("bob".into(), 30)).await?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! The types that both forms of entities use are in the [root](crate) of the crate.
 
+mod arrival;
 mod census;
+mod context;
+mod departure;
+mod desk;
 mod entity;
+mod gates;
+mod handle;
+mod host;
+mod losses;
 mod mail;
+mod map;
 mod options;
+mod parcel;
+mod queue;
 mod remembered;
 mod runner;
 mod shard;
+mod timers;
+mod turn;
 mod worker;
 
 use std::cell::Cell;
-use std::fmt;
-use std::sync::Arc;
-use std::time::Duration;
 
 use serde::Serialize;
 use umbel_actors::__private::rendezvous;
 use umbel_actors::codec::{self, EncodeError};
-use umbel_actors::{ASK_DEADLINE, Address, AskError, Reply, TellError};
-use umbel_grants::{Key, Name};
 
 pub(crate) use self::census::Census;
-pub use self::entity::{Entity, EntityContext};
-use self::mail::Mail;
-pub use self::options::EntityOptions;
-pub use self::remembered::{KeyChanges, KeyStore, KeyStoreError};
+// In the root, a glob import of `AsyncEntity` would make the `handle` of an `Entity` ambiguous.
+pub use self::entity::{AsyncEntity, EntityError, Parting};
+pub(crate) use self::gates::Gates;
+pub(crate) use self::root::{Entities, Entity, EntityContext, EntityOptions};
 pub(crate) use self::runner::ShardRunner;
-use crate::ownership::Holder;
-use crate::shared::Shared;
+
+/// The names that the root of the crate exports.
+pub(crate) mod root {
+    pub use super::context::EntityContext;
+    pub use super::entity::Entity;
+    pub use super::handle::Entities;
+    pub use super::options::EntityOptions;
+    pub use super::remembered::{KeyChanges, KeyStore, KeyStoreError};
+}
 
 /// Maximum length of an encoded key.
 const KEY_BYTES_MAX: usize = 1024;
 
-/// The handle to all entities of one name. Cheap to clone.
-///
-/// The messages of one sender to one entity arrive in order, each at most once. A planned move loses
-/// none of them.
-pub struct Entities<E: Entity> {
-    shared: Arc<Shared>,
-    name: Name,
-    shards: Arc<[Address<Mail<E>>]>,
-}
-
-impl<E: Entity> Entities<E> {
-    pub(crate) fn new(shared: &Arc<Shared>, name: Name, shards: u16, since: u64) -> Self {
-        let keys = (0..shards).map(|shard| Key { name: name.clone(), shard: Some(shard) });
-        let shards = keys.map(|key| Address::owned(shared.whereabouts(key, since))).collect();
-        Self { shared: shared.clone(), name, shards }
-    }
-
-    /// Sends a message to an entity, which starts if it does not run. Waits while there is no room, or
-    /// while the entity changes its node.
-    ///
-    /// # Errors
-    /// Returns a [`TellError`] that contains the message.
-    pub async fn tell(
-        &self,
-        key: E::Key,
-        message: E::Message,
-    ) -> Result<(), TellError<E::Message>> {
-        let (shard, address) = match self.shard(&key) {
-            Ok(found) => found,
-            Err(why) => return Err(TellError::Unencodable { message, why }),
-        };
-        address.tell_owned(Mail::new(shard, key, message)).await.map_err(Mail::not_sent)
-    }
-
-    /// Sends a message to an entity if that is possible at once.
-    ///
-    /// # Errors
-    /// Returns a [`TellError`] that contains the message: `Restarting` while the entity changes its node.
-    pub fn try_tell(&self, key: E::Key, message: E::Message) -> Result<(), TellError<E::Message>> {
-        match self.shard(&key) {
-            Ok((shard, address)) => {
-                address.try_tell(Mail::new(shard, key, message)).map_err(Mail::not_sent)
-            }
-            Err(why) => Err(TellError::Unencodable { message, why }),
-        }
-    }
-
-    /// Sends a request to an entity and waits for its answer, for at most [`ASK_DEADLINE`].
-    ///
-    /// # Errors
-    /// Returns an [`AskError`].
-    pub async fn ask<T: Send + 'static>(
-        &self,
-        key: E::Key,
-        request: impl FnOnce(Reply<T>) -> E::Message,
-    ) -> Result<T, AskError> {
-        self.ask_within(ASK_DEADLINE, key, request).await
-    }
-
-    /// Sends a request to an entity and waits for its answer, for at most `deadline`.
-    ///
-    /// # Errors
-    /// Returns an [`AskError`].
-    pub async fn ask_within<T: Send + 'static>(
-        &self,
-        deadline: Duration,
-        key: E::Key,
-        request: impl FnOnce(Reply<T>) -> E::Message,
-    ) -> Result<T, AskError> {
-        let (shard, address) =
-            self.shard(&key).map_err(|why| AskError::Unencodable(why.to_string()))?;
-        address.ask_within(deadline, move |reply| Mail::new(shard, key, request(reply))).await
-    }
-
-    /// Returns the holder of each shard, as far as this node knows.
-    #[must_use]
-    pub fn holders(&self) -> Vec<Option<Holder>> {
-        let state = self.shared.state.lock();
-        let key = |shard| Key { name: self.name.clone(), shard: Some(shard as u16) };
-        (0..self.shards.len()).map(|shard| Holder::of(&state.table, &key(shard))).collect()
-    }
-
-    fn shard(&self, key: &E::Key) -> Result<(u16, &Address<Mail<E>>), EncodeError> {
-        shard_of(key, self.shards.len()).map(|shard| (shard, &self.shards[usize::from(shard)]))
-    }
-}
-
-/// Returns the top bits of the hash of a key. This must never change: all versions have to agree.
-fn shard_of(key: &impl Serialize, shards: usize) -> Result<u16, EncodeError> {
+/// Returns the hash of a key. This must never change: all versions have to agree.
+#[inline]
+fn hash_of(key: &impl Serialize) -> Result<u64, EncodeError> {
     thread_local! {
         /// Saves an allocation for each message.
         static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
@@ -130,19 +110,17 @@ fn shard_of(key: &impl Serialize, shards: usize) -> Result<u16, EncodeError> {
     codec::encode(key, &mut bytes, KEY_BYTES_MAX)?;
     let hash = rendezvous::mixed(rendezvous::place(&bytes));
     BUFFER.set(bytes);
-    Ok(hash.unbounded_shr(u64::BITS - shards.ilog2()) as u16)
+    Ok(hash)
 }
 
-impl<E: Entity> Clone for Entities<E> {
-    fn clone(&self) -> Self {
-        Self { shared: self.shared.clone(), name: self.name.clone(), shards: self.shards.clone() }
-    }
+/// Returns the top bits of a hash.
+#[inline]
+fn shard_by(hash: u64, shards: usize) -> u16 {
+    hash.unbounded_shr(u64::BITS - shards.ilog2()) as u16
 }
 
-impl<E: Entity> fmt::Debug for Entities<E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Entities").field(&self.name).finish()
-    }
+fn shard_of(key: &impl Serialize, shards: usize) -> Result<u16, EncodeError> {
+    hash_of(key).map(|hash| shard_by(hash, shards))
 }
 
 #[cfg(test)]

@@ -7,28 +7,50 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::Lease;
-use umbel_grants::{Command, Ending, Key, Move, Row, SessionId};
+use umbel_grants::{Command, Ending, Enrolment, Key, Move, Row, SessionId};
 
 use crate::entities::Census;
-use crate::inbox;
+use crate::holdings::Holdings;
 use crate::probe::Safeguard;
 use crate::shared::Shared;
 
 /// Maximum time for which a move waits for the last messages of the other nodes.
 const MARKERS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Time from the start of a move after which work that still runs is killed.
-const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of overdue actors that the report of a leave names.
+const OVERDUE_MAX: usize = 1000;
 
 /// Delay of a start that follows a failure. It slows down an actor that can start nowhere.
 const BACKOFF: Duration = Duration::from_millis(500);
 
-/// The encoded states of entities, each with its key.
-pub(crate) type States = Vec<Vec<u8>>;
+/// The entities that the previous holder of a shard has sent ahead, encoded.
+#[derive(Default)]
+pub(crate) struct Cargo {
+    /// From a node of an older release: states, each with its key.
+    pub(crate) states: Vec<Vec<u8>>,
+    pub(crate) parcels: Vec<Vec<u8>>,
+}
 
-/// The states for the next holder, `None` if the actor has stopped by itself, or the reason of a failure.
-pub(crate) type Outcome = Result<Option<States>, String>;
+/// The end of an actor, or the reason of its failure.
+pub(crate) type Outcome = Result<Fate, String>;
+
+/// The way in which an actor has ended without a failure.
+pub(crate) enum Fate {
+    /// It has stopped by itself, or has never run.
+    Stopped,
+    /// It has followed its order.
+    Released,
+}
+
+/// The next holder of a row that moves.
+pub(crate) struct Successor {
+    pub(crate) session: SessionId,
+    pub(crate) enrolment: Enrolment,
+    /// False for a node of an older release, which knows neither parcels nor loans.
+    pub(crate) is_current: bool,
+}
 
 /// A grant that this node holds.
 pub(crate) struct Holding {
@@ -55,7 +77,7 @@ pub(crate) enum Order {
 pub(crate) trait Runner: Send + Sync {
     /// Starts the actor, calls [`Holding::serve`], and stops the actor.
     /// Dropping the future kills the actor.
-    fn run<'a>(&'a self, holding: &'a Holding, states: States) -> BoxFuture<'a, Outcome>;
+    fn run<'a>(&'a self, holding: &'a Holding, cargo: Cargo) -> BoxFuture<'a, Outcome>;
 
     /// Returns the type of the actor's messages.
     fn messages(&self) -> TypeId;
@@ -69,15 +91,16 @@ pub(crate) trait Runner: Send + Sync {
 
 impl Holding {
     /// Runs the actor and reports its end. There is no runner if the caller of a claim has given up.
-    pub(crate) async fn run(self, runner: Option<Arc<dyn Runner>>, states: States) {
+    pub(crate) async fn run(self, runner: Option<Arc<dyn Runner>>, cargo: Cargo) {
         let (key, epoch) = (self.key.clone(), self.epoch);
         if self.row.failed_on.is_some() {
             sleep(BACKOFF).await;
         }
         let outcome = match runner {
-            Some(runner) => runner.run(&self, states).await,
-            None => Ok(None),
+            Some(runner) => runner.run(&self, cargo).await,
+            None => Ok(Fate::Stopped),
         };
+        self.loan_ended().await;
         // The end of the node or of its lease is not the actor's. A lapse aborts this task.
         while !self.lease.is_valid() {
             sleep(BACKOFF).await;
@@ -85,10 +108,7 @@ impl Holding {
         let (system, order) = (self.shared.node.system(), *self.orders.borrow());
         let command = match (outcome, order) {
             _ if order == Order::Close || system.is_stopping() => return,
-            (Ok(Some(states)), Order::Move(moving)) => {
-                self.send_ahead(moving, states).await;
-                Command::Yield { key, epoch }
-            }
+            (Ok(Fate::Released), Order::Move(_)) => Command::Yield { key, epoch },
             (Ok(_), _) => Command::Ended { key, epoch, ending: Ending::Stopped },
             (Err(why), _) => {
                 tracing::error!(target: "umbel", name = %key, why, "an owned actor has failed on this node");
@@ -105,7 +125,7 @@ impl Holding {
         let opened = Command::Opened { key: self.key.clone(), epoch: self.epoch, actor };
         let _ = self.shared.links.decide(opened).await;
         let order = self.next_order().await;
-        let deadline = Instant::now() + MOVE_TIMEOUT;
+        let deadline = Instant::now() + self.shared.move_within;
         if let Order::Move(moving) = order
             && !self.shared.omits(Safeguard::Markers)
         {
@@ -134,11 +154,38 @@ impl Holding {
         marked.await;
     }
 
-    async fn send_ahead(&self, moving: Move, states: States) {
-        let next = self.shared.state.lock().table.sessions().get(&moving.to).cloned();
-        let Some(next) = next else { return };
-        if let Err(why) = inbox::send_states(self, &next.enrolment, states).await {
-            tracing::warn!(target: "umbel", shard = %self.key, %why, "entities lose their states in a move");
+    /// Returns the next holder, unless its session has ended.
+    pub(crate) fn successor(&self, moving: Move) -> Option<Successor> {
+        let enrolment =
+            self.shared.state.lock().table.sessions().get(&moving.to)?.enrolment.clone();
+        let is_current = self.shared.links.is_current(&enrolment.node.name);
+        Some(Successor { session: moving.to, enrolment, is_current })
+    }
+
+    /// Waits until the previous holder can run no entity of this shard any more.
+    pub(crate) async fn loan_ended(&self) {
+        let is_lent = |holdings: &Holdings| holdings.loans.covers(&self.key);
+        self.shared
+            .until(|state| (!state.holdings.as_ref().is_some_and(is_lent)).then_some(()))
+            .await;
+    }
+
+    /// Runs work that outlasts this grant, but not the session. A node that leaves waits for it.
+    pub(crate) fn linger(&self, work: impl Future<Output = ()> + Send + 'static) {
+        let task = AbortOnDropHandle::new(tokio::spawn(work));
+        let mut state = self.shared.state.lock();
+        if let Some(holdings) = state.holdings.as_mut().filter(|it| it.session == self.session) {
+            holdings.linger(self.key.clone(), task);
+        }
+    }
+
+    /// Reports that an actor was killed, because it has not ended in the time for a move.
+    pub(crate) fn report_overdue(&self) {
+        let (name, within) = (&self.key, self.shared.move_within);
+        tracing::error!(target: "umbel", %name, ?within, "an owned actor has not finished its work in the time for a move");
+        let overdue = &mut self.shared.state.lock().overdue;
+        if overdue.len() < OVERDUE_MAX {
+            overdue.push(format!("{name} (it has not finished its work within {within:?})"));
         }
     }
 }

@@ -10,8 +10,9 @@ use umbel_actors::__private::owned::{Lease, Residence};
 use umbel_grants::{Grant, Grants, Key, Purpose, SessionId};
 use umbel_protocol::NodeName;
 
-use crate::holding::{Holding, Order, States};
+use crate::holding::{Cargo, Holding, Order};
 use crate::inbox;
+use crate::loan::Loans;
 use crate::shared::{Runners, Shared};
 
 /// Maximum length of the states that wait for their shards to open.
@@ -25,6 +26,9 @@ pub(crate) struct Holdings {
     /// The markers that this node sends for the moves in progress, with the epochs that they end.
     markers: BTreeMap<Key, (u64, AbortOnDropHandle<()>)>,
     arrived: BTreeMap<Key, Arrived>,
+    pub(crate) loans: Loans,
+    /// The shards that have moved on, and whose late entities still run here.
+    lingering: Vec<(Key, AbortOnDropHandle<()>)>,
     is_closing: bool,
 }
 
@@ -36,18 +40,18 @@ struct Held {
     _task: AbortOnDropHandle<()>,
 }
 
-/// The states that the holder of an epoch has sent ahead.
+/// The entities that the holder of an epoch has sent ahead.
 #[derive(Default)]
 struct Arrived {
     epoch: u64,
-    states: States,
+    cargo: Cargo,
     bytes: usize,
 }
 
 impl Holdings {
     pub(crate) fn new(session: SessionId, lease: Arc<Lease>) -> Self {
-        let (held, markers, arrived) = Default::default();
-        Self { session, lease, held, markers, arrived, is_closing: false }
+        let (held, markers, arrived, loans, lingering) = Default::default();
+        Self { session, lease, held, markers, arrived, loans, lingering, is_closing: false }
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
@@ -77,8 +81,8 @@ impl Holdings {
                 Purpose::Claimed { token } => runners.claimed.get(token),
                 Purpose::Placed { kind, .. } => runners.offered.get(kind),
             };
-            let states =
-                arrived.filter(|it| grant.follows == Some(it.epoch)).unwrap_or_default().states;
+            let cargo =
+                arrived.filter(|it| grant.follows == Some(it.epoch)).unwrap_or_default().cargo;
             let (order, orders) = watch::channel(Order::Run);
             let holding = Holding {
                 shared: shared.clone(),
@@ -89,7 +93,7 @@ impl Holdings {
                 lease: self.lease.clone(),
                 orders,
             };
-            let task = AbortOnDropHandle::new(tokio::spawn(holding.run(runner.cloned(), states)));
+            let task = AbortOnDropHandle::new(tokio::spawn(holding.run(runner.cloned(), cargo)));
             Held { epoch: grant.epoch, order, marked_by: BTreeSet::new(), _task: task }
         });
         if let Some(moving) = grant.moving {
@@ -139,8 +143,8 @@ impl Holdings {
         self.held.get(key).is_some_and(|held| held.marked_by.contains(node))
     }
 
-    /// Keeps states until their shard opens here. Returns `false` if they are refused.
-    pub(crate) fn add_states(&mut self, key: &Key, epoch: u64, states: States) -> bool {
+    /// Keeps entities until their shard opens here. Returns `false` if they are refused.
+    pub(crate) fn add_cargo(&mut self, key: &Key, epoch: u64, cargo: Cargo) -> bool {
         if self.arrived.values().map(|it| it.bytes).sum::<usize>() > ARRIVED_BYTES_MAX {
             return false;
         }
@@ -149,10 +153,31 @@ impl Holdings {
             *arrived = Arrived { epoch, ..Arrived::default() };
         }
         if arrived.epoch == epoch {
-            arrived.bytes += states.iter().map(|it| it.len() + size_of_val(it)).sum::<usize>();
-            arrived.states.extend(states);
+            let items = cargo.states.iter().chain(&cargo.parcels);
+            arrived.bytes += items.map(|it| it.len() + size_of_val(it)).sum::<usize>();
+            arrived.cargo.states.extend(cargo.states);
+            arrived.cargo.parcels.extend(cargo.parcels);
         }
         arrived.epoch == epoch
+    }
+
+    /// Gives or renews a loan to the holder of an epoch. A new one needs a shard that has not opened here.
+    pub(crate) fn lend(&mut self, key: &Key, epoch: u64) -> Option<Duration> {
+        let may_begin =
+            !self.is_closing && self.arrived.get(key).is_some_and(|it| it.epoch == epoch);
+        self.loans.lend(key, epoch, &self.lease, may_begin)
+    }
+
+    pub(crate) fn linger(&mut self, key: Key, task: AbortOnDropHandle<()>) {
+        self.lingering.retain(|(_, task)| !task.is_finished());
+        self.lingering.push((key, task));
+    }
+
+    /// Returns the names and shards of which something still runs here.
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = &Key> {
+        let held = self.held.iter().filter(|(_, held)| !held.order.is_closed());
+        let lingering = self.lingering.iter().filter(|(_, task)| !task.is_finished());
+        held.map(|(key, _)| key).chain(lingering.map(|(key, _)| key))
     }
 
     /// Asks all actors to stop, and starts no more.
@@ -163,9 +188,9 @@ impl Holdings {
         }
     }
 
-    /// Returns whether all actors have stopped.
+    /// Returns whether all actors have stopped, also those under a loan of this node.
     pub(crate) fn is_idle(&self) -> bool {
-        self.held.values().all(|held| held.order.is_closed())
+        self.unfinished().next().is_none() && self.loans.have_ended()
     }
 }
 

@@ -10,10 +10,11 @@ use tokio::time::sleep;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, AskError, Message, Reply, SpawnError};
 use umbel_cluster::Node;
-use umbel_grants::{Changed, Enrolment, Key};
+use umbel_grants::{Changed, Enrolment, Key, SessionId};
 use umbel_protocol::NodeName;
 
-use crate::holding::{Holding, States};
+use crate::holding::{Cargo, Holding, Successor};
+use crate::holdings::Holdings;
 use crate::shared::Shared;
 
 /// Length from which a message takes no further state.
@@ -24,8 +25,37 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote, name = "umbel.Handoff")]
 pub(crate) enum Handoff {
-    Marker { key: Key, epoch: u64, from: NodeName },
-    States { key: Key, epoch: u64, states: States, reply: Reply<()> },
+    Marker {
+        key: Key,
+        epoch: u64,
+        from: NodeName,
+    },
+    States {
+        key: Key,
+        epoch: u64,
+        states: Vec<Vec<u8>>,
+        reply: Reply<()>,
+    },
+    #[message(since = "parcels")]
+    Parcels {
+        key: Key,
+        epoch: u64,
+        parcels: Vec<Vec<u8>>,
+        reply: Reply<()>,
+    },
+    /// Asks for a [loan](crate::loan), or for its renewal. The answer is its time.
+    #[message(since = "parcels")]
+    Borrow {
+        key: Key,
+        epoch: u64,
+        lender: SessionId,
+        reply: Reply<Duration>,
+    },
+    #[message(since = "parcels")]
+    Return {
+        key: Key,
+        epoch: u64,
+    },
 }
 
 struct Inbox(Weak<Shared>);
@@ -35,21 +65,43 @@ impl Actor for Inbox {
 
     async fn handle(&mut self, message: Handoff, _: &mut Context<Self>) -> ActorResult {
         let Some(shared) = self.0.upgrade() else { return Ok(()) };
-        shared.update(|state| match (&mut state.holdings, message) {
-            (None, _) => Changed::NoRow,
-            (Some(holdings), Handoff::Marker { key, epoch, from }) => {
-                holdings.add_marker(&key, epoch, from);
-                Changed::NoRow
-            }
-            (Some(holdings), Handoff::States { key, epoch, states, reply }) => {
-                if holdings.add_states(&key, epoch, states) {
-                    reply.send(());
-                }
-                // Drops the states if they came too late.
-                Changed::Row(key)
-            }
-        });
+        shared
+            .update(|state| state.holdings.as_mut().map_or(Changed::NoRow, |it| message.apply(it)));
         Ok(())
+    }
+}
+
+impl Handoff {
+    fn apply(self, holdings: &mut Holdings) -> Changed {
+        let (key, epoch, cargo, reply) = match self {
+            Self::States { key, epoch, states, reply } => {
+                (key, epoch, Cargo { states, ..Cargo::default() }, reply)
+            }
+            Self::Parcels { key, epoch, parcels, reply } => {
+                (key, epoch, Cargo { parcels, ..Cargo::default() }, reply)
+            }
+            Self::Marker { key, epoch, from } => {
+                holdings.add_marker(&key, epoch, from);
+                return Changed::NoRow;
+            }
+            Self::Borrow { key, epoch, lender, reply } => {
+                if lender == holdings.session
+                    && let Some(time) = holdings.lend(&key, epoch)
+                {
+                    reply.send(time);
+                }
+                return Changed::NoRow;
+            }
+            Self::Return { key, epoch } => {
+                holdings.loans.take_back(&key, epoch);
+                return Changed::NoRow;
+            }
+        };
+        if holdings.add_cargo(&key, epoch, cargo) {
+            reply.send(());
+        }
+        // Drops the cargo if it came too late.
+        Changed::Row(key)
     }
 }
 
@@ -57,7 +109,7 @@ pub(crate) async fn start(shared: &Arc<Shared>) -> Result<Address<Handoff>, Spaw
     shared.node.system().start(Inbox(Arc::downgrade(shared))).await
 }
 
-fn of(node: &Node, session: &Enrolment) -> Option<Address<Handoff>> {
+pub(crate) fn of(node: &Node, session: &Enrolment) -> Option<Address<Handoff>> {
     let (path, actor) = node.import(&session.node, session.inbox);
     Address::imported(path, actor)
 }
@@ -72,21 +124,42 @@ pub(crate) async fn send_marker(node: &Node, holder: &Enrolment, key: Key, epoch
     }
 }
 
-/// Sends the states of a shard to its next holder.
+/// Sends the states of a shard to a next holder of an older release.
 pub(crate) async fn send_states(
     holding: &Holding,
-    next: &Enrolment,
-    mut rest: States,
+    next: &Successor,
+    states: Vec<Vec<u8>>,
 ) -> Result<(), AskError> {
-    let inbox = of(&holding.shared.node, next).ok_or(AskError::NoSuchActor)?;
-    while !rest.is_empty() {
-        let (mut states, mut bytes) = (States::new(), 0);
-        while let Some(state) = rest.pop_if(|_| bytes < PART_BYTES) {
-            bytes += state.len() + 1;
-            states.push(state);
+    let part = |key, epoch, states, reply| Handoff::States { key, epoch, states, reply };
+    send_in_parts(holding, next, states, part).await
+}
+
+/// Sends the parcels of a shard to its next holder.
+pub(crate) async fn send_parcels(
+    holding: &Holding,
+    next: &Successor,
+    parcels: Vec<Vec<u8>>,
+) -> Result<(), AskError> {
+    let part = |key, epoch, parcels, reply| Handoff::Parcels { key, epoch, parcels, reply };
+    send_in_parts(holding, next, parcels, part).await
+}
+
+async fn send_in_parts(
+    holding: &Holding,
+    next: &Successor,
+    items: Vec<Vec<u8>>,
+    part: fn(Key, u64, Vec<Vec<u8>>, Reply<()>) -> Handoff,
+) -> Result<(), AskError> {
+    let inbox = of(&holding.shared.node, &next.enrolment).ok_or(AskError::NoSuchActor)?;
+    let mut rest = items.into_iter().peekable();
+    while rest.peek().is_some() {
+        let (mut items, mut bytes) = (Vec::new(), 0);
+        while let Some(item) = rest.next_if(|_| bytes < PART_BYTES) {
+            bytes += item.len() + 1;
+            items.push(item);
         }
         let (key, epoch) = (holding.key.clone(), holding.epoch);
-        inbox.ask(|reply| Handoff::States { key, epoch, states, reply }).await?;
+        inbox.ask(|reply| part(key, epoch, items, reply)).await?;
     }
     Ok(())
 }

@@ -48,7 +48,7 @@
 mod balancing;
 mod builder;
 mod clean_up;
-mod entities;
+pub mod entities;
 mod error;
 mod follower;
 mod holding;
@@ -58,6 +58,7 @@ mod inspect;
 mod leader;
 mod leave;
 mod links;
+mod loan;
 mod notes;
 mod ownership;
 mod packet;
@@ -65,6 +66,7 @@ mod placed;
 mod probe;
 mod quorum;
 mod replicated;
+mod report;
 mod requests;
 mod root;
 mod roster;
@@ -78,7 +80,7 @@ mod voters;
 
 pub use balancing::PlannedMove;
 pub use builder::OwnershipBuilder;
-pub use entities::{
+pub use entities::root::{
     Entities, Entity, EntityContext, EntityOptions, KeyChanges, KeyStore, KeyStoreError,
 };
 pub use error::{OwnershipError, StartError};

@@ -16,7 +16,7 @@ use umbel_protocol::NodeId;
 
 use crate::builder::OwnershipBuilder;
 use crate::clean_up::on_drop;
-use crate::entities::{Entities, Entity, EntityOptions, ShardRunner};
+use crate::entities::{AsyncEntity, Entities, EntityOptions, ShardRunner};
 use crate::error::{OwnershipError, StartError};
 use crate::holding::Runner;
 use crate::packet::Answer;
@@ -160,7 +160,10 @@ impl Ownership {
     ///
     /// # Errors
     /// Returns an [`OwnershipError`].
-    pub async fn entities<E: Entity>(&self, name: &str) -> Result<Entities<E>, OwnershipError> {
+    pub async fn entities<E: AsyncEntity>(&self, name: &str) -> Result<Entities<E>, OwnershipError>
+    where
+        E::Resources: Default,
+    {
         self.entities_with(name, EntityOptions::new()).await
     }
 
@@ -169,7 +172,7 @@ impl Ownership {
     ///
     /// # Errors
     /// Returns [`OwnershipError::Shards`] if the entities already have another number of shards.
-    pub async fn entities_with<E: Entity>(
+    pub async fn entities_with<E: AsyncEntity>(
         &self,
         name: &str,
         options: EntityOptions<E>,
@@ -186,7 +189,7 @@ impl Ownership {
     ///
     /// # Errors
     /// Returns [`OwnershipError::NoQuorum`] if no majority answers.
-    pub async fn find_entities<E: Entity>(
+    pub async fn find_entities<E: AsyncEntity>(
         &self,
         name: &str,
     ) -> Result<Option<Entities<E>>, OwnershipError> {

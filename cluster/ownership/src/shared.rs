@@ -11,11 +11,12 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use umbel_actors::__private::owned::Whereabouts;
 use umbel_actors::wire::ActorPath;
-use umbel_cluster::__private::Owner;
+use umbel_cluster::__private::{Account, Owner};
 use umbel_cluster::Node;
-use umbel_grants::{Changed, Grants, Key, Kind, SessionId};
+use umbel_grants::{Changed, Grants, Key, Kind, Name, SessionId};
 use umbel_protocol::NodeName;
 
+use crate::entities::Gates;
 use crate::holding::Runner;
 use crate::holdings::Holdings;
 use crate::leave;
@@ -31,6 +32,8 @@ const RECHECK: Duration = Duration::from_millis(50);
 pub(crate) struct Shared {
     pub(crate) node: Node,
     pub(crate) lease: Duration,
+    /// The time for which an actor or a shard that moves may keep its senders waiting.
+    pub(crate) move_within: Duration,
     /// The nodes that form the quorum. Empty on a development node.
     pub(crate) first_voters: BTreeSet<NodeName>,
     pub(crate) runtime: Handle,
@@ -48,6 +51,10 @@ pub(crate) struct State {
     pub(crate) holdings: Option<Holdings>,
     pub(crate) routes: Routes,
     pub(crate) runners: Runners,
+    /// The back-pressure of each type of entities, which all its handles share.
+    pub(crate) gates: BTreeMap<Name, Arc<Gates>>,
+    /// The actors that a move has killed, for the report of a leave.
+    pub(crate) overdue: Vec<String>,
 }
 
 /// The actors that this node can run.
@@ -96,7 +103,7 @@ impl Shared {
     pub(crate) fn update(self: &Arc<Self>, change: impl FnOnce(&mut State) -> Changed) {
         let mut state = self.state.lock();
         let changed = change(&mut state);
-        let State { table, holdings, routes, runners } = &mut *state;
+        let State { table, holdings, routes, runners, .. } = &mut *state;
         let mut keys = BTreeSet::new();
         match changed {
             Changed::NoRow => {}
@@ -153,6 +160,14 @@ impl Owner for Shared {
 
     fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(leave::hand_over(self))
+    }
+
+    fn account(&self) -> Account {
+        crate::report::account(self)
+    }
+
+    fn unmoved(&self) -> Vec<String> {
+        crate::report::unmoved(self)
     }
 
     fn ended(&self) -> BoxFuture<'_, ()> {

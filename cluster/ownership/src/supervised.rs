@@ -18,7 +18,7 @@ const BACKOFF: Backoff =
     Backoff::exponential(Duration::from_millis(20), Duration::from_millis(500));
 
 /// Time for the hook `stopped` of an actor that has not emptied its mailbox by its deadline.
-const STOP_TIME_MIN: Duration = Duration::from_secs(1);
+pub(crate) const STOP_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// A running actor that other nodes can reach. Dropping it kills the actor.
 pub(crate) struct Supervised<M: RemoteMessage> {
@@ -74,7 +74,8 @@ impl<M: RemoteMessage> Supervised<M> {
     }
 
     /// Waits until the actor has handled its mailbox, and leaves time for its stop before the deadline.
-    pub(crate) async fn drain(&self, deadline: Instant) {
+    /// Returns `false` if that time has come first.
+    pub(crate) async fn drain(&self, deadline: Instant) -> bool {
         let actor = self.address.deliver().expect("the actor is local");
         let drained = async {
             loop {
@@ -87,7 +88,7 @@ impl<M: RemoteMessage> Supervised<M> {
                 }
             }
         };
-        let _ = timeout_at(deadline - STOP_TIME_MIN, drained).await;
+        timeout_at(deadline - STOP_TIME_MIN, drained).await.is_ok()
     }
 
     /// Stops the actor, and kills it at the deadline.

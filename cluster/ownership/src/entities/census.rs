@@ -1,5 +1,26 @@
 //! The numbers of one type of entities on one node.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use umbel_actors::__private::rendezvous;
+
+use super::AsyncEntity;
+use super::host::describe;
+use super::map::{Map, Seed};
+use super::queue::Queue;
+
+/// Number of hottest keys that a census names.
+const HOTTEST: usize = 10;
+
+/// One message in so many is counted for its key.
+const SAMPLE: u64 = 16;
+
+/// Number of sampled keys at which those with the fewest samples are forgotten.
+const SAMPLED_MAX: usize = 512;
+
 /// The numbers of one type of entities on one node. Workers renew them once a second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Census {
@@ -13,6 +34,8 @@ pub(crate) struct Census {
     pub(crate) full: u64,
     /// The keys with the longest queues, and then with the most messages. At most ten.
     pub(crate) hottest: Vec<HotKey>,
+    /// The id of each worker's actor, and the number of messages in the queues of its entities.
+    pub(crate) workers: Vec<(u64, u64)>,
     pub(crate) totals: Totals,
 }
 
@@ -23,6 +46,8 @@ pub(crate) struct HotKey {
     pub(crate) key: String,
     /// Number of messages in its queue.
     pub(crate) queued: u64,
+    /// True if its senders wait.
+    pub(crate) is_full: bool,
     /// Its messages in the last second, estimated from samples.
     pub(crate) per_second: u64,
 }
@@ -40,8 +65,115 @@ pub(crate) struct Totals {
     pub(crate) evicted: u64,
     /// Messages that have become dead letters.
     pub(crate) refused: u64,
-    /// States that the next holder has received.
+    /// Entities that the next holder has received.
     pub(crate) moved: u64,
-    /// States that a planned move has lost.
+    /// Those of the dead letters that a planned move has caused.
+    pub(crate) lost_messages: u64,
+    /// Entities whose state or turn a planned move has lost.
     pub(crate) lost: u64,
+}
+
+/// The place to which the workers of a type write their numbers.
+#[derive(Default)]
+pub(super) struct Ledger {
+    pub(super) totals: Mutex<Totals>,
+    workers: Mutex<BTreeMap<u64, Census>>,
+}
+
+/// A worker's count of messages. Dropping it removes the worker from the ledger.
+pub(super) struct Sampler<E: AsyncEntity> {
+    /// The id of the worker's actor.
+    pub(super) worker: u64,
+    ledger: Arc<Ledger>,
+    messages: u64,
+    /// The value of `messages` at the last census.
+    published: u64,
+    samples: Map<E::Key, u64>,
+}
+
+impl Ledger {
+    pub(super) fn census(&self) -> Census {
+        let mut sum = Census { totals: *self.totals.lock(), ..Census::default() };
+        for (worker, part) in self.workers.lock().iter() {
+            sum.entities += part.entities;
+            sum.busy += part.busy;
+            sum.queued += part.queued;
+            sum.full += part.full;
+            sum.workers.push((*worker, part.queued));
+            sum.hottest.extend_from_slice(&part.hottest);
+        }
+        sum.hottest.sort_by_key(|it| Reverse((it.queued, it.per_second)));
+        sum.hottest.truncate(HOTTEST);
+        sum
+    }
+}
+
+impl<E: AsyncEntity> Sampler<E> {
+    pub(super) fn new(ledger: Arc<Ledger>, seed: Seed) -> Self {
+        Self { worker: 0, ledger, messages: 0, published: 0, samples: Map::with_hasher(seed) }
+    }
+
+    #[inline]
+    pub(super) fn count(&mut self, key: &E::Key) {
+        self.messages += 1;
+        if rendezvous::mixed(self.messages).is_multiple_of(SAMPLE) {
+            self.sample(key);
+        }
+    }
+
+    /// Counts a key by the algorithm of Misra and Gries, which finds the frequent ones in little memory.
+    fn sample(&mut self, key: &E::Key) {
+        if let Some(count) = self.samples.get_mut(key) {
+            *count += 1;
+        } else if self.samples.len() < SAMPLED_MAX {
+            self.samples.insert(key.clone(), 1);
+        } else {
+            self.samples.retain(|_, count| {
+                *count -= 1;
+                *count > 0
+            });
+        }
+    }
+
+    /// Writes the worker's census, and begins the next second.
+    pub(super) fn publish<'a>(&mut self, idle: usize, queues: impl Iterator<Item = &'a Queue<E>>) {
+        let mut census = Census { entities: idle as u64, ..Census::default() };
+        let mut keys = Vec::new();
+        for queue in queues {
+            census.busy += 1;
+            census.queued += queue.len() as u64;
+            census.full += u64::from(queue.is_full());
+            if queue.len() > 0 {
+                let samples = self.samples.remove(&queue.key).unwrap_or(0);
+                keys.push((queue.len() as u64, samples, queue.is_full(), &queue.key));
+            }
+        }
+        census.entities += census.busy;
+        // A single sample is chance.
+        let frequent = self.samples.iter().filter(|(_, samples)| **samples > 1);
+        keys.extend(frequent.map(|(key, samples)| (0, *samples, false, key)));
+        keys.sort_by_key(|(queued, samples, ..)| Reverse((*queued, *samples)));
+        let hot = |(queued, samples, is_full, key)| HotKey {
+            key: describe(key),
+            queued,
+            is_full,
+            per_second: samples * SAMPLE,
+        };
+        census.hottest = keys.into_iter().take(HOTTEST).map(hot).collect();
+        self.samples.clear();
+        self.ledger.workers.lock().insert(self.worker, census);
+        self.add_messages();
+    }
+
+    fn add_messages(&mut self) {
+        self.ledger.totals.lock().messages += self.messages - self.published;
+        self.published = self.messages;
+    }
+}
+
+impl<E: AsyncEntity> Drop for Sampler<E> {
+    fn drop(&mut self) {
+        self.ledger.workers.lock().remove(&self.worker);
+        self.add_messages();
+    }
 }

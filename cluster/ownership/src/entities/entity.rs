@@ -1,20 +1,96 @@
-//! The trait that an entity implements.
+//! The traits that entities implement.
 
-use std::fmt;
+use std::future::ready;
 use std::hash::Hash;
 
-use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use umbel_actors::{RemoteMessage, System};
+use umbel_actors::RemoteMessage;
+use umbel_actors::simple::ActorResult;
 
-/// A small state with a key, of which a cluster can run millions. Each runs on one node at a time.
+use super::EntityContext;
+
+/// The reason why an entity could not start. Any error can be returned with `?`.
+pub type EntityError = Box<dyn std::error::Error + Send + Sync>;
+
+/// An actor with a key, of which a cluster can run millions. Each runs on one node at a time.
 ///
-/// The first message starts an entity as its `Default`. **Its state is in memory only.** It is lost
-/// after a panic, when the entity was idle for two minutes, and when it changes its node: see
-/// [`EntityOptions`](crate::EntityOptions). Load lasting state in [`started`](Self::started).
+/// The first message starts an entity. It handles one message after the other, and has a queue of its
+/// own, so an entity that waits delays no other. Many entities share a thread: do not block it.
 ///
-/// Many entities share one actor, so the methods must not block. Use [`EntityContext::wait`] for I/O.
+/// **The state is in memory only.** It is lost after a failure, when the entity was idle for two
+/// minutes, and when it changes its node: see [`EntityOptions`](super::EntityOptions). Load lasting
+/// state in [`start`](Self::start). See the [module](super) for an example.
+pub trait AsyncEntity: Sized + Send + 'static {
+    /// The identity of an entity. Equal keys must have equal encodings, of at most 1 KiB.
+    type Key: Clone + Eq + Hash + Serialize + DeserializeOwned + Send + Sync + 'static;
+
+    /// The messages that an entity handles.
+    type Message: RemoteMessage;
+
+    /// The value that all entities of the type share on one node, such as a database, or `()`.
+    type Resources: Send + Sync + 'static;
+
+    /// Creates the entity, before its first message. Not called if its state has moved with it.
+    ///
+    /// After an error or a panic, the messages in its queue become dead letters, and their callers
+    /// learn that they were not handled. The next message tries again.
+    fn start(
+        context: &mut EntityContext<'_, Self>,
+    ) -> impl Future<Output = Result<Self, EntityError>> + Send;
+
+    /// Handles a message. An error or a panic ends the entity, and its next message starts it anew.
+    fn handle(
+        &mut self,
+        message: Self::Message,
+        context: &mut EntityContext<'_, Self>,
+    ) -> impl Future<Output = ActorResult> + Send;
+
+    /// Prepares an entity whose state has moved to this node, before its next message. Use it to
+    /// pass the new [epoch](EntityContext::epoch) to other systems. An error ends the entity.
+    fn arrived(
+        &mut self,
+        context: &mut EntityContext<'_, Self>,
+    ) -> impl Future<Output = ActorResult> + Send {
+        let _ = context;
+        ready(Ok(()))
+    }
+
+    /// Cleans up before the entity ends on this node, or moves. It starts nowhere else until this has
+    /// returned. An error is logged. Not called after a failure, or when the node dies or loses its lease.
+    fn stopped(
+        &mut self,
+        why: Parting,
+        context: &mut EntityContext<'_, Self>,
+    ) -> impl Future<Output = ActorResult> + Send {
+        let _ = (why, context);
+        ready(Ok(()))
+    }
+}
+
+/// The reason why an entity ends on its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Parting {
+    /// The entity has called [`EntityContext::stop`].
+    Stopped,
+    /// The entity had no message for the time of `passivate_after`.
+    Idle,
+    /// The node has more entities than `entities_max`.
+    Evicted,
+    /// The entity's shard moves to another node.
+    Moving,
+    /// The node leaves, and no other node takes the shard.
+    Leaving,
+}
+
+/// An entity whose methods are synchronous, and which starts as its `Default`. It is an
+/// [`AsyncEntity`](crate::entities::AsyncEntity) in all other respects: implement that trait for I/O.
+///
+/// **Its state is in memory only.** It is lost after a panic, when the entity was idle for two minutes,
+/// and when it changes its node: see [`EntityOptions`](crate::EntityOptions).
+///
+/// Many entities share a thread, so the methods must not block. Use [`EntityContext::wait`] to wait.
 pub trait Entity: Default + Send + 'static {
     /// The identity of an entity. Equal keys must have equal encodings, of at most 1 KiB.
     type Key: Clone + Eq + Hash + Serialize + DeserializeOwned + Send + Sync + 'static;
@@ -31,66 +107,28 @@ pub trait Entity: Default + Send + 'static {
     }
 }
 
-/// The rest of an entity's work, after a wait.
-pub(super) type Continuation<E> = Box<dyn FnOnce(&mut E, &mut EntityContext<'_, E>) + Send>;
+#[diagnostic::do_not_recommend]
+impl<E: Entity> AsyncEntity for E {
+    type Key = <E as Entity>::Key;
+    type Message = <E as Entity>::Message;
+    type Resources = ();
 
-/// An entity's access to itself and its node.
-pub struct EntityContext<'a, E: Entity> {
-    pub(super) key: &'a E::Key,
-    pub(super) epoch: u64,
-    pub(super) system: &'a System,
-    pub(super) waits: Vec<BoxFuture<'static, Continuation<E>>>,
-    pub(super) stops: bool,
-}
-
-impl<E: Entity> EntityContext<'_, E> {
-    /// Returns the key of the entity.
-    #[must_use]
-    pub fn key(&self) -> &E::Key {
-        self.key
+    fn start(
+        context: &mut EntityContext<'_, Self>,
+    ) -> impl Future<Output = Result<Self, EntityError>> + Send {
+        let mut entity = E::default();
+        (context.host.options.prepare)(&mut entity);
+        entity.started(context);
+        ready(Ok(entity))
     }
 
-    /// Returns the epoch of the entity's shard. It is higher on each later node. Pass it to other
-    /// systems, so that they can reject the writes of a former holder.
-    #[must_use]
-    pub fn epoch(&self) -> u64 {
-        self.epoch
-    }
-
-    /// Returns the system of the entity's node.
-    #[must_use]
-    pub fn system(&self) -> &System {
-        self.system
-    }
-
-    /// Runs `work`, and then passes its result to `then`. The entity handles no message meanwhile, and
-    /// all others go on. Several waits of one call run concurrently.
-    ///
-    /// Give `work` a deadline: if 4,096 messages queue up behind waits, the other entities wait too.
-    /// If none ends for 10 s then, or if `work` delays a move for 5 s, it is cancelled and the entity
-    /// is dropped. Entities that wait to send to each other can block in this way under overload.
-    pub fn wait<W>(
+    #[inline]
+    fn handle(
         &mut self,
-        work: W,
-        then: impl FnOnce(&mut E, W::Output, &mut EntityContext<'_, E>) + Send + 'static,
-    ) where
-        W: Future<Output: Send> + Send + 'static,
-    {
-        self.waits.push(Box::pin(async move {
-            let output = work.await;
-            let then: Continuation<E> = Box::new(|entity, context| then(entity, output, context));
-            then
-        }));
-    }
-
-    /// Ends the entity after this call and its waits. The next message starts it anew.
-    pub fn stop(&mut self) {
-        self.stops = true;
-    }
-}
-
-impl<E: Entity> fmt::Debug for EntityContext<'_, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EntityContext").field("epoch", &self.epoch).finish_non_exhaustive()
+        message: Self::Message,
+        context: &mut EntityContext<'_, Self>,
+    ) -> impl Future<Output = ActorResult> + Send {
+        Entity::handle(self, message, context);
+        ready(Ok(()))
     }
 }

@@ -6,40 +6,46 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use umbel_actors::codec::{self, Limits};
+use umbel_actors::MAILBOX_CAPACITY;
 use umbel_grants::SHARDS_MAX;
 
-use super::Entity;
+use super::parcel::StateCodec;
 use super::remembered::{AnyKeyStore, KeyStore};
+use super::{AsyncEntity, Entity};
 use crate::error::OwnershipError;
-
-/// Maximum length of an encoded state that moves.
-const STATE_BYTES_MAX: usize = 16 << 20;
 
 /// The options of a type of entities. Use the same ones on every node.
 #[must_use]
-pub struct EntityOptions<E: Entity> {
+pub struct EntityOptions<E: AsyncEntity> {
+    pub(super) resources: E::Resources,
+    pub(super) queue_capacity: usize,
+    pub(super) finish_within: Duration,
     pub(super) shards: u16,
     pub(super) workers: u16,
     pub(super) idle_max: Duration,
     pub(super) entities_max: usize,
     pub(super) prepare: Box<Prepare<E>>,
-    pub(super) codec: Option<StateCodec<(E::Key, E)>>,
+    pub(super) codec: Option<StateCodec<E>>,
     pub(super) store: Option<Arc<dyn AnyKeyStore<E::Key>>>,
 }
 
 type Prepare<E> = dyn Fn(&mut E) + Send + Sync;
 
-/// The functions that encode and decode an entity with its key.
-pub(super) struct StateCodec<T> {
-    pub(super) encode: fn(T) -> Result<Vec<u8>, String>,
-    pub(super) decode: fn(Vec<u8>) -> Result<T, String>,
-}
-
-impl<E: Entity> EntityOptions<E> {
+impl<E: AsyncEntity> EntityOptions<E> {
     /// Returns the defaults.
-    pub fn new() -> Self {
+    pub fn new() -> Self
+    where
+        E::Resources: Default,
+    {
+        Self::with_resources(E::Resources::default())
+    }
+
+    /// Returns the defaults, for entities that share `resources` on this node.
+    pub fn with_resources(resources: E::Resources) -> Self {
         Self {
+            resources,
+            queue_capacity: MAILBOX_CAPACITY,
+            finish_within: Duration::from_secs(30),
             shards: 256,
             workers: 1,
             idle_max: Duration::from_secs(120),
@@ -69,39 +75,49 @@ impl<E: Entity> EntityOptions<E> {
     }
 
     /// Sets the number of entities on this node above which the least recently used ones of the largest
-    /// shard are dropped. Default: 1,000,000.
+    /// shard are evicted. Remembered entities are not: messages for new keys become dead letters instead.
+    /// Default: 1,000,000.
     pub fn entities_max(self, entities_max: usize) -> Self {
         Self { entities_max, ..self }
     }
 
-    /// Calls `prepare` for each entity that starts on this node or moves to it, before all its methods.
-    /// Use it for fields that belong to the node, such as a handle to a database.
-    pub fn prepare(self, prepare: impl Fn(&mut E) + Send + Sync + 'static) -> Self {
+    /// Calls `prepare` for each [`Entity`] that starts on this node or moves to it, before all its methods.
+    /// Use it for fields that belong to the node, such as a handle to a database. An [`AsyncEntity`] has its
+    /// [resources](Self::with_resources) for that.
+    pub fn prepare(self, prepare: impl Fn(&mut E) + Send + Sync + 'static) -> Self
+    where
+        E: Entity,
+    {
         Self { prepare: Box::new(prepare), ..self }
+    }
+
+    /// Sets the number of messages in one entity's queue from which its senders wait. Messages that are
+    /// already on their way still join the queue. Default: 1,024.
+    pub fn queue_capacity(self, queue_capacity: usize) -> Self {
+        Self { queue_capacity, ..self }
+    }
+
+    /// Sets the time in which a moving entity must finish its turn and its hook `stopped`. Otherwise it
+    /// starts anew on the next holder, with its queue. Other entities do not wait for it. Default: 30 s.
+    pub fn finish_within(self, finish_within: Duration) -> Self {
+        Self { finish_within, ..self }
     }
 
     /// Sends the states along in planned moves: when a node leaves, and when shards are rebalanced.
     ///
-    /// A state may have 16 MiB, and no `Address` or `Reply`. One that cannot be encoded or decoded is
-    /// logged and dropped. As in messages, fields are identified by their order.
+    /// Fields and variants are identified by their names, so a new version may reorder them, and add
+    /// fields with `#[serde(default)]`. A state may contain no `Address` or `Reply`, and take 63 MiB as
+    /// text. One that cannot be encoded or decoded is logged and dropped.
     pub fn move_states(self) -> Self
     where
         E: Serialize + DeserializeOwned,
     {
-        let codec = StateCodec {
-            encode: |state| {
-                let mut bytes = Vec::new();
-                codec::encode(&state, &mut bytes, STATE_BYTES_MAX)
-                    .map_err(|why| why.to_string())?;
-                Ok(bytes)
-            },
-            decode: |bytes| codec::decode(&bytes, Limits::default()).map_err(|why| why.to_string()),
-        };
-        Self { codec: Some(codec), ..self }
+        Self { codec: Some(StateCodec::new()), ..self }
     }
 
     /// Records in `store` which entities have started and not stopped. The next holder starts them
-    /// without a message, 10,000 a second. They are not dropped when they are idle.
+    /// without a message, 10,000 a second. They are neither passivated nor evicted, and they restart
+    /// after a failure, with a delay that grows from 1 s to 30 s.
     pub fn remember(self, store: impl KeyStore<E::Key>) -> Self {
         Self { store: Some(Arc::new(store)), ..self }
     }
@@ -116,6 +132,8 @@ impl<E: Entity> EntityOptions<E> {
             ("`passivate_after`", "choose at least 1s")
         } else if self.entities_max < self.workers.into() {
             ("`entities_max`", "choose at least 1 for each worker")
+        } else if self.queue_capacity == 0 {
+            ("`queue_capacity`", "choose at least 1")
         } else {
             return Ok(self.shards);
         };
@@ -123,19 +141,21 @@ impl<E: Entity> EntityOptions<E> {
     }
 }
 
-impl<E: Entity> Default for EntityOptions<E> {
+impl<E: AsyncEntity<Resources: Default>> Default for EntityOptions<E> {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl<E: Entity> fmt::Debug for EntityOptions<E> {
+impl<E: AsyncEntity> fmt::Debug for EntityOptions<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EntityOptions")
             .field("shards", &self.shards)
             .field("workers", &self.workers)
             .field("passivate_after", &self.idle_max)
             .field("entities_max", &self.entities_max)
+            .field("queue_capacity", &self.queue_capacity)
+            .field("finish_within", &self.finish_within)
             .finish_non_exhaustive()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::hash::Hash;
+use std::mem::replace;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,15 +11,26 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use umbel_actors::Backoff;
 use umbel_actors::supervision::__private::contained;
 
-use super::shard::{Map, Seed};
+use super::map::{Map, Seed};
+use super::timers::after;
 
-/// Time after which a store that does not answer, or keeps failing, fails its shard.
+/// Time after which a call of the store is repeated, although it has not returned.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Interval at which a shard logs that its store keeps failing.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The delays of the restarts of an entity that keeps failing.
+const RESTARTS: Backoff = Backoff::exponential(Duration::from_millis(500), Duration::from_secs(30));
+
+/// Time without a failure after which these delays begin anew.
+const HEALTHY_AFTER: Duration = Duration::from_secs(60);
 
 /// An error of a [`KeyStore`].
 pub type KeyStoreError = Box<dyn Error + Send + Sync>;
@@ -26,7 +38,7 @@ pub type KeyStoreError = Box<dyn Error + Send + Sync>;
 /// A durable set of keys for each shard that all nodes reach, such as a table of a database.
 ///
 /// Changes are saved in batches, some 100 ms after they happen, so a crash can lose the last ones. A
-/// failed call is repeated for 10 s. Then the shard starts anew on another node.
+/// call that fails, or takes 10 s, is repeated until it succeeds. The entities go on meanwhile.
 pub trait KeyStore<K>: Send + Sync + 'static {
     /// Returns the keys of a shard.
     fn load(&self, shard: u16) -> impl Future<Output = Result<Vec<K>, KeyStoreError>> + Send;
@@ -52,37 +64,89 @@ pub struct KeyChanges<K> {
     pub stopped: Vec<K>,
 }
 
-/// A [`KeyStore`] of any type, with retries.
+/// A [`KeyStore`] of any type, whose calls are repeated until they succeed.
 pub(super) trait AnyKeyStore<K>: Send + Sync {
-    fn load(&self, shard: u16) -> BoxFuture<'_, Result<Vec<K>, String>>;
-    fn save<'a>(&'a self, changes: &'a KeyChanges<K>) -> BoxFuture<'a, Result<(), String>>;
+    fn load(&self, shard: u16) -> BoxFuture<'_, Vec<K>>;
+    fn save<'a>(&'a self, changes: &'a KeyChanges<K>) -> BoxFuture<'a, ()>;
 }
 
 impl<K: Send + Sync + 'static, S: KeyStore<K>> AnyKeyStore<K> for S {
-    fn load(&self, shard: u16) -> BoxFuture<'_, Result<Vec<K>, String>> {
-        Box::pin(repeated(move || KeyStore::load(self, shard)))
+    fn load(&self, shard: u16) -> BoxFuture<'_, Vec<K>> {
+        Box::pin(repeated(shard, move || KeyStore::load(self, shard)))
     }
 
-    fn save<'a>(&'a self, changes: &'a KeyChanges<K>) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(repeated(move || KeyStore::save(self, changes)))
+    fn save<'a>(&'a self, changes: &'a KeyChanges<K>) -> BoxFuture<'a, ()> {
+        Box::pin(repeated(changes.shard, move || KeyStore::save(self, changes)))
     }
 }
 
-async fn repeated<T, F: Future<Output = Result<T, KeyStoreError>>>(
-    call: impl Fn() -> F,
-) -> Result<T, String> {
-    let mut last = "it does not answer".to_owned();
-    let attempts = async {
-        loop {
-            last = match AssertUnwindSafe(async { call().await }).catch_unwind().await {
-                Ok(Ok(value)) => return value,
-                Ok(Err(why)) => why.to_string(),
-                Err(panic) => contained::panic_text(panic),
-            };
-            sleep(RETRY_INTERVAL).await;
+async fn repeated<T, F>(shard: u16, call: impl Fn() -> F) -> T
+where
+    F: Future<Output = Result<T, KeyStoreError>>,
+{
+    let mut next_log = Instant::now();
+    loop {
+        let attempt = AssertUnwindSafe(async { call().await }).catch_unwind();
+        let why = match timeout(STORE_TIMEOUT, attempt).await {
+            Ok(Ok(Ok(value))) => return value,
+            Ok(Ok(Err(why))) => why.to_string(),
+            Ok(Err(panic)) => contained::panic_text(panic),
+            Err(_) => "it does not answer".to_owned(),
+        };
+        if Instant::now() >= next_log {
+            next_log = after(LOG_INTERVAL);
+            tracing::warn!(target: "umbel", shard, why, "the store of keys has failed: the entities go on, and the call is repeated");
         }
-    };
-    timeout(STORE_TIMEOUT, attempts).await.map_err(|_| format!("the store of keys failed: {last}"))
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// A worker's record of the entities of one shard that must run.
+pub(super) struct Remembered<K> {
+    unsaved: Arc<Unsaved<K>>,
+    failures: Map<K, Failures>,
+}
+
+/// The recent failures of an entity.
+struct Failures {
+    count: u32,
+    restart_at: Instant,
+    has_restarted: bool,
+}
+
+impl<K: Clone + Eq + Hash> Remembered<K> {
+    pub(super) fn new(unsaved: Arc<Unsaved<K>>, seed: Seed) -> Self {
+        Self { unsaved, failures: Map::with_hasher(seed) }
+    }
+
+    /// Records that an entity starts or stops.
+    pub(super) fn record(&mut self, key: &K, runs: bool) {
+        self.unsaved.changes.lock().insert(key.clone(), runs);
+        self.unsaved.changed.notify_one();
+        if !runs {
+            self.failures.remove(key);
+        }
+    }
+
+    /// Returns whether an entity has stopped, although the store may still have its key.
+    pub(super) fn has_stopped(&self, key: &K) -> bool {
+        self.unsaved.changes.lock().get(key) == Some(&false)
+    }
+
+    /// Plans the restart of an entity.
+    pub(super) fn fails(&mut self, key: &K) {
+        let count = self.failures.get(key).map_or(1, |it| it.count.saturating_add(1));
+        let restart_at = after(RESTARTS.ceiling(count));
+        self.failures.insert(key.clone(), Failures { count, restart_at, has_restarted: false });
+    }
+
+    /// Returns the entities that must restart now.
+    pub(super) fn due(&mut self, now: Instant) -> Vec<K> {
+        self.failures.retain(|_, it| !it.has_restarted || now < it.restart_at + HEALTHY_AFTER);
+        let due = self.failures.iter_mut().filter(|(_, it)| it.restart_at <= now);
+        due.filter_map(|(key, it)| (!replace(&mut it.has_restarted, true)).then(|| key.clone()))
+            .collect()
+    }
 }
 
 /// The starts and stops in one shard that are not saved yet.
@@ -97,22 +161,12 @@ impl<K: Clone + Eq + Hash> Unsaved<K> {
         Arc::new(Self { changes: Mutex::new(Map::with_hasher(seed)), changed: Notify::new() })
     }
 
-    pub(super) fn record(&self, key: &K, runs: bool) {
-        self.changes.lock().insert(key.clone(), runs);
-        self.changed.notify_one();
-    }
-
-    pub(super) fn contains(&self, key: &K) -> bool {
-        self.changes.lock().contains_key(key)
+    pub(super) fn all(&self) -> Vec<(K, bool)> {
+        self.changes.lock().iter().map(|(key, runs)| (key.clone(), *runs)).collect()
     }
 
     /// Saves the changes, and returns the stopped keys. If this is cancelled, they stay unsaved.
-    pub(super) async fn save(
-        &self,
-        store: &dyn AnyKeyStore<K>,
-        shard: u16,
-        epoch: u64,
-    ) -> Result<Vec<K>, String> {
+    pub(super) async fn save(&self, store: &dyn AnyKeyStore<K>, shard: u16, epoch: u64) -> Vec<K> {
         let saved = self.changes.lock().clone();
         let mut changes = KeyChanges { shard, epoch, started: Vec::new(), stopped: Vec::new() };
         for (key, runs) in &saved {
@@ -120,9 +174,9 @@ impl<K: Clone + Eq + Hash> Unsaved<K> {
             list.push(key.clone());
         }
         if !saved.is_empty() {
-            store.save(&changes).await?;
+            store.save(&changes).await;
         }
         self.changes.lock().retain(|key, runs| saved.get(key) != Some(runs));
-        Ok(changes.stopped)
+        changes.stopped
     }
 }

@@ -4,24 +4,30 @@ use std::any::TypeId;
 use std::collections::{BTreeMap, HashSet};
 use std::convert::Infallible;
 use std::future::pending;
+use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, oneshot};
-use tokio::time::{Instant, sleep};
-use umbel_actors::__private::owned::Grant;
+use tokio::time::{Instant, sleep, timeout_at};
+use umbel_actors::__private::owned::{Grant, Guests};
 use umbel_actors::Restart;
-use umbel_actors::supervision::__private::contained;
 use umbel_grants::SessionId;
 
+use super::census::{Census, Ledger};
+use super::departure::Departure;
+use super::desk::Desk;
+use super::host::Host;
 use super::mail::Mail;
-use super::remembered::Unsaved;
-use super::shard::{Seed, Shard};
+use super::map::Seed;
+use super::remembered::{Remembered, Unsaved};
+use super::shard::Shard;
+use super::timers::after;
 use super::worker::Worker;
-use super::{Entity, EntityOptions};
-use crate::holding::{Holding, Outcome, Runner, States};
-use crate::supervised::Supervised;
+use super::{AsyncEntity, Entities, EntityOptions, Parting, arrival, shard_of};
+use crate::holding::{Cargo, Fate, Holding, Order, Outcome, Runner};
+use crate::supervised::{STOP_TIME_MIN, Supervised};
 
 /// Time in which the changes of remembered entities are collected.
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);
@@ -29,65 +35,65 @@ const SAVE_INTERVAL: Duration = Duration::from_millis(100);
 /// The rate at which a node starts remembered entities: this many in this time.
 const REVIVALS: (usize, Duration) = (100, Duration::from_millis(10));
 
-/// Interval at which a moving shard checks whether its entities still wait.
+/// Interval at which a shard that must drain checks whether its entities are still busy.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(5);
+
+const WORKER_ENDED: &str = "its worker has ended";
 
 type RunningWorker<E> = Supervised<Mail<E>>;
 
 /// The runner of the shards of one type of entities.
-pub(crate) struct ShardRunner<E: Entity> {
+pub(crate) struct ShardRunner<E: AsyncEntity> {
     options: Arc<EntityOptions<E>>,
+    ledger: Arc<Ledger>,
     /// The workers by their numbers. Each ends with its last shard.
     workers: Mutex<BTreeMap<u16, KnownWorker<E>>>,
     /// Held by the shard whose turn it is to start remembered entities.
     revivals: Mutex<()>,
 }
 
-struct KnownWorker<E: Entity>(SessionId, Weak<RunningWorker<E>>);
+struct KnownWorker<E: AsyncEntity>(SessionId, Weak<RunningWorker<E>>);
 
 /// A shard that is open in its worker.
-struct OpenShard<'a, E: Entity> {
+struct OpenShard<'a, E: AsyncEntity> {
     runner: &'a ShardRunner<E>,
+    holding: &'a Holding,
     worker: Arc<RunningWorker<E>>,
     number: u16,
-    epoch: u64,
     unsaved: Option<Arc<Unsaved<E::Key>>>,
 }
 
-impl<E: Entity> ShardRunner<E> {
+impl<E: AsyncEntity> ShardRunner<E> {
     pub(crate) fn new(options: EntityOptions<E>) -> Arc<Self> {
-        let (workers, revivals) = Default::default();
-        Arc::new(Self { options: Arc::new(options), workers, revivals })
+        let (ledger, workers, revivals) = Default::default();
+        Arc::new(Self { options: Arc::new(options), ledger, workers, revivals })
     }
 
-    async fn hold(&self, holding: &Holding, states: States) -> Outcome {
-        let (number, epoch) = (holding.key.shard.unwrap_or_default(), holding.epoch);
+    async fn hold(&self, holding: &Holding, cargo: Cargo) -> Outcome {
+        let number = holding.key.shard.unwrap_or_default();
         let worker = self.worker(holding, number % self.options.workers).await?;
         let seed = Seed::new(holding.shared.node.system().random());
         let unsaved = self.options.store.as_ref().map(|_| Unsaved::new(seed.clone()));
-        let codec = self.options.codec.as_ref();
-        let decode = match codec {
-            Some(codec) => codec.decode,
-            None => |_| Err("this node lacks the option `move_states`".to_owned()),
+        let remembered = unsaved.clone().map(|unsaved| Remembered::new(unsaved, seed.clone()));
+        let shard = Shard::new(number, holding.epoch, seed.clone(), remembered);
+        let open = OpenShard { runner: self, holding, worker, number, unsaved };
+        let opened = open.call(move |worker| {
+            worker.open(shard);
+            worker.with(number, |shard, desk| arrival::unload(shard, desk, cargo));
+        });
+        opened.await?;
+        let serve = async {
+            let (deadline, arrived) =
+                tokio::join!(holding.serve(open.worker.id), open.await_late());
+            arrived.map(|()| deadline)
         };
-        let mut entities = convert(holding, states, Some(decode));
-        entities
-            .retain_mut(|(_, entity)| contained::run(|| (self.options.prepare)(entity)).is_ok());
-        let shard = Shard::new(number, epoch, seed.clone(), unsaved.clone());
-        let open = OpenShard { runner: self, worker, number, epoch, unsaved };
-        open.call(|worker| worker.open(shard, entities)).await?;
-        let served = tokio::select! {
+        let deadline = tokio::select! {
             biased;
-            exit = open.worker.address.watch() => Err(format!("its worker has ended: {exit}")),
-            Err(why) = open.remember(seed) => Err(why),
-            deadline = holding.serve(open.worker.id) => Ok(deadline),
+            exit = open.worker.address.watch() => return Err(format!("{WORKER_ENDED}: {exit}")),
+            Err(why) = open.remember(seed) => return Err(why),
+            served = serve => served?,
         };
-        let shard = open.close(served.clone().unwrap_or_else(|_| Instant::now())).await;
-        let entities = shard.into_iter().flat_map(Shard::into_entities);
-        let states = convert(holding, entities, codec.map(|codec| codec.encode));
-        served?;
-        open.save().await?;
-        Ok(Some(states))
+        open.close(deadline).await.map(|()| Fate::Released)
     }
 
     /// Returns a worker of the holding's session, and starts it if necessary.
@@ -104,11 +110,22 @@ impl<E: Entity> ShardRunner<E> {
         {
             return Ok(worker);
         }
-        let (system, Holding { key, epoch, lease, .. }) = (holding.shared.node.system(), holding);
-        let parts = (key.name.clone(), system.clone(), self.options.clone(), lease.clone());
+        let Holding { shared, key, row, epoch, lease, .. } = holding;
+        let entities = Entities::new(shared, key.name.clone(), self.options.shards, row.created);
+        entities.gates.set_capacity(self.options.queue_capacity);
+        let parts = (entities, self.options.clone(), self.ledger.clone(), lease.clone());
+        let system = shared.node.system();
         let child = system.supervised(format!("{}@{epoch}", key.name), move || {
-            let (name, system, options, lease) = parts.clone();
-            Worker::new(name, system, options, lease)
+            let (entities, options, ledger, lease) = parts.clone();
+            let guests = Guests::of_current().expect("a constructor runs as a hook of its actor");
+            Worker::new(Host {
+                entities,
+                options,
+                ledger,
+                lease,
+                guests,
+                backlog: AtomicUsize::new(0),
+            })
         });
         let grant = Grant::new(lease.clone(), None);
         let worker = Arc::new(Supervised::start(system, child, Restart::Temporary, grant).await?.0);
@@ -117,7 +134,7 @@ impl<E: Entity> ShardRunner<E> {
     }
 }
 
-impl<E: Entity> OpenShard<'_, E> {
+impl<E: AsyncEntity> OpenShard<'_, E> {
     /// Runs `call` in the worker, after the messages in its mailbox.
     async fn call<R: Send + 'static>(
         &self,
@@ -125,22 +142,70 @@ impl<E: Entity> OpenShard<'_, E> {
     ) -> Result<R, String> {
         let (reply, answer) = oneshot::channel();
         let _ = self.worker.address.tell(Mail::call(|worker| drop(reply.send(call(worker))))).await;
-        answer.await.map_err(|_| "its worker has ended".to_owned())
+        answer.await.map_err(|_| WORKER_ENDED.to_owned())
     }
 
-    /// Takes the shard out of its worker when no entity waits, or at the deadline.
-    async fn close(&self, deadline: Instant) -> Option<Shard<E>> {
+    /// Runs `call` on this shard, in its worker.
+    async fn with<R: Send + 'static>(
+        &self,
+        call: impl FnOnce(&mut Shard<E>, &mut Desk<E>) -> R + Send + 'static,
+    ) -> Result<R, String> {
         let number = self.number;
-        loop {
-            let closed = self.call(move |worker| {
-                let waits = worker.with(number, |shard, _| shard.backlog()) > Some(0);
-                (!waits || Instant::now() >= deadline).then(|| worker.close(number))
-            });
-            match closed.await.ok()? {
-                Some(shard) => return shard,
-                None => sleep(DRAIN_INTERVAL).await,
-            }
+        self.call(move |worker| worker.with(number, call)).await?.ok_or(WORKER_ENDED.to_owned())
+    }
+
+    /// Waits for the late entities of the previous holder, and starts those anew that do not come.
+    async fn await_late(&self) -> Result<(), String> {
+        self.holding.loan_ended().await;
+        if let count @ 1.. = self.with(Shard::give_up).await? {
+            self.runner.ledger.totals.lock().lost += count as u64;
+            tracing::error!(
+                target: "umbel", shard = %self.holding.key, count,
+                "entities start anew, because the previous holder has not sent them"
+            );
         }
+        Ok(())
+    }
+
+    /// Takes the shard out of its worker, and moves or ends its entities.
+    async fn close(&self, deadline: Instant) -> Result<(), String> {
+        let (holding, number) = (self.holding, self.number);
+        let (why, next) = match holding.next_order().await {
+            Order::Move(moving) => (Parting::Moving, holding.successor(moving)),
+            _ => (Parting::Leaving, None),
+        };
+        let lender = next.as_ref().filter(|next| next.is_current);
+        let deadline = match why {
+            Parting::Moving => deadline,
+            _ => after(self.runner.options.finish_within),
+        };
+        while lender.is_none()
+            && Instant::now() + STOP_TIME_MIN < deadline
+            && self.with(|shard, _| shard.queues().len()).await? > 0
+        {
+            sleep(DRAIN_INTERVAL).await;
+        }
+        let closed = self.call(move |worker| {
+            let (shard, travellers) = worker.close(number)?;
+            Some((Departure::new(worker.host().clone(), &shard), travellers))
+        });
+        let (departure, travellers) = closed.await?.ok_or(WORKER_ENDED)?;
+        if let Some(next) = lender {
+            let unsaved = self.unsaved.as_deref().map(Unsaved::all).unwrap_or_default();
+            if departure.hand_over(holding, next, travellers, unsaved).await {
+                return Ok(());
+            }
+        } else {
+            let deadline = deadline.max(after(STOP_TIME_MIN));
+            departure.end(holding, (why, next.as_ref()), travellers, deadline).await;
+        }
+        if timeout_at(deadline.max(after(STOP_TIME_MIN)), self.save()).await.is_err() {
+            tracing::error!(
+                target: "umbel", shard = %holding.key,
+                "the store of keys has not saved the last starts and stops of entities"
+            );
+        }
+        Ok(())
     }
 
     /// Starts the remembered entities, and saves the changes.
@@ -148,8 +213,17 @@ impl<E: Entity> OpenShard<'_, E> {
         let (Some(store), Some(unsaved)) = (&self.runner.options.store, &self.unsaved) else {
             return pending().await;
         };
-        let (number, mut dormant) = (self.number, HashSet::with_hasher(seed));
-        dormant.extend(store.load(number).await?);
+        let mut dormant = HashSet::with_hasher(seed);
+        dormant.extend(store.load(self.number).await);
+        let shards = self.runner.options.shards.into();
+        let foreign = dormant.extract_if(|key| shard_of(key, shards) != Ok(self.number)).count();
+        if foreign > 0 {
+            tracing::error!(
+                target: "umbel", shard = %self.holding.key, count = foreign,
+                "the store has keys of other shards, which start only with a message: it was filled \
+                 with another number of shards"
+            );
+        }
         loop {
             if dormant.is_empty() {
                 dormant.shrink_to_fit();
@@ -159,54 +233,35 @@ impl<E: Entity> OpenShard<'_, E> {
                 let _turn = self.runner.revivals.lock().await;
                 let keys: Vec<_> = dormant.extract_if(|_| true).take(REVIVALS.0).collect();
                 let pause = sleep(REVIVALS.1 * keys.len() as u32 / REVIVALS.0 as u32);
-                let revived = self.call(move |worker| {
-                    for key in keys {
-                        worker.with(number, |shard, host| shard.revive(host, key));
-                    }
-                });
-                revived.await?;
+                self.with(|shard, desk| keys.into_iter().for_each(|key| shard.revive(desk, key)))
+                    .await?;
                 pause.await;
             }
-            for stopped in self.save().await? {
+            for stopped in self.save().await {
                 dormant.remove(&stopped);
             }
         }
     }
 
     /// Saves the changes of remembered entities, and returns the stopped keys.
-    async fn save(&self) -> Result<Vec<E::Key>, String> {
-        match (&self.runner.options.store, &self.unsaved) {
-            (Some(store), Some(unsaved)) => unsaved.save(&**store, self.number, self.epoch).await,
-            _ => Ok(Vec::new()),
-        }
+    async fn save(&self) -> Vec<E::Key> {
+        let (Some(store), Some(unsaved)) = (&self.runner.options.store, &self.unsaved) else {
+            return Vec::new();
+        };
+        unsaved.save(&**store, self.number, self.holding.epoch).await
     }
 }
 
-/// Encodes or decodes states. Drops those for which that fails, and all if states do not move.
-fn convert<A, B>(
-    holding: &Holding,
-    states: impl IntoIterator<Item = A>,
-    codec: Option<fn(A) -> Result<B, String>>,
-) -> Vec<B> {
-    let (mut converted, mut failure) = (Vec::new(), None);
-    for state in states {
-        match contained::run(|| codec.map(|codec| codec(state)).transpose()).flatten() {
-            Ok(state) => converted.extend(state),
-            Err(why) => failure = Some(why),
-        }
-    }
-    if let Some(why) = failure {
-        tracing::warn!(target: "umbel", shard = %holding.key, why, "entities lose their states in a move");
-    }
-    converted
-}
-
-impl<E: Entity> Runner for ShardRunner<E> {
-    fn run<'a>(&'a self, holding: &'a Holding, states: States) -> BoxFuture<'a, Outcome> {
-        Box::pin(self.hold(holding, states))
+impl<E: AsyncEntity> Runner for ShardRunner<E> {
+    fn run<'a>(&'a self, holding: &'a Holding, cargo: Cargo) -> BoxFuture<'a, Outcome> {
+        Box::pin(self.hold(holding, cargo))
     }
 
     fn messages(&self) -> TypeId {
         TypeId::of::<E>()
+    }
+
+    fn census(&self) -> Option<Census> {
+        Some(self.ledger.census())
     }
 }

@@ -1,264 +1,372 @@
 //! The entities of one shard.
 
-use std::collections::{HashMap, VecDeque};
-use std::hash::{BuildHasher, DefaultHasher, Hasher};
+use std::cell::Cell;
+use std::num::NonZeroU64;
 use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use tokio_util::task::AbortOnDropHandle;
+use tokio::time::Instant;
+use umbel_actors::__private::owned::{Caller, Lease};
 use umbel_actors::supervision::__private::contained;
+use umbel_actors::{DeadLetterReason, Exit, Reply};
 
-use super::entity::{Continuation, Entity, EntityContext};
-use super::remembered::Unsaved;
-use super::worker::{Resumed, ShardHost};
-
-/// A hash map whose order depends only on the system's seed, so that a simulation repeats it.
-pub(super) type Map<K, V> = HashMap<K, V, Seed>;
-
-/// SipHash with a secret prefix. Keys come from outside, and must not be able to collide at will.
-#[derive(Clone)]
-pub(super) struct Seed(DefaultHasher);
+use super::desk::Desk;
+use super::gates::Room;
+use super::map::{Map, Seed};
+use super::queue::{self, Letter, Queue};
+use super::remembered::Remembered;
+use super::timers::{Timer, TimerChange};
+use super::turn::{self, Hook, Outcome, Parked};
+use super::{AsyncEntity, Parting};
 
 /// The entities of one shard, under one epoch.
-pub(super) struct Shard<E: Entity> {
+pub(super) struct Shard<E: AsyncEntity> {
     pub(super) number: u16,
     pub(super) epoch: u64,
-    idle: Map<E::Key, Idle<E>>,
-    waiting: Map<E::Key, Waiting<E>>,
-    /// Number of messages behind the waiting entities.
-    queued: usize,
-    unsaved: Option<Arc<Unsaved<E::Key>>>,
+    /// The time for which turns may run. It has no end until the shard moves.
+    pub(super) permit: Arc<Lease>,
+    /// A cell is empty while its entity is in a turn that has not waited yet.
+    idle: Map<E::Key, Cell<Option<Idle<E>>>>,
+    busy: Map<E::Key, Busy<E>>,
+    pub(super) remembered: Option<Remembered<E::Key>>,
 }
 
 struct Idle<E> {
     entity: E,
     /// The worker's clock at the last message.
-    used: u64,
+    used: NonZeroU64,
 }
 
-struct Waiting<E: Entity> {
-    entity: E,
-    /// The message that started the entity. It is dropped if the start fails, which would otherwise repeat.
-    first: Option<E::Message>,
-    queue: VecDeque<E::Message>,
-    stops: bool,
-    _task: AbortOnDropHandle<()>,
+struct Busy<E: AsyncEntity> {
+    work: Work<E>,
+    queue: Queue<E>,
 }
 
-/// The wish of an entity after one of its calls.
-enum Next<E: Entity> {
-    Stay,
-    Wait { work: Vec<BoxFuture<'static, Continuation<E>>>, stops: bool },
-    Stop,
-    Fail,
+enum Work<E: AsyncEntity> {
+    Turn(Parked<E>, Kind),
+    /// The entity is still on the previous holder. So many messages of its queue have arrived.
+    Awaited(usize),
 }
 
-impl<E: Entity> Shard<E> {
+/// The kind of a turn, as far as its end depends on it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Start,
+    Other,
+}
+
+/// An entity that has left its worker.
+pub(super) enum Departing<E: AsyncEntity> {
+    Idle(E),
+    Busy(Parked<E>),
+}
+
+impl<E: AsyncEntity> Shard<E> {
     pub(super) fn new(
         number: u16,
         epoch: u64,
         seed: Seed,
-        unsaved: Option<Arc<Unsaved<E::Key>>>,
+        remembered: Option<Remembered<E::Key>>,
     ) -> Self {
-        let (idle, waiting) = (Map::with_hasher(seed.clone()), Map::with_hasher(seed));
-        Self { number, epoch, idle, waiting, queued: 0, unsaved }
+        let permit = Lease::new(Instant::now());
+        permit.set_end(Duration::from_nanos(u64::MAX));
+        let (idle, busy) = (Map::with_hasher(seed.clone()), Map::with_hasher(seed));
+        Self { number, epoch, permit, idle, busy, remembered }
     }
 
-    /// Returns the number of entities that do not wait.
+    /// Returns the number of entities that are between two turns.
     pub(super) fn idle(&self) -> usize {
         self.idle.len()
     }
 
-    /// Returns the number of waiting entities and of the messages behind them.
-    pub(super) fn backlog(&self) -> usize {
-        self.waiting.len() + self.queued
+    /// Returns the queues of the busy entities.
+    pub(super) fn queues(&self) -> impl ExactSizeIterator<Item = &Queue<E>> {
+        self.busy.values().map(|busy| &busy.queue)
     }
 
-    /// Adds the entities that the previous holder has sent.
-    pub(super) fn adopt(&mut self, entities: Vec<(E::Key, E)>, used: u64) {
-        self.idle.extend(entities.into_iter().map(|(key, entity)| (key, Idle { entity, used })));
+    pub(super) fn has(&self, key: &E::Key) -> bool {
+        self.idle.contains_key(key) || self.busy.contains_key(key)
     }
 
-    /// Drops the waiting entities, which are in the middle of their work, and refuses their messages.
-    pub(super) fn cancel_waits(&mut self, host: &ShardHost<E>, why: &str) {
-        if !self.waiting.is_empty() {
-            let (entities, count) = (&host.name, self.waiting.len());
-            tracing::error!(target: "umbel", %entities, count, "waiting entities are dropped: {why}");
-        }
-        self.queued = 0;
-        for (_, Waiting { entity, first, queue, .. }) in self.waiting.drain() {
-            contained::discard(entity);
-            first.into_iter().chain(queue).for_each(|message| host.refuse(message));
-        }
-    }
-
-    pub(super) fn into_entities(self) -> impl Iterator<Item = (E::Key, E)> {
-        self.idle.into_iter().map(|(key, idle)| (key, idle.entity))
-    }
-
+    /// Has an entity handle a message, now or after those in its queue.
     #[inline]
-    pub(super) fn deliver(&mut self, host: &ShardHost<E>, key: E::Key, message: E::Message) {
-        if let Some(Idle { entity, used }) = self.idle.get_mut(&key) {
-            *used = host.clock;
-            let next = call(host, self.epoch, &key, |context| entity.handle(message, context));
-            if !matches!(next, Next::Stay) {
-                let entity = self.idle.remove(&key).map(|idle| idle.entity);
-                self.settle(host, key, entity, next);
+    pub(super) fn deliver(
+        &mut self,
+        desk: &mut Desk<E>,
+        key: E::Key,
+        message: E::Message,
+        caller: Option<Caller>,
+    ) {
+        let found = self.idle.get_key_value(&key);
+        let Some((known, cell, idle)) =
+            found.and_then(|(key, cell)| Some((key, cell, cell.take()?)))
+        else {
+            return self.enqueue(desk, key, Letter::new(message, caller));
+        };
+        match desk.begin(|host| turn::handle(host, key, self.epoch, idle.entity, message)) {
+            Some(Outcome::Runs(entity, timers)) if timers.is_empty() => {
+                cell.set(Some(Idle { entity, used: desk.clock }));
             }
-        } else if let Some(waiting) = self.waiting.get_mut(&key) {
-            waiting.queue.push_back(message);
-            self.queued += 1;
-        } else {
-            self.record(&key, true);
-            self.start(host, key, Some(message));
+            outcome => {
+                let queue = Queue::new(&desk.host, known.clone());
+                self.idle.remove(&queue.key);
+                self.proceed(desk, queue, outcome, Kind::Other);
+            }
+        }
+    }
+
+    /// Has an entity handle the message of one of its timers.
+    pub(super) fn tick(&mut self, desk: &mut Desk<E>, key: E::Key, letter: Letter<E::Message>) {
+        match self.busy.get_mut(&key) {
+            Some(Busy { queue, .. }) => queue.insert(queue.len(), letter),
+            None => self.deliver(desk, key, letter.message, None),
+        }
+    }
+
+    /// Queues a message for an entity that is busy, or that must start first.
+    fn enqueue(&mut self, desk: &mut Desk<E>, key: E::Key, letter: Letter<E::Message>) {
+        if let Some(busy) = self.busy.get_mut(&key) {
+            return busy.queue.push(letter);
+        }
+        if queue::is_overrun(&desk.host) {
+            return desk.host.refuse(&key, [letter.message], DeadLetterReason::NotStored);
+        }
+        self.record(&key, true);
+        let mut queue = Queue::new(&desk.host, key);
+        queue.insert(0, letter);
+        self.run(desk, queue, Hook::Start);
+    }
+
+    /// Answers a sending node as soon as an entity has room.
+    pub(super) fn probe(&mut self, desk: &Desk<E>, key: &E::Key, probe: Reply<Room>) {
+        match self.busy.get_mut(key) {
+            Some(busy) => busy.queue.probe(probe),
+            None => probe.send(queue::room(&desk.host)),
         }
     }
 
     /// Starts a remembered entity, unless it runs or has just stopped.
-    pub(super) fn revive(&mut self, host: &ShardHost<E>, key: E::Key) {
-        let has_changed = self.unsaved.as_ref().is_some_and(|unsaved| unsaved.contains(&key));
-        if !(has_changed || self.idle.contains_key(&key) || self.waiting.contains_key(&key)) {
-            host.check_lease();
-            self.start(host, key, None);
+    pub(super) fn revive(&mut self, desk: &mut Desk<E>, key: E::Key) {
+        if !self.has(&key) && self.remembered.as_ref().is_some_and(|it| !it.has_stopped(&key)) {
+            self.run(desk, Queue::new(&desk.host, key), Hook::Start);
         }
     }
 
-    /// Continues an entity whose waits have ended, and delivers the messages behind it.
-    pub(super) fn resume(&mut self, host: &ShardHost<E>, Resumed { key, outcome, .. }: Resumed<E>) {
-        host.check_lease();
-        let Some(Waiting { mut entity, mut first, mut queue, stops, .. }) =
-            self.waiting.remove(&key)
-        else {
-            return;
-        };
-        self.queued -= queue.len();
-        let next = call(host, self.epoch, &key, |context| {
-            context.stops = stops;
-            let continuations = outcome.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
-            continuations.into_iter().for_each(|then| then(&mut entity, context));
-            handle_first(&mut entity, &mut first, context);
-        });
-        if let Some(waiting) = self.settle(host, key.clone(), Some(entity), next) {
-            waiting.first = first;
+    /// Continues an entity whose turn has ended.
+    pub(super) fn resume(&mut self, desk: &mut Desk<E>, key: &E::Key) {
+        if let Some(Busy { work: Work::Turn(parked, kind), .. }) = self.busy.get_mut(key)
+            && let (kind, Some(outcome)) = (*kind, parked.try_finish())
+            && let Some(Busy { queue, .. }) = self.busy.remove(key)
+        {
+            self.proceed(desk, queue, Some(outcome), kind);
         }
-        loop {
-            if let Some(waiting) = self.waiting.get_mut(&key) {
-                self.queued += queue.len();
-                return waiting.queue.append(&mut queue);
+    }
+
+    /// Runs a hook of an entity that is in neither map, and then the messages in its queue.
+    fn run(&mut self, desk: &mut Desk<E>, queue: Queue<E>, hook: Hook<E>) {
+        let (outcome, kind) = self.begin(desk, &queue.key, hook);
+        self.proceed(desk, queue, outcome, kind);
+    }
+
+    fn begin(&self, desk: &mut Desk<E>, key: &E::Key, hook: Hook<E>) -> (Option<Outcome<E>>, Kind) {
+        desk.host.check_lease();
+        let kind = if matches!(hook, Hook::Start) { Kind::Start } else { Kind::Other };
+        if kind == Kind::Start {
+            desk.host.totals().started += 1;
+        }
+        (desk.begin(|host| turn::hook(host, key.clone(), self.epoch, hook)), kind)
+    }
+
+    /// Runs the turns of an entity that is in neither map, until one waits or the queue is empty.
+    /// `outcome` is that of the last turn, or `None` if that turn waits.
+    fn proceed(
+        &mut self,
+        desk: &mut Desk<E>,
+        mut queue: Queue<E>,
+        mut outcome: Option<Outcome<E>>,
+        mut kind: Kind,
+    ) {
+        let mut span = None;
+        while let Some(last) = outcome {
+            drop(span.take());
+            let Some(entity) = self.settle(desk, &mut queue, last, kind) else {
+                if queue.len() == 0 {
+                    return;
+                }
+                self.record(&queue.key, true);
+                (outcome, kind) = self.begin(desk, &queue.key, Hook::Start);
+                continue;
+            };
+            let entity = contained::Contained::new(entity);
+            if queue.len() > 0 {
+                desk.host.check_lease();
             }
-            let Some(message) = queue.pop_front() else { return };
-            host.check_lease();
-            self.deliver(host, key.clone(), message);
+            let Some(letter) = queue.pop() else {
+                let idle = Idle { entity: entity.into_inner(), used: desk.clock };
+                return drop(self.idle.insert(queue.key.clone(), Cell::new(Some(idle))));
+            };
+            span = Some(letter.span.entered());
+            let (key, entity) = (queue.key.clone(), entity.into_inner());
+            outcome =
+                desk.begin(|host| turn::handle(host, key, self.epoch, entity, letter.message));
+            kind = Kind::Other;
         }
+        let work = Work::Turn(desk.park(self.number, &self.permit, &queue.key), kind);
+        self.busy.insert(queue.key.clone(), Busy { work, queue });
     }
 
-    /// Drops the entities that were last used before this time of the worker's clock.
-    pub(super) fn passivate(&mut self, before: u64) {
-        self.idle.extract_if(|_, idle| idle.used < before).for_each(contained::discard);
-        self.idle.shrink_to(2 * self.idle.len());
-    }
-
-    /// Drops the least recently used entities: one in 64, so that the search is shared.
-    pub(super) fn evict(&mut self) {
-        let mut times: Vec<_> = self.idle.values().map(|idle| idle.used).collect();
-        let count = times.len().div_ceil(64);
-        let last = *times.select_nth_unstable(count - 1).1;
-        self.idle.extract_if(|_, idle| idle.used <= last).take(count).for_each(contained::discard);
-    }
-
-    fn start(&mut self, host: &ShardHost<E>, key: E::Key, mut message: Option<E::Message>) {
-        let mut entity = None;
-        let next = call(host, self.epoch, &key, |context| {
-            let entity = entity.insert(E::default());
-            (host.options.prepare)(entity);
-            entity.started(context);
-            handle_first(entity, &mut message, context);
-        });
-        if let Some(waiting) = self.settle(host, key, entity, next) {
-            waiting.first = message;
-        }
-    }
-
-    /// Carries out the wish of an entity that is in neither map. Returns its entry if it waits.
+    /// Carries out the outcome of a turn. Returns the entity if it still runs.
     fn settle(
         &mut self,
-        host: &ShardHost<E>,
-        key: E::Key,
-        entity: Option<E>,
-        next: Next<E>,
-    ) -> Option<&mut Waiting<E>> {
-        let entity = entity?;
-        match next {
-            Next::Stay => drop(self.idle.insert(key, Idle { entity, used: host.clock })),
-            Next::Wait { work, stops } => {
-                let task = host.wait(self, key.clone(), work);
-                let waiting =
-                    Waiting { entity, first: None, queue: VecDeque::new(), stops, _task: task };
-                return Some(self.waiting.entry(key).or_insert(waiting));
+        desk: &mut Desk<E>,
+        queue: &mut Queue<E>,
+        outcome: Outcome<E>,
+        kind: Kind,
+    ) -> Option<E> {
+        let key = &queue.key;
+        let exit = match outcome {
+            Outcome::Runs(entity, timers) => {
+                timers.into_iter().for_each(|change| desk.timers.change(self.number, key, change));
+                return Some(entity);
             }
-            Next::Stop => {
-                self.record(&key, false);
-                contained::discard(entity);
+            Outcome::Ended(_) => {
+                self.record(key, false);
+                Exit::Stopped
             }
-            Next::Fail => contained::discard(entity),
+            Outcome::Failed(why) => {
+                desk.host.check_lease();
+                desk.host.failed(key, &why);
+                self.remembered.iter_mut().for_each(|it| it.fails(key));
+                Exit::Failed(why)
+            }
+        };
+        contained::discard(desk.timers.take(key));
+        if kind == Kind::Start {
+            // Each of the messages would repeat the start, and most likely its failure.
+            queue.refuse_all(exit);
         }
         None
     }
 
-    fn record(&self, key: &E::Key, runs: bool) {
-        if let Some(unsaved) = &self.unsaved {
-            unsaved.record(key, runs);
+    /// Records that an entity starts or stops, if entities are remembered.
+    fn record(&mut self, key: &E::Key, runs: bool) {
+        self.remembered.iter_mut().for_each(|it| it.record(key, runs));
+    }
+
+    /// Ends the entities without a timer that were last used before this time of the worker's clock.
+    pub(super) fn passivate(&mut self, desk: &mut Desk<E>, before: NonZeroU64) {
+        let is_due = |key: &_, used| used <= before && !desk.timers.has(key);
+        let due = self.extract(usize::MAX, is_due);
+        desk.host.totals().passivated += due.len() as u64;
+        self.part(desk, due, Parting::Idle);
+        self.idle.shrink_to(2 * self.idle.len());
+        self.busy.shrink_to(2 * self.busy.len());
+    }
+
+    /// Ends the least recently used entities: one in 64, so that the search is shared.
+    pub(super) fn evict(&mut self, desk: &mut Desk<E>) {
+        let used = |cell: &mut Cell<Option<Idle<E>>>| cell.get_mut().as_ref().map(|idle| idle.used);
+        let mut times: Vec<_> = self.idle.values_mut().filter_map(used).collect();
+        let count = times.len().div_ceil(64);
+        let last = *times.select_nth_unstable(count - 1).1;
+        let evicted = self.extract(count, |_, used| used <= last);
+        desk.host.totals().evicted += evicted.len() as u64;
+        for (key, _) in &evicted {
+            let why = DeadLetterReason::Timer("its entity was evicted");
+            desk.host.report(key, desk.timers.take(key).len(), why);
+        }
+        self.part(desk, evicted, Parting::Evicted);
+    }
+
+    /// Removes at most `count` idle entities, chosen by their keys and their last uses.
+    fn extract(
+        &mut self,
+        count: usize,
+        mut is_chosen: impl FnMut(&E::Key, NonZeroU64) -> bool,
+    ) -> Vec<(E::Key, E)> {
+        let chosen = self.idle.extract_if(|key, cell| {
+            cell.get_mut().as_ref().is_some_and(|idle| is_chosen(key, idle.used))
+        });
+        chosen
+            .take(count)
+            .filter_map(|(key, cell)| Some((key, cell.into_inner()?.entity)))
+            .collect()
+    }
+
+    fn part(&mut self, desk: &mut Desk<E>, entities: Vec<(E::Key, E)>, why: Parting) {
+        for (key, entity) in entities {
+            self.run(desk, Queue::new(&desk.host, key), Hook::Part(entity, why));
         }
     }
-}
 
-/// Runs code of an entity. A panic ends only this entity.
-#[inline]
-fn call<E: Entity>(
-    host: &ShardHost<E>,
-    epoch: u64,
-    key: &E::Key,
-    code: impl FnOnce(&mut EntityContext<'_, E>),
-) -> Next<E> {
-    let mut context =
-        EntityContext { key, epoch, system: &host.system, waits: Vec::new(), stops: false };
-    match contained::run(|| code(&mut context)) {
-        Ok(()) if !context.waits.is_empty() => {
-            Next::Wait { work: context.waits, stops: context.stops }
+    /// Makes the messages for an entity wait, because it is still on the previous holder.
+    pub(super) fn expect(&mut self, desk: &Desk<E>, key: E::Key) {
+        let queue = Queue::new(&desk.host, key.clone());
+        self.busy.insert(key, Busy { work: Work::Awaited(0), queue });
+    }
+
+    pub(super) fn awaits(&self, key: &E::Key) -> bool {
+        matches!(self.busy.get(key), Some(Busy { work: Work::Awaited(_), .. }))
+    }
+
+    /// Queues a message that the previous holder has accepted, before those that have come here.
+    pub(super) fn requeue(&mut self, desk: &Desk<E>, key: &E::Key, letter: Letter<E::Message>) {
+        let Some(Busy { work: Work::Awaited(count), queue }) = self.busy.get_mut(key) else {
+            return desk.host.refuse(key, [letter.message], DeadLetterReason::Unread(Exit::Killed));
+        };
+        queue.insert(*count, letter);
+        *count += 1;
+    }
+
+    /// Takes in an entity of the previous holder. Without its state, it starts anew if it has work.
+    pub(super) fn adopt(
+        &mut self,
+        desk: &mut Desk<E>,
+        key: E::Key,
+        entity: Option<E>,
+        timers: Vec<Timer<E::Message>>,
+    ) {
+        let is_remembered = self.remembered.as_ref().is_some_and(|it| !it.has_stopped(&key));
+        let has_work = is_remembered || !timers.is_empty();
+        for timer in timers {
+            desk.timers.change(self.number, &key, TimerChange::Set(timer));
         }
-        Ok(()) if context.stops => Next::Stop,
-        Ok(()) => Next::Stay,
-        Err(why) => {
-            tracing::error!(target: "umbel", entities = %host.name, why, "an entity panicked");
-            Next::Fail
+        let awaited = self.busy.remove(&key).map(|busy| busy.queue);
+        let queue = awaited.unwrap_or_else(|| Queue::new(&desk.host, key));
+        match entity {
+            Some(entity) => self.run(desk, queue, Hook::Arrive(entity)),
+            None if has_work || queue.len() > 0 => {
+                self.record(&queue.key, true);
+                self.run(desk, queue, Hook::Start);
+            }
+            None => {}
         }
     }
-}
 
-/// Handles the message that started an entity, once its start is complete.
-fn handle_first<E: Entity>(
-    entity: &mut E,
-    first: &mut Option<E::Message>,
-    context: &mut EntityContext<'_, E>,
-) {
-    if let Some(message) = first.take_if(|_| context.waits.is_empty() && !context.stops) {
-        entity.handle(message, context);
+    /// Stops waiting for the previous holder. Returns the number of entities that have not come.
+    pub(super) fn give_up(&mut self, desk: &mut Desk<E>) -> usize {
+        let awaited = self.busy.iter().filter(|(_, busy)| matches!(busy.work, Work::Awaited(_)));
+        let keys: Vec<_> = awaited.map(|(key, _)| key.clone()).collect();
+        keys.into_iter().map(|key| self.adopt(desk, key, None, Vec::new())).count()
+    }
+
+    /// Takes all entities out. Nothing may be awaited.
+    pub(super) fn drain(
+        &mut self,
+    ) -> impl Iterator<Item = (E::Key, Departing<E>, Option<Queue<E>>)> {
+        let idle = self.idle.drain();
+        let idle =
+            idle.filter_map(|(key, it)| Some((key, Departing::Idle(it.take()?.entity), None)));
+        idle.chain(self.busy.drain().filter_map(|(key, Busy { work, mut queue })| {
+            let Work::Turn(parked, _) = work else { return None };
+            queue.depart();
+            Some((key, Departing::Busy(parked), Some(queue)))
+        }))
     }
 }
 
-impl Seed {
-    pub(super) fn new(secret: u64) -> Self {
-        let mut hasher = DefaultHasher::new();
-        hasher.write_u64(secret);
-        Self(hasher)
-    }
-}
-
-impl BuildHasher for Seed {
-    type Hasher = DefaultHasher;
-
-    #[inline]
-    fn build_hasher(&self) -> DefaultHasher {
-        self.0.clone()
+impl<E: AsyncEntity> Drop for Shard<E> {
+    fn drop(&mut self) {
+        self.idle.drain().for_each(contained::discard);
     }
 }

@@ -4,111 +4,95 @@
 //! every message would be delivered alone, and would wake a task.
 
 use std::collections::VecDeque;
-use std::future::poll_fn;
-use std::panic::AssertUnwindSafe;
+use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::StreamExt;
+use futures_util::stream::poll_fn;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
-use umbel_actors::__private::owned::{self, Lease};
+use umbel_actors::__private::owned::Caller;
+use umbel_actors::DeadLetterReason;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::wire::Unanswered;
-use umbel_actors::{Address, DeadLetter, DeadLetterReason, Message, System};
-use umbel_grants::Name;
 
-use super::entity::Continuation;
-use super::mail::Mail;
+use super::census::Sampler;
+use super::departure::Traveller;
+use super::desk::{Desk, Event};
+use super::host::Host;
+use super::losses::Losses;
+use super::mail::{Mail, Notice};
+use super::map::Seed;
+use super::queue::Letter;
 use super::shard::Shard;
-use super::{Entity, EntityOptions};
+use super::timers::{Fired, Timers, after};
+use super::{AsyncEntity, arrival};
 
-/// Number of waiting entities and of messages behind them at which the worker takes no more.
-const BACKLOG_MAX: usize = 4096;
-
-/// Time after which such a worker cancels the waits if none has ended. They may wait for its mailbox.
-const STALL_MAX: Duration = Duration::from_secs(10);
+/// Interval at which a worker renews its census, and restarts remembered entities.
+const CHORES_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Number of sweeps within the time for which an entity may be idle.
 const SWEEPS: u32 = 4;
 
-/// The actor that runs the entities of several shards.
-pub(super) struct Worker<E: Entity> {
-    host: ShardHost<E>,
+/// Maximum number of events or timers that a worker handles between two looks into its mailbox.
+const BATCH_MAX: usize = 256;
+
+/// The actor that runs the entities of several shards. It never waits.
+pub(super) struct Worker<E: AsyncEntity> {
+    desk: Desk<E>,
     /// The open shards, by their numbers.
     shards: Vec<Option<Shard<E>>>,
-    /// The sums over all shards.
+    /// The number of idle entities in all shards.
     idle: usize,
-    backlog: usize,
     idle_max: usize,
     /// The clock at each of the last sweeps.
-    sweeps: VecDeque<u64>,
-    /// Not in the mailbox, because the worker must get them while it takes no messages. There is at
-    /// most one for each waiting entity.
-    resumed: mpsc::UnboundedReceiver<Resumed<E>>,
+    sweeps: VecDeque<NonZeroU64>,
+    next_sweep: Instant,
+    next_chores: Instant,
+    alarm: Option<(Instant, AbortOnDropHandle<()>)>,
+    sampler: Sampler<E>,
+    /// Taken at the start.
+    events: Option<mpsc::UnboundedReceiver<Event<E::Key>>>,
 }
 
-/// The parts of a worker that its shards use.
-pub(super) struct ShardHost<E: Entity> {
-    pub(super) name: Name,
-    pub(super) system: System,
-    pub(super) options: Arc<EntityOptions<E>>,
-    /// The number of messages so far. It orders the uses of entities, and is cheaper than the time.
-    pub(super) clock: u64,
-    lease: Arc<Lease>,
-    resumed: mpsc::UnboundedSender<Resumed<E>>,
-    worker: Option<Address<Mail<E>>>,
-}
-
-/// The end of an entity's waits.
-pub(super) struct Resumed<E: Entity> {
-    shard: u16,
-    epoch: u64,
-    pub(super) key: E::Key,
-    pub(super) outcome: std::thread::Result<Vec<Continuation<E>>>,
-}
-
-impl<E: Entity> Worker<E> {
-    pub(super) fn new(
-        name: Name,
-        system: System,
-        options: Arc<EntityOptions<E>>,
-        lease: Arc<Lease>,
-    ) -> Self {
-        let (sender, resumed) = mpsc::unbounded_channel();
+impl<E: AsyncEntity> Worker<E> {
+    pub(super) fn new(host: Host<E>) -> Self {
+        let (options, seed) = (host.options.clone(), Seed::new(host.system().random()));
+        let (sender, events) = mpsc::unbounded_channel();
         Self {
+            sampler: Sampler::new(host.ledger.clone(), seed.clone()),
+            desk: Desk::new(Arc::new(host), Timers::new(seed), sender),
             shards: (0..options.shards).map(|_| None).collect(),
             idle: 0,
-            backlog: 0,
             idle_max: options.entities_max / usize::from(options.workers),
             sweeps: VecDeque::new(),
-            resumed,
-            host: ShardHost {
-                name,
-                system,
-                options,
-                clock: 0,
-                lease,
-                resumed: sender,
-                worker: None,
-            },
+            next_sweep: Instant::now(),
+            next_chores: after(CHORES_INTERVAL),
+            alarm: None,
+            events: Some(events),
         }
     }
 
-    pub(super) fn open(&mut self, shard: Shard<E>, entities: Vec<(E::Key, E)>) {
-        let number = shard.number;
-        self.shards[usize::from(number)] = Some(shard);
-        self.with(number, |shard, host| shard.adopt(entities, host.clock));
+    pub(super) fn host(&self) -> &Arc<Host<E>> {
+        &self.desk.host
     }
 
-    pub(super) fn close(&mut self, number: u16) -> Option<Shard<E>> {
-        self.with(number, |shard, host| shard.cancel_waits(host, "their shard must move"));
-        let shard = self.shards[usize::from(number)].take()?;
+    pub(super) fn open(&mut self, shard: Shard<E>) {
+        let number = usize::from(shard.number);
+        self.shards[number] = Some(shard);
+    }
+
+    /// Closes a shard, and returns it with the entities that were in it.
+    pub(super) fn close(&mut self, number: u16) -> Option<(Shard<E>, Vec<Traveller<E>>)> {
+        let mut shard = self.shards[usize::from(number)].take()?;
         self.idle -= shard.idle();
-        Some(shard)
+        let timers = &mut self.desk.timers;
+        let traveller =
+            |(key, entity, queue)| Traveller { timers: timers.take(&key), key, entity, queue };
+        let travellers = shard.drain().map(traveller).collect();
+        Some((shard, travellers))
     }
 
     /// Uses an open shard, and keeps the number of entities within its bound.
@@ -116,135 +100,179 @@ impl<E: Entity> Worker<E> {
     pub(super) fn with<R>(
         &mut self,
         number: u16,
-        work: impl FnOnce(&mut Shard<E>, &ShardHost<E>) -> R,
+        work: impl FnOnce(&mut Shard<E>, &mut Desk<E>) -> R,
     ) -> Option<R> {
         let shard = self.shards[usize::from(number)].as_mut()?;
-        let (idle, backlog) = (self.idle - shard.idle(), self.backlog - shard.backlog());
-        let result = work(shard, &self.host);
-        (self.idle, self.backlog) = (idle + shard.idle(), backlog + shard.backlog());
+        let others = self.idle - shard.idle();
+        let result = work(shard, &mut self.desk);
+        self.idle = others + shard.idle();
+        if self.idle > self.idle_max {
+            self.evict();
+        }
+        Some(result)
+    }
+
+    #[cold]
+    fn evict(&mut self) {
         while self.idle > self.idle_max
+            && self.host().options.store.is_none()
             && let Some(largest) = self.shards.iter_mut().flatten().max_by_key(|it| it.idle())
         {
             self.idle -= largest.idle();
-            largest.evict();
+            largest.evict(&mut self.desk);
             self.idle += largest.idle();
         }
-        Some(result)
     }
 
     fn holds(&self, shard: u16, epoch: u64) -> bool {
         matches!(self.shards.get(usize::from(shard)), Some(Some(shard)) if shard.epoch == epoch)
     }
 
-    fn resume(&mut self, resumed: Resumed<E>) {
-        if self.holds(resumed.shard, resumed.epoch) {
-            self.with(resumed.shard, |shard, host| shard.resume(host, resumed));
+    /// Returns whether a message would start a remembered entity beyond the bound. None is evicted.
+    fn is_one_too_many(&self, shard: u16, key: &E::Key) -> bool {
+        let shard = &self.shards[usize::from(shard)];
+        self.idle >= self.idle_max
+            && shard.as_ref().is_some_and(|shard| shard.remembered.is_some() && !shard.has(key))
+    }
+
+    fn notice(
+        &mut self,
+        shard: u16,
+        key: E::Key,
+        notice: Notice<E::Message>,
+        caller: Option<Caller>,
+    ) {
+        self.with(shard, |shard, desk| match notice {
+            Notice::Probe(reply) => shard.probe(desk, &key, reply),
+            Notice::Queued(message) => shard.requeue(desk, &key, Letter::new(message, caller)),
+            Notice::Arrived(luggage, reply) if shard.awaits(&key) => {
+                let losses = Losses::new(&desk.host, shard.number);
+                arrival::unpack(shard, desk, key, luggage, &losses);
+                reply.send(());
+            }
+            Notice::Arrived(..) => {}
+        });
+    }
+
+    fn react(&mut self, events: Vec<Event<E::Key>>) {
+        for event in events {
+            match event {
+                Event::Finished { shard, key } => {
+                    self.with(shard, |shard, desk| shard.resume(desk, &key));
+                }
+                Event::Alarm => self.wake(),
+            }
         }
     }
 
-    fn resume_all(&mut self) {
-        for _ in 0..self.resumed.len() {
-            let Ok(resumed) = self.resumed.try_recv() else { return };
-            self.resume(resumed);
+    /// Does everything that is due.
+    fn wake(&mut self) {
+        let now = Instant::now();
+        self.alarm = None;
+        for _ in 0..BATCH_MAX {
+            let Some(Fired { shard, key, letter }) = self.desk.timers.fire(now) else { break };
+            self.host().check_lease();
+            self.desk.clock = self.desk.clock.saturating_add(1);
+            match letter {
+                Some(Ok(letter)) => drop(self.with(shard, |it, desk| it.tick(desk, key, letter))),
+                Some(Err(())) => {
+                    self.host().report(&key, 1, DeadLetterReason::Timer("it cannot be decoded"));
+                }
+                None => {}
+            }
+        }
+        if now >= self.next_sweep {
+            self.next_sweep = after(self.host().options.idle_max / SWEEPS);
+            self.sweep();
+        }
+        if now >= self.next_chores {
+            self.next_chores = after(CHORES_INTERVAL);
+            self.restart_remembered(now);
+            let queues = self.shards.iter().flatten().flat_map(Shard::queues);
+            self.sampler.publish(self.idle, queues);
         }
     }
 
-    /// Drops the entities that were idle for too long.
+    /// Ends the entities that were idle for too long.
     fn sweep(&mut self) {
-        self.sweeps.push_back(self.host.clock);
+        if self.host().options.store.is_some() {
+            return;
+        }
+        self.sweeps.push_back(self.desk.clock);
+        self.desk.clock = self.desk.clock.saturating_add(1);
         if self.sweeps.len() > SWEEPS as usize
             && let Some(before) = self.sweeps.pop_front()
         {
-            for number in 0..self.host.options.shards {
-                self.with(number, |shard, _| shard.passivate(before));
+            for number in 0..self.host().options.shards {
+                self.with(number, |shard, desk| shard.passivate(desk, before));
             }
         }
     }
 
-    /// Resumes entities until there is room for another message.
-    async fn work_off_backlog(&mut self) {
-        while self.backlog >= BACKLOG_MAX {
-            if let Ok(Some(resumed)) = timeout(STALL_MAX, self.resumed.recv()).await {
-                self.resume(resumed);
-                continue;
-            }
-            for number in 0..self.host.options.shards {
-                self.with(number, |shard, host| shard.cancel_waits(host, "they block all others"));
-            }
+    fn restart_remembered(&mut self, now: Instant) {
+        for number in 0..self.host().options.shards {
+            self.with(number, |shard, desk| {
+                let due = shard.remembered.as_mut().map(|it| it.due(now)).unwrap_or_default();
+                due.into_iter().for_each(|key| shard.revive(desk, key));
+            });
         }
+    }
+
+    /// Makes sure that the worker wakes for the next thing that is due.
+    #[inline]
+    fn set_alarm(&mut self) {
+        let timer = self.desk.timers.next();
+        if self.alarm.as_ref().is_some_and(|(at, _)| timer.is_none_or(|timer| *at <= timer)) {
+            return;
+        }
+        let at = timer.into_iter().fold(self.next_sweep.min(self.next_chores), Instant::min);
+        let events = self.desk.events.clone();
+        let alarm = tokio::spawn(async move {
+            sleep_until(at).await;
+            drop(events.send(Event::Alarm));
+        });
+        self.alarm = Some((at, AbortOnDropHandle::new(alarm)));
     }
 }
 
-impl<E: Entity> Actor for Worker<E> {
+impl<E: AsyncEntity> Actor for Worker<E> {
     type Message = Mail<E>;
 
     async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
-        self.host.worker = Some(context.address().clone());
-        if self.host.options.store.is_none() {
-            let sweeps =
-                request_sweeps(context.address().clone(), self.host.options.idle_max / SWEEPS);
-            context.pipe_to_self(sweeps, |()| Mail::call(|_| {}));
-        }
+        self.sampler.worker = context.address().deliver().map_or(0, |actor| actor.id());
+        let mut events = self.events.take().ok_or("a worker starts only once")?;
+        // A stream has its own places in the mailbox, so a turn's end never waits behind senders.
+        let batches = poll_fn(move |cx| events.poll_recv(cx)).ready_chunks(BATCH_MAX);
+        context.attach(batches, |batch| Mail::call(|it| it.react(batch.unwrap_or_default())));
+        self.set_alarm();
         Ok(())
     }
 
     async fn handle(&mut self, mail: Mail<E>, _: &mut Context<Self>) -> ActorResult {
-        self.host.clock += 1;
+        const CLOSED: DeadLetterReason = DeadLetterReason::Undeliverable(Unanswered::NoSuchActor);
         match mail {
-            Mail::Message { shard, epoch, key, message } if self.holds(shard, epoch) => {
-                self.with(shard, |shard, host| shard.deliver(host, key, message));
+            Mail::Message { shard, epoch, key, message, .. } if !self.holds(shard, epoch) => {
+                self.host().refuse(&key, [message], CLOSED);
             }
-            Mail::Message { message, .. } => self.host.refuse(message),
+            Mail::Message { shard, key, message, .. } if self.is_one_too_many(shard, &key) => {
+                self.host().refuse(&key, [message], DeadLetterReason::NotStored);
+            }
+            Mail::Message { shard, key, message, caller, .. } => {
+                self.desk.clock = self.desk.clock.saturating_add(1);
+                self.sampler.count(&key);
+                self.with(shard, |shard, desk| shard.deliver(desk, key, message, caller));
+            }
+            Mail::Notice { shard, epoch, key, notice, caller } if self.holds(shard, epoch) => {
+                self.notice(shard, key, *notice, caller);
+            }
+            Mail::Notice { key, notice, .. } => {
+                if let Notice::Queued(message) = *notice {
+                    self.host().refuse(&key, [message], CLOSED);
+                }
+            }
             Mail::Call(call) => call(self),
         }
-        if self.backlog >= BACKLOG_MAX {
-            Box::pin(self.work_off_backlog()).await;
-        }
+        self.set_alarm();
         Ok(())
-    }
-}
-
-/// Asks for a sweep in each period. A timer's message would be dropped while the mailbox is full.
-async fn request_sweeps<E: Entity>(worker: Address<Mail<E>>, period: Duration) {
-    while worker.tell(Mail::call(Worker::sweep)).await.is_ok() {
-        sleep(period).await;
-    }
-}
-
-impl<E: Entity> ShardHost<E> {
-    /// Fails the worker if the lease has ended. One message of the worker can run many of entities.
-    pub(super) fn check_lease(&self) {
-        if !self.lease.is_valid() {
-            std::panic::resume_unwind(Box::new(owned::LEASE_LOST));
-        }
-    }
-
-    /// Drops a message without handling it.
-    #[cold]
-    pub(super) fn refuse(&self, message: E::Message) {
-        owned::refuse(message);
-        let why = DeadLetterReason::Undeliverable(Unanswered::NoSuchActor);
-        self.system.dead_letter(DeadLetter::new(self.name.as_str(), E::Message::NAME, 1, why));
-    }
-
-    /// Runs the waits of an entity while the lease is valid, and then has the worker resume it.
-    pub(super) fn wait(
-        &self,
-        shard: &Shard<E>,
-        key: E::Key,
-        work: Vec<BoxFuture<'static, Continuation<E>>>,
-    ) -> AbortOnDropHandle<()> {
-        let (shard, epoch) = (shard.number, shard.epoch);
-        let (lease, resumed) = (self.lease.clone(), self.resumed.clone());
-        let worker = self.worker.clone().expect("a worker starts before its entities");
-        let mut work = AssertUnwindSafe(join_all(work)).catch_unwind();
-        AbortOnDropHandle::new(tokio::spawn(async move {
-            let lapsed = || Poll::Ready(Err(Box::new(owned::LEASE_LOST) as _));
-            let outcome =
-                poll_fn(|cx| if lease.is_valid() { work.poll_unpin(cx) } else { lapsed() }).await;
-            // Both fail only if the worker has ended.
-            let _ = resumed.send(Resumed { shard, epoch, key, outcome });
-            let _ = worker.tell(Mail::call(Worker::resume_all)).await;
-        }))
     }
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 use umbel_actors::__private::owned::{Grant, Stamp};
 use umbel_actors::__private::rendezvous;
 use umbel_actors::codec::{self, DecodeError, Limits};
@@ -14,7 +15,7 @@ use umbel_grants::{self as grants, Purpose};
 
 use super::Ownable;
 use crate::clean_up::on_drop;
-use crate::holding::{Holding, Outcome, Runner, States};
+use crate::holding::{Cargo, Fate, Holding, Outcome, Runner};
 use crate::probe::Safeguard;
 use crate::supervised::Supervised;
 
@@ -67,7 +68,7 @@ impl<M: RemoteMessage> ActorRunner<M> {
         let child = child.map_err(|why| format!("its arguments cannot be decoded: {why}"))?;
         let started = tokio::select! {
             biased;
-            _ = holding.next_order() => return Ok(None),
+            _ = holding.next_order() => return Ok(Fate::Stopped),
             started = Supervised::start(system, child, restart, grant.clone()) => started,
         };
         self.first_start.get_or_init(|| started.as_ref().map(drop).map_err(String::clone));
@@ -75,21 +76,23 @@ impl<M: RemoteMessage> ActorRunner<M> {
         let (actor, events) = started?;
         let drained = async {
             let deadline = holding.serve(actor.id).await;
-            actor.drain(deadline).await;
-            deadline
+            (deadline, actor.drain(deadline).await)
         };
-        let deadline = tokio::select! {
+        let (deadline, is_drained) = tokio::select! {
             biased;
-            ended = actor.ended(events) => return ended.map(|()| None),
-            deadline = drained => deadline,
+            ended = actor.ended(events) => return ended.map(|()| Fate::Stopped),
+            drained = drained => drained,
         };
         actor.stop(deadline).await;
-        Ok(Some(States::new()))
+        if !is_drained || Instant::now() >= deadline {
+            holding.report_overdue();
+        }
+        Ok(Fate::Released)
     }
 }
 
 impl<M: RemoteMessage> Runner for ActorRunner<M> {
-    fn run<'a>(&'a self, holding: &'a Holding, _: States) -> BoxFuture<'a, Outcome> {
+    fn run<'a>(&'a self, holding: &'a Holding, _: Cargo) -> BoxFuture<'a, Outcome> {
         Box::pin(self.hold(holding))
     }
 

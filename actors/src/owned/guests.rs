@@ -1,0 +1,42 @@
+//! Code that an owned actor runs for others, such as the handlers of entities.
+
+use std::fmt;
+
+use umbel_supervision::__private::contained;
+
+use crate::ask::reply;
+use crate::hooks::{self, HookContext};
+use crate::wire::Unanswered;
+
+/// The context of an owned actor's guests. Their sends are fenced by the actor's grant, on any task.
+/// In all other respects they are not the actor: they may wait for its mailbox, and own no timers.
+pub struct Guests(HookContext);
+
+impl Guests {
+    /// Returns the context for the guests of the actor whose hook is running on this thread.
+    #[must_use]
+    pub fn of_current() -> Option<Self> {
+        hooks::with(HookContext::for_guests).map(Self)
+    }
+
+    /// Calls or polls the code of a guest.
+    ///
+    /// # Errors
+    /// Returns the text of a panic.
+    #[inline]
+    pub fn run<R>(&self, code: impl FnOnce() -> R) -> Result<R, String> {
+        self.0.enter(|| contained::run(code))
+    }
+
+    /// Drops a message that the actor has taken and no guest has seen. Its callers get `why`.
+    pub fn refuse<M>(&self, message: M, why: &'static Unanswered) {
+        // A panic in the message's `Drop` changes nothing.
+        let _ = self.run(|| reply::drop_with_reason(why, message));
+    }
+}
+
+impl fmt::Debug for Guests {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Guests")
+    }
+}

@@ -1,0 +1,203 @@
+//! The back-pressure for single entities, on the sending node.
+//!
+//! A worker never stops reading its mailbox, so a sender must wait before it sends. An answer for each
+//! message would double the traffic. Instead, a few random messages open a *gate* for their key. The
+//! gate lets a window of messages pass, and sends a *probe* after them, which the holder answers when
+//! the entity's queue has room. A gate that few messages have passed meanwhile is removed.
+
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::task::Poll;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Notify, Semaphore, TryAcquireError};
+use tokio::time::{Instant, sleep, sleep_until};
+use umbel_actors::__private::rendezvous;
+use umbel_actors::MAILBOX_CAPACITY;
+
+use super::timers::after;
+use super::turn::{self, Identity};
+
+/// Number of groups of keys for which a sender can see without a lock that they have no gate.
+const GROUPS: usize = 64;
+
+/// Time without progress after which an entity stops waiting for another one, which may wait for it.
+const STALL_MAX: Duration = Duration::from_secs(10);
+
+/// The holder's answer to a probe: the entity's queue has room.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) struct Room {
+    /// The capacity of a queue.
+    pub(super) capacity: u64,
+    /// The time for which tells should pause, because all queues of the worker together are too long.
+    pub(super) pause_millis: u64,
+}
+
+/// The gates of one type of entities.
+pub(crate) struct Gates {
+    /// By the hashes of their keys.
+    gates: Mutex<BTreeMap<u64, Arc<Gate>>>,
+    /// The number of gates in each group.
+    counts: [AtomicU32; GROUPS],
+    /// The number of messages so far, from a random start.
+    sent: AtomicU64,
+    /// The capacity of a queue, as far as this node knows it.
+    capacity: AtomicUsize,
+    paused_until: Mutex<Option<Instant>>,
+}
+
+/// The window of messages that may still be sent to one entity.
+pub(super) struct Gate {
+    window: Semaphore,
+    size: usize,
+    /// Number of messages that have passed since the last probe.
+    passed: AtomicUsize,
+    has_passed: Notify,
+    /// Number of probes that were answered.
+    rounds: AtomicU64,
+}
+
+/// The step that a sender takes before it sends.
+pub(super) enum Entry {
+    Free,
+    /// The message was chosen to [open](Gates::watch) a gate.
+    Sampled,
+    Gated(Arc<Gate>),
+}
+
+/// A function that sends a probe. It returns `None` if no holder can answer.
+type Probe = Box<dyn Fn() -> BoxFuture<'static, Option<Room>> + Send>;
+
+impl Gates {
+    pub(crate) fn new(random: u64) -> Arc<Self> {
+        Arc::new(Self {
+            gates: Mutex::default(),
+            counts: std::array::from_fn(|_| AtomicU32::new(0)),
+            sent: AtomicU64::new(random),
+            capacity: AtomicUsize::new(MAILBOX_CAPACITY),
+            paused_until: Mutex::default(),
+        })
+    }
+
+    pub(super) fn set_capacity(&self, capacity: usize) {
+        // Larger windows gain nothing, and must fit into the overflow of a queue.
+        self.capacity.store(capacity.clamp(1, 2 * MAILBOX_CAPACITY), Relaxed);
+    }
+
+    /// Decides on a message for the key with this hash. One in a quarter of the capacity is sampled.
+    #[inline]
+    pub(super) fn enter(&self, hash: u64) -> Entry {
+        if self.count(hash).load(Relaxed) > 0
+            && let Some(gate) = self.gates.lock().get(&hash)
+        {
+            return Entry::Gated(gate.clone());
+        }
+        let random = rendezvous::mixed(self.sent.fetch_add(1, Relaxed)) >> 32;
+        let is_sampled = (random * self.capacity.load(Relaxed) as u64) >> 32 < 4;
+        if is_sampled { Entry::Sampled } else { Entry::Free }
+    }
+
+    /// Opens a gate for a key. The returned future keeps it until it is no longer needed.
+    pub(super) fn watch(self: Arc<Self>, hash: u64, probe: Probe) -> BoxFuture<'static, ()> {
+        let size = self.capacity.load(Relaxed).div_ceil(2);
+        let (passed, has_passed, rounds) = Default::default();
+        let gate =
+            Arc::new(Gate { window: Semaphore::new(size), size, passed, has_passed, rounds });
+        let mut gates = self.gates.lock();
+        if gates.contains_key(&hash) {
+            return Box::pin(async {});
+        }
+        gates.insert(hash, gate.clone());
+        self.count(hash).fetch_add(1, Relaxed);
+        drop(gates);
+        Box::pin(async move {
+            loop {
+                let passed = gate.passed.swap(0, Relaxed);
+                let Some(room) = probe().await else { break };
+                self.set_capacity(room.capacity.try_into().unwrap_or(usize::MAX));
+                if room.pause_millis > 0 {
+                    *self.paused_until.lock() =
+                        Some(after(Duration::from_millis(room.pause_millis)));
+                }
+                gate.rounds.fetch_add(1, Relaxed);
+                gate.window.add_permits(passed);
+                if gate.size - gate.window.available_permits() <= gate.size / 4 {
+                    break;
+                }
+                // The senders that got the permits have yet to run. One that is cancelled never does.
+                if gate.passed.load(Relaxed) == 0 {
+                    let _ = tokio::time::timeout(STALL_MAX, gate.has_passed.notified()).await;
+                }
+            }
+            self.gates.lock().remove(&hash);
+            self.count(hash).fetch_sub(1, Relaxed);
+            gate.window.close();
+        })
+    }
+
+    /// Returns the end of the pause that the holders have asked for, if it is still ahead.
+    pub(super) fn pause(&self) -> Option<Instant> {
+        self.paused_until.lock().filter(|until| *until > Instant::now())
+    }
+
+    /// Waits for the end of a pause.
+    pub(super) async fn resumed(&self) {
+        if let Some(until) = self.pause() {
+            sleep_until(until).await;
+        }
+    }
+
+    fn count(&self, hash: u64) -> &AtomicU32 {
+        &self.counts[hash as usize % GROUPS]
+    }
+}
+
+impl Gate {
+    /// Lets a message pass if the window has room.
+    pub(super) fn try_pass(&self) -> bool {
+        match self.window.try_acquire() {
+            Ok(permit) => permit.forget(),
+            Err(TryAcquireError::Closed) => {}
+            Err(TryAcquireError::NoPermits) => return false,
+        }
+        self.count_one();
+        true
+    }
+
+    /// Waits for room in the window. Returns `false` if the sender is an entity that could wait for ever.
+    pub(super) async fn pass(&self, receiver: Identity) -> bool {
+        tokio::select! {
+            biased;
+            permit = self.window.acquire() => permit.into_iter().for_each(|permit| permit.forget()),
+            () = self.stalled(receiver) => return false,
+        }
+        self.count_one();
+        true
+    }
+
+    /// Returns if the sender is the receiver itself, or another entity that sees no progress.
+    async fn stalled(&self, receiver: Identity) {
+        // The first poll of a turn does not know its entity. The next one is on the turn's task.
+        let sender = poll_fn(|_| turn::running().map_or(Poll::Pending, Poll::Ready)).await;
+        // A window can also be used up while the queue has room. Its probe then returns soon.
+        let patience = if sender == receiver { STALL_MAX / 100 } else { STALL_MAX };
+        loop {
+            let rounds = self.rounds.load(Relaxed);
+            sleep(patience).await;
+            if self.rounds.load(Relaxed) == rounds {
+                return;
+            }
+        }
+    }
+
+    fn count_one(&self) {
+        if self.passed.fetch_add(1, Relaxed) == 0 {
+            self.has_passed.notify_one();
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! The account of the entities that a planned move loses.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::AsyncEntity;
+use super::host::{Host, describe};
+
+/// The entities of one shard whose states, timers or turns are lost. Dropping it reports them, so a
+/// move that is cancelled reports them, too.
+pub(super) struct Losses<E: AsyncEntity> {
+    host: Arc<Host<E>>,
+    shard: u16,
+    account: Mutex<Account>,
+}
+
+#[derive(Default)]
+struct Account {
+    count: usize,
+    /// The first reason, and its key if that is known.
+    first: Option<(String, Option<String>)>,
+}
+
+impl<E: AsyncEntity> Losses<E> {
+    pub(super) fn new(host: &Arc<Host<E>>, shard: u16) -> Self {
+        Self { host: host.clone(), shard, account: Mutex::default() }
+    }
+
+    /// Counts entities as lost, until they are [spared](Self::spare).
+    pub(super) fn expect(&self, count: usize) {
+        self.account.lock().count += count;
+    }
+
+    pub(super) fn spare(&self, count: usize) {
+        self.account.lock().count -= count;
+    }
+
+    /// Records why expected entities are lost.
+    pub(super) fn explain(&self, key: Option<&E::Key>, why: impl ToString) {
+        self.account.lock().first.get_or_insert_with(|| (why.to_string(), key.map(describe)));
+    }
+
+    /// Counts one more entity as lost.
+    pub(super) fn add(&self, key: Option<&E::Key>, why: impl ToString) {
+        self.expect(1);
+        self.explain(key, why);
+    }
+}
+
+impl<E: AsyncEntity> Drop for Losses<E> {
+    fn drop(&mut self) {
+        let Account { count, first } = std::mem::take(self.account.get_mut());
+        if count > 0 {
+            let ended = || ("this node has ended, or has lost its lease".to_owned(), None);
+            let (why, key) = first.unwrap_or_else(ended);
+            self.host.totals().lost += count as u64;
+            tracing::error!(
+                target: "umbel", entities = self.host.name(), shard = self.shard, count, key, why,
+                "entities lose their states in a move"
+            );
+        }
+    }
+}

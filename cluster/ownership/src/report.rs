@@ -1,0 +1,49 @@
+//! The losses of a node that leaves, for its report.
+
+use std::collections::BTreeMap;
+
+use umbel_actors::ShutdownReport;
+use umbel_cluster::__private::Account;
+
+use crate::shared::Shared;
+
+/// Begins to count the losses of entities. The result adds those since then to a report.
+pub(crate) fn account(shared: &Shared) -> Account {
+    let mut state = shared.state.lock();
+    state.overdue.clear();
+    let runners = state.runners.offered.iter();
+    let before = runners.filter_map(|(kind, runner)| {
+        Some((kind.name().clone(), runner.clone(), runner.census()?.totals))
+    });
+    let before: Vec<_> = before.collect();
+    Box::new(move |report: &mut ShutdownReport| {
+        for (name, runner, before) in before {
+            let now = runner.census().unwrap_or_default().totals;
+            report.lost_messages += now.refused - before.refused;
+            if let lost @ 1.. = now.lost - before.lost {
+                report.failed.push(format!("{name} ({lost} entities were not handed over)"));
+            }
+        }
+    })
+}
+
+/// Returns the actors and shards that have not moved in time, and logs them.
+pub(crate) fn unmoved(shared: &Shared) -> Vec<String> {
+    let mut state = shared.state.lock();
+    let mut unmoved = std::mem::take(&mut state.overdue);
+    let Some(holdings) = &state.holdings else { return unmoved };
+    let mut shards = BTreeMap::<_, usize>::new();
+    for key in holdings.unfinished() {
+        match key.shard {
+            Some(_) => *shards.entry(&key.name).or_default() += 1,
+            None => unmoved.push(format!("{key} (it was not handed over in time)")),
+        }
+    }
+    let late = |(name, count)| format!("{name} ({count} shards were not handed over in time)");
+    unmoved.extend(shards.into_iter().map(late));
+    if !unmoved.is_empty() {
+        let unmoved = unmoved.join(", ");
+        tracing::error!(target: "umbel", unmoved, "this node leaves without a complete hand-over");
+    }
+    unmoved
+}
