@@ -1,16 +1,13 @@
-//! Entities: their start, waits, passivation and bounds.
+//! Entities. The tests in this file use the synchronous form.
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+mod life;
+mod moves;
+mod queues;
+mod remembered;
+mod wallet;
 
-use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout};
-use umbel_actors::AskError;
-use umbel_ownership::{
-    Entities, Entity, EntityContext, EntityOptions, KeyChanges, KeyStore, KeyStoreError,
-    OwnershipError,
-};
+use tokio::time::{sleep, timeout};
+use umbel_ownership::{Entities, Entity, EntityContext, EntityOptions, OwnershipError};
 
 use crate::actors::{List, Note, add};
 use crate::cluster::{Cluster, SECOND, until};
@@ -48,7 +45,7 @@ async fn too_many_messages_behind_a_wait_make_the_sender_wait() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_entity_handles_its_first_message_after_its_start_and_drops_it_if_that_fails() {
+async fn an_entity_handles_its_first_message_after_its_start_and_refuses_it_if_that_fails() {
     #[derive(Default)]
     struct Loaded(u64);
     impl Entity for Loaded {
@@ -66,7 +63,7 @@ async fn an_entity_handles_its_first_message_after_its_start_and_drops_it_if_tha
         }
     }
     let loaded = alone::<Loaded>(EntityOptions::new()).await;
-    assert_eq!(loaded.ask(0, Note::Read).await, Err(AskError::Dropped));
+    assert!(loaded.ask(0, Note::Read).await.unwrap_err().was_not_handled());
     assert_eq!(loaded.ask(4, Note::Read).await, Ok(vec![3]));
 }
 
@@ -112,55 +109,6 @@ async fn a_node_that_joins_gets_its_share_with_the_states() {
     for key in 0..100 {
         assert_eq!(lists.ask(key, Note::Read).await, Ok(vec![key]));
     }
-}
-
-#[derive(Clone, Default)]
-struct Keys(Arc<Mutex<BTreeSet<(u16, u64)>>>);
-
-impl KeyStore<u64> for Keys {
-    async fn load(&self, shard: u16) -> Result<Vec<u64>, KeyStoreError> {
-        Ok(self.0.lock().range((shard, 0)..(shard + 1, 0)).map(|(_, key)| *key).collect())
-    }
-
-    async fn save(&self, changes: &KeyChanges<u64>) -> Result<(), KeyStoreError> {
-        let mut keys = self.0.lock();
-        keys.extend(changes.started.iter().map(|key| (changes.shard, *key)));
-        keys.retain(|(_, key)| !changes.stopped.contains(key));
-        Ok(())
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn remembered_entities_start_on_the_next_holder_at_a_bounded_rate() {
-    let (_cluster, [a, b, _c]) = Cluster::of_three().await;
-    let (keys, starts) = (Keys::default(), Arc::new(AtomicUsize::new(0)));
-    let options = || EntityOptions::<List>::new().shards(4).remember(keys.clone());
-    let lists = b.owned.entities_with("lists", options()).await.unwrap();
-    for key in 0..=5000 {
-        lists.tell(key, add(1)).await.unwrap();
-    }
-    until(async || keys.0.lock().len() == 5001).await;
-    lists.tell(0, Note::Stop).await.unwrap();
-    until(async || keys.0.lock().len() == 5000).await;
-    let counted = starts.clone();
-    let options = options().prepare(move |_| {
-        counted.fetch_add(1, Ordering::Relaxed);
-    });
-    a.owned.entities_with("lists", options).await.unwrap();
-    b.crash().await;
-    until(async || starts.load(Ordering::Relaxed) > 0).await;
-    let since = Instant::now();
-    until(async || starts.load(Ordering::Relaxed) == 5000).await;
-    assert!((450..700).contains(&since.elapsed().as_millis()), "{:?}", since.elapsed());
-}
-
-#[tokio::test(start_paused = true)]
-async fn waits_that_block_their_worker_are_cancelled() {
-    let lists = alone::<List>(EntityOptions::new()).await;
-    for key in 0..4096 {
-        lists.tell(key, Note::AddAfter(3600 * SECOND, 0)).await.unwrap();
-    }
-    assert_eq!(lists.ask_within(11 * SECOND, 0, Note::Read).await, Ok(vec![]));
 }
 
 #[tokio::test(start_paused = true)]
