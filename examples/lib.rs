@@ -54,6 +54,8 @@ pub mod pages {
     pub mod ending_actors {}
     #[doc = include_str!("../docs/guides/from-ractor.md")]
     pub mod from_ractor {}
+    #[doc = include_str!("../docs/guides/entities.md")]
+    pub mod entities {}
     #[doc = include_str!("../docs/guides/http-and-databases.md")]
     pub mod http_and_databases {}
     #[doc = include_str!("../docs/guides/mailboxes.md")]

@@ -37,7 +37,7 @@
 //! | [`Ownership::singleton`] | one actor for the whole cluster |
 //! | [`Ownership::claim`] | an actor on this node, under a name that no other one has |
 //! | [`Ownership::spawn`] | an actor on any node that has room, with a restart policy |
-//! | [`Ownership::entities`] | millions of small states, each started by its first message |
+//! | [`Ownership::entities`] | millions of [actors with a key](entities), each started by its first message |
 //! | [`Ownership::builder`] | voters and disks in production |
 //! | [`Ownership::voter_states`], [`Survivor`] | the care for the voters, and the recovery from one disk |
 //!
