@@ -18,6 +18,7 @@
 //!
 //! Times are durations since any fixed moment of the caller's monotonic clock.
 
+mod bytes;
 mod command;
 mod electorate;
 mod grants;

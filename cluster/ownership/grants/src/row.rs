@@ -54,6 +54,7 @@ pub enum Purpose {
         /// The constructor.
         kind: Kind,
         /// Its encoded arguments.
+        #[serde(with = "crate::bytes")]
         arguments: Vec<u8>,
     },
 }
