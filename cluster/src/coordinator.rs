@@ -21,7 +21,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Myself, Reply, Timer};
-use umbel_observe::__private::Peering;
+use umbel_observe::__private::{Peering, stall_of};
 use umbel_protocol::{
     Control, Endpoint, Hello, InterestInput, Lane, LinkEnd, LinkId, NodeId, Peers, PeersInput,
     PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, SeedDropped,
@@ -331,7 +331,7 @@ impl Turn<'_> {
                 continue;
             };
             metrics::counter!("umbel_lanes_stalled_total", "lane" => lane.to_string()).increment(1);
-            let why = format!("the {lane} lane stalled for {time:?} while pings were answered");
+            let why = format!("{} for {time:?} while pings were answered", stall_of(lane));
             self.step(PeersInput::LinkDown { link: id, why: LinkEnd::Broken(Reason::cut(why)) });
         }
     }

@@ -89,6 +89,13 @@ pub(crate) struct Symptoms {
     pub(crate) expired: Option<u64>,
 }
 
+/// Returns the words by which the reason for the end of a link names a stalled lane. Peers of other
+/// releases send and recognise them, so they never change.
+#[must_use]
+pub fn stall_of(lane: Lane) -> String {
+    format!("the {lane} lane stalled")
+}
+
 fn keep<T>(queue: &mut VecDeque<T>, max: usize, value: T) {
     if queue.len() == max {
         queue.pop_front();
@@ -101,7 +108,7 @@ impl Conduct {
     pub(crate) fn ended(&mut self, now: Instant, incarnation: Incarnation, why: &LinkEnd) {
         // The reason is text, because it can come from the peer.
         let text = why.to_string();
-        let has_stalled = |lane: &Lane| text.contains(&format!("the {lane} lane stalled"));
+        let has_stalled = |lane: &Lane| text.contains(&stall_of(*lane));
         if let Some(lane) = [Lane::Data, Lane::Bulk, Lane::Rider].into_iter().find(has_stalled) {
             keep(&mut self.stalls, KEPT_MAX, (now, lane));
         }

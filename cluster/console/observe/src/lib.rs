@@ -40,6 +40,7 @@ pub use options::{Observe, Permission};
 #[doc(hidden)]
 pub mod __private {
     pub use crate::change::Director;
+    pub use crate::conduct::stall_of;
     pub use crate::observed::{LinkReading, NodeFacts, ObservedNode, Peering};
     pub use crate::options::run_directories;
     pub use crate::path::{PathReading, TcpReading};
