@@ -16,6 +16,11 @@ pub trait View: Send + Sync {
     /// Passes each row to `visit`.
     fn rows(&self, visit: &mut dyn FnMut(ViewRow));
 
+    /// Passes the rows to `visit`, except those that another table sums up.
+    fn notable_rows(&self, visit: &mut dyn FnMut(ViewRow)) {
+        self.rows(visit);
+    }
+
     /// Returns the conditions that need an operator's attention. It is called once a second.
     fn troubles(&self) -> Vec<Trouble> {
         Vec::new()

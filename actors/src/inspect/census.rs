@@ -18,6 +18,8 @@ const HITS_MAX: usize = 200;
 pub struct Census {
     now_ms: u64,
     prefix: Option<String>,
+    /// The messages that actors have taken from their mailboxes and still keep, sorted by id.
+    backlogs: Vec<(u64, u64)>,
     next: usize,
     last_kind: usize,
     /// The sums. A search counts only its hits.
@@ -67,6 +69,13 @@ impl Census {
         Self { now_ms, prefix, ..Self::default() }
     }
 
+    /// Counts further messages as waiting. Each pair has an actor's id, and the number of messages that
+    /// the actor has taken from its mailbox into queues of its own.
+    pub fn add_backlogs(&mut self, backlogs: Vec<(u64, u64)>) {
+        self.backlogs.extend(backlogs);
+        self.backlogs.sort_unstable();
+    }
+
     /// Returns the selected actors. One actor can appear several times.
     pub fn actors(&self) -> impl Iterator<Item = &ActorReading> {
         self.top.iter().flatten().map(|(_, actor)| actor)
@@ -87,6 +96,8 @@ impl Census {
     fn count(&mut self, entry: &mut Entry) {
         let (Gauges { waiting, capacity, senders, steps }, kind) =
             (entry.gauges(), entry.slot.head().kind);
+        let backlog = self.backlogs.binary_search_by_key(&entry.slot.head().id, |(id, _)| *id);
+        let waiting = waiting + backlog.map_or(0, |at| self.backlogs[at].1);
         let handled = (steps / 2).saturating_sub(entry.steps / 2);
         let is_stuck = steps == entry.steps && steps % 2 == 1;
         let busy_ms = if is_stuck { self.now_ms.saturating_sub(entry.since_ms) } else { 0 };

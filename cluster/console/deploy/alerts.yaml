@@ -107,6 +107,8 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} keeps getting dead letters", command: umbel why dead_letters }
+  - name: umbel-ownership
+    rules:
       - alert: UmbelVoterDisk
         expr: umbel_attention{rule="voter_disk"} > 0
         for: 1m
@@ -117,3 +119,75 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations: { summary: "{{ $labels.instance }} reaches no leader of the voters", command: umbel why no_quorum }
+      - alert: UmbelNoLease
+        expr: umbel_attention{rule="no_lease"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations: { summary: "{{ $labels.instance }} has a leader, but no lease", command: umbel why no_lease }
+      - alert: UmbelLeaseLost
+        expr: increase(umbel_leases_lost_total[15m]) > 0
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has lost its lease, and its owned actors with it", command: umbel watch member link attention --since 15m }
+      - alert: UmbelSecondQuorum
+        expr: max by (job) (umbel_attention{rule="second_quorum"}) > 0
+        labels: { severity: critical }
+        annotations: { summary: "{{ $labels.job }} has two quorums, so owned actors can run twice", command: umbel why second_quorum }
+      - alert: UmbelVoterMissing
+        expr: max by (job) (umbel_attention{rule="voter_missing"}) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "A voter of {{ $labels.job }} is missing", command: umbel why voter_missing }
+      - alert: UmbelQuorumAtRisk
+        expr: max by (job) (umbel_attention{rule="quorum_at_risk"}) > 0
+        for: 10m
+        labels: { severity: critical }
+        annotations: { summary: "One more failure of a voter ends the quorum of {{ $labels.job }}", command: umbel why quorum_at_risk }
+      - alert: UmbelLeaderChanges
+        expr: max by (job) (increase(umbel_leader_changes_total[15m])) > 6
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "The voters of {{ $labels.job }} keep changing their leader", command: umbel voters }
+      - alert: UmbelVoterSyncSlow
+        expr: rate(umbel_voter_sync_micros_total[5m]) / rate(umbel_voter_syncs_total[5m]) > 250000
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "A sync of the journal of {{ $labels.instance }} takes over 250 ms", command: umbel voters }
+      - alert: UmbelVoterLogLarge
+        expr: umbel_voter_log_bytes > 1e9
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "The journal of {{ $labels.instance }} has over 1 GB", command: umbel voters }
+      - alert: UmbelBalancingPaused
+        expr: max by (job) (umbel_attention{rule="balancing_paused"}) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations: { summary: "The balancing of {{ $labels.job }} was left paused", command: umbel why balancing_paused }
+      - alert: UmbelMovesStuck
+        expr: umbel_moves_in_progress > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has had moves in progress for 15 minutes", command: umbel owned }
+      - alert: UmbelMoveLost
+        expr: increase(umbel_move_lost_states_total[15m]) + increase(umbel_move_lost_messages_total[15m]) > 0
+        labels: { severity: critical }
+        annotations: { summary: "A move of {{ $labels.entities }} on {{ $labels.instance }} has lost states or messages", command: umbel why move_lost }
+      - alert: UmbelEntityQueue
+        expr: umbel_attention{rule="entity_queue"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} has an entity with a long or full queue", command: umbel why entity_queue }
+      - alert: UmbelEntityMessagesRefused
+        expr: rate(umbel_entity_messages_refused_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "Messages to {{ $labels.entities }} on {{ $labels.instance }} keep becoming dead letters", command: umbel letters }
+      - alert: UmbelEntitiesFail
+        expr: rate(umbel_entities_failed_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "Entities of {{ $labels.entities }} on {{ $labels.instance }} keep failing", command: umbel entities }
+      - alert: UmbelEntitiesEvicted
+        expr: umbel_attention{rule="entities_evicted"} > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} keeps evicting entities", command: umbel why entities_evicted }

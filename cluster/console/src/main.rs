@@ -7,6 +7,7 @@ mod logging;
 mod manual;
 mod node;
 mod run;
+mod voters;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -98,6 +99,16 @@ A node is admitted if an authority of its cluster has signed its certificate. Th
 the node's name, as in umbel://shop/a. Keys and certificates are never overwritten. The authority's directory
 has issued.txt, a record of all certificates, and revoked.pem, the list of those that nodes refuse.";
 
+const VOTERS_HELP: &str = "\
+Examples:
+  umbel voters                              the voters and spares, their health and their disks
+  umbel voters lead b                       before the leader's machine is taken down
+  umbel voters replace c d                  the machine of c will not return, and d is a spare
+  umbel voters recover /var/lib/shop        only this disk is left, and all voters are stopped
+
+The leader of the voters makes each change, if its program allows `Permission::Voters`. A recovery needs
+no running node, and refuses a directory that one uses.";
+
 /// Actors on many machines, over mutual TLS
 #[derive(Debug, Parser)]
 #[command(name = "umbel", version, after_help = EXAMPLES, arg_required_else_help = true)]
@@ -113,6 +124,11 @@ enum Command {
     Demo(demo::DemoArgs),
     #[command(flatten)]
     Tool(umbel_screens::Tool),
+    #[command(flatten)]
+    EntityTool(umbel_screens::EntityTool),
+    /// List the voters; remove or replace one, hand over the lead, or recover from one disk
+    #[command(after_help = VOTERS_HELP)]
+    Voters(voters::VotersArgs),
     /// Run one node until it is told to end
     #[command(override_usage = NODE_USAGE, after_help = NODE_HELP)]
     Node(node::NodeArgs),
@@ -145,11 +161,14 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
     match command {
         // Logging starts once the node's configuration is read.
         Command::Node(_) => {}
-        Command::Tool(_) | Command::Completions { .. } | Command::Man { .. } => {}
+        Command::Tool(_)
+        | Command::EntityTool(_)
+        | Command::Completions { .. }
+        | Command::Man { .. } => {}
         // The demo breaks links on purpose and reports that itself, so warnings would only
         // distract.
         Command::Demo(_) | Command::DemoWorker(_) => logging::start("error", None)?,
-        Command::Certs(_) | Command::Run(_) => logging::start("warn", None)?,
+        Command::Voters(_) | Command::Certs(_) | Command::Run(_) => logging::start("warn", None)?,
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -160,6 +179,10 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
             Command::Tool(tool) => {
                 Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
             }
+            Command::EntityTool(tool) => {
+                Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
+            }
+            Command::Voters(args) => voters::run(args).await.map(done),
             Command::Completions { shell } => manual::completions(shell, Cli::command()).map(done),
             Command::Man { dir } => manual::pages(&dir, Cli::command()).map(done),
             Command::Demo(args) => demo::run(args).await,

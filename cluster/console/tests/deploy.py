@@ -69,15 +69,34 @@ def alerts():
         "UmbelNotScraped": {'up{job="umbel"}': 0},
         "UmbelCreditUsedUp": {"umbel_links_paused": 1},
         "UmbelCertificate": {"umbel_certificate_expires_seconds": 21_000},
+        # A text is a counter, with its first value and its growth in a minute.
+        "UmbelLeaseLost": {"umbel_leases_lost_total": "0+0x9 1+0"},
+        "UmbelLeaderChanges": {"umbel_leader_changes_total": "0+1"},
+        "UmbelVoterSyncSlow": {"umbel_voter_sync_micros_total": "0+3000000"},
+        "UmbelVoterLogLarge": {"umbel_voter_log_bytes": 2_000_000_000},
+        "UmbelMovesStuck": {"umbel_moves_in_progress": 1},
+        "UmbelMoveLost": {'umbel_move_lost_states_total{entities="carts"}': "0+0x9 1+0"},
+        "UmbelEntityMessagesRefused": {'umbel_entity_messages_refused_total{entities="carts"}': "0+1"},
+        "UmbelEntitiesFail": {'umbel_entities_failed_total{entities="carts"}': "0+1"},
     }
-    for rule in yaml.safe_load((DEPLOY / "alerts.yaml").read_text())["groups"][0]["rules"]:
+    healthy |= {
+        "umbel_voter_syncs_total": "0+10",
+        "umbel_voter_sync_micros_total": "0+1000000",
+        'umbel_move_lost_messages_total{entities="carts"}': 3,
+    }
+    groups = yaml.safe_load((DEPLOY / "alerts.yaml").read_text())["groups"]
+    for rule in [rule for group in groups for rule in group["rules"]]:
         name = re.sub("([A-Z])", r"_\1", rule["alert"]).lower().removeprefix("_umbel_")
         faults.setdefault(rule["alert"], {f'umbel_attention{{rule="{name}"}}': 1})
     healthy = {series: 0 for fault in faults.values() for series in fault} | healthy
+
+    def values(value):
+        return f"{value}x20" if isinstance(value, str) else f"{value}+0x20"
+
     tests = [
         {
             "interval": "1m",
-            "input_series": [{"series": name, "values": f"{value}+0x20"} for name, value in (healthy | fault).items()],
+            "input_series": [{"series": name, "values": values(value)} for name, value in (healthy | fault).items()],
             "promql_expr_test": [
                 {
                     "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',

@@ -83,7 +83,6 @@ pub(crate) trait Runner: Send + Sync {
     fn messages(&self) -> TypeId;
 
     /// Returns the numbers of the entities, if this runs entities.
-    #[allow(dead_code)]
     fn census(&self) -> Option<Census> {
         None
     }

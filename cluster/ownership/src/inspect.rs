@@ -1,5 +1,7 @@
 //! Ownership as operators see it: `umbel owned`, and its troubles in `umbel status`.
 
+mod observed;
+
 use std::sync::Arc;
 
 use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
@@ -17,17 +19,21 @@ struct Owned {
 /// Shows the table of this node until the result is dropped.
 pub(crate) fn publish<V>(shared: &Arc<Shared>, voter: Option<&V>) -> Arc<dyn View> {
     let has_storage = voter.is_some() && !shared.is_dev();
-    let view: Arc<dyn View> = Arc::new(Owned { shared: shared.clone(), has_storage });
-    shared.node.system().publish_view("owned", Arc::downgrade(&view));
+    let view = Arc::new(Owned { shared: shared.clone(), has_storage });
+    shared.node.system().publish_view("owned", Arc::<Owned>::downgrade(&view));
+    if let Some(observer) = shared.node.observer() {
+        observer.set_ownership(Arc::<Owned>::downgrade(&view));
+    }
     view
 }
 
-impl View for Owned {
-    /// Leaves out the rows of linked nodes, which report their own.
-    fn rows(&self, visit: &mut dyn FnMut(ViewRow)) {
+impl Owned {
+    /// Leaves out the rows of linked nodes, which report their own. With `folds_shards`, it also leaves
+    /// out the shards that run on this node.
+    fn visit(&self, folds_shards: bool, visit: &mut dyn FnMut(ViewRow)) {
         let linked = self.shared.node.linked();
         let table = self.shared.state.lock().table.clone();
-        for (key, row) in table.rows() {
+        for (key, row) in table.rows().iter().filter(|(key, _)| !key.is_note()) {
             let holder = table.holder(key).map(|(node, _)| node);
             if holder.is_some_and(|node| linked.contains(node)) {
                 continue;
@@ -39,6 +45,10 @@ impl View for Owned {
                 Some(grant) if grant.actor.is_none() => "starting",
                 Some(_) => "running",
             };
+            let is_here = holder.is_some_and(|node| node.name == self.shared.links.me);
+            if folds_shards && key.shard.is_some() && state == "running" && is_here {
+                continue;
+            }
             visit(ViewRow {
                 name: key.to_string(),
                 elsewhere: Some(holder.map(|node| node.name.to_string()).unwrap_or_default()),
@@ -47,6 +57,16 @@ impl View for Owned {
                 reason: reason(&table, row),
             });
         }
+    }
+}
+
+impl View for Owned {
+    fn rows(&self, visit: &mut dyn FnMut(ViewRow)) {
+        self.visit(false, visit);
+    }
+
+    fn notable_rows(&self, visit: &mut dyn FnMut(ViewRow)) {
+        self.visit(true, visit);
     }
 
     fn troubles(&self) -> Vec<Trouble> {

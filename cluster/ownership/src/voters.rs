@@ -121,7 +121,6 @@ pub(crate) fn states(shared: &Shared) -> Vec<VoterState> {
 }
 
 /// Returns the number of further voters that may fail, or `None` if no majority is left.
-#[allow(dead_code, reason = "for the metrics")]
 pub(crate) fn failures_tolerated(states: &[VoterState]) -> Option<usize> {
     let voters = states.iter().filter(|it| it.role.votes());
     let healthy = voters.clone().filter(|it| it.health == VoterHealth::Healthy).count();

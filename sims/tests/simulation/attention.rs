@@ -136,12 +136,23 @@ fn a_partition_names_the_far_side_and_the_lost_quorum() {
     let seen = under(&[Fault::Partition { side: vec![1, 2], ms: 10_000 }], VOTERS);
     assert_eq!(named(&seen, ["partition", "n1"], FAULT_AT).nodes, ["n1", "n2"]);
     named(&seen, ["no_quorum", "n0"], FAULT_AT + 5300);
-    only(&seen, &["partition", "no_quorum", "no_answer", "suspect_by_all"]);
+    only(
+        &seen,
+        &[
+            "partition",
+            "no_quorum",
+            "no_answer",
+            "suspect_by_all",
+            "voter_missing",
+            "quorum_at_risk",
+        ],
+    );
 }
 
 #[test]
 fn a_voter_with_a_full_disk_is_named() {
     let seen = under(&[Fault::DiskFull { node: 1, ms: 10_000 }], VOTERS);
     named(&seen, ["voter_disk", "n1"], FAULT_AT);
-    only(&seen, &["voter_disk"]);
+    named(&seen, ["quorum_at_risk", "voters"], FAULT_AT + 4000);
+    only(&seen, &["voter_disk", "quorum_at_risk"]);
 }

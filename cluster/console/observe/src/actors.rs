@@ -149,6 +149,7 @@ impl Observer {
         let (at, mut cost) = (Instant::now(), Duration::ZERO);
         let period_ms = millis(at - self.state.lock().pass.at).max(1);
         let mut census = Census::new(self.uptime_ms(), prefix);
+        census.add_backlogs(self.ownership().map(|it| it.backlogs()).unwrap_or_default());
         loop {
             let began = Instant::now();
             let has_more = self.system.count_actors(&mut census);

@@ -3,10 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use umbel_actors::Restart;
 
 use crate::observer::Observer;
+use crate::ownership::Steering;
 use crate::schema::{Data, Request, Severity};
 use crate::text::{clean, list};
 use crate::trees::{TREES_MAX, below};
@@ -85,7 +87,15 @@ impl Observer {
                     }
                 }
             }
-            _ => return Data::refusal("`change` must be leave, restart or reload"),
+            _ if Steering::of(request).is_some() => match self.find_leader(&peering).await {
+                Ok(leader) => leader,
+                Err(why) => return Data::refusal(why),
+            },
+            _ => {
+                return Data::refusal(
+                    "`change` must be leave, restart or reload, or a change of the voters or of balancing",
+                );
+            }
         };
         let link = peering.links.iter().find(|link| link.peer.name.as_str() == node);
         let answer = match link {
@@ -107,6 +117,7 @@ impl Observer {
 
     fn record_change(&self, request: &Request) {
         let Request { change, name, operator, .. } = request;
+        let change = Steering::of(request).map_or_else(|| change.clone(), |it| it.verb());
         self.record(
             ("operator", Severity::Normal),
             [name, &format!("was asked to {change} by {operator}"), ""],
@@ -115,9 +126,11 @@ impl Observer {
 
     pub(crate) async fn change_here(&self, request: &Request) -> Data {
         let (me, Request { change, name, .. }) = (&self.me, request);
-        if !self.options.allowed.iter().any(|allowed| allowed.name() == change) {
+        let steering = Steering::of(request);
+        let needed = steering.as_ref().map_or(change.as_str(), |it| it.permission().name());
+        if !self.options.allowed.iter().any(|allowed| allowed.name() == needed) {
             return Data::refusal(format!(
-                "{me} does not allow {change:?}; add it to `observe.allow` in that node's configuration, or call `Observe::allow`"
+                "{me} does not allow {needed:?}; add it to `observe.allow` in that node's configuration, or call `Observe::allow`"
             ));
         }
         tracing::warn!(target: "umbel", change, name = clean(name), operator = clean(&request.operator), "change by an operator");
@@ -131,18 +144,26 @@ impl Observer {
             return outcome(Ok(format!("{me} is leaving the cluster.")));
         }
         self.record_change(request);
-        let (work, done): (BoxFuture<'static, _>, _) = match change.as_str() {
-            "restart" => {
-                (Box::pin(restart(self.system.trees(TREES_MAX).0, name.clone())), "restarted")
-            }
-            _ => match self.system.views().into_iter().find_map(|(_, view)| view.reload(name)) {
-                Some(reloading) => (reloading, "reloaded"),
-                None => {
-                    return Data::refusal(format!(
-                        "{me} has no module {name:?}; see `umbel modules`"
-                    ));
+        let done = |verb| {
+            let summary = format!("{} on {me} was {verb}.", clean(name));
+            |()| summary
+        };
+        let work: BoxFuture<'static, _> = match (steering, change.as_str()) {
+            (Some(steering), _) => self.steer(steering),
+            (None, "restart") => Box::pin(
+                restart(self.system.trees(TREES_MAX).0, name.clone()).map_ok(done("restarted")),
+            ),
+            (None, "reload") => {
+                match self.system.views().into_iter().find_map(|(_, view)| view.reload(name)) {
+                    Some(reloading) => Box::pin(reloading.map_ok(done("reloaded"))),
+                    None => {
+                        return Data::refusal(format!(
+                            "{me} has no module {name:?}; see `umbel modules`"
+                        ));
+                    }
                 }
-            },
+            }
+            (None, _) => return Data::refusal(format!("{change:?} is a permission, not a change")),
         };
         // A task of its own, so that a child is never left stopped because the operator went away.
         let (finished, result) = tokio::sync::oneshot::channel();
@@ -150,7 +171,7 @@ impl Observer {
             Box::pin(async move { drop(finished.send(work.await)) }) as BoxFuture<'static, ()>
         );
         outcome(match tokio::time::timeout(CHANGE_WITHIN, result).await {
-            Ok(Ok(result)) => result.map(|()| format!("{} on {me} was {done}.", clean(name))),
+            Ok(Ok(result)) => result,
             _ => Err("the change has not finished; follow it with `umbel watch`".to_owned()),
         })
     }

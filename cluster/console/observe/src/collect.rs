@@ -15,7 +15,7 @@ use crate::observer::Observer;
 use crate::schema::{Answer, Data, Missing, Request, SMALL_CLUSTER, Time};
 use crate::sorted::SortedMap;
 use crate::text::{clean, clean_within, count, millis, span};
-use crate::{actors, members, rules};
+use crate::{actors, members, ownership, rules};
 
 /// Time for which answers are reused. It is a little less than the interval of a viewer.
 const ROUND: Duration = Duration::from_millis(950);
@@ -80,6 +80,8 @@ pub(crate) fn arrange(data: &mut Data, request: &Request) {
     sort(&mut data.letters, |it| ([it.last.0, 0, 0], &it.to));
     sort(&mut data.items, |it| (first_if(it.state != "running"), &it.name));
     data.items.dedup_by(|one, other| one.name == other.name && one.holder == other.holder);
+    ownership::merge_voters(&mut data.voters);
+    sort(&mut data.entities, |it| ([0; 3], &it.name));
     sort(&mut data.events, |it| ([it.at.0, it.number, 0], ""));
     sort(&mut data.history, |it| {
         ([if request.at.is_none() { it.at.0 } else { 0 }, 0, 0], &it.node)
@@ -222,6 +224,7 @@ impl Observer {
         let (mut data, missing) = self.gather(&Request::get("status"), peering).await;
         data.rates = self.cluster_rates(&data);
         rules::merge(&mut data.attention);
+        rules::ownership::merge(&mut data.attention);
         data.attention.extend(rules::cluster(&data, &missing, self.now(), self.quiet_after));
         sort(&mut data.attention, |it| {
             (
@@ -324,6 +327,8 @@ fn explain(data: &mut Data, request: &Request) {
         data.topics.len(),
         data.letters.len(),
         data.items.len(),
+        data.voters.len(),
+        data.entities.len(),
         data.events.len(),
     ];
     let findings = data.findings_on(name);
@@ -337,7 +342,7 @@ fn explain(data: &mut Data, request: &Request) {
         (None, None) if rules::NAMES.contains(&name.as_str()) => {
             format!("The rule {name} holds nowhere now.")
         }
-        (None, None) if rows == [0; 8] => {
+        (None, None) if rows == [0; 10] => {
             *data = Data::refusal(match shown.split_once("..") {
                 Some((from, to)) => format!("{from} has no link with {to:?}; see `umbel links`"),
                 None => format!(

@@ -21,6 +21,7 @@ mod meter;
 mod observed;
 mod observer;
 mod options;
+mod ownership;
 mod path;
 mod process;
 mod rules;
@@ -43,5 +44,8 @@ pub mod __private {
     pub use crate::conduct::stall_of;
     pub use crate::observed::{LinkReading, NodeFacts, ObservedNode, Peering};
     pub use crate::options::run_directories;
+    pub use crate::ownership::{
+        JournalReading, ObservedOwnership, OwnershipReading, RivalReading, Steering,
+    };
     pub use crate::path::{PathReading, TcpReading};
 }

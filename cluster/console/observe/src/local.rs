@@ -1,6 +1,7 @@
 //! This node's part of an answer.
 
 use tokio::time::Instant;
+use umbel_actors::__private::inspect::ViewRow;
 use umbel_protocol::{EntryKey, EntryName, Profile};
 
 use crate::history::FINE_MAX;
@@ -49,6 +50,8 @@ impl Observer {
             "letters" => self.letters(request),
             "events" => self.events(request, request.rows_max()),
             "history" => self.history(request),
+            "voters" => self.voters(),
+            "entities" => self.entities(request),
             _ => self.items(request),
         };
         crate::collect::arrange(&mut data, request);
@@ -136,6 +139,9 @@ impl Observer {
             ] {
                 data.merge(part);
             }
+        }
+        if name == "voters" {
+            data.merge(self.voters());
         }
         let rule = crate::rules::NAMES.contains(&name).then(|| name.replace('_', " "));
         let is_about = |words: &str| {
@@ -228,14 +234,16 @@ impl Observer {
     }
 
     fn items(&self, request: &Request) -> Data {
-        let mut data = Data::default();
+        let has_entities = ["owned", "why"].contains(&request.get.as_str());
+        let mut data = if has_entities { self.entities(request) } else { Data::default() };
+        let folds_shards = request.folds_shards && !data.entities.is_empty();
         for (_, view) in self
             .system
             .views()
             .iter()
             .filter(|(kind, _)| [kind, "why"].contains(&request.get.as_str()))
         {
-            view.rows(&mut |row| match row.name.starts_with(&request.name) {
+            let visit = &mut |row: ViewRow| match row.name.starts_with(&request.name) {
                 false => {}
                 true if data.items.len() == request.rows_max() => data.left_out += 1,
                 true => data.items.push(Item {
@@ -245,7 +253,8 @@ impl Observer {
                     epoch: row.epoch,
                     reason: clean(&row.reason),
                 }),
-            });
+            };
+            if folds_shards { view.notable_rows(visit) } else { view.rows(visit) }
         }
         data
     }

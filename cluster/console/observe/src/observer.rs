@@ -23,6 +23,7 @@ use crate::history::History;
 use crate::links::Contacts;
 use crate::observed::{NodeFacts, ObservedNode};
 use crate::options::Observe;
+use crate::ownership::{ObservedOwnership, Tracker};
 use crate::sample::Sampler;
 use crate::schema::{Finding, Letter, Severity, Time};
 use crate::sorted::SortedMap;
@@ -68,6 +69,8 @@ pub(crate) struct State {
     pub(crate) letters: Vec<(Letter, Streak)>,
     /// The rate of all nodes, by the second of this node's uptime.
     pub(crate) cluster_rates: SortedMap<u64, u64>,
+    pub(crate) ownership: Option<Weak<dyn ObservedOwnership>>,
+    pub(crate) tracker: Tracker,
     pub(crate) asked_at: Option<Instant>,
     pub(crate) is_asked_to_leave: bool,
     suspects: SortedMap<NodeId, ()>,
@@ -158,6 +161,8 @@ impl Observer {
             unhealthy: SortedMap::default(),
             letters: Vec::new(),
             cluster_rates: SortedMap::default(),
+            ownership: None,
+            tracker: Tracker::default(),
             asked_at: None,
             is_asked_to_leave: false,
             suspects: SortedMap::default(),

@@ -25,6 +25,11 @@ pub enum Permission {
     Restart,
     /// `umbel reload`: a module is replaced by a new instance.
     Reload,
+    /// `umbel voters`: while the node leads the voters, it removes, admits and replaces them, and hands
+    /// over the lead.
+    Voters,
+    /// `umbel balancing`: while the node leads the voters, it pauses and resumes the moves for balance.
+    Balancing,
 }
 
 impl Observe {
@@ -62,6 +67,8 @@ impl Permission {
             Self::Leave => "leave",
             Self::Restart => "restart",
             Self::Reload => "reload",
+            Self::Voters => "voters",
+            Self::Balancing => "balancing",
         }
     }
 }

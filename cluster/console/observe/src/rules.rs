@@ -1,11 +1,12 @@
 //! The rules that explain. Each is a pure function from observations to a [`Finding`].
 //!
-//! A node applies the rules in `node` to itself, and those in `link` to its links. The node that an
+//! A node applies the rules in `node` and `ownership` to itself, and those in `link` to its links. The node that an
 //! operator asks applies those in `cluster` to the accounts of all.
 
 mod cluster;
 mod link;
 mod node;
+pub(crate) mod ownership;
 
 pub(crate) use self::cluster::{SETTLED_MS, Standing, Witnesses, cluster};
 pub(crate) use self::link::{link, merge};
@@ -24,7 +25,7 @@ pub(crate) const PER_RULE_MAX: usize = 8;
 pub(crate) const COUNTED_MAX: usize = 100;
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 26] = [
+pub(crate) const NAMES: [&str; 34] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -51,6 +52,14 @@ pub(crate) const NAMES: [&str; 26] = [
     "dead_letters",
     "voter_disk",
     "no_quorum",
+    "no_lease",
+    "second_quorum",
+    "voter_missing",
+    "quorum_at_risk",
+    "balancing_paused",
+    "entity_queue",
+    "move_lost",
+    "entities_evicted",
 ];
 
 /// Keeps the oldest findings of each rule, and notes in them how many others there are.

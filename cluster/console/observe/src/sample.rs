@@ -85,6 +85,7 @@ impl Sampler {
         conditions.extend(rules::alone(me, &peering.view.seeds, &links));
         conditions.extend(observer.state.lock().contacts.findings(me));
         conditions.extend(self.sample_views());
+        conditions.extend(observer.sample_ownership());
         let mut unhealthy: Vec<_> = observer
             .state
             .lock()

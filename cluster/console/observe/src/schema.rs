@@ -4,6 +4,7 @@
 //! and has `#[serde(default)]` for missing ones.
 
 mod data;
+mod ownership;
 mod request;
 mod rows;
 mod time;
@@ -11,6 +12,7 @@ mod time;
 use serde::{Deserialize, Serialize};
 
 pub use self::data::Data;
+pub use self::ownership::{Entities, HotKey, Voter};
 pub use self::request::Request;
 pub use self::rows::{
     Actor, Child, Event, Figures, Finding, Heard, Instance, Item, Kind, Letter, Link, Member,
@@ -66,6 +68,7 @@ enum Content<'a> {
     Topics(&'a Vec<Topic>),
     Letters(&'a Vec<Letter>),
     Items(&'a Vec<Item>),
+    Entities(&'a Vec<Entities>),
     History(&'a Vec<Figures>),
 }
 
@@ -105,6 +108,7 @@ impl Answer {
                 "topics" => Content::Topics(&data.topics),
                 "letters" => Content::Letters(&data.letters),
                 "modules" | "owned" => Content::Items(&data.items),
+                "entities" => Content::Entities(&data.entities),
                 "history" => Content::History(&data.history),
                 _ => Content::Whole(data),
             };
@@ -160,7 +164,7 @@ mod tests {
         assert_keeps(&written.parse().unwrap(), &golden.parse().unwrap());
     }
 
-    const TABLES: [&str; 12] = [
+    const TABLES: [&str; 14] = [
         "attention",
         "members",
         "links",
@@ -171,6 +175,8 @@ mod tests {
         "topics",
         "letters",
         "items",
+        "voters",
+        "entities",
         "events",
         "history",
     ];

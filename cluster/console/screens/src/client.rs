@@ -138,8 +138,11 @@ impl Client {
         }
     }
 
+    /// Returns the answer for a screen. Unlike the JSON, it has a row for each shard only on request.
     pub(crate) async fn ask(&self, request: &Request) -> Result<Answer, Stop> {
-        let answer = Answer::parse(&Box::pin(self.line(request)).await?)
+        let mut request = request.clone();
+        request.folds_shards = ["owned", "why"].contains(&&*request.get) && !request.all;
+        let answer = Answer::parse(&Box::pin(self.line(&request)).await?)
             .map_err(|why| Stop::refused(&why))?;
         match &answer.error {
             Some(why) => Err(Stop::refused(why)),

@@ -8,6 +8,7 @@ use umbel_observe::text::clean_within;
 use crate::place::url;
 use crate::screen::{
     Body, Cell, Column, Medium, Row, Screen, Section, TEXT_BYTES_MAX, Tone, VIEWS, origin, stamp,
+    view_of,
 };
 
 /// Length from which the text of a cell may break into lines.
@@ -52,7 +53,8 @@ fn prose(text: &str) -> String {
 
 /// Returns the page. It asks for itself again after `refresh_ms`, unless that is 0.
 pub(crate) fn page(screen: &Screen, refresh_ms: u64) -> String {
-    let current = VIEWS.iter().position(|(view, ..)| *view == screen.request.get).unwrap_or(0);
+    let current =
+        VIEWS.iter().position(|(view, ..)| *view == view_of(&screen.request.get)).unwrap_or(0);
     let (mut navigation, mut keys) = (String::new(), String::new());
     for (at, ((view, title, key), findings)) in VIEWS.iter().zip(screen.badges).enumerate() {
         let badge = format!(

@@ -10,6 +10,7 @@ mod dashboard;
 mod html;
 mod place;
 mod screen;
+mod steering;
 mod terminal;
 #[cfg(test)]
 mod tests;
@@ -19,5 +20,6 @@ mod views;
 
 pub use client::{Client, Stop};
 pub use dashboard::Dashboard;
+pub use steering::{EntityTool, VoterChange, VoterList};
 pub use tool::Tool;
 pub use top::{has_terminal, top};

@@ -19,6 +19,11 @@ pub(crate) const VIEWS: [(&str, &str, char); 9] = [
 /// Maximum size of one text on a screen. A list of all nodes may be that long.
 pub(crate) const TEXT_BYTES_MAX: usize = 8 << 10;
 
+/// Returns the view of the navigation to which a kind of request belongs.
+pub(crate) fn view_of(kind: &str) -> &str {
+    if ["entities", "voters"].contains(&kind) { "owned" } else { kind }
+}
+
 #[derive(Default)]
 pub(crate) struct Screen {
     pub(crate) request: Request,
@@ -37,7 +42,7 @@ pub(crate) struct Screen {
     /// Other orders or filters of this view.
     pub(crate) choices: Vec<(String, Request)>,
     pub(crate) columns: Vec<Vec<Section>>,
-    /// Sentences on rows that were cut and nodes that did not answer.
+    /// Closing sentences, such as those on rows that were cut and nodes that did not answer.
     pub(crate) gaps: Vec<String>,
     pub(crate) footer: String,
     pub(crate) is_demo: bool,

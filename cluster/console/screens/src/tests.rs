@@ -5,21 +5,22 @@ use crate::{html, place, terminal, views};
 const ANSWER: &str = include_str!("../../observe/src/schema/v1.json");
 
 /// Returns each view of an answer as a page, and as the lines of a terminal of a width.
-fn drawn(answer: &str, width: usize) -> [(String, Vec<String>); Request::KINDS.len()] {
+fn drawn(answer: &str, width: usize) -> Vec<(String, Vec<String>)> {
     let answer = Answer::parse(answer).unwrap();
-    Request::KINDS.map(|kind| {
+    let draw = |kind| {
         let screen = views::screen(&Request::get(kind).named("c"), &answer);
         (
             html::page(&screen, 0),
             terminal::lines(&screen, width).iter().map(|line| line.plain(width)).collect(),
         )
-    })
+    };
+    Request::kinds().into_iter().map(draw).collect()
 }
 
 #[test]
 fn each_text_of_the_terminal_is_on_the_page() {
     let mut answer = Answer::parse(ANSWER).unwrap();
-    for kind in Request::KINDS.into_iter().rev() {
+    for kind in Request::kinds().into_iter().rev() {
         if kind == "cluster" {
             // In this view the terminal has the queues where the page has the map.
             answer.data.actors.clear();

@@ -79,7 +79,7 @@ pub enum Tool {
     Letters(Listing),
     /// List the loaded modules
     Modules(Listing),
-    /// List the singletons, shards and unique names with their holders
+    /// List the singletons and unique names with their holders, and the entities by node
     Owned(Listing),
     /// Make a node leave the cluster, if it allows that
     #[command(mut_arg("name", |name| name.value_name("NODE")))]
@@ -93,7 +93,7 @@ pub enum Tool {
 }
 
 /// The options of all tools.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub struct Target {
     /// Print JSON, one object a line
     #[arg(long)]
@@ -111,11 +111,11 @@ pub struct Target {
 pub struct Listing {
     /// The beginning of a name or path
     name: Option<String>,
-    /// List up to 1,000 rows, and Umbel's own actors
+    /// List up to 1,000 rows, Umbel's own actors, and each shard
     #[arg(long)]
     all: bool,
     #[command(flatten)]
-    target: Target,
+    pub(crate) target: Target,
 }
 
 /// The options of a change.
@@ -147,32 +147,15 @@ impl Tool {
     /// # Errors
     /// Returns a [`Stop`] for each exit status other than 0.
     pub fn run(self, directories: Vec<PathBuf>) -> LocalBoxFuture<'static, Result<(), Stop>> {
-        Box::pin(async move {
-            let (request, Target { json, node, socket }) = self.request();
-            let (request, json) = (request.on(node.as_deref().unwrap_or_default()), *json);
-            let client = match socket {
-                Some(socket) => Ok(Client::at(socket.clone())),
-                None => Client::find(directories, &request).await,
-            };
-            let (is_unasked, outcome) = match client {
-                Ok(client) => (false, Session { client, request, json }.run(self).await),
-                Err(stop) => (true, Err(stop)),
-            };
-            if let Err(stop) = &outcome
-                && json
-                && (is_unasked || stop.status == Stop::NO_NODE)
-            {
-                writeln!(io::stdout(), "{}", Answer::error_line(&stop.message))?;
-            }
-            outcome
-        })
+        let (request, target) = self.request();
+        let target = target.clone();
+        let work = async |session: Session| session.run(self).await;
+        Box::pin(target.session(request, directories, work))
     }
 
     fn request(&self) -> (Request, &Target) {
         fn list<'a>(kind: &str, listing: &'a Listing) -> (Request, &'a Target) {
-            let mut request = Request::get(kind).named(listing.name.as_deref().unwrap_or_default());
-            request.all = listing.all;
-            (request, &listing.target)
+            (listing.request(kind), &listing.target)
         }
         match self {
             Self::Status { target, .. } => (Request::get("status"), target),
@@ -204,7 +187,43 @@ impl Tool {
     }
 }
 
-struct Session {
+impl Listing {
+    pub(crate) fn request(&self, kind: &str) -> Request {
+        let mut request = Request::get(kind).named(self.name.as_deref().unwrap_or_default());
+        request.all = self.all;
+        request
+    }
+}
+
+impl Target {
+    /// Finds the node to ask, and passes a session with it to `work`.
+    pub(crate) async fn session(
+        self,
+        request: Request,
+        directories: Vec<PathBuf>,
+        work: impl AsyncFnOnce(Session) -> Result<(), Stop>,
+    ) -> Result<(), Stop> {
+        let Self { json, node, socket } = self;
+        let request = request.on(node.as_deref().unwrap_or_default());
+        let client = match socket {
+            Some(socket) => Ok(Client::at(socket)),
+            None => Client::find(directories, &request).await,
+        };
+        let (is_unasked, outcome) = match client {
+            Ok(client) => (false, work(Session { client, request, json }).await),
+            Err(stop) => (true, Err(stop)),
+        };
+        if let Err(stop) = &outcome
+            && json
+            && (is_unasked || stop.status == Stop::NO_NODE)
+        {
+            writeln!(io::stdout(), "{}", Answer::error_line(&stop.message))?;
+        }
+        outcome
+    }
+}
+
+pub(crate) struct Session {
     client: Client,
     request: Request,
     json: bool,
@@ -215,7 +234,7 @@ fn warn(message: &str) {
 }
 
 impl Session {
-    async fn run(mut self, tool: Tool) -> Result<(), Stop> {
+    async fn run(self, tool: Tool) -> Result<(), Stop> {
         match tool {
             Tool::Top(_) if has_terminal() && !self.json => {
                 self.client.ask(&self.request).await?;
@@ -243,11 +262,12 @@ impl Session {
             }
             Tool::Watch { .. } => self.watch().await,
             Tool::Leave(change) | Tool::Restart(change) | Tool::Reload(change) => {
-                self.request.confirm = match change.yes {
-                    Some(name) => name,
-                    None => self.confirmation().await?,
-                };
-                self.print().await.map(drop)
+                let aim = format!("{}, type its name", self.request.change);
+                let name = clean(&change.name);
+                self.change(change.yes, &|cluster| {
+                    format!("To make {name} of the cluster {cluster} {aim}")
+                })
+                .await
             }
             tool => match (self.print().await?, tool) {
                 (1.., Tool::Status { check: true, .. }) => Err(Stop::silent(NEEDS_ATTENTION)),
@@ -257,7 +277,7 @@ impl Session {
     }
 
     /// Prints the answer, and returns the number of its findings.
-    async fn print(mut self) -> Result<usize, Stop> {
+    pub(crate) async fn print(mut self) -> Result<usize, Stop> {
         if self.json {
             self.request.whole = false;
             let line = self.client.line(&self.request).await?;
@@ -288,8 +308,21 @@ impl Session {
         Ok(answer.data.attention.len())
     }
 
-    async fn confirmation(&self) -> Result<String, Stop> {
-        let (change, name) = (&self.request.change, clean(&self.request.name));
+    /// Makes the change. Without `yes`, it asks for the target's name, by a prompt for the cluster.
+    pub(crate) async fn change(
+        mut self,
+        yes: Option<String>,
+        prompt: &dyn Fn(&str) -> String,
+    ) -> Result<(), Stop> {
+        self.request.confirm = match yes {
+            Some(name) => name,
+            None => self.confirmation(prompt).await?,
+        };
+        self.print().await.map(drop)
+    }
+
+    async fn confirmation(&self, prompt: &dyn Fn(&str) -> String) -> Result<String, Stop> {
+        let name = clean(&self.request.name);
         if !io::stdin().is_terminal() {
             return Err(Stop::usage(format!(
                 "nothing was changed; confirm with --yes {}",
@@ -297,7 +330,7 @@ impl Session {
             )));
         }
         let cluster = clean(&self.client.ask(&Request::get("node")).await?.cluster);
-        write!(io::stderr(), "To make {name} of the cluster {cluster} {change}, type its name: ")?;
+        write!(io::stderr(), "{}: ", prompt(&cluster))?;
         let mut line = String::new();
         io::stdin().read_line(&mut line)?;
         Ok(line.trim().to_owned())

@@ -1,6 +1,7 @@
 //! The screen for each kind of answer.
 
 mod cluster;
+mod ownership;
 mod tables;
 mod tree;
 mod why;
@@ -20,6 +21,7 @@ pub(crate) fn screen(request: &Request, answer: &Answer) -> Screen {
         "why" if !request.name.is_empty() => why::why(request, answer),
         "status" | "why" => why::status(data),
         "tree" => tree::trees(request, data),
+        "owned" | "entities" | "voters" => ownership::screen(request, answer),
         _ => tables::screen(request, answer),
     };
     // A view with findings opens with the most severe one.

@@ -7,6 +7,7 @@ mod configuration;
 mod dashboard;
 mod demo;
 mod node;
+mod ownership;
 mod production;
 mod run;
 mod shop;

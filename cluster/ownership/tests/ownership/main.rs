@@ -5,6 +5,7 @@ mod actors;
 mod cluster;
 mod entities;
 mod fencing;
+mod findings;
 mod fleet;
 mod placed;
 #[cfg(unix)]

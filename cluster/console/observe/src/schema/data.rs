@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ANSWER_BYTES_MAX, Actor, Child, Event, Figures, Finding, Instance, Item, Kind, Letter, Link,
-    Member, SMALL_CLUSTER, Topic, json,
+    ANSWER_BYTES_MAX, Actor, Child, Entities, Event, Figures, Finding, Instance, Item, Kind,
+    Letter, Link, Member, SMALL_CLUSTER, Topic, Voter, json,
 };
 use crate::rules::SETTLED_MS;
 
@@ -47,6 +47,15 @@ pub struct Data {
     /// The modules, or the singletons, shards and unique names.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub items: Vec<Item>,
+    /// The voters and the spares, the leader first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub voters: Vec<Voter>,
+    /// The entities of each type on each node.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub entities: Vec<Entities>,
+    /// Whether the moves for balance are paused. Answers on voters, entities and owned names have it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_balancing_paused: bool,
     /// The events, the newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<Event>,
@@ -105,6 +114,9 @@ impl Data {
         self.topics.append(&mut other.topics);
         self.letters.append(&mut other.letters);
         self.items.append(&mut other.items);
+        self.voters.append(&mut other.voters);
+        self.entities.append(&mut other.entities);
+        self.is_balancing_paused |= other.is_balancing_paused;
         self.events.append(&mut other.events);
         self.history.append(&mut other.history);
         self.cursors.extend(other.cursors);
@@ -112,7 +124,7 @@ impl Data {
     }
 
     /// Returns the tables: first those that a request limits, and `attention` last.
-    fn tables(&mut self) -> [&mut dyn Table; 12] {
+    fn tables(&mut self) -> [&mut dyn Table; 14] {
         let Self {
             actors,
             kinds,
@@ -120,6 +132,8 @@ impl Data {
             topics,
             letters,
             items,
+            voters,
+            entities,
             events,
             links,
             tree,
@@ -129,15 +143,15 @@ impl Data {
             ..
         } = self;
         [
-            actors, kinds, registry, topics, letters, items, events, history, links, tree, members,
-            attention,
+            actors, kinds, registry, topics, letters, items, voters, entities, events, history,
+            links, tree, members, attention,
         ]
     }
 
     /// Cuts the tables of selected rows.
     pub(crate) fn limit(&mut self, rows_max: usize) {
         let mut cut = 0;
-        for table in self.tables().into_iter().take(8) {
+        for table in self.tables().into_iter().take(10) {
             cut += table.rows().saturating_sub(rows_max);
             table.keep(rows_max);
         }

@@ -12,14 +12,18 @@ use super::{Time, VERSION, json};
 pub struct Request {
     /// The version of the schema.
     pub v: u32,
-    /// One of [`Request::KINDS`].
+    /// One of [`Request::kinds`].
     pub get: String,
-    /// Instead of `get`: `leave`, `restart` or `reload`.
+    /// Instead of `get`: `leave`, `restart`, `reload`, `remove_voter`, `admit_voter`, `replace_voter`,
+    /// `lead`, `pause_balancing` or `resume_balancing`.
     pub change: String,
     /// The beginning of a name or path, a part of an event's text, or a change's target.
     pub name: String,
     /// The target of a change, a second time.
     pub confirm: String,
+    /// The node that gets the vote in `replace_voter`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub successor: String,
     /// The only node whose rows are wanted, or on which a change is made.
     pub node: String,
     /// The order of actors: `waiting`, `rate` or `stuck`.
@@ -39,12 +43,15 @@ pub struct Request {
     pub after: BTreeMap<String, u64>,
     /// Whether `data` is an object that also has the state of the cluster.
     pub whole: bool,
+    /// Whether to leave out the running shards that a row of `entities` counts.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub folds_shards: bool,
     /// The user behind a change. The node that was asked sets it.
     pub(crate) operator: String,
 }
 
 impl Request {
-    /// The subjects that can be requested.
+    /// The subjects that every node knows. [`Request::kinds`] returns all.
     pub const KINDS: [&str; 15] = [
         "status", "why", "cluster", "members", "links", "tree", "actors", "registry", "topics",
         "letters", "modules", "owned", "events", "history", "node",
@@ -63,6 +70,12 @@ impl Request {
         "operator",
         "note",
     ];
+
+    /// Returns the subjects that can be requested.
+    #[must_use]
+    pub fn kinds() -> Vec<&'static str> {
+        [&Self::KINDS[..], &["voters", "entities"]].concat()
+    }
 
     /// Returns a request for the whole answer on a subject.
     #[must_use]
@@ -105,13 +118,13 @@ impl Request {
         let is_unknown = |kind: &String| !Self::EVENT_KINDS.contains(&kind.as_str());
         Err(if request.v != VERSION {
             format!("this node knows only version {VERSION}; {example}")
-        } else if request.change.is_empty() && !Self::KINDS.contains(&request.get.as_str()) {
-            format!("`get` must be one of {}", Self::KINDS.join(", "))
+        } else if request.change.is_empty() && !Self::kinds().contains(&request.get.as_str()) {
+            format!("`get` must be one of {}", Self::kinds().join(", "))
         } else if !["", "waiting", "rate", "stuck"].contains(&request.by.as_str()) {
             "`by` must be waiting, rate or stuck".to_owned()
         } else if request.kinds.iter().any(is_unknown) {
             format!("the kinds of events are {}", Self::EVENT_KINDS.join(", "))
-        } else if request.name.len() + request.node.len() > 1024 {
+        } else if request.name.len() + request.node.len() + request.successor.len() > 1024 {
             "the name has more than 1,024 bytes; its beginning is enough".to_owned()
         } else {
             return Ok(request);

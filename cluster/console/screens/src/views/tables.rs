@@ -40,12 +40,6 @@ pub(super) fn screen(request: &Request, answer: &Answer) -> Screen {
             "Each reload starts the next instance.",
             modules(data),
         ),
-        "owned" => (
-            data.items.len(),
-            "owned name",
-            "Singletons, shards and unique names have one holder at a time.",
-            owned(data),
-        ),
         _ => {
             (data.events.len(), "event", "Each node keeps its last 4,096 events.", happenings(data))
         }
@@ -70,7 +64,7 @@ pub(super) fn screen(request: &Request, answer: &Answer) -> Screen {
     screen
 }
 
-fn scope(request: &Request, answer: &Answer) -> String {
+pub(super) fn scope(request: &Request, answer: &Answer) -> String {
     let name = if request.name.is_empty() {
         String::new()
     } else {
@@ -262,10 +256,6 @@ pub(super) fn items(title: &str, columns: &str, data: &Data) -> Section {
         )
     });
     Section::table(title, columns, &mut rows)
-}
-
-fn owned(data: &Data) -> Section {
-    items("Owned", "Name|Holder|State|>Epoch|Why there", data)
 }
 
 fn modules(data: &Data) -> Section {

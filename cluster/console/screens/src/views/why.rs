@@ -3,7 +3,7 @@
 use umbel_observe::schema::{Answer, Data, Request, SMALL_CLUSTER};
 use umbel_observe::text::{count, quoted, span};
 
-use super::{action, attention, cluster, tables, titled, tree};
+use super::{action, attention, cluster, ownership, tables, titled, tree};
 use crate::screen::{Body, Chart, Medium, Row, Screen, Section, Tone, chart, maybe, text};
 
 pub(super) fn status(data: &Data) -> Screen {
@@ -62,6 +62,9 @@ pub(super) fn why(request: &Request, answer: &Answer) -> Screen {
         tables::registry(data),
         tables::topics(data),
         tables::letters(data),
+        ownership::voters(data),
+        ownership::entities(data),
+        ownership::hottest(data),
         tables::items("Modules, owned names and agents", "Name|Node|State|>Epoch|Details", data),
         attention(findings.get(1..).unwrap_or_default()),
     ]);

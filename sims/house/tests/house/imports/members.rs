@@ -229,6 +229,7 @@ pub(super) const TABLE: &[Member] = &[
         ours: &[
             "umbel-grants",
             "umbel-cluster",
+            "umbel-observe",
             "umbel-protocol",
             "umbel-actors",
             "umbel-derive",
@@ -330,6 +331,8 @@ pub(super) const TABLE: &[Member] = &[
             "umbel-observe",
             "umbel-screens",
             "umbel-hosting",
+            "umbel-ownership",
+            "umbel-grants",
             "umbel-cluster",
             "umbel-code",
             "umbel-config",

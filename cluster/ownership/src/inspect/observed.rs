@@ -1,0 +1,116 @@
+//! The readings that the node's observer turns into tables, findings and metrics.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use umbel_grants::{Grant, Grants, Key, Kind, Name, SessionId};
+use umbel_observe::__private::{
+    JournalReading, ObservedOwnership, OwnershipReading, RivalReading, Steering,
+};
+use umbel_observe::schema::{Entities, HotKey, Voter};
+
+use super::Owned;
+use crate::entities::Census;
+use crate::voters::{self, VoterState};
+
+impl ObservedOwnership for Owned {
+    fn read(&self) -> OwnershipReading {
+        let (shared, links) = (&self.shared, &self.shared.links);
+        let (states, types) = (voters::states(shared), self.types());
+        let (own, leader) = (links.own(), links.leader.borrow().clone());
+        let quorum = links.receivers.read().voter.upgrade().filter(|_| own.disk.is_some());
+        let rival = voters::second_quorum(shared).filter(|_| !shared.is_dev());
+        let journal = quorum.map(|it| it.disk()).map(|it| JournalReading {
+            bytes: it.file_bytes,
+            syncs: it.syncs,
+            sync_time: it.sync_time,
+        });
+
+        let state = shared.state.lock();
+        let (table, session) = (&state.table, state.session());
+        let is_own =
+            |grant: &Grant| [grant.session, grant.destination()].map(Some).contains(&session);
+        let row = |(name, census)| entities(&name, shards(table, &name, session), census);
+        OwnershipReading {
+            lease: session.map(|it| it.0),
+            is_leaving: own.is_leaving,
+            leader: leader.map(|(path, reign)| (path.node.to_string(), reign.number)),
+            voters: states.iter().map(voter).collect(),
+            failures_tolerated: voters::failures_tolerated(&states).map(|it| it as u64),
+            rival: rival.map(|it| RivalReading {
+                leader: it.leader.to_string(),
+                is_older: it.is_own_younger,
+                advice: voters::SECOND_QUORUM_ADVICE,
+            }),
+            journal,
+            is_balancing_paused: table.is_balancing_paused(),
+            moves: table.moves().filter(|(_, grant)| is_own(grant)).count() as u64,
+            entities: types.into_iter().map(row).collect(),
+        }
+    }
+
+    fn backlogs(&self) -> Vec<(u64, u64)> {
+        self.types().into_iter().flat_map(|(_, census)| census.workers).collect()
+    }
+
+    fn steer(self: Arc<Self>, change: Steering) -> BoxFuture<'static, Result<(), String>> {
+        Box::pin(async move {
+            let shared = &self.shared;
+            let changed = match &change {
+                Steering::RemoveVoter(node) => voters::remove(shared, node).await,
+                Steering::AdmitVoter(node) => voters::admit(shared, node).await,
+                Steering::ReplaceVoter(old, new) => voters::replace(shared, old, new).await,
+                Steering::Lead(node) => voters::transfer_lead(shared, Some(node)).await,
+                Steering::PauseBalancing | Steering::ResumeBalancing => {
+                    let changed = shared.set_balancing_paused(change == Steering::PauseBalancing);
+                    return changed.await.map_err(|why| why.to_string());
+                }
+            };
+            changed.map_err(|why| why.to_string())
+        })
+    }
+}
+
+impl Owned {
+    /// Returns the types of entities that this node offers.
+    fn types(&self) -> Vec<(Name, Census)> {
+        let offered = self.shared.state.lock().runners.offered.clone();
+        let census = offered.into_iter().filter_map(|(kind, runner)| match kind {
+            Kind::Entities(name, _) => Some((name, runner.census()?)),
+            _ => None,
+        });
+        census.collect()
+    }
+}
+
+/// Returns the number of a type's shards that a session holds.
+fn shards(table: &Grants, name: &Name, session: Option<SessionId>) -> u64 {
+    let key = |shard| Key { name: name.clone(), shard: Some(shard) };
+    let grants = table.rows().range(key(0)..=key(u16::MAX)).filter_map(|(_, row)| row.grant);
+    grants.filter(|grant| Some(grant.session) == session).count() as u64
+}
+
+fn voter(state: &VoterState) -> Voter {
+    let mut row = Voter::default();
+    row.node.clone_from(&state.node);
+    (row.role, row.health) = (state.role.to_string(), state.health.to_string());
+    row
+}
+
+fn entities(name: &Name, shards: u64, census: Census) -> Entities {
+    let (mut row, totals) = (Entities::default(), census.totals);
+    (row.name, row.shards, row.running) = (name.to_string(), shards, census.entities);
+    (row.waiting, row.full) = (census.queued, census.full);
+    (row.messages, row.refused) = (totals.messages, totals.refused);
+    (row.started, row.failed) = (totals.started, totals.failed);
+    (row.passivated, row.evicted) = (totals.passivated, totals.evicted);
+    (row.moved, row.lost_states, row.lost_messages) =
+        (totals.moved, totals.lost, totals.lost_messages);
+    for it in census.hottest {
+        let mut hot = HotKey::default();
+        (hot.key, hot.waiting, hot.is_full, hot.rate) =
+            (it.key, it.queued, it.is_full, it.per_second);
+        row.hottest.push(hot);
+    }
+    row
+}

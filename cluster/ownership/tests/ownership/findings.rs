@@ -1,0 +1,104 @@
+//! The findings that the observers of real nodes make on their ownership.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize, Serializer};
+use tempfile::TempDir;
+use tokio::time::sleep;
+use umbel_actors::storage::DirStorage;
+use umbel_actors::{Message, Reply};
+use umbel_cluster::{MemoryNetwork, Node, Observe};
+use umbel_observe::schema::{Answer, Data, Finding, Request};
+use umbel_ownership::{Entity, EntityContext, EntityOptions, Ownership};
+use umbel_protocol::Identity;
+
+use crate::cluster::SECOND;
+
+#[derive(Message, Serialize, Deserialize)]
+#[message(remote)]
+struct Touch(Reply<()>);
+
+/// An entity whose state no move can carry.
+#[derive(Default, Deserialize)]
+struct Rooted;
+
+impl Serialize for Rooted {
+    fn serialize<S: Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
+        Err(serde::ser::Error::custom("rooted"))
+    }
+}
+
+impl Entity for Rooted {
+    type Key = u64;
+    type Message = Touch;
+
+    fn handle(&mut self, Touch(reply): Touch, _: &mut EntityContext<'_, Self>) {
+        reply.send(());
+    }
+}
+
+async fn node(network: &MemoryNetwork, name: &str, seeds: &[&str]) -> Node {
+    let identity = Identity::new("shop".parse().unwrap(), name.parse().unwrap());
+    let node = Node::builder().transport(network.transport(identity)).listen(name);
+    node.join(seeds.to_vec()).observe(Observe::new().without_socket()).start().await.unwrap()
+}
+
+/// Starts the ownership of a node that names itself as the only voter.
+async fn sole_voter(node: &Node) -> (Ownership, TempDir) {
+    let directory = TempDir::new().unwrap();
+    let disk = Arc::new(DirStorage::open(directory.path()).await.unwrap());
+    let owned = Ownership::builder(node).voters([node.id().name.as_str()]).storage(disk);
+    (owned.start().await.unwrap(), directory)
+}
+
+async fn ask(node: &Node, kind: &str) -> Data {
+    Answer::parse(&node.observer().unwrap().ask(&Request::get(kind).to_line()).await).unwrap().data
+}
+
+/// Waits for a finding that `is_it` accepts.
+async fn finding(node: &Node, is_it: impl Fn(&Finding) -> bool) -> Finding {
+    for _ in 0..60 {
+        if let Some(found) = ask(node, "status").await.attention.into_iter().find(&is_it) {
+            return found;
+        }
+        sleep(SECOND).await;
+    }
+    panic!("not among {:?}", ask(node, "status").await.attention);
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_quorums_that_meet_are_one_finding_and_take_no_change() {
+    let network = MemoryNetwork::new();
+    let (a, b) = (node(&network, "a", &[]).await, node(&network, "b", &[]).await);
+    let _quorums = (sole_voter(&a).await, sole_voter(&b).await);
+    let bridge = node(&network, "c", &["a", "b"]).await;
+
+    let found = finding(&bridge, |it| it.rule == "second_quorum" && it.nodes == ["a", "b"]).await;
+    assert_eq!(found.evidence[1], "b belongs to the younger quorum, and a leads the older one.");
+    let change = Request::change("pause_balancing", "balancing").to_line();
+    let answer = bridge.observer().unwrap().ask(&change).await;
+    assert!(answer.contains("a and b each take themselves for the leader"), "{answer}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn evictions_and_states_that_a_move_has_lost_are_findings() {
+    let network = MemoryNetwork::new();
+    let (a, b) = (node(&network, "a", &[]).await, node(&network, "b", &["a"]).await);
+    let (owned, _disk) = sole_voter(&a).await;
+    let options = || EntityOptions::<Rooted>::new().shards(2).workers(1);
+    let crowded = owned.entities_with("crowded", options().entities_max(10)).await.unwrap();
+    let rooted = owned.entities_with("rooted", options().move_states()).await.unwrap();
+    for key in 0..100 {
+        crowded.ask(key, Touch).await.unwrap();
+        rooted.ask(key, Touch).await.unwrap();
+    }
+    assert_eq!(finding(&b, |it| it.rule == "entities_evicted").await.subject, "crowded");
+
+    let other = Ownership::builder(&b).voters(["a"]).start().await.unwrap();
+    let _rooted = other.entities_with("rooted", options().move_states()).await.unwrap();
+    assert_eq!(finding(&b, |it| it.rule == "move_lost").await.subject, "rooted");
+    let rows = ask(&b, "entities").await.entities;
+    let rooted = rows.iter().filter(|it| it.name == "rooted");
+    assert_eq!(rooted.clone().map(|it| it.shards).collect::<Vec<_>>(), [1, 1]);
+    assert_eq!(rooted.map(|it| it.running + it.lost_states).sum::<u64>(), 100);
+}
