@@ -130,6 +130,8 @@ def until_ready():
 
 
 def prepare():
+    # The pods would inherit a SIGHUP that is ignored.
+    signal.signal(signal.SIGHUP, signal.SIG_DFL)
     run("ip", "link", "set", "lo", "up")
     certificate("ca", "-subj", "/CN=visits", "-addext", "basicConstraints=critical,CA:TRUE")
 

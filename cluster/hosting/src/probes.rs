@@ -159,7 +159,7 @@ impl Readiness {
             Self::Starting => "the program is starting",
             Self::Alone => "not linked with any node; see `umbel status`",
             Self::OutsideQuorum => {
-                "no lease, or not yet caught up as a voter; see `umbel status` and `umbel voters`"
+                "no lease, or not able to vote yet; see `umbel status` and `umbel voters`"
             }
             Self::Leaving => "leaving",
         };

@@ -155,7 +155,7 @@ impl Owner for Shared {
     }
 
     fn is_ready(&self) -> bool {
-        self.state.lock().session().is_some()
+        crate::voters::unready(self).is_none()
     }
 
     fn hand_over(&self) -> BoxFuture<'_, ()> {

@@ -32,10 +32,11 @@ async fn a_voter_with_a_new_disk_is_ready_only_when_it_votes_again() {
     let mut fleet = Fleet::of("abc").await;
     fleet.crash("c").await;
     std::fs::remove_dir_all(fleet.cluster.disk("c")).unwrap();
-    let (_c, builder) = fleet.node('c', "ab").await;
+    let (node, builder) = fleet.node('c', "ab").await;
     let c = builder.start().await.unwrap();
-    assert!(c.has_lease() && !c.is_ready());
-    until(async || c.is_ready()).await;
+    let passes_probe = || node.owner().unwrap().is_ready();
+    assert!(c.has_lease() && !c.is_ready() && !passes_probe());
+    until(async || c.is_ready() && passes_probe()).await;
     fleet.leave("b").await;
     assert_eq!(fleet.voters(), "abc");
     c.claim("decided by a and c", Scout(false)).await.unwrap();
