@@ -9,6 +9,7 @@
 //! | `two_nodes.rs` | two nodes over mutual TLS: ask, registry, topics, and a node that is refused |
 //! | `singleton.rs` | one actor for the whole cluster, which moves when its node leaves |
 //! | `entities.rs` | up to a million entities that start by their first message, and move with their states |
+//! | `wallets.rs` | entities with a database: they load, save under their epoch, ask each other, and have a timer |
 //! | `elsewhere.rs` | an actor that is spawned on another node, and returns after that node's death |
 //! | `kubernetes/main.rs` | a service of three voters on Kubernetes, with its manifest; it runs only in a pod |
 //! | `bank.rs` | a bank on three nodes, tested by simulation: the bug that it finds, and the fix |

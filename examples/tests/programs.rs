@@ -131,6 +131,7 @@ async fn the_examples_of_ownership_run_on_one_node_and_on_three() {
     for (example, on_one, on_three) in [
         ("singleton", "runs on a", "runs on c"),
         ("entities", "likes of post 42: 1", "likes of post 42: 3"),
+        ("wallets", "ada: 40 cents, 1 views", "ada: 0 cents, 3 views\nsaved for family: 920 cents"),
         ("elsewhere", "a crawls", "six seconds\na crawls"),
     ] {
         let (one, three) = tokio::join!(run_with(example, &["1"]), run(example));
