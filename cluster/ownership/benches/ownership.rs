@@ -20,6 +20,7 @@ use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::storage::DirStorage;
 use umbel_actors::{Address, Message, Reply};
 use umbel_cluster::{Authority, IssueOptions, Node};
+use umbel_ownership::entities::{AsyncEntity, EntityError};
 use umbel_ownership::{Entities, Entity, EntityContext, EntityOptions, Ownership};
 use umbel_testkit::harness::{self, Case, Latencies, Options, Sample, Stopwatch};
 
@@ -56,6 +57,25 @@ impl Entity for Counter {
     }
 }
 
+/// The same counter as an async entity, which never waits.
+#[derive(Serialize, Deserialize)]
+struct AsyncCounter(Counter);
+
+impl AsyncEntity for AsyncCounter {
+    type Key = u64;
+    type Message = Count;
+    type Resources = ();
+
+    async fn start(_: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
+        Ok(Self(Counter(0)))
+    }
+
+    async fn handle(&mut self, message: Count, _: &mut EntityContext<'_, Self>) -> ActorResult {
+        self.0.count(message);
+        Ok(())
+    }
+}
+
 /// A counter that waits in each message if it has the hot key.
 #[derive(Default, Serialize, Deserialize)]
 struct Writer(Counter);
@@ -73,9 +93,13 @@ impl Entity for Writer {
 }
 
 /// A type of entities that the benchmarks can run.
-trait Counts: Entity<Key = u64, Message = Count> + Serialize + DeserializeOwned {}
+trait Counts:
+    AsyncEntity<Key = u64, Message = Count, Resources = ()> + Serialize + DeserializeOwned
+{
+}
 
 impl Counts for Counter {}
+impl Counts for AsyncCounter {}
 impl Counts for Writer {}
 
 impl Actor for Counter {
@@ -89,11 +113,15 @@ impl Actor for Counter {
 
 fn main() {
     let about = "Measures entities and claims, beside plain actors and the disk. An operation of `idle` \
-                 is one millisecond of one node. One of `rebalance` is an ask while a third node joins.";
+                 is one millisecond of one node. One of `rebalance` is an ask while a third node joins. \
+                 The peer `async` is an `AsyncEntity` where `umbel` is an `Entity`.";
     let mut cases = vec![
         case("activate", "umbel", MILLION, activate::<Counter>).apart(),
+        case("activate", "async", MILLION, activate::<AsyncCounter>).apart(),
         case("local_tell", "umbel", 4 * MILLION, |ops| tell_entities::<Counter>(ops, 0)),
+        case("local_tell", "async", 4 * MILLION, |ops| tell_entities::<AsyncCounter>(ops, 0)),
         case("remote_tell", "umbel", 2 * MILLION, |ops| tell_entities::<Counter>(ops, 1)),
+        case("remote_tell", "async", 2 * MILLION, |ops| tell_entities::<AsyncCounter>(ops, 1)),
         case("remote_tell", "plain", 2 * MILLION, tell_plain),
         case("remote_ask", "umbel", 10_000, |ops| async move {
             let cluster = Cluster::start().await;
@@ -206,7 +234,11 @@ async fn activate<E: Counts>(ops: u64) -> Sample {
     add(&counters, ops).await;
     let sample = watch.stop().sample(ops, Latencies::new());
     if let Some((before, after)) = before.zip(resident_bytes()) {
-        eprintln!("{} bytes a {}", after.saturating_sub(before) / ops, std::any::type_name::<E>());
+        eprintln!(
+            "{} bytes for each {}",
+            after.saturating_sub(before) / ops,
+            std::any::type_name::<E>()
+        );
     }
     sample
 }
