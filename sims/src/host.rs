@@ -131,6 +131,12 @@ impl Host {
         self.shared.now()
     }
 
+    /// Returns whether a fault has occurred that is neither an operation nor a slow disk.
+    #[cfg(feature = "command")]
+    pub(crate) fn is_disturbed(&self) -> bool {
+        self.shared.fleet().is_disturbed
+    }
+
     /// Returns the bug that is planted in this world.
     pub(crate) fn mutant(&self) -> Option<Mutant> {
         self.shared.mutant()

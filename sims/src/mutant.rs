@@ -113,6 +113,18 @@ pub enum Mutant {
     LoudMinority,
     /// A node that is cut from the leading voter gets no help from the other voters.
     NoRelay,
+    /// A leader leaves without handing over the lead.
+    NoSuccessor,
+    /// A voter that leaves keeps its vote, although the others then have no majority.
+    KeepsVote,
+    /// The only first voter forms a group as soon as it finds its disk empty.
+    HastyFounder,
+    /// A move drops the queue of a busy entity.
+    DropsQueue,
+    /// A move does not wait for an entity that is in the middle of a turn.
+    LeavesBusy,
+    /// The full queue of one entity stops all entities of its worker.
+    BlockedWorker,
 }
 
 impl Mutant {
@@ -196,6 +208,16 @@ impl Mutant {
     pub const OF_NETWORK: [Self; 4] =
         [Self::NoProbes, Self::EndlessPublish, Self::LoudMinority, Self::NoRelay];
 
+    /// The mutants that only planned operations under load reveal.
+    pub const OF_OPERATIONS: [Self; 6] = [
+        Self::NoSuccessor,
+        Self::KeepsVote,
+        Self::HastyFounder,
+        Self::DropsQueue,
+        Self::LeavesBusy,
+        Self::BlockedWorker,
+    ];
+
     /// Returns the name of the invariant that must catch this mutant.
     #[must_use]
     pub fn caught_by(self) -> &'static str {
@@ -224,7 +246,7 @@ impl Mutant {
             Self::Reorders => "order-kept",
             Self::LosesStates | Self::NoMarkers => "nothing-lost",
             Self::Amnesia => "remembered",
-            Self::EagerShard => "entity-once",
+            Self::EagerShard | Self::LeavesBusy => "entity-once",
             Self::PingPong => "moves-end",
             Self::Tireless => "policy",
             Self::ShuffledVariants => "understood",
@@ -238,6 +260,11 @@ impl Mutant {
             Self::EndlessPublish => "topics-flow",
             Self::LoudMinority => "members-stay",
             Self::NoRelay => "leases-stay",
+            Self::NoSuccessor => "lead-passes",
+            Self::KeepsVote => "leases-kept",
+            Self::HastyFounder => "one-group",
+            Self::DropsQueue => "leaves-clean",
+            Self::BlockedWorker => "keys-apart",
         }
     }
 }

@@ -9,6 +9,8 @@ mod leases;
 #[cfg(feature = "command")]
 mod network;
 #[cfg(feature = "command")]
+mod operations;
+#[cfg(feature = "command")]
 pub(crate) mod ownership;
 #[cfg(feature = "command")]
 pub(crate) mod services;
@@ -123,6 +125,12 @@ pub fn scenarios() -> Vec<Scenario> {
             name: network::NAME,
             about: "five whole nodes for twenty seconds, asks, a topic, a singleton; two faults of a connection or path",
             kind: Kind::of(network::world, &Mutant::OF_NETWORK),
+        },
+        #[cfg(feature = "command")]
+        Scenario {
+            name: operations::NAME,
+            about: "busy entities and slow disks while nodes restart, get new disks, are added and removed",
+            kind: Kind::of(operations::world, &Mutant::OF_OPERATIONS),
         },
     ]
 }

@@ -30,4 +30,16 @@ pub enum Safeguard {
     Fence,
     /// A node that is cut from the leader seeks a relay.
     Relay,
+    /// A leader hands over the lead before it leaves.
+    Succession,
+    /// A voter that leaves gives up its seat if the others need that.
+    Resignation,
+    /// A node with an empty disk listens for a group before it forms one.
+    Listening,
+    /// The queue of a busy entity moves with it.
+    QueueMoves,
+    /// The next holder waits for an entity that is in the middle of a turn.
+    BusyWaits,
+    /// A worker goes on while the queue of one of its entities is full.
+    OwnQueues,
 }

@@ -12,6 +12,7 @@ use umbel_protocol::NodeName;
 use crate::error::StartError;
 use crate::leader;
 use crate::packet::Reign;
+use crate::probe::Safeguard;
 use crate::quorum::{self, Quorum, VoterOptions};
 use crate::replicated::Replicated;
 use crate::shared::Shared;
@@ -171,7 +172,9 @@ impl Voter {
                 return;
             }
             let founders = || if shared.is_dev() { alone(shared) } else { all_named(shared) };
-            if self.forms_after.is_some_and(|it| since.elapsed() >= it)
+            if self
+                .forms_after
+                .is_some_and(|it| since.elapsed() >= it || shared.omits(Safeguard::Listening))
                 && let Some(founders) = founders()
             {
                 // The loop sees the outcome.

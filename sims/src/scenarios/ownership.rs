@@ -17,6 +17,7 @@ use umbel_cluster::{Node, StartError};
 
 pub(crate) use self::application::Application;
 pub(crate) use self::history::History;
+pub(crate) use self::raft::Raft;
 pub(crate) use self::stage::{Event, Process, Stage};
 use crate::chance::Chance;
 use crate::fault::{Fault, Faults, Planned};

@@ -42,22 +42,30 @@ fn every_mutant_is_caught_by_its_invariant() {
     }
 }
 
-/// Returns the first seed in which a mutant of whole nodes is caught by its invariant.
-fn caught(scenario: &str, mutant: umbel_sims::__private::Mutant) -> Option<u64> {
-    let mut seeds = if scenario == "ownership" { OWNERSHIP_SEEDS } else { WORLD_SEEDS };
-    let scenario = Scenario::named(scenario).expect("it is in the list");
-    let scenario = scenario.mutant(&format!("{mutant:?}")).expect("it has it");
-    seeds.find(|seed| {
-        let outcome = scenario.run_once(*seed, &Options::default());
-        outcome.violations.iter().any(|one| one.invariant == mutant.caught_by())
-    })
+/// Checks that a mutant of whole nodes is caught by its invariant, in one of these seeds.
+fn is_caught(
+    scenario: &str,
+    mutant: umbel_sims::__private::Mutant,
+    mut seeds: impl Iterator<Item = u64>,
+) {
+    let planted = Scenario::named(scenario).expect("it is in the list");
+    let planted = planted.mutant(&format!("{mutant:?}")).expect("it has it");
+    let name = mutant.caught_by();
+    let seed = seeds.find(|seed| {
+        let outcome = planted.run_once(*seed, &Options::default());
+        outcome.violations.iter().any(|one| one.invariant == name)
+    });
+    let seed = seed.unwrap_or_else(|| panic!("{mutant:?} is never caught by {name}"));
+    println!("{mutant:?}: {name}, seed {seed} of {scenario}");
 }
 
 fn all_are_caught(scenario: &str, mutants: &[umbel_sims::__private::Mutant]) {
     for mutant in mutants {
-        let (name, seed) = (mutant.caught_by(), caught(scenario, *mutant));
-        let seed = seed.unwrap_or_else(|| panic!("{mutant:?} is never caught by {name}"));
-        println!("{mutant:?}: {name}, seed {seed} of {scenario}");
+        is_caught(
+            scenario,
+            *mutant,
+            if scenario == "ownership" { OWNERSHIP_SEEDS } else { WORLD_SEEDS },
+        );
     }
 }
 
@@ -84,6 +92,22 @@ fn every_mutant_of_agents_is_caught_by_its_invariant() {
 fn every_mutant_of_owned_actors_is_caught_by_its_invariant() {
     all_are_caught("ownership", &umbel_sims::__private::Mutant::OF_OWNERSHIP);
     all_are_caught("sharding", &umbel_sims::__private::Mutant::OF_SHARDING);
+}
+
+/// Runs only the seeds of the story that can reveal the mutant, because each takes a second.
+#[cfg(feature = "command")]
+#[test]
+fn every_mutant_of_operations_is_caught_by_its_invariant() {
+    use umbel_sims::__private::Mutant;
+
+    for mutant in Mutant::OF_OPERATIONS {
+        let story = match mutant {
+            Mutant::KeepsVote | Mutant::NoSuccessor => 2,
+            Mutant::HastyFounder => 5,
+            _ => 0,
+        };
+        is_caught("operations", mutant, (story..).step_by(8).take(30));
+    }
 }
 
 #[cfg(feature = "command")]

@@ -6,6 +6,7 @@ use super::losses::Losses;
 use super::parcel::{self, Luggage, Parcel};
 use super::shard::Shard;
 use crate::holding::Cargo;
+use crate::probe::Safeguard;
 
 const NO_CODEC: &str = "this node lacks the option `move_states`";
 
@@ -23,6 +24,7 @@ pub(super) fn unload<E: AsyncEntity>(shard: &mut Shard<E>, desk: &mut Desk<E>, c
     for parcel in cargo.parcels {
         match parcel::decode(&parcel) {
             Ok(Parcel::Entity(key, luggage)) => unpack(shard, desk, key, luggage, &losses),
+            Ok(Parcel::Late(_)) if desk.host.omits(Safeguard::BusyWaits) => {}
             Ok(Parcel::Late(key)) => shard.expect(desk, key),
             Ok(Parcel::Unsaved(key, runs)) => {
                 shard.remembered.iter_mut().for_each(|it| it.record(&key, runs));

@@ -30,6 +30,7 @@ use super::{AsyncEntity, Parting};
 use crate::holding::{Holding, Successor};
 use crate::inbox;
 use crate::loan::Loan;
+use crate::probe::Safeguard;
 
 /// Maximum number of late entities of one shard that are in transfer at once.
 const TRANSFERS_MAX: usize = 256;
@@ -223,6 +224,7 @@ impl<E: AsyncEntity> Departure<E> {
     ) -> Result<(), AskError> {
         let (shard, mut sent) = (self.shard, 0);
         let mail = |notice| Mail::notice(shard, epoch, key.clone(), notice);
+        queue.take_if(|_| self.host.omits(Safeguard::QueueMoves));
         while let Some(letter) = queue.as_mut().and_then(Queue::pop) {
             match worker.tell(mail(Notice::Queued(letter.message))).await {
                 Ok(()) => sent += usize::from(letter.caller.is_none()),

@@ -12,6 +12,7 @@ use umbel_actors::{DeadLetter, DeadLetterReason, Message, System};
 
 use super::census::{Ledger, Totals};
 use super::{AsyncEntity, Entities, EntityOptions};
+use crate::probe::Safeguard;
 
 /// Number of characters to which a key is shortened in logs and reports.
 const KEY_CHARS_MAX: usize = 200;
@@ -34,6 +35,10 @@ impl<E: AsyncEntity> Host<E> {
 
     pub(super) fn name(&self) -> &str {
         self.entities.name.as_str()
+    }
+
+    pub(super) fn omits(&self, safeguard: Safeguard) -> bool {
+        self.entities.shared.omits(safeguard)
     }
 
     pub(super) fn backlog(&self) -> usize {

@@ -29,6 +29,7 @@ use super::queue::Letter;
 use super::shard::Shard;
 use super::timers::{Fired, Timers, after};
 use super::{AsyncEntity, arrival};
+use crate::probe::Safeguard;
 
 /// Interval at which a worker renews its census, and restarts remembered entities.
 const CHORES_INTERVAL: Duration = Duration::from_secs(1);
@@ -264,6 +265,11 @@ impl<E: AsyncEntity> Actor for Worker<E> {
             }
             Mail::Notice { shard, epoch, key, notice, caller } if self.holds(shard, epoch) => {
                 self.notice(shard, key, *notice, caller);
+                if self.host().omits(Safeguard::OwnQueues)
+                    && self.shards.iter().flatten().flat_map(Shard::queues).any(|it| it.is_full())
+                {
+                    Box::pin(sleep_until(after(2 * CHORES_INTERVAL))).await;
+                }
             }
             Mail::Notice { key, notice, .. } => {
                 if let Notice::Queued(message) = *notice {

@@ -9,6 +9,7 @@ use umbel_protocol::NodeName;
 
 use super::Leader;
 use crate::packet::{Answer, Status};
+use crate::probe::Safeguard;
 use crate::quorum::Voter;
 use crate::shared::Shared;
 use crate::voters::notes;
@@ -27,7 +28,15 @@ impl Leader<'_> {
         let mut attempts = BTreeMap::new();
         loop {
             let poll = self.poll();
-            let step = electorate.step(self.since.elapsed(), &poll);
+            let step = match electorate.step(self.since.elapsed(), &poll) {
+                Step::Resign(_) if shared.omits(Safeguard::Succession) => Step::Keep,
+                Step::Change(_)
+                    if !poll.leaving.is_empty() && shared.omits(Safeguard::Resignation) =>
+                {
+                    Step::Keep
+                }
+                step => step,
+            };
             // In whole seconds, because each change is announced.
             let away = electorate.away().iter().map(|(node, away)| (node.clone(), away.as_secs()));
             self.links.update(|status| {

@@ -7,7 +7,7 @@ use umbel_ownership::__private::quorum::Progress;
 
 /// Everything that the voters and the copies of the table have shown.
 #[derive(Default)]
-pub(super) struct Raft {
+pub(crate) struct Raft {
     /// The leader of each term.
     leaders: BTreeMap<u64, u64>,
     /// The terms of committed entries, by their indices.
@@ -19,7 +19,7 @@ pub(super) struct Raft {
 
 impl Raft {
     /// Returns the index of the newest command.
-    pub(super) fn index(&self) -> u64 {
+    pub(crate) fn index(&self) -> u64 {
         self.commands.last_key_value().map_or(0, |(index, _)| *index)
     }
 
@@ -30,14 +30,14 @@ impl Raft {
     }
 
     /// Checks that all nodes apply the same command at one index.
-    pub(super) fn applies(&mut self, index: u64, command: &Command) -> Result<(), String> {
+    pub(crate) fn applies(&mut self, index: u64, command: &Command) -> Result<(), String> {
         match self.commands.entry(index).or_insert_with(|| command.clone()) {
             first if first == command => Ok(()),
             first => Err(format!("command {index} is both {first:?} and {command:?}")),
         }
     }
 
-    pub(super) fn voter(
+    pub(crate) fn voter(
         &mut self,
         Progress { voter, leads, last, applied }: Progress,
     ) -> Result<(), String> {

@@ -117,7 +117,7 @@ impl Probe for Stage {
         match safeguard {
             Safeguard::Markers => self.mutant == Some(Mutant::NoMarkers),
             Safeguard::Fence => self.mutant == Some(Mutant::ForgetfulFence),
-            Safeguard::Relay => false,
+            _ => false,
         }
     }
 }
