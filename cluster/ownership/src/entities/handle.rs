@@ -195,7 +195,13 @@ impl<E: AsyncEntity> Entities<E> {
             {
                 let since = Instant::now();
                 let probe = |reply| Mail::notice(shard, epoch, key.clone(), Notice::Probe(reply));
-                match worker.ask_within(PROBE_TIMEOUT, probe).await {
+                let answer = tokio::select! {
+                    biased;
+                    answer = worker.ask_within(PROBE_TIMEOUT, probe) => answer,
+                    // A node that leaves waits for its running asks.
+                    () = shared.until(|it| it.session().is_none().then_some(())) => return None,
+                };
+                match answer {
                     Ok(room) => return Some(room),
                     // A holder that has kept the probe was reachable meanwhile.
                     Err(_) => until += since.elapsed(),
