@@ -32,6 +32,8 @@ const BALANCES_AFTER_MS: u64 = 11_000;
 struct Story {
     nodes: usize,
     spares: usize,
+    /// The number of first machines whose disks stay fast.
+    fast_disks: usize,
     plan: Plan,
     /// The time after the last entry of the plan for which the faults last.
     tail_ms: u64,
@@ -41,7 +43,7 @@ struct Story {
 pub(crate) fn world(seed: u64) -> World {
     let chance = &mut Chance::new(seed);
     let at_ms = 3_000 + chance.below(3_000) as u64;
-    let Story { nodes, spares, mut plan, tail_ms } = match seed % 8 {
+    let Story { nodes, spares, fast_disks, mut plan, tail_ms } = match seed % 8 {
         0 | 4 => Story::rolling_restart(chance, at_ms),
         1 => Story::shrinking(chance, at_ms),
         2 => Story::growing_and_shrinking(chance, LISTENS_MS + at_ms),
@@ -52,7 +54,7 @@ pub(crate) fn world(seed: u64) -> World {
     let last_ms = plan.faults().map(|(at_ms, _)| at_ms).max().unwrap_or_default();
     // An entry of the log takes a write and a sync, so twice this time.
     let extra_ms = [0, 15, 50, 50][chance.below(4)];
-    for node in (0..nodes + spares).filter(|_| extra_ms > 0) {
+    for node in (fast_disks..nodes + spares).filter(|_| extra_ms > 0) {
         plan = plan.at(SLOW_FROM_MS, Fault::DiskSlow { node, extra_ms, ms: 120_000 });
     }
     let mut world = World::new(seed).named(NAME).nodes(nodes, application::start);
@@ -66,7 +68,7 @@ pub(crate) fn world(seed: u64) -> World {
 
 impl Story {
     fn of(nodes: usize, plan: Plan) -> Self {
-        Self { nodes, spares: 0, plan, tail_ms: 500 }
+        Self { nodes, spares: 0, fast_disks: 0, plan, tail_ms: 500 }
     }
 
     fn rolling_restart(chance: &mut Chance, at_ms: u64) -> Self {
@@ -87,11 +89,13 @@ impl Story {
         Self { plan: remove(chance, grown.plan, at_ms, (2, 3)), ..grown }
     }
 
-    /// One node grows to three. Then the only first voter returns with an empty disk.
+    /// One node grows to three. Then the only first voter returns with an empty disk. That disk is
+    /// fast, so it is open before the node has a link.
     fn new_disk_of_the_founder(chance: &mut Chance, at_ms: u64) -> Self {
         let grown = Self::growing(at_ms);
         let replace = Operation::ReplaceDisk { node: 0, down_ms: down_ms(chance) };
-        Self { plan: grown.plan.at(at_ms + chance.below(4_000) as u64, replace), ..grown }
+        let plan = grown.plan.at(at_ms + chance.below(4_000) as u64, replace);
+        Self { plan, fast_disks: 1, ..grown }
     }
 
     /// One of three voters returns with an empty disk, and another one restarts at once.

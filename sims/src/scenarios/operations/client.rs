@@ -1,7 +1,6 @@
 //! The client of the scenario `operations`. It causes most of the load, and none of its tells and
 //! asks may fail.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
@@ -32,13 +31,18 @@ pub(super) async fn run(host: Host, node: Node) -> Checked<()> {
         }
     };
     let client = Client(Teller::new(host, accounts));
+    let epochs = client.read_all().await;
     tokio::join!(
         // A backlog of 10 s.
         client.repeat(Duration::from_secs(10), [HOT; 40], 250),
         client.repeat(Duration::from_secs(2), [SLOW], 1_500),
         client.repeat(Duration::from_millis(700), PAYERS, 200),
-        client.probe(),
+        client.probe(epochs),
     );
+    // The leases outlast the voters by some seconds, so only a request shows that these still decide.
+    while owned.holder(ACCOUNTS).await.is_err() {
+        sleep(PAUSE).await;
+    }
     client.audit().await;
     Ok(())
 }
@@ -64,14 +68,14 @@ impl Client {
     }
 
     /// Asks the idle accounts in turn. Only a move of its own may delay an answer.
-    async fn probe(&self) {
-        let mut epochs = BTreeMap::new();
+    async fn probe(&self, mut epochs: Vec<u64>) {
         for key in IDLE.cycle().take_while(|_| !self.0.host.faults_are_over()) {
             let since = Instant::now();
             match self.0.accounts.ask(key, Order::Read).await {
                 Ok(epoch) => {
                     let took = since.elapsed();
-                    if epochs.insert(key, epoch) == Some(epoch) && took > ANSWERS_WITHIN {
+                    let before = std::mem::replace(&mut epochs[key as usize], epoch);
+                    if before == epoch && took > ANSWERS_WITHIN {
                         self.harmed("keys-apart", format!("idle entity {key} took {took:?}"));
                     }
                 }
@@ -83,14 +87,22 @@ impl Client {
         }
     }
 
-    /// Waits until every account answers, and looks for lost messages.
-    async fn audit(&self) {
-        let Teller { host, accounts, .. } = &self.0;
-        let ask_all = || try_join_all((0..IDLE.end).map(|key| accounts.ask(key, Order::Read)));
-        while let Err(why) = ask_all().await {
-            self.harmed("nothing-lost", format!("a last ask has failed: {why}"));
+    /// Waits until every account answers. Returns their epochs.
+    async fn read_all(&self) -> Vec<u64> {
+        loop {
+            let asks = (0..IDLE.end).map(|key| self.0.accounts.ask(key, Order::Read));
+            match try_join_all(asks).await {
+                Ok(epochs) => return epochs,
+                Err(why) => self.harmed("nothing-lost", format!("an ask has failed: {why}")),
+            }
             sleep(PAUSE).await;
         }
+    }
+
+    /// Looks for lost messages and timers.
+    async fn audit(&self) {
+        let host = &self.0.host;
+        self.read_all().await;
         Ledger::of(host, |entry| entry.ledger.ticked.clear());
         self.eventually("nothing-lost", |ledger| {
             ledger.outstanding().map(|(id, key)| format!("entity {key} has not handled {id:?}"))

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::time::Duration;
 
 use umbel_grants::{Command, Grants};
 use umbel_ownership::__private::quorum::Progress;
@@ -9,7 +10,7 @@ use umbel_ownership::__private::quorum::Progress;
 use crate::host::Host;
 use crate::scenarios::ownership::{Process, Raft};
 
-pub(super) const INVARIANTS: [&str; 9] = [
+pub(super) const INVARIANTS: [&str; 10] = [
     "entity-once",
     "order-kept",
     "hooks-run",
@@ -19,10 +20,14 @@ pub(super) const INVARIANTS: [&str; 9] = [
     "nothing-lost",
     "keys-apart",
     "timers-move",
+    "leaves-soon",
 ];
 
 /// The invariant that is checked at the end, so that it hides no loss that follows from it.
 pub(super) const LEAD_PASSES: &str = "lead-passes";
+
+/// Maximum time for a leave. A node that waits in vain for something needs 15 s or more.
+const LEAVES_WITHIN: Duration = Duration::from_secs(13);
 
 /// A message: its sender, and the sender's number for it.
 pub(super) type Id = (Process, u64);
@@ -46,6 +51,8 @@ pub(super) struct Ledger {
     pub(super) survivors: BTreeSet<Process>,
     /// The epochs whose shards have begun a planned move.
     moved: BTreeSet<u64>,
+    /// The time at which the voters last learned of a leave.
+    drained_at: Duration,
     group: Option<u64>,
     /// The newest term, and its leader.
     leader: Option<(u64, Process)>,
@@ -182,6 +189,10 @@ impl Entry<'_> {
 
     /// Records that the node of this process has left.
     pub(super) fn left(&mut self) {
+        let took = self.host.now() - self.ledger.drained_at;
+        if took > LEAVES_WITHIN {
+            self.harmed("leaves-soon", format!("{:?} has left after {took:?}", self.process));
+        }
         if self.ledger.leader.is_some_and(|(_, leader)| leader == self.process) {
             self.harmed(LEAD_PASSES, format!("{:?} has left as the leader", self.process));
         }
@@ -191,8 +202,10 @@ impl Entry<'_> {
         if table.index() > self.ledger.raft.index() {
             self.host.note(format_args!("{}: {command:?}", table.index()));
         }
-        if let Command::Move { epoch, .. } = command {
-            self.ledger.moved.insert(*epoch);
+        match command {
+            Command::Move { epoch, .. } => _ = self.ledger.moved.insert(*epoch),
+            Command::Drain { .. } => self.ledger.drained_at = self.host.now(),
+            _ => {}
         }
         self.ledger.group = self.ledger.group.or(table.group());
         if table.group().is_some_and(|group| Some(group) != self.ledger.group) {
