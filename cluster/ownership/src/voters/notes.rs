@@ -32,3 +32,19 @@ pub(crate) fn floor(table: &Grants) -> u64 {
 fn nodes(table: &Grants, prefix: &str) -> BTreeSet<NodeName> {
     table.notes(prefix).filter_map(|(node, _)| node.parse().ok()).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_notes_of_format_1_are_read() {
+        let mut table = Grants::default();
+        table.put_note("voter/floor", &[1, 253, 0, 0, 0, 0, 0, 0, 8, 0]).unwrap();
+        table.put_note("voter/removed/b", &[]).unwrap();
+        table.put_note("voter/preferred/d", &[]).unwrap();
+        assert_eq!(floor(&table), 1 << 51);
+        assert_eq!(removed(&table), ["b".parse().unwrap()].into());
+        assert_eq!(preferred(&table), ["d".parse().unwrap()].into());
+    }
+}

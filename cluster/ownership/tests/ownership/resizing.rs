@@ -2,7 +2,11 @@
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use tempfile::NamedTempFile;
 use tokio::time::sleep;
+use tracing::subscriber::{NoSubscriber, set_default};
+use tracing::{Dispatch, Level};
+use umbel_ownership::Ownership;
 
 use crate::cluster::{SECOND, until};
 use crate::fleet::Fleet;
@@ -90,5 +94,21 @@ async fn a_sole_first_voter_with_a_new_disk_and_no_seeds_joins_the_group_that_ha
         sleep(8 * SECOND).await;
         fleet.start_with_seeds("a", "").await;
         assert_eq!(fleet.on('a').voters(), ["a", "b", "c"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_leave_that_ends_the_majority_warns() {
+    // With a single subscriber, a thread of another test could switch a log statement off.
+    let (file, _second) = (NamedTempFile::new().unwrap(), Dispatch::new(NoSubscriber::new()));
+    let log = tracing_subscriber::fmt().with_max_level(Level::WARN);
+    let _log = set_default(log.with_writer(file.reopen().unwrap()).finish());
+    let mut fleet = Fleet::of("abc").await;
+    let without_disk = fleet.cluster.node("x", &["a"]).await;
+    Ownership::builder(&without_disk).voters(["a", "b", "c"]).start().await.unwrap();
+    for (leaver, warns) in [("a", false), ("b", false), ("c", true)] {
+        fleet.leave(leaver).await;
+        let text = std::fs::read_to_string(file.path()).unwrap();
+        assert_eq!(text.contains("leaves the voters without a majority"), warns, "{text}");
     }
 }
