@@ -201,7 +201,8 @@ impl Leader<'_> {
                 });
                 if now >= due || planned_for.as_ref() != Some(&responsive) {
                     commands.extend(plan.step(now, grants, &responsive));
-                    (planned_for, due) = (Some(responsive), now + PLAN_INTERVAL);
+                    (planned_for, due) =
+                        (Some(responsive), plan.wakes_at().unwrap_or(now + PLAN_INTERVAL));
                 }
                 probe.inspect(|probe| probe.planned(grants, &mut commands));
                 commands

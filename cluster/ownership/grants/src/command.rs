@@ -34,7 +34,7 @@ pub enum Command {
     Claim { name: Name, session: SessionId, token: u64 },
     /// Creates the row of an actor that the leader places.
     Spawn { name: Name, kind: Name, arguments: Vec<u8>, policy: Policy },
-    /// Ends an actor for good.
+    /// Ends an actor for good. Only the first such command succeeds.
     Stop { name: Name, created: u64 },
     /// Grants a row that has no holder.
     Assign { key: Key, session: SessionId },

@@ -149,7 +149,7 @@ impl Grants {
             Command::Stop { name, created } => {
                 let key = Key::from(name);
                 let row = self.rows.get_mut(&key).filter(|row| row.created == created);
-                let row = row.ok_or(Refusal::Outdated)?;
+                let row = row.filter(|row| !row.is_stopping).ok_or(Refusal::Outdated)?;
                 row.is_stopping = true;
                 if row.grant.is_none() {
                     self.rows.remove(&key);
@@ -214,8 +214,9 @@ impl Grants {
             }
             Kind::Entities(name, shards) => self.create_shards(name, *shards, &row)?,
         }
+        let changed = if kind.is_label() { Changed::NoRow } else { Changed::AnyRow };
         self.session(session)?.kinds.insert(kind);
-        Ok(Changed::AnyRow)
+        Ok(changed)
     }
 
     fn create(&mut self, name: Name, row: Row) -> Applied {

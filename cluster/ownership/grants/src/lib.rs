@@ -27,6 +27,7 @@ mod notes;
 mod plan;
 mod row;
 mod session;
+mod signature;
 mod tenure;
 #[cfg(test)]
 mod tests;
@@ -38,7 +39,8 @@ pub use grants::{
 };
 pub use leases::{Leases, Verdict};
 pub use notes::{BALANCING_PAUSED, RESERVED};
-pub use plan::Plan;
+pub use plan::{GATHERING, Plan};
 pub use row::{Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row};
 pub use session::{Enrolment, Session, SessionId};
+pub use signature::{SHAPE_BYTES_MAX, SHAPE_CUT, Signature};
 pub use tenure::{Renewal, Tenure};

@@ -1,173 +1,137 @@
 //! The placement of names and shards.
+//!
+//! The [`Plan`] decides when a pool of rows is due for assignments and moves. A [`Draft`] decides where
+//! each row goes.
 
-use std::cmp::Reverse;
+mod draft;
+mod quarantine;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use umbel_protocol::NodeName;
-
+use self::draft::{Draft, Pool};
+use self::quarantine::Quarantine;
 use crate::command::Command;
 use crate::grants::Grants;
-use crate::row::{Grant, Key, Name, Row};
-use crate::session::{Session, SessionId};
+use crate::row::Kind;
+use crate::session::SessionId;
 
-/// Time without a change of the nodes after which shards are rebalanced.
+/// Time without a change of the nodes that offer a kind after which its rows are rebalanced.
 const CALM: Duration = Duration::from_secs(10);
-/// Time for which no shard is rebalanced to a node on which one has failed.
-const QUARANTINE: Duration = Duration::from_secs(600);
-/// Maximum number of concurrent moves for rebalancing, in the cluster and at one node.
-const MOVES_MAX: (usize, usize) = (8, 2);
-/// Maximum number of concurrent moves from a node that leaves. It has a deadline to meet.
-const EVACUATIONS_MAX: usize = 32;
-/// Maximum number of rows that one step assigns.
-const ASSIGNMENTS_MAX: usize = 512;
+/// Maximum time for which the shards of new entities wait for nodes that are starting.
+pub const GATHERING: Duration = Duration::from_secs(1);
+/// Time for which a node counts as starting.
+const STARTING: Duration = Duration::from_secs(3);
+/// Time for which the rows of a leaving node wait. Nodes that are stopped together announce that
+/// meanwhile, and get none of them.
+const FAREWELL: Duration = Duration::from_millis(200);
 
 /// The leader's choice of a holder for each name and shard.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    responsive: BTreeSet<SessionId>,
-    changed_at: Duration,
-    failed_at: BTreeMap<NodeName, Duration>,
+    /// The sessions that offer each kind, and the time since which they are all healthy.
+    offers: BTreeMap<Kind, (Vec<SessionId>, Duration)>,
+    /// The time at which the plan first saw each event.
+    seen: BTreeMap<Event, Duration>,
+    quarantine: Quarantine,
+    wakes_at: Option<Duration>,
+}
+
+/// An event from which a wait counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    Joined(SessionId),
+    Leaves(SessionId),
+    /// Shards were created at this index.
+    Declared(u64),
 }
 
 impl Plan {
-    /// Returns the next assignments and moves. Call it again when they are decided. Only
-    /// `responsive` sessions get new grants.
+    /// Returns the next assignments and moves. Call it again when they are decided, and at
+    /// [`wakes_at`](Self::wakes_at). Only `responsive` sessions get new grants.
     pub fn step(
         &mut self,
         now: Duration,
         table: &Grants,
         responsive: &BTreeSet<SessionId>,
     ) -> Vec<Command> {
-        if self.responsive != *responsive {
-            (self.responsive, self.changed_at) = (responsive.clone(), now);
+        let (mut draft, mut pools) = Draft::new(table, responsive);
+        self.observe(now, table, responsive, &pools);
+        let leaving: BTreeSet<_> = (table.sessions().iter())
+            .filter(|(id, it)| it.is_leaving && !self.waits(now, Event::Leaves(**id), FAREWELL))
+            .map(|(id, _)| *id)
+            .collect();
+        for pool in &mut pools {
+            if !self.gathers(now, table, pool) {
+                draft.place(pool, &leaving);
+            }
         }
-        let mut draft = Draft::new(table, responsive);
-        let rows = || table.rows().iter();
-        // Names come first, because one of them is a whole service.
-        let names = rows().filter(|(key, _)| key.shard.is_none());
-        let shards = || rows().filter(|(key, _)| key.shard.is_some());
-        for (key, row) in names.chain(shards()) {
-            match row.grant {
-                None => draft.assign(key, row),
-                Some(grant) => draft.evacuate(key, row, grant),
-            };
-        }
-        let is_calm = now.saturating_sub(self.changed_at) >= CALM
-            && table.sessions().iter().all(|(id, it)| responsive.contains(id) && !it.is_leaving);
-        self.failed_at.retain(|_, at| now.saturating_sub(*at) < QUARANTINE);
-        self.failed_at.extend(shards().filter_map(|(_, row)| Some((row.failed_on.clone()?, now))));
-        if is_calm && !table.is_balancing_paused() {
-            draft
-                .candidates
-                .retain(|_, it| !self.failed_at.contains_key(&it.session.enrolment.node.name));
-            for (key, row) in shards() {
-                draft.rebalance(key, row);
+        for pool in pools.iter_mut().filter(|pool| pool.is_balanced_by_moves()) {
+            let (kind, (_, since)) = (pool.kind, &self.offers[pool.kind]);
+            if now.saturating_sub(*since) >= CALM && !table.is_balancing_paused() {
+                draft.rebalance(pool, |node| !self.quarantine.excludes(now, kind, node));
             }
         }
         draft.commands
     }
-}
 
-/// A session that can get grants.
-struct Candidate<'a> {
-    session: &'a Session,
-    version: Vec<u64>,
-}
+    /// Returns the end of the first short wait that has held back a command in the last step.
+    #[must_use]
+    pub fn wakes_at(&self) -> Option<Duration> {
+        self.wakes_at
+    }
 
-/// The table as it will be when all moves and the commands so far are complete.
-struct Draft<'a> {
-    table: &'a Grants,
-    candidates: BTreeMap<SessionId, Candidate<'a>>,
-    loads: BTreeMap<(Option<&'a Name>, SessionId), usize>,
-    /// The source and the target of each move in progress.
-    moves: Vec<[SessionId; 2]>,
-    commands: Vec<Command>,
-}
-
-/// Returns the set within which a row is balanced: its type of entities, or all names.
-fn pool(key: &Key) -> Option<&Name> {
-    key.shard.map(|_| &key.name)
-}
-
-impl<'a> Draft<'a> {
-    fn new(table: &'a Grants, responsive: &BTreeSet<SessionId>) -> Self {
-        let sessions = table.sessions().iter().filter(|(id, _)| responsive.contains(id));
-        let candidates = sessions
-            .map(|(id, session)| (*id, Candidate { session, version: session.version() }))
-            .collect();
-        let (mut loads, mut moves) = (BTreeMap::new(), Vec::new());
-        for (key, row) in table.rows() {
-            let Some(grant) = row.grant else { continue };
-            let holder = grant.moving.map_or(grant.session, |moving| moving.to);
-            *loads.entry((pool(key), holder)).or_default() += 1;
-            // A move lasts until the new holder has opened the row.
-            if grant.moving.is_some() || (grant.follows.is_some() && grant.actor.is_none()) {
-                moves.push([grant.session, holder]);
-            }
+    /// Records the changes since the last step, and forgets what has left the table.
+    fn observe(
+        &mut self,
+        now: Duration,
+        table: &Grants,
+        responsive: &BTreeSet<SessionId>,
+        pools: &[Pool<'_>],
+    ) {
+        let mut events = Vec::new();
+        for (id, session) in table.sessions() {
+            events.extend(session.is_leaving.then_some(Event::Leaves(*id)));
+            // The age of what happened before this reign is unknown.
+            let joins = id.0 > table.reign() && !session.is_leaving && !session.is_clerk();
+            events.extend(joins.then_some(Event::Joined(*id)));
         }
-        Self { table, candidates, loads, moves, commands: Vec::new() }
+        let mut offers = BTreeMap::new();
+        for pool in pools.iter().filter(|pool| pool.is_balanced_by_moves()) {
+            let is_new = matches!(pool.kind, Kind::Entities(..)) && pool.created() > table.reign();
+            events.extend(is_new.then_some(Event::Declared(pool.created())));
+            pool.failures().for_each(|node| self.quarantine.add(now, pool.kind, node));
+            let offering = table.sessions().iter().filter(|(_, it)| it.kinds.contains(pool.kind));
+            let is_healthy =
+                offering.clone().all(|(id, it)| responsive.contains(id) && !it.is_leaving);
+            let sessions: Vec<_> = offering.map(|(id, _)| *id).filter(|_| is_healthy).collect();
+            let known = self.offers.get(pool.kind).filter(|it| is_healthy && it.0 == sessions);
+            offers.insert(pool.kind.clone(), (sessions, known.map_or(now, |(_, since)| *since)));
+        }
+        let dated = |event| (event, self.seen.get(&event).copied().unwrap_or(now));
+        (self.seen, self.offers) = (events.into_iter().map(dated).collect(), offers);
+        self.quarantine.forget(now);
+        self.wakes_at = None;
     }
 
-    fn assign(&mut self, key: &'a Key, row: &Row) -> Option<()> {
-        (self.commands.len() < ASSIGNMENTS_MAX).then_some(())?;
-        let session = self.best(key, row)?;
-        *self.loads.entry((pool(key), session)).or_default() += 1;
-        self.commands.push(Command::Assign { key: key.clone(), session });
-        Some(())
+    /// Returns whether new shards wait for a starting node that may declare them, too. Otherwise the
+    /// first node would get all of them, and most would soon move.
+    fn gathers(&mut self, now: Duration, table: &Grants, pool: &Pool<'_>) -> bool {
+        let is_starting = |id: &SessionId| {
+            self.seen.get(&Event::Joined(*id)).is_some_and(|at| now.saturating_sub(*at) < STARTING)
+        };
+        pool.is_unplaced()
+            && table.sessions().keys().any(|id| is_starting(id) && !pool.has_candidate(*id))
+            && self.waits(now, Event::Declared(pool.created()), GATHERING)
     }
 
-    fn evacuate(&mut self, key: &'a Key, row: &Row, grant: Grant) -> Option<()> {
-        let is_due = can_move(row, grant)
-            && self.table.sessions().get(&grant.session)?.is_leaving
-            && self.moves_at(grant.session) < EVACUATIONS_MAX;
-        let to = is_due.then(|| self.best(key, row))??;
-        self.begin_move(key, grant, to);
-        Some(())
-    }
-
-    /// Moves a shard from a node with the greatest load, if that lowers it.
-    fn rebalance(&mut self, key: &'a Key, row: &Row) -> Option<()> {
-        let has_room = |id| self.moves.len() < MOVES_MAX.0 && self.moves_at(id) < MOVES_MAX.1;
-        let grant = row.grant.filter(|grant| can_move(row, *grant) && has_room(grant.session))?;
-        let (holder, load) = (self.candidates.get(&grant.session)?, self.load(key, grant.session));
-        // Older nodes are the next to stop.
-        let targets = self.accepting(row).filter(|(_, it)| it.version >= holder.version);
-        let loads = targets.map(|(id, _)| (self.load(key, id), id));
-        let ((least, to), (most, _)) = loads.clone().min().zip(loads.max())?;
-        (load == most && least + 1 < load && has_room(to)).then(|| self.begin_move(key, grant, to))
-    }
-
-    /// Returns the session for a row: not where it has just failed, then the newest version, then
-    /// the lowest load.
-    fn best(&self, key: &'a Key, row: &Row) -> Option<SessionId> {
-        let ranks = self.accepting(row).map(|(id, it)| {
-            let has_failed = row.failed_on.as_ref() == Some(&it.session.enrolment.node.name);
-            (has_failed, Reverse(&it.version), self.load(key, id), id)
-        });
-        ranks.min().map(|(.., id)| id)
-    }
-
-    fn accepting(&self, row: &Row) -> impl Iterator<Item = (SessionId, &Candidate<'a>)> + Clone {
-        self.candidates.iter().filter(|(_, it)| it.session.accepts(row)).map(|(id, it)| (*id, it))
-    }
-
-    fn begin_move(&mut self, key: &'a Key, grant: Grant, to: SessionId) {
-        self.loads.entry((pool(key), grant.session)).and_modify(|load| *load -= 1);
-        *self.loads.entry((pool(key), to)).or_default() += 1;
-        self.moves.push([grant.session, to]);
-        self.commands.push(Command::Move { key: key.clone(), epoch: grant.epoch, to });
-    }
-
-    fn load(&self, key: &'a Key, session: SessionId) -> usize {
-        self.loads.get(&(pool(key), session)).copied().unwrap_or(0)
-    }
-
-    fn moves_at(&self, session: SessionId) -> usize {
-        self.moves.iter().filter(|ends| ends.contains(&session)).count()
+    /// Returns whether less than `time` has passed since an event, and then wakes at its end.
+    fn waits(&mut self, now: Duration, event: Event, time: Duration) -> bool {
+        let end = self.seen.get(&event).map(|at| *at + time).filter(|end| now < *end);
+        self.wakes_at = self.wakes_at.into_iter().chain(end).min();
+        end.is_some()
     }
 }
 
-fn can_move(row: &Row, grant: Grant) -> bool {
-    row.outlives_its_node() && grant.actor.is_some() && grant.moving.is_none()
-}
+#[cfg(test)]
+mod tests;

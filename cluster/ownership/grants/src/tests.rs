@@ -8,31 +8,36 @@ use crate::*;
 
 const LEASE: Duration = Duration::from_secs(4);
 
-fn secs(seconds: f64) -> Duration {
+pub(crate) fn secs(seconds: f64) -> Duration {
     Duration::from_secs_f64(seconds)
 }
 
-fn name(text: &str) -> Name {
+pub(crate) fn name(text: &str) -> Name {
     Name::new(text).unwrap()
 }
 
 #[derive(Default)]
-struct Cluster {
-    table: Grants,
-    plan: Plan,
+pub(crate) struct Cluster {
+    pub(crate) table: Grants,
+    pub(crate) plan: Plan,
 }
 
 impl Cluster {
-    fn apply(&mut self, command: Command) -> Result<Changed, Refusal> {
+    pub(crate) fn apply(&mut self, command: Command) -> Result<Changed, Refusal> {
         self.table.apply(self.table.index() + 1, command)
     }
 
-    /// Adds a node that offers the kind `k` and 16 shards. Its role is its name.
-    fn join(&mut self, node: &str, version: &str) -> SessionId {
+    /// Adds a node that offers nothing. Its role is its name.
+    pub(crate) fn enrol(&mut self, node: &str, version: &str) -> SessionId {
         let profile = Profile::default().version(version).unwrap().role(node).unwrap();
         let node = NodeId { name: node.parse().unwrap(), incarnation: Incarnation(1) };
         self.apply(Command::Enrol(Enrolment { node, profile, lease: LEASE, inbox: 0 })).unwrap();
-        let session = SessionId(self.table.index());
+        SessionId(self.table.index())
+    }
+
+    /// Adds a node that offers the kind `k` and 16 shards.
+    pub(crate) fn join(&mut self, node: &str, version: &str) -> SessionId {
+        let session = self.enrol(node, version);
         for kind in [Kind::Actor(name("k")), Kind::Entities(name("e"), 16)] {
             self.apply(Command::Offer { session, kind }).unwrap();
         }
@@ -40,7 +45,7 @@ impl Cluster {
     }
 
     /// Carries out the plan until it is empty. Returns the number of moves.
-    fn settle(&mut self, seconds: f64) -> usize {
+    pub(crate) fn settle(&mut self, seconds: f64) -> usize {
         let mut moves = 0;
         loop {
             let responsive = self.table.sessions().keys().copied().collect();
@@ -64,7 +69,7 @@ impl Cluster {
         }
     }
 
-    fn loads(&self) -> Vec<usize> {
+    pub(crate) fn loads(&self) -> Vec<usize> {
         let grants = || self.table.rows().values().filter_map(|row| row.grant);
         let load = |id: &SessionId| grants().filter(|grant| grant.session == *id).count();
         self.table.sessions().keys().map(load).collect()
@@ -84,45 +89,6 @@ impl Cluster {
         let epoch = self.spawned().unwrap().epoch;
         self.apply(Command::Ended { key: name("x").into(), epoch, ending }).unwrap();
     }
-}
-
-#[test]
-fn shards_are_balanced_by_the_fewest_moves_ten_seconds_after_a_join() {
-    let mut cluster = Cluster::default();
-    cluster.join("a", "");
-    cluster.settle(0.0);
-    cluster.join("b", "");
-    cluster.join("c", "");
-    assert_eq!(cluster.settle(1.0) + cluster.settle(10.9), 0);
-    assert_eq!(cluster.settle(11.0), 10);
-    assert_eq!(cluster.loads(), [6, 5, 5]);
-    assert_eq!(cluster.settle(99.0), 0);
-}
-
-#[test]
-fn a_node_on_which_a_shard_has_failed_gets_none_back_for_ten_minutes() {
-    let mut cluster = Cluster::default();
-    cluster.join("a", "");
-    cluster.join("b", "");
-    cluster.settle(0.0);
-    let key = Key { name: name("e"), shard: Some(0) };
-    let epoch = cluster.table.holder(&key).unwrap().1.epoch;
-    cluster.apply(Command::Ended { key, epoch, ending: Ending::Failed { at: secs(0.0) } }).unwrap();
-    assert_eq!([0.0, 599.0, 600.0].map(|now| cluster.settle(now)), [0, 0, 1]);
-}
-
-#[test]
-fn during_an_upgrade_shards_move_only_to_newer_nodes() {
-    let mut cluster = Cluster::default();
-    let session = cluster.join("a", "1.9");
-    cluster.settle(0.0);
-    cluster.join("b", "1.9");
-    cluster.join("c", "v1.10-beta");
-    cluster.apply(Command::Drain { session }).unwrap();
-    assert_eq!(cluster.settle(0.0), 16);
-    cluster.apply(Command::Close { session }).unwrap();
-    assert_eq!(cluster.settle(1.0) + cluster.settle(99.0), 0);
-    assert_eq!(cluster.loads(), [0, 16]);
 }
 
 #[test]

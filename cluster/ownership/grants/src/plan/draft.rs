@@ -1,0 +1,206 @@
+//! The choice of a node for each row, in one step of the plan.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use umbel_protocol::NodeName;
+
+use crate::command::Command;
+use crate::grants::Grants;
+use crate::row::{Grant, Key, Kind, Purpose, Restart, Row};
+use crate::session::SessionId;
+
+/// Maximum number of concurrent moves for rebalancing, in the cluster and at one node.
+const MOVES_MAX: (usize, usize) = (32, 8);
+/// Maximum number of concurrent moves from a node that leaves. It has a deadline to meet, and each
+/// batch waits for the disks of the voters twice.
+const EVACUATIONS_MAX: usize = 128;
+/// Maximum number of rows that one step assigns.
+const ASSIGNMENTS_MAX: usize = 512;
+/// The multiple of an even share up to which a node is preferred for its version. In a rollback the
+/// newest nodes are the next to stop, and the last of them would otherwise hold everything.
+const SHARES_MAX: usize = 2;
+
+/// The table as it will be when all moves and the commands so far are complete.
+pub(super) struct Draft<'a> {
+    nodes: BTreeMap<SessionId, Node<'a>>,
+    /// The number of moves in progress.
+    moves: usize,
+    pub(super) commands: Vec<Command>,
+}
+
+/// The node of a session.
+struct Node<'a> {
+    name: &'a NodeName,
+    version: Vec<u64>,
+    /// The number of its rows that are not shards.
+    names: usize,
+    /// The number of moves in progress from or to it.
+    moves: usize,
+}
+
+/// Rows that are spread evenly among themselves: those of one kind, role and restart type.
+pub(super) struct Pool<'a> {
+    pub(super) kind: &'a Kind,
+    /// Never empty.
+    rows: Vec<(&'a Key, &'a Row)>,
+    /// The number of rows of each session that can get more.
+    loads: BTreeMap<SessionId, usize>,
+}
+
+impl<'a> Draft<'a> {
+    /// Returns the draft and its pools. Names come first, because one of them is a whole service.
+    pub(super) fn new(
+        table: &'a Grants,
+        responsive: &BTreeSet<SessionId>,
+    ) -> (Self, Vec<Pool<'a>>) {
+        let nodes = table.sessions().iter().map(|(id, it)| {
+            (*id, Node { name: &it.enrolment.node.name, version: it.version(), names: 0, moves: 0 })
+        });
+        let mut draft = Self { nodes: nodes.collect(), moves: 0, commands: Vec::new() };
+        table.moves().for_each(|(_, it)| draft.count_move(it.session, it.destination()));
+        let mut pools = BTreeMap::new();
+        for (key, row) in table.rows().iter().filter(|(key, _)| !key.is_note()) {
+            let holder = row.grant.map(|grant| grant.destination());
+            if let Some(node) = holder.and_then(|id| draft.nodes.get_mut(&id)) {
+                node.names += usize::from(key.shard.is_none());
+            }
+            let Purpose::Placed { kind, .. } = &row.purpose else { continue };
+            let is_permanent = row.policy.restart == Restart::Permanent;
+            let pool = pools.entry((kind, &row.policy.role, is_permanent)).or_insert_with(|| {
+                let sessions = table.sessions().iter();
+                let candidates =
+                    sessions.filter(|(id, it)| responsive.contains(id) && it.accepts(row));
+                Pool { kind, rows: Vec::new(), loads: candidates.map(|(id, _)| (*id, 0)).collect() }
+            });
+            pool.rows.push((key, row));
+            if let Some(load) = holder.and_then(|id| pool.loads.get_mut(&id)) {
+                *load += 1;
+            }
+        }
+        (draft, pools.into_values().collect())
+    }
+
+    /// Assigns the rows that have no holder, and moves those of the `leaving` sessions.
+    pub(super) fn place(&mut self, pool: &mut Pool<'a>, leaving: &BTreeSet<SessionId>) {
+        for (key, row) in pool.rows.clone() {
+            let is_due = row.grant.map_or(self.commands.len() < ASSIGNMENTS_MAX, |grant| {
+                leaving.contains(&grant.session)
+                    && can_move(row, grant)
+                    && self.nodes[&grant.session].moves < EVACUATIONS_MAX
+            });
+            if is_due && let Some(to) = self.best(pool, key, row) {
+                self.give(pool, key, row.grant, to);
+            }
+        }
+    }
+
+    /// Moves rows from the nodes with the greatest load, where that lowers it.
+    pub(super) fn rebalance(&mut self, pool: &mut Pool<'a>, is_open: impl Fn(&NodeName) -> bool) {
+        let loads = pool.loads.values();
+        if loads.clone().min().zip(loads.max()).is_none_or(|(least, most)| least + 1 >= *most) {
+            return;
+        }
+        let targets =
+            pool.loads.keys().copied().filter(|id| is_open(self.nodes[id].name)).collect();
+        for (key, row) in pool.rows.clone() {
+            if let Some(to) = self.relief(pool, key, row, &targets) {
+                self.give(pool, key, row.grant, to);
+            }
+        }
+    }
+
+    /// Returns the session for a row: not where it has just failed, then the newest version unless it
+    /// has too many, then the lowest load.
+    fn best(&self, pool: &Pool<'a>, key: &Key, row: &Row) -> Option<SessionId> {
+        let load_max = pool.load_max(1);
+        let ranks = pool.loads.iter().map(|(id, load)| {
+            let Node { name, version, names, .. } = &self.nodes[id];
+            let has_failed = row.failed_on.as_ref() == Some(name);
+            let names = if key.shard.is_none() { *names } else { 0 };
+            (has_failed, *load >= load_max, Reverse(version), *load, names, *id)
+        });
+        ranks.min().map(|(.., id)| id)
+    }
+
+    /// Returns the session to which a row moves for balance, if it does.
+    fn relief(
+        &self,
+        pool: &Pool<'a>,
+        key: &Key,
+        row: &Row,
+        targets: &BTreeSet<SessionId>,
+    ) -> Option<SessionId> {
+        let has_room = |id| self.moves < MOVES_MAX.0 && self.nodes[&id].moves < MOVES_MAX.1;
+        let grant = row.grant.filter(|grant| can_move(row, *grant) && has_room(grant.session))?;
+        let (holder, load) = (&self.nodes[&grant.session], *pool.loads.get(&grant.session)?);
+        // A move restarts an actor. So it moves only to a node that has joined since its start, and
+        // not whenever other actors end.
+        let first = SessionId(if key.shard.is_none() { grant.epoch } else { 0 });
+        let mut targets = targets.range(first..).peekable();
+        targets.peek()?;
+        // In an upgrade, older nodes are the next to stop.
+        let has_too_many = load > pool.load_max(0);
+        let counts = |id: &SessionId| has_too_many || self.nodes[id].version >= holder.version;
+        let (least, to) = targets.filter(|id| counts(id)).map(|id| (pool.loads[id], *id)).min()?;
+        let is_fullest = pool.loads.iter().all(|(id, other)| *other <= load || !counts(id));
+        (is_fullest && least + 1 < load && has_room(to)).then_some(to)
+    }
+
+    /// Assigns a row, or begins its move if it has a grant.
+    fn give(&mut self, pool: &mut Pool<'a>, key: &Key, grant: Option<Grant>, to: SessionId) {
+        let names = usize::from(key.shard.is_none());
+        pool.loads.entry(to).and_modify(|load| *load += 1);
+        self.nodes.entry(to).and_modify(|node| node.names += names);
+        let Some(Grant { session, epoch, .. }) = grant else {
+            return self.commands.push(Command::Assign { key: key.clone(), session: to });
+        };
+        pool.loads.entry(session).and_modify(|load| *load -= 1);
+        self.nodes.entry(session).and_modify(|node| node.names -= names);
+        self.count_move(session, to);
+        self.commands.push(Command::Move { key: key.clone(), epoch, to });
+    }
+
+    fn count_move(&mut self, from: SessionId, to: SessionId) {
+        self.moves += 1;
+        for end in BTreeSet::from([from, to]) {
+            self.nodes.entry(end).and_modify(|node| node.moves += 1);
+        }
+    }
+}
+
+impl Pool<'_> {
+    /// Returns whether the rows move when their loads are uneven. A job that ends by itself does not.
+    pub(super) fn is_balanced_by_moves(&self) -> bool {
+        !matches!(self.kind, Kind::Singleton(_))
+            && self.rows[0].1.policy.restart == Restart::Permanent
+    }
+
+    /// Returns the index at which the first row was created.
+    pub(super) fn created(&self) -> u64 {
+        self.rows[0].1.created
+    }
+
+    pub(super) fn is_unplaced(&self) -> bool {
+        self.rows.iter().all(|(_, row)| row.grant.is_none())
+    }
+
+    pub(super) fn has_candidate(&self, session: SessionId) -> bool {
+        self.loads.contains_key(&session)
+    }
+
+    /// Returns the nodes on which rows have failed that do not run again yet.
+    pub(super) fn failures(&self) -> impl Iterator<Item = &NodeName> {
+        self.rows.iter().filter_map(|(_, row)| row.failed_on.as_ref())
+    }
+
+    /// Returns the greatest load that a version justifies, after `more` rows have been added.
+    fn load_max(&self, more: usize) -> usize {
+        let rows = self.loads.values().sum::<usize>() + more;
+        (SHARES_MAX * rows).div_ceil(self.loads.len().max(1))
+    }
+}
+
+fn can_move(row: &Row, grant: Grant) -> bool {
+    row.outlives_its_node() && grant.actor.is_some() && grant.moving.is_none()
+}
