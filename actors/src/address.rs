@@ -62,7 +62,7 @@ pub(crate) enum AddressKey {
     /// The id, and the place in memory, because an actor of another system may have the same id.
     Local(u64, usize),
     Remote(ActorPath),
-    Owned(Arc<str>),
+    Owned(Arc<str>, u64),
     Named(Arc<str>),
 }
 
@@ -322,7 +322,7 @@ impl<M: Message> Address<M> {
         match &self.target {
             Target::Local(slot) => AddressKey::Local(slot.head.id, Arc::as_ptr(slot).addr()),
             Target::Remote(remote) => AddressKey::Remote(remote.path.clone()),
-            Target::Owned(owned) => AddressKey::Owned(owned.name.clone()),
+            Target::Owned(owned) => AddressKey::Owned(owned.name.clone(), owned.instance),
             Target::Named(named) => AddressKey::Named(named.name.clone()),
         }
     }
@@ -381,7 +381,7 @@ impl<M: Message> PartialEq for Address<M> {
         match (&self.target, &other.target) {
             (Target::Local(a), Target::Local(b)) => Arc::ptr_eq(a, b),
             (Target::Remote(a), Target::Remote(b)) => a.path == b.path,
-            (Target::Owned(a), Target::Owned(b)) => a.name == b.name,
+            (Target::Owned(a), Target::Owned(b)) => a.name == b.name && a.instance == b.instance,
             (Target::Named(a), Target::Named(b)) => a.name == b.name,
             _ => false,
         }

@@ -53,10 +53,11 @@ pub enum TellError<M> {
     #[error("the actor has ended; the message was not sent")]
     Closed(M),
     /// There is no link to the incarnation of the node in the address. If the node has restarted,
-    /// the address is no longer valid: resolve the actor's name again.
+    /// the address is no longer valid: resolve the actor's name again. The address of an owned actor
+    /// stays valid, and works again when the link returns or the actor moves.
     #[error(
-        "node {node} cannot be reached or has restarted; the message was not sent; if the node has \
-         restarted, resolve the name again"
+        "node {node} cannot be reached or has restarted; the message was not sent; an address that \
+         `resolve` returned before a restart is no longer valid"
     )]
     Unreachable {
         /// The message. A [`Reply`](crate::Reply) in it may no longer be usable.
@@ -152,8 +153,10 @@ pub enum AskError {
     #[error("no answer within {0:?}; whether the request was handled is unknown")]
     TimedOut(Duration),
     /// The deadline passed while the request was waiting for room in the mailbox, for credit on the
-    /// link, or for the actor's restart. It was not sent.
-    #[error("no room for the request within {0:?}; it was not sent")]
+    /// link, for the actor's restart, or for the next holder of an owned actor. It was not sent.
+    #[error(
+        "the request was not sent within {0:?}: the actor was busy, restarting or without a reachable holder"
+    )]
     NoRoom(Duration),
     /// The reply was dropped without an answer: the actor failed, chose not to answer, or passed the
     /// reply on to an actor that had ended. Whether the request was handled is unknown.
@@ -182,8 +185,8 @@ pub enum AskError {
     /// There is no link to the incarnation of the node in the address. The request was not sent. If
     /// the node has restarted, the address is no longer valid: resolve the actor's name again.
     #[error(
-        "node {0} cannot be reached or has restarted; the request was not sent; if the node has \
-         restarted, resolve the name again"
+        "node {0} cannot be reached or has restarted; the request was not sent; an address that \
+         `resolve` returned before a restart is no longer valid"
     )]
     Unreachable(String),
     /// The link was lost after the request was sent and before the answer arrived.

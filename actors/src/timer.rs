@@ -64,7 +64,8 @@ impl System {
     ///
     /// The timer has one place beyond the capacity of a local mailbox. It sends its next message only
     /// when the actor has taken the last one, so ticks do not pile up behind a busy actor. If the
-    /// actor is not running, the message becomes a [dead letter](DeadLetter).
+    /// actor is not running, the message becomes a [dead letter](DeadLetter). A remote or owned address
+    /// gets every tick for which it has room, so let such an actor start its own timer.
     ///
     /// An actor that needs ticks while it runs starts this timer in its start hook: the timer ends
     /// with the incarnation, and the next incarnation starts its own. See [`Timer`].

@@ -318,7 +318,7 @@ impl<T: Message> Hash for Recipient<T> {
         match self.0.key() {
             AddressKey::Local(id, _) => id.hash(state),
             AddressKey::Remote(path) => path.hash(state),
-            AddressKey::Owned(name) | AddressKey::Named(name) => name.hash(state),
+            AddressKey::Owned(name, _) | AddressKey::Named(name) => name.hash(state),
         }
     }
 }

@@ -20,6 +20,8 @@ use crate::wire::{ActorPath, Imported};
 pub struct Whereabouts {
     /// The name in the actor's path, in the place of a node's.
     pub(crate) name: Arc<str>,
+    /// The number that tells the actor from others of its name, or 0 for any actor of the name.
+    pub(crate) instance: u64,
     since: AtomicU64,
     pub(crate) system: System,
     pub(crate) held_back: HeldBack,
@@ -55,12 +57,17 @@ pub struct Residence {
 }
 
 impl Whereabouts {
-    /// Creates the whereabouts of the actor whose addresses travel under `name`.
+    /// Creates the whereabouts of the actor whose addresses travel under a name and an instance.
     #[must_use]
-    pub fn new(name: Arc<str>, system: System, patience: Duration, runtime: Handle) -> Arc<Self> {
+    pub fn new(
+        (name, instance): (Arc<str>, u64),
+        system: System,
+        patience: Duration,
+        runtime: Handle,
+    ) -> Arc<Self> {
         let (since, held_back) = Default::default();
         let location = watch::Sender::new(Location::Pending);
-        Arc::new(Self { name, since, system, held_back, patience, runtime, location })
+        Arc::new(Self { name, instance, since, system, held_back, patience, runtime, location })
     }
 
     /// Returns an index of the cluster's table at which the actor existed. An older copy cannot know it.
@@ -81,7 +88,7 @@ impl Whereabouts {
     }
 
     pub(crate) fn path(&self) -> ActorPath {
-        ActorPath { node: self.name.clone(), incarnation: self.since(), actor: 0 }
+        ActorPath { node: self.name.clone(), incarnation: self.since(), actor: self.instance }
     }
 
     /// Returns the current location.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
-use umbel_grants::{KINDS_MAX, Name, ROWS_MAX, Refusal};
+use umbel_grants::{Name, ROWS_MAX, Refusal};
 use umbel_protocol::IdentityError;
 
 /// The reason why an ownership did not start. The node goes on, and the start can be repeated.
@@ -90,6 +90,22 @@ pub enum OwnershipError {
     /// This node has used the name for another type. Nothing was changed.
     #[error("this node already uses {0:?} for another type: choose another name")]
     OtherType(String),
+    /// Another node declares the name with another type of messages, keys or arguments. This node does
+    /// not run it.
+    #[error(
+        "node {node} declares {name:?} with other types: it has {theirs}, and this node has {own}; use \
+         the same types, choose another name, or first stop all nodes that have the others"
+    )]
+    Mismatch {
+        /// The name.
+        name: String,
+        /// One of the nodes that have the other types.
+        node: String,
+        /// The description of the types on that node.
+        theirs: String,
+        /// The description of the types in the request.
+        own: String,
+    },
     /// An argument is out of range. Nothing was changed.
     #[error("invalid {what}: {why}")]
     Invalid {
@@ -100,7 +116,7 @@ pub enum OwnershipError {
     },
     /// The cluster has too many names and shards, or this node too many kinds. Nothing was changed.
     #[error(
-        "the cluster has its maximum of {ROWS_MAX} names and shards, or this node offers {KINDS_MAX} kinds"
+        "the cluster has its maximum of {ROWS_MAX} names and shards, or this node offers too many kinds"
     )]
     Full,
     /// The actor of a claim did not start. The name becomes free again.

@@ -74,6 +74,7 @@ mod routes;
 mod seeker;
 mod session;
 mod shared;
+mod signature;
 mod supervised;
 mod voter;
 mod voters;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -10,7 +11,8 @@ use tokio::time::{Instant, timeout};
 use umbel_actors::{Address, RemoteMessage, codec};
 use umbel_cluster::Node;
 use umbel_grants::{
-    self as grants, ARGUMENT_BYTES_MAX, Command, Grants, Key, Name, RESERVED, Refusal, SessionId,
+    self as grants, ARGUMENT_BYTES_MAX, Command, GATHERING, Grants, Key, Name, Purpose, RESERVED,
+    Refusal, SessionId, Signature,
 };
 use umbel_protocol::NodeId;
 
@@ -19,9 +21,12 @@ use crate::clean_up::on_drop;
 use crate::entities::{AsyncEntity, Entities, EntityOptions, ShardRunner};
 use crate::error::{OwnershipError, StartError};
 use crate::holding::Runner;
-use crate::packet::Answer;
+use crate::packet::{Answer, Request};
 use crate::placed::{ActorRunner, Kind, Ownable, Placed};
-use crate::shared::Shared;
+use crate::quorum::format::encode;
+use crate::routes::Target;
+use crate::shared::{Runners, Shared};
+use crate::signature::{self, NotOffered};
 
 /// A node's access to the actors that its cluster owns. See the [crate](crate) for an example.
 ///
@@ -76,7 +81,8 @@ impl Ownership {
     ///
     /// # Errors
     /// Returns [`OwnershipError::Taken`] if a claimed or spawned actor has the name, or if the
-    /// singleton is being [stopped](Self::stop).
+    /// singleton is being [stopped](Self::stop). Returns [`OwnershipError::Mismatch`] if another node
+    /// declares it with other messages.
     pub async fn singleton<O: Ownable<Form>, Form>(
         &self,
         name: &str,
@@ -84,13 +90,15 @@ impl Ownership {
     ) -> Result<Address<O::Message>, OwnershipError> {
         let name = checked(name)?;
         let runner = ActorRunner::new(move |()| make());
-        let index = self.add(grants::Kind::Singleton(name.clone()), runner).await?;
-        Ok(self.address(name.into(), index))
+        let signature = signature::of::<(), O::Message>();
+        let index = self.add(grants::Kind::Singleton(name.clone()), runner, signature).await?;
+        Ok(Address::owned(self.shared.whereabouts(name.into(), index)))
     }
 
     /// Starts an actor on this node, unless its name is taken anywhere in the cluster.
     ///
-    /// The actor is never restarted. Its name becomes free when it or its node ends.
+    /// The actor is never restarted. Its name becomes free when it or its node ends. The address then
+    /// stays closed, also if another actor takes the name.
     ///
     /// # Errors
     /// Returns [`OwnershipError::Taken`] with the holder if the name is in use.
@@ -122,19 +130,21 @@ impl Ownership {
     /// Lets the cluster run actors of a kind on this node. `make` is called for each start.
     ///
     /// # Errors
-    /// Returns an [`OwnershipError`].
+    /// Returns [`OwnershipError::Mismatch`] if another node offers the kind with other types.
     pub async fn offer<A: DeserializeOwned, O: Ownable<Form>, Form>(
         &self,
         kind: &Kind<A, O::Message>,
         make: impl Fn(A) -> O + Send + Sync + 'static,
     ) -> Result<(), OwnershipError> {
-        self.add(grants::Kind::Actor(checked(kind.name)?), ActorRunner::new(make)).await.map(drop)
+        let kind = grants::Kind::Actor(checked(kind.name)?);
+        self.add(kind, ActorRunner::new(make), signature::of::<A, O::Message>()).await.map(drop)
     }
 
     /// Has the cluster start an actor on a node that [offers](Self::offer) its kind, and keep it running.
     ///
     /// The actor outlives the calling node, and restarts of the whole cluster: end it by
     /// [`stop`](Self::stop). The encoded arguments may have 4 KiB. Messages wait until it has started.
+    /// A permanent actor can move to a node that joins later, and starts anew there.
     ///
     /// # Errors
     /// Returns [`OwnershipError::Taken`] if the name is in use, and [`OwnershipError::NotOffered`] if no
@@ -158,8 +168,11 @@ impl Ownership {
 
     /// Returns the entities of a name. They are spread over the nodes that make this call.
     ///
+    /// The first call in a cluster waits for up to a second while other nodes are starting, so that
+    /// those get their shards from the beginning.
+    ///
     /// # Errors
-    /// Returns an [`OwnershipError`].
+    /// Returns [`OwnershipError::Mismatch`] if another node declares them with other keys or messages.
     pub async fn entities<E: AsyncEntity>(&self, name: &str) -> Result<Entities<E>, OwnershipError>
     where
         E::Resources: Default,
@@ -171,16 +184,21 @@ impl Ownership {
     /// the first options.
     ///
     /// # Errors
-    /// Returns [`OwnershipError::Shards`] if the entities already have another number of shards.
+    /// Returns [`OwnershipError::Shards`] if the entities already have another number of shards, and
+    /// [`OwnershipError::Mismatch`] if another node declares them with other keys or messages.
     pub async fn entities_with<E: AsyncEntity>(
         &self,
         name: &str,
         options: EntityOptions<E>,
     ) -> Result<Entities<E>, OwnershipError> {
         let (name, shards) = (checked(name)?, options.check()?);
-        let index = self
-            .add(grants::Kind::Entities(name.clone(), shards), ShardRunner::new(options))
-            .await?;
+        let kind = grants::Kind::Entities(name.clone(), shards);
+        let signature = signature::of::<E::Key, E::Message>();
+        let index = self.add(kind, ShardRunner::new(options), signature).await?;
+        // The first ask should not spend its deadline on the wait for starting nodes.
+        let first = Key { name: name.clone(), shard: Some(0) };
+        let placed = self.shared.until(|state| state.table.holder(&first).map(drop));
+        let _ = timeout(2 * GATHERING, placed).await;
         Ok(Entities::new(&self.shared, name, shards, index))
     }
 
@@ -188,13 +206,16 @@ impl Ownership {
     /// declared them.
     ///
     /// # Errors
-    /// Returns [`OwnershipError::NoQuorum`] if no majority answers.
+    /// Returns [`OwnershipError::NoQuorum`] if no majority answers, and [`OwnershipError::Mismatch`] if
+    /// the nodes that run them have other keys or messages.
     pub async fn find_entities<E: AsyncEntity>(
         &self,
         name: &str,
     ) -> Result<Option<Entities<E>>, OwnershipError> {
         let name = checked(name)?;
         let (shards, index) = self.read(|table| (table.shards(&name), table.index())).await?;
+        let kind = grants::Kind::Entities(name.clone(), shards);
+        self.shared.agree(&kind, &signature::of::<E::Key, E::Message>()).await?;
         Ok((shards > 0).then(|| Entities::new(&self.shared, name, shards, index)))
     }
 
@@ -209,7 +230,13 @@ impl Ownership {
         name: &str,
     ) -> Result<Option<Address<M>>, OwnershipError> {
         let key = Key::from(checked(name)?);
-        Ok(self.created(&key).await?.map(|index| self.address(key, index)))
+        let row = self.read(|table| table.rows().get(&key).cloned()).await?;
+        Ok(row.map(|row| match row.purpose {
+            Purpose::Placed { kind: grants::Kind::Singleton(_), .. } => {
+                Address::owned(self.shared.whereabouts(key, row.created))
+            }
+            _ => self.address(key, row.created),
+        }))
     }
 
     /// Returns the holder of a name. The answer includes every change that was complete before the call.
@@ -224,16 +251,25 @@ impl Ownership {
     /// Stops the actor with this name on any node, and waits until the name is free. Returns `false` if
     /// there was none. A singleton returns when a node declares it, or gets a new lease after a lapse.
     ///
+    /// Of concurrent calls, one returns `true`. Several can if they have to repeat their request, as
+    /// they do when the leader changes.
+    ///
     /// # Errors
     /// Returns [`OwnershipError::NoQuorum`] or [`OwnershipError::Unknown`] if no majority answers.
     pub async fn stop(&self, name: &str) -> Result<bool, OwnershipError> {
         let key = Key::from(checked(name)?);
-        let Some(created) = self.created(&key).await? else { return Ok(false) };
+        let created = self.read(|table| table.rows().get(&key).map(|row| row.created)).await?;
+        let Some(created) = created else { return Ok(false) };
         let stopped = async {
-            // A refusal means that the actor has already ended.
-            let _ =
-                self.shared.links.decide(Command::Stop { name: key.name.clone(), created }).await;
-            self.shared.until(|state| has_ended(&state.table, &key, created).then_some(true)).await
+            let (stop, attempts) =
+                (Command::Stop { name: key.name.clone(), created }, AtomicU32::new(0));
+            let decided = self.shared.links.insist(|| {
+                attempts.fetch_add(1, Ordering::Relaxed);
+                Request::Propose(encode(&stop))
+            });
+            // A repeated request may be refused because the first one, whose answer was lost, succeeded.
+            let is_cause = decided.await.is_ok() || attempts.load(Ordering::Relaxed) > 1;
+            self.shared.until(|it| has_ended(&it.table, &key, created).then_some(is_cause)).await
         };
         self.in_time(stopped, OwnershipError::Unknown).await
     }
@@ -276,17 +312,15 @@ impl Ownership {
         &self,
         kind: grants::Kind,
         runner: Arc<dyn Runner>,
+        signature: Signature,
     ) -> Result<u64, OwnershipError> {
         let shared = &self.shared;
-        let known = shared
-            .state
-            .lock()
-            .runners
-            .offered
-            .entry(kind.clone())
-            .or_insert(runner.clone())
-            .clone();
-        if known.messages() != runner.messages() {
+        let (known, is_same) = {
+            let Runners { offered, signatures, .. } = &mut shared.state.lock().runners;
+            let known = offered.entry(kind.clone()).or_insert(runner.clone()).clone();
+            (known, signatures.entry(kind.clone()).or_insert(signature.clone()).matches(&signature))
+        };
+        if !is_same || known.messages() != runner.messages() {
             return Err(OwnershipError::OtherType(kind.name().to_string()));
         }
         let offered = async {
@@ -294,25 +328,29 @@ impl Ownership {
             loop {
                 let session =
                     shared.until(|it| it.session().filter(|id| Some(*id) != lapsed)).await;
-                match shared.links.decide(Command::Offer { session, kind: kind.clone() }).await {
+                match shared.offer(session, &kind, &signature).await {
                     Ok(index) => {
                         shared.catch_up(index).await;
                         return Ok(index);
                     }
-                    Err(Refusal::Outdated) => lapsed = Some(session),
+                    Err(NotOffered::Refused(Refusal::Outdated)) => lapsed = Some(session),
                     Err(why) => return Err(why),
                 }
             }
         };
         self.in_time(offered, OwnershipError::Unknown).await?.map_err(|why| {
             if Arc::ptr_eq(&known, &runner) {
-                shared.state.lock().runners.offered.remove(&kind);
+                let runners = &mut shared.state.lock().runners;
+                runners.offered.remove(&kind);
+                runners.signatures.remove(&kind);
             }
             match (why, &kind) {
-                (Refusal::Shards(existing), grants::Kind::Entities(name, wanted)) => {
-                    OwnershipError::Shards { name: name.to_string(), existing, wanted: *wanted }
-                }
-                (why, _) => OwnershipError::refused(kind.name(), why),
+                (
+                    NotOffered::Refused(Refusal::Shards(existing)),
+                    grants::Kind::Entities(name, wanted),
+                ) => OwnershipError::Shards { name: name.to_string(), existing, wanted: *wanted },
+                (NotOffered::Refused(why), _) => OwnershipError::refused(kind.name(), why),
+                (NotOffered::Mismatch(why), _) => why,
             }
         })
     }
@@ -337,10 +375,6 @@ impl Ownership {
         self.in_time(current, OwnershipError::NoQuorum).await?
     }
 
-    async fn created(&self, key: &Key) -> Result<Option<u64>, OwnershipError> {
-        self.read(|table| table.rows().get(key).map(|row| row.created)).await
-    }
-
     async fn session(&self) -> Result<SessionId, OwnershipError> {
         self.in_time(self.shared.until(|state| state.session()), OwnershipError::NoQuorum).await
     }
@@ -353,8 +387,9 @@ impl Ownership {
         timeout(self.shared.patience(), work).await.map_err(|_| late)
     }
 
-    fn address<M: RemoteMessage>(&self, key: Key, since: u64) -> Address<M> {
-        Address::owned(self.shared.whereabouts(key, since))
+    /// Returns the address of the claimed or spawned actor that was created at an index.
+    fn address<M: RemoteMessage>(&self, key: Key, created: u64) -> Address<M> {
+        Address::owned(self.shared.route(Target { key, created: Some(created) }, created))
     }
 }
 

@@ -12,9 +12,18 @@ use crate::shared::Shared;
 /// The whereabouts that addresses on this node refer to.
 #[derive(Default)]
 pub(crate) struct Routes {
-    routes: BTreeMap<Key, Arc<Whereabouts>>,
+    routes: BTreeMap<Target, Arc<Whereabouts>>,
     /// Number of routes at which those without an address are removed.
     sweep_at: usize,
+}
+
+/// The row to which an address leads.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Target {
+    pub(crate) key: Key,
+    /// The index that created the row of a claimed or spawned actor. `None` stands for any row with the
+    /// key: for singletons and shards, and in the addresses that nodes of earlier releases send.
+    pub(crate) created: Option<u64>,
 }
 
 /// The facts from which locations follow.
@@ -24,14 +33,15 @@ pub(crate) struct View<'a> {
     pub(crate) has_lease: bool,
 }
 
-/// Returns the key and the index in the path of an owned actor. No name of a node contains `=`.
-pub(crate) fn parse(path: &ActorPath) -> Option<(Key, u64)> {
-    Some((Name::new(path.node.strip_prefix('=')?).ok()?.into(), path.incarnation))
+/// Returns the target and the index in the path of an owned actor. No name of a node contains `=`.
+pub(crate) fn parse(path: &ActorPath) -> Option<(Target, u64)> {
+    let key = Name::new(path.node.strip_prefix('=')?).ok()?.into();
+    Some((Target { key, created: (path.actor != 0).then_some(path.actor) }, path.incarnation))
 }
 
 impl Routes {
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.routes.keys()
+        self.routes.keys().map(|target| &target.key)
     }
 
     /// Returns whether accepted messages still wait for the end of a move.
@@ -39,15 +49,16 @@ impl Routes {
         self.routes.values().any(|route| route.holds_back())
     }
 
-    pub(crate) fn get(&mut self, view: &View<'_>, key: Key, since: u64) -> Arc<Whereabouts> {
+    pub(crate) fn get(&mut self, view: &View<'_>, target: Target, since: u64) -> Arc<Whereabouts> {
         if self.routes.len() >= self.sweep_at.max(64) {
             self.routes.retain(|_, route| Arc::strong_count(route) > 1);
             self.sweep_at = 2 * self.routes.len();
         }
-        let route = self.routes.entry(key.clone()).or_insert_with(|| {
+        let Target { key, created } = target.clone();
+        let route = self.routes.entry(target).or_insert_with(|| {
             let Shared { node, runtime, .. } = view.shared;
             Whereabouts::new(
-                format!("={key}").into(),
+                (format!("={key}").into(), created.unwrap_or(0)),
                 node.system().clone(),
                 view.shared.patience(),
                 runtime.clone(),
@@ -59,25 +70,48 @@ impl Routes {
         whereabouts
     }
 
-    /// Makes a route agree with the table. Returns the residence that it has left.
+    /// Makes the routes to a key agree with the table. Returns the residence that they have left.
     pub(crate) fn follow(&self, view: &View<'_>, key: &Key) -> Option<Arc<Residence>> {
-        let whereabouts = self.routes.get(key)?;
-        let View { shared, table, has_lease } = view;
-        let location = match (table.rows().get(key), table.holder(key)) {
+        let first = Target { key: key.clone(), created: None };
+        let routes = self.routes.range(first..).take_while(|(target, _)| target.key == *key);
+        // All routes to one row share its residence, so that a move waits for all their senders.
+        let known = routes.clone().find_map(|(_, route)| match route.get() {
+            Location::At(residence) => Some(residence),
+            _ => None,
+        });
+        routes.clone().next()?;
+        let (row, location) = (view.table.rows().get(key), view.locate(key, known.as_ref()));
+        let stays = |known: &_| matches!(&location, Location::At(it) if Arc::ptr_eq(it, known));
+        for (target, route) in routes {
+            let exists = row.is_some_and(|row| target.created.is_none_or(|it| it == row.created));
+            let location = match route.get() {
+                Location::Gone if target.created.is_some() => continue,
+                Location::At(residence) if exists && stays(&residence) => continue,
+                _ if exists || !view.has_lease => location.clone(),
+                _ if view.table.index() >= route.since() => Location::Gone,
+                _ => Location::Pending,
+            };
+            route.replace(location);
+        }
+        known.filter(|known| !stays(known))
+    }
+}
+
+impl View<'_> {
+    /// Returns the location of the row that has a key now. `known` is kept if it has the row's epoch.
+    fn locate(&self, key: &Key, known: Option<&Arc<Residence>>) -> Location {
+        let Self { shared, table, has_lease } = self;
+        match (table.rows().get(key), table.holder(key)) {
             _ if !has_lease => Location::NoOwner,
-            (None, _) if table.index() >= whereabouts.since() => Location::Gone,
             (Some(row), None) if !table.is_offered(row) => Location::NoOwner,
             (_, Some((node, Grant { epoch, actor: Some(actor), moving: None, .. }))) => {
-                if matches!(whereabouts.get(), Location::At(it) if it.epoch() == epoch) {
-                    return None;
-                }
-                let (path, actor) = shared.node.import(node, actor);
-                Location::At(Residence::new(epoch, path, actor))
+                Location::At(known.filter(|it| it.epoch() == epoch).cloned().unwrap_or_else(|| {
+                    let (path, actor) = shared.node.import(node, actor);
+                    Residence::new(epoch, path, actor)
+                }))
             }
             (_, Some((_, Grant { moving: Some(_), .. }))) => Location::Moving,
             _ => Location::Pending,
-        };
-        let Location::At(left) = whereabouts.replace(location) else { return None };
-        Some(left)
+        }
     }
 }

@@ -45,10 +45,9 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: &NodeId) {
     let serve = async {
         shared.until(|it| (lease.is_valid() && it.table.index() >= session.0).then_some(())).await;
         set(Some(Holdings::new(session, lease.clone())));
-        let kinds: Vec<_> = shared.state.lock().runners.offered.keys().cloned().collect();
-        for kind in kinds {
-            let offer = Command::Offer { session, kind: kind.clone() };
-            if let Err(why) = shared.links.decide(offer).await {
+        let kinds = shared.state.lock().runners.signatures.clone();
+        for (kind, signature) in kinds {
+            if let Err(why) = shared.offer(session, &kind, &signature).await {
                 tracing::warn!(target: "umbel", ?kind, %why, "this node cannot offer a kind again");
             }
         }

@@ -13,7 +13,7 @@ use umbel_actors::__private::owned::Whereabouts;
 use umbel_actors::wire::ActorPath;
 use umbel_cluster::__private::{Account, Owner};
 use umbel_cluster::Node;
-use umbel_grants::{Changed, Grants, Key, Kind, Name, SessionId};
+use umbel_grants::{Changed, Grants, Key, Kind, Name, SessionId, Signature};
 use umbel_protocol::NodeName;
 
 use crate::entities::Gates;
@@ -22,7 +22,7 @@ use crate::holdings::Holdings;
 use crate::leave;
 use crate::links::Links;
 use crate::probe::{Probe, Safeguard};
-use crate::routes::{self, Routes, View};
+use crate::routes::{self, Routes, Target, View};
 
 /// Interval at which a condition is checked again although the state has not changed. It may depend
 /// on the links.
@@ -61,6 +61,8 @@ pub(crate) struct State {
 #[derive(Default)]
 pub(crate) struct Runners {
     pub(crate) offered: BTreeMap<Kind, Arc<dyn Runner>>,
+    /// The types of the offered kinds.
+    pub(crate) signatures: BTreeMap<Kind, Signature>,
     /// The actors of the claims in progress, by their tokens.
     pub(crate) claimed: BTreeMap<u64, Arc<dyn Runner>>,
 }
@@ -142,16 +144,21 @@ impl Shared {
         self.until(|state| (state.table.index() >= index).then_some(())).await;
     }
 
-    /// Returns the whereabouts of a row that existed at the index `since`.
+    /// Returns the whereabouts of any row with this key. One existed at the index `since`.
     pub(crate) fn whereabouts(&self, key: Key, since: u64) -> Arc<Whereabouts> {
+        self.route(Target { key, created: None }, since)
+    }
+
+    /// Returns the whereabouts of a target that existed at the index `since`.
+    pub(crate) fn route(&self, target: Target, since: u64) -> Arc<Whereabouts> {
         let State { table, holdings, routes, .. } = &mut *self.state.lock();
-        routes.get(&View { shared: self, table, has_lease: holdings.is_some() }, key, since)
+        routes.get(&View { shared: self, table, has_lease: holdings.is_some() }, target, since)
     }
 }
 
 impl Owner for Shared {
     fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {
-        routes::parse(path).map(|(key, since)| self.whereabouts(key, since))
+        routes::parse(path).map(|(target, since)| self.route(target, since))
     }
 
     fn is_ready(&self) -> bool {

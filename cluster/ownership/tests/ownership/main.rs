@@ -3,13 +3,17 @@
 
 mod actors;
 mod cluster;
+mod endings;
 mod entities;
 mod fencing;
 mod findings;
 mod fleet;
 mod placed;
+mod placement;
 #[cfg(unix)]
 mod processes;
 mod resizing;
+mod signatures;
+mod slow_disk;
 mod steering;
 mod voters;

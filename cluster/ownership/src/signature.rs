@@ -1,0 +1,78 @@
+//! The check that all nodes declare a name with the same types.
+
+mod shape;
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use tokio::time::timeout;
+use umbel_actors::Message;
+use umbel_grants::{Command, Kind, Refusal, SessionId, Signature};
+
+use crate::error::OwnershipError;
+use crate::shared::{Shared, State};
+
+/// Time beyond a lease within which the session of a dead node expires, also after an election.
+const EXPIRY: Duration = Duration::from_secs(3);
+
+/// The reason why a session does not offer a kind.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NotOffered {
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Mismatch(#[from] OwnershipError),
+}
+
+/// Returns the signature of a kind with the messages `M`. `K` is its key, or its arguments.
+pub(crate) fn of<K: DeserializeOwned, M: Message>() -> Signature {
+    Signature { message: M::NAME.to_owned(), fingerprint: M::FINGERPRINT, shape: shape::of::<K>() }
+}
+
+impl Shared {
+    /// Offers a kind in a session, unless another node has it with other types. Returns the index of
+    /// the offer.
+    pub(crate) async fn offer(
+        &self,
+        session: SessionId,
+        kind: &Kind,
+        own: &Signature,
+    ) -> Result<u64, NotOffered> {
+        // A label cannot be withdrawn, so this node publishes none that it knows to be wrong.
+        self.agree(kind, own).await?;
+        let labelling = self.state.lock().table.labelling(session, kind, own);
+        if let Some(labelling) = labelling {
+            self.catch_up(self.links.decide(labelling).await?).await;
+            self.agree(kind, own).await?;
+        }
+        Ok(self.links.decide(Command::Offer { session, kind: kind.clone() }).await?)
+    }
+
+    /// Checks that no node declares a kind with other types. A node that is not linked may have been
+    /// killed for a deployment, so this waits for the end of its session.
+    pub(crate) async fn agree(&self, kind: &Kind, own: &Signature) -> Result<(), OwnershipError> {
+        let rivals = |state: &State| {
+            let named = |(id, theirs)| (state.table.sessions()[&id].enrolment.node.clone(), theirs);
+            state.table.rivals(kind, own).into_iter().map(named).collect::<Vec<_>>()
+        };
+        let verdict = self.until(|state| {
+            let rivals = rivals(state);
+            if rivals.is_empty() {
+                return Some(None);
+            }
+            let (linked, me) = (self.node.linked(), self.node.id());
+            rivals.into_iter().find(|(node, _)| linked.contains(node) || *node == me).map(Some)
+        });
+        let rival = timeout(self.lease + EXPIRY, verdict).await;
+        let Some((node, theirs)) = rival.unwrap_or_else(|_| rivals(&self.state.lock()).pop())
+        else {
+            return Ok(());
+        };
+        Err(OwnershipError::Mismatch {
+            name: kind.name().to_string(),
+            node: node.name.to_string(),
+            theirs: theirs.to_string(),
+            own: own.to_string(),
+        })
+    }
+}
