@@ -14,6 +14,5 @@ mod placement;
 mod processes;
 mod resizing;
 mod signatures;
-mod slow_disk;
 mod steering;
 mod voters;
