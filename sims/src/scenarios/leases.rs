@@ -2,7 +2,8 @@
 //!
 //! Raft is reduced to its promises: there is one log, and only the elected node passes a check of its
 //! leadership. A deposed leader works on until it reads of its successor, and a proposal can be
-//! committed long after its leader's end.
+//! committed long after its leader's end. An operator pauses and resumes the balancing, and clients that
+//! offer nothing come and go until the end.
 
 mod judge;
 mod node;
@@ -38,10 +39,14 @@ pub(crate) enum Mutant {
     LostYield,
     /// A leader moves shards although they are balanced.
     PingPong,
+    /// A leader plans as if balancing were not paused.
+    IgnoredPause,
+    /// A leader takes clients for nodes that offer the shards.
+    RestlessClients,
 }
 
 impl Mutant {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::LateStop,
         Self::EarlyExpiry,
         Self::DeposedConfirms,
@@ -51,6 +56,8 @@ impl Mutant {
         Self::ForgottenGrant,
         Self::LostYield,
         Self::PingPong,
+        Self::IgnoredPause,
+        Self::RestlessClients,
     ];
 }
 
@@ -61,6 +68,7 @@ pub(crate) fn run(seed: u64, mutant: Option<Mutant>, keep_lines: bool) -> Outcom
         world.maybe_fault(FAULTS_END);
         world.step();
     }
+    world.set_paused(false);
     let settled = loop {
         world.step();
         if world.judge.is_settled(world.now, world.now - FAULTS_END, &world.table) {

@@ -118,7 +118,8 @@ fn every_mutant_of_leases_is_caught_by_its_invariant() {
         let invariant = match mutant.as_str() {
             "ReusedEpoch" => "epochs-grow",
             "ForgottenGrant" => "returns",
-            "LostYield" | "PingPong" => "moves-end",
+            "IgnoredPause" => "pause-holds",
+            "LostYield" | "PingPong" | "RestlessClients" => "moves-end",
             _ => "one-holder",
         };
         let scenario = leases.mutant(&mutant).expect("it has it");

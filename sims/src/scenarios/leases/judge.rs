@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use umbel_grants::{Grants, Key, SessionId};
+use umbel_grants::{Command, Grants, Key, SessionId};
 
 use crate::outcome::Violation;
 
@@ -21,6 +21,8 @@ const RESTS: Duration = Duration::from_secs(2);
 pub(super) struct Judge {
     /// The newest epoch under which a node has acted for each row.
     acted: BTreeMap<Key, (u64, SessionId)>,
+    /// The epoch and the target of each move in progress.
+    moves: BTreeMap<Key, (u64, SessionId)>,
     /// The index of the table, and the time since which it has this index.
     rests: (u64, Duration),
     /// The first violation of each invariant.
@@ -55,6 +57,30 @@ impl Judge {
         }
     }
 
+    /// Checks a command against the copy of the table from which a node has decided it.
+    pub(super) fn proposes(&mut self, now: Duration, command: &Command, table: &Grants) {
+        if let Command::Move { key, .. } = command
+            && let Some((_, grant)) = table.holder(key)
+            && table.is_balancing_paused()
+            && !table.sessions()[&grant.session].is_leaving
+        {
+            self.report(now, "pause-holds", format!("{key} moves while balancing is paused"));
+        }
+    }
+
+    /// Checks that each move keeps its target, and that no other session follows its epoch.
+    pub(super) fn committed(&mut self, now: Duration, table: &Grants) {
+        for (key, (epoch, to)) in std::mem::take(&mut self.moves) {
+            let Some((_, grant)) = table.holder(&key) else { continue };
+            if (grant.epoch == epoch || grant.follows == Some(epoch)) && grant.destination() != to {
+                self.report(now, "move-keeps-target", format!("{key} no longer goes to {to:?}"));
+            }
+        }
+        let moves =
+            table.moves().filter_map(|(key, it)| Some((key.clone(), (it.epoch, it.moving?.to))));
+        self.moves = moves.collect();
+    }
+
     /// Returns whether the run is complete. `calm` is the time since the end of the faults.
     pub(super) fn is_settled(&mut self, now: Duration, calm: Duration, table: &Grants) -> bool {
         if self.rests.0 != table.index() {
@@ -63,9 +89,10 @@ impl Judge {
         if calm < RETURNS_WITHIN {
             return false;
         }
-        let mut loads: BTreeMap<_, _> = table.sessions().keys().map(|id| (*id, 0)).collect();
+        let nodes = table.sessions().iter().filter(|(_, session)| !session.kinds.is_empty());
+        let mut loads: BTreeMap<_, _> = nodes.map(|(id, _)| (*id, 0)).collect();
         let mut is_moving = false;
-        for (key, row) in table.rows() {
+        for (key, row) in table.rows().iter().filter(|(key, _)| !key.is_note()) {
             let Some(grant) = row.grant.filter(|it| it.actor.is_some() || it.follows.is_some())
             else {
                 self.report(

@@ -1,9 +1,11 @@
 //! One process of the scenario `leases`: a thin shell around the state machines.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use umbel_grants::{
-    Command, Enrolment, Grants, Key, Kind, Leases, Name, Plan, Renewal, SessionId, Tenure, Verdict,
+    BALANCING_PAUSED, Command, Enrolment, Grants, Key, Kind, Leases, Name, Plan, Renewal,
+    SessionId, Tenure, Verdict,
 };
 use umbel_protocol::{NodeId, Profile};
 
@@ -52,6 +54,12 @@ impl Node {
     /// Returns the command that begins a reign of this process.
     pub(super) fn lead(&self) -> Command {
         Command::Lead { group: self.id.incarnation.0 }
+    }
+
+    /// Returns the command that opens the next session of this process.
+    pub(super) fn enrol(&self) -> Command {
+        let (node, profile) = (self.id.clone(), Profile::default());
+        Command::Enrol(Enrolment { node, profile, lease: LEASE, inbox: self.lapses })
     }
 
     /// Returns the reign that this node believes to have.
@@ -122,9 +130,9 @@ impl Node {
         let counted = self.clock_of_leases(clock);
         let (_, leases, plan) = self.reign.as_mut()?;
         let responsive = leases.responsive(counted, &self.table);
-        commands.extend(plan.step(clock, &self.table, &responsive));
+        commands.extend(plan.step(clock, &misread(&self.table, self.mutant), &responsive));
         if self.mutant == Some(Mutant::PingPong) {
-            let (key, row) = self.table.rows().first_key_value()?;
+            let (key, row) = self.table.rows().iter().find(|(key, _)| !key.is_note())?;
             let grant = row.grant?;
             let to = responsive.into_iter().find(|session| *session != grant.session)?;
             commands.push(Command::Move { key: key.clone(), epoch: grant.epoch, to });
@@ -134,19 +142,12 @@ impl Node {
 
     fn hold(&mut self, clock: Duration, commands: &mut Vec<Command>) -> Option<()> {
         if self.session.is_none() {
-            let (node, profile) = (self.id.clone(), Profile::default());
-            commands.push(Command::Enrol(Enrolment {
-                node,
-                profile,
-                lease: LEASE,
-                inbox: self.lapses,
-            }));
+            commands.push(self.enrol());
         }
         let session = self.lease(clock)?;
         let known = self.table.sessions().get(&session)?;
         if known.kinds.len() < 2 {
-            let kinds = [Kind::Singleton(Name::cut("one")), Kind::Entities(Name::cut("many"), 8)];
-            commands.extend(kinds.map(|kind| Command::Offer { session, kind }));
+            commands.extend(kinds().map(|kind| Command::Offer { session, kind }));
         }
         let mut is_needed = false;
         for (key, row) in self.table.rows() {
@@ -170,4 +171,23 @@ impl Node {
     fn clock_of_leases(&self, clock: Duration) -> Duration {
         if self.mutant == Some(Mutant::EarlyExpiry) { 2 * clock } else { clock }
     }
+}
+
+/// Returns the kinds that each node offers.
+fn kinds() -> [Kind; 2] {
+    [Kind::Singleton(Name::cut("one")), Kind::Entities(Name::cut("many"), 8)]
+}
+
+/// Returns the table from which a leader plans.
+fn misread(table: &Grants, mutant: Option<Mutant>) -> Cow<'_, Grants> {
+    let [_, kind] = kinds();
+    let offer = |&session| Command::Offer { session, kind: kind.clone() };
+    let errors: Vec<_> = match mutant {
+        Some(Mutant::IgnoredPause) => table.erasure(BALANCING_PAUSED).into_iter().collect(),
+        Some(Mutant::RestlessClients) => table.sessions().keys().map(offer).collect(),
+        _ => return Cow::Borrowed(table),
+    };
+    let mut table = table.clone();
+    errors.into_iter().for_each(|command| drop(table.apply(table.index() + 1, command)));
+    Cow::Owned(table)
 }

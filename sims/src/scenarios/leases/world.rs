@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use umbel_grants::{Command, Grants, Renewal, SessionId};
+use umbel_grants::{BALANCING_PAUSED, Command, Grants, Renewal, SessionId};
 use umbel_protocol::{Incarnation, NodeId};
 
 use super::Mutant;
@@ -17,12 +17,17 @@ const STEP: (Duration, Duration) = (Duration::from_millis(10), Duration::from_mi
 /// Maximum duration of a fault: more than two leases.
 const FAULT_MAX: Duration = Duration::from_secs(9);
 
+/// Interval at which a client opens a session. It is shorter than the calm that balancing waits for.
+const CLIENT_INTERVAL: Duration = Duration::from_secs(8);
+
 pub(super) struct World {
     pub(super) now: Duration,
     chance: Chance,
     mutant: Option<Mutant>,
     machines: Vec<Machine>,
     processes: u64,
+    /// The time at which the next client joins.
+    client_at: Duration,
     /// The machine that a majority follows.
     elected: usize,
     log: Vec<Command>,
@@ -72,6 +77,7 @@ impl World {
             mutant,
             machines,
             processes,
+            client_at: CLIENT_INTERVAL,
             elected,
             log,
             proposed,
@@ -89,6 +95,9 @@ impl World {
 
     /// Begins a fault about every two seconds. Every third one is aimed at the leader.
     pub(super) fn maybe_fault(&mut self, end: Duration) {
+        if self.chance.one_in(100) {
+            self.set_paused(!self.table.is_balancing_paused());
+        }
         if !self.chance.one_in(25) {
             return;
         }
@@ -111,6 +120,17 @@ impl World {
         }
     }
 
+    /// Commits the commands by which an operator pauses or resumes the balancing.
+    pub(super) fn set_paused(&mut self, is_paused: bool) {
+        if !is_paused {
+            return self.table.erasure(BALANCING_PAUSED).into_iter().for_each(|it| self.commit(it));
+        }
+        self.commit(Command::enrol_clerk());
+        let session = SessionId(self.table.index());
+        let written = Command::write_note(session, BALANCING_PAUSED, &[]).into_iter().flatten();
+        written.chain([Command::Close { session }]).for_each(|it| self.commit(it));
+    }
+
     pub(super) fn step(&mut self) {
         self.now += self.chance.between(STEP.0, STEP.1);
         let now = self.now;
@@ -121,6 +141,12 @@ impl World {
             self.catch_up(self.elected);
             if self.machines[self.elected].node.reign().is_none() {
                 self.commit(self.machines[self.elected].node.lead());
+            }
+            if now >= self.client_at {
+                // The client ends without a word, and its session expires.
+                self.client_at = now + CLIENT_INTERVAL;
+                let client = self.process(self.machines.len());
+                self.commit(client.enrol());
             }
             for (_, command) in self.proposed.extract_if(.., |it| it.0 <= now).collect::<Vec<_>>() {
                 self.commit(command);
@@ -149,6 +175,7 @@ impl World {
             node.acts(session).for_each(|(key, epoch)| self.judge.acts(now, key, epoch, session));
         }
         let (renewal, proposals) = (node.renewal(clock), node.proposals(clock));
+        proposals.iter().for_each(|command| self.judge.proposes(now, command, &node.table));
         if let Some((session, renewal)) = renewal {
             for to in 0..self.machines.len() {
                 if self.machines[to].node.reign().is_some() {
@@ -210,6 +237,7 @@ impl World {
         }
         let index = self.table.index() + 1;
         if self.table.apply(index, command.clone()).is_ok() {
+            self.judge.committed(self.now, &self.table);
             self.trace.note(self.now, format_args!("{index} {command:?}"));
         }
         self.log.push(command);
