@@ -84,6 +84,8 @@ pub mod pages {
     pub mod kubernetes {}
     #[doc = include_str!("../docs/operations/monitoring.md")]
     pub mod monitoring {}
+    #[doc = include_str!("../docs/operations/placement.md")]
+    pub mod placement {}
     #[doc = include_str!("../docs/operations/voters.md")]
     pub mod voters {}
 }
