@@ -22,6 +22,9 @@ const PART_BYTES: usize = 64 << 10;
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// Encoded states. The fingerprint of [`Handoff`] covers this name, so earlier releases depend on it.
+type States = Vec<Vec<u8>>;
+
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote, name = "umbel.Handoff")]
 pub(crate) enum Handoff {
@@ -33,7 +36,7 @@ pub(crate) enum Handoff {
     States {
         key: Key,
         epoch: u64,
-        states: Vec<Vec<u8>>,
+        states: States,
         reply: Reply<()>,
     },
     #[message(since = "parcels")]
@@ -162,4 +165,22 @@ async fn send_in_parts(
         inbox.ask(|reply| part(key, epoch, items, reply)).await?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The definition at commit 9655c8e. It never changes.
+    #[derive(Message, Serialize, Deserialize)]
+    #[message(remote, name = "umbel.Handoff")]
+    enum Released {
+        Marker { key: Key, epoch: u64, from: NodeName },
+        States { key: Key, epoch: u64, states: States, reply: Reply<()> },
+    }
+
+    #[test]
+    fn a_handoff_has_the_fingerprint_that_earlier_releases_expect() {
+        assert_eq!(Handoff::FINGERPRINT, Released::FINGERPRINT);
+    }
 }
