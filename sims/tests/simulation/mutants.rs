@@ -102,7 +102,7 @@ fn every_mutant_of_operations_is_caught_by_its_invariant() {
 
     for mutant in Mutant::OF_OPERATIONS {
         let story = match mutant {
-            Mutant::KeepsVote | Mutant::NoSuccessor => 2,
+            Mutant::KeepsVote => 2,
             Mutant::HastyFounder => 5,
             _ => 0,
         };
