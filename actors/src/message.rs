@@ -80,6 +80,24 @@ pub trait Message: ractor::Message {
     #[doc(hidden)]
     #[inline]
     fn set_caller(&mut self, _: impl FnOnce() -> Option<Caller>) {}
+
+    /// Returns the receiver that a dead letter for this message names.
+    #[doc(hidden)]
+    fn addressee(&self) -> Addressee {
+        Addressee::Actor
+    }
+}
+
+/// The receiver of a message, if one actor runs many.
+#[doc(hidden)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Addressee {
+    /// The actor itself.
+    Actor,
+    /// The entity with this key.
+    Entity(String),
+    /// No user has sent the message, so its loss is no dead letter.
+    Internal,
 }
 
 /// A message that can be sent to another node: `#[derive(Message, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ pub use self::grant::{Grant, Lease, Stamp};
 pub use self::guests::Guests;
 pub use self::whereabouts::{Location, Residence, Whereabouts};
 pub use crate::mailbox::caller::Caller;
+pub use crate::message::Addressee;
 
 /// The reason with which an actor fails when its grant has ended.
 pub const LEASE_LOST: &str = "lease lost";

@@ -16,7 +16,7 @@ use crate::error::TellError;
 use crate::hooks;
 use crate::mailbox::coop_budget::tell_takes_budget;
 use crate::mailbox::envelope::PendingAsk;
-use crate::message::{Message, RemoteMessage};
+use crate::message::{Addressee, Message, RemoteMessage};
 use crate::owned::{Grant, Location, Whereabouts};
 use crate::watch::{Exit, Watch};
 use crate::wire::Unanswered;
@@ -126,7 +126,8 @@ impl Whereabouts {
             return Err(message);
         }
         let (this, until) = (self.clone(), Instant::now() + 2 * self.patience);
-        let send = |message| async move {
+        let send = |message: M| async move {
+            let to = this.receiver(message.addressee());
             let send = async { this.send(message, None, Turn::HeldBack).await.is_ok() };
             // The user's `Serialize` or `Drop` must not end the task that sends the others.
             if !matches!(
@@ -134,7 +135,7 @@ impl Whereabouts {
                 Ok(Ok(true))
             ) {
                 let why = DeadLetterReason::Refused(Unanswered::NoSuchActor);
-                this.system.dead_letter(DeadLetter::new(this.name.clone(), M::NAME, 1, why));
+                this.system.dead_letter(DeadLetter::new(to, M::NAME, 1, why));
             }
         };
         if self.held_back.push(message, |message| send(message).boxed())? {
@@ -145,6 +146,16 @@ impl Whereabouts {
             });
         }
         Ok(())
+    }
+
+    /// Returns the name of a receiver in dead letters.
+    fn receiver(&self, addressee: Addressee) -> Arc<str> {
+        // A shard is named `=ENTITIES/NUMBER`.
+        let shard = self.name.strip_prefix('=').and_then(|name| name.rsplit_once('/'));
+        match (addressee, shard) {
+            (Addressee::Entity(key), Some((entities, _))) => format!("{entities}/{key}").into(),
+            _ => self.name.clone(),
+        }
     }
 
     async fn attempt<M: Message>(

@@ -118,7 +118,11 @@ impl<M: Message> Drop for End<M> {
             }
         }
         // Dead letters go to subscribers, whose code may panic.
-        let _ = contained::run(|| head.lose(unread, || DeadLetterReason::Unread(exit.clone())));
+        for (to, count) in unread {
+            let _ = contained::run(|| {
+                head.lose_for(to, count, || DeadLetterReason::Unread(exit.clone()))
+            });
+        }
         let watchers = head.take_watchers();
         // The supervisor may have started the next incarnation.
         if owner.current.clear(incarnation) {

@@ -14,6 +14,7 @@ use crate::audit::Step;
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::inspect::NOT_LISTED;
 use crate::lifecycle::{AnyIncarnation, Event, Request};
+use crate::message::Addressee;
 use crate::owned::Grant;
 use crate::system::WeakSystem;
 use crate::watch::{Exit, Watch};
@@ -244,13 +245,29 @@ impl SlotHead {
 
     /// Reports accepted messages that the actor will not handle.
     pub(crate) fn lose(&self, count: u64, why: impl FnOnce() -> DeadLetterReason) {
-        if count > 0
-            && let Some(system) = self.system.upgrade()
-        {
-            self.audit(|| Step::Lost(count));
-            system.record_loss(|losses| losses.messages += count);
-            system.dead_letter(DeadLetter::new(self.label(), self.message, count, why()));
-        }
+        self.lose_for(Addressee::Actor, count, why);
+    }
+
+    /// Reports accepted messages that the actor, or one of its entities, will not handle.
+    pub(crate) fn lose_for(
+        &self,
+        to: Addressee,
+        count: u64,
+        why: impl FnOnce() -> DeadLetterReason,
+    ) {
+        let Some(system) = self.system.upgrade().filter(|_| count > 0) else { return };
+        self.audit(|| Step::Lost(count));
+        let label = self.label().to_string();
+        let to = match to {
+            Addressee::Actor => label,
+            // A worker is named by its type of entities and an epoch.
+            Addressee::Entity(key) => {
+                format!("{}/{key}", label.rsplit_once('@').map_or(&*label, |it| it.0))
+            }
+            Addressee::Internal => return,
+        };
+        system.record_loss(|losses| losses.messages += count);
+        system.dead_letter(DeadLetter::new(to, self.message, count, why()));
     }
 }
 

@@ -1,6 +1,6 @@
 //! One incarnation of an actor.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
@@ -20,7 +20,7 @@ use crate::mailbox::backlog::Backlog;
 use crate::mailbox::caller::Caller;
 use crate::mailbox::envelope::{Admission, Envelope, Meta, RareMeta, has_spans};
 use crate::mailbox::ractor_mailbox::RactorMailbox;
-use crate::message::Message;
+use crate::message::{Addressee, Message};
 use crate::system::System;
 use crate::trace::Traces;
 use crate::watch::Exit;
@@ -282,18 +282,28 @@ impl<M: Message> Incarnation<M> {
         Turn { span, _job: rare.job.take() }
     }
 
-    /// Keeps the unread messages for the next incarnation, or drops them. Returns the number of
+    /// Keeps the unread messages for the next incarnation, or drops them. Returns the numbers of
     /// those that are lost.
-    pub(super) fn dispose_of_unread(&self, slot: &Slot<M>, exit: &Exit) -> u64 {
-        let unread = self.backlog.take_all();
+    pub(super) fn dispose_of_unread(
+        &self,
+        slot: &Slot<M>,
+        exit: &Exit,
+    ) -> BTreeMap<Addressee, u64> {
+        let (unread, mut lost) = (self.backlog.take_all(), BTreeMap::new());
         if let Some(retained) = &slot.retained {
             retained.record_exit(exit);
             retained.keep(unread);
-            return 0;
+            return lost;
         }
-        let dropped = unread.into_iter().map(Envelope::discard).count() as u64;
+        for envelope in unread {
+            *lost.entry(envelope.message.addressee()).or_default() += 1;
+            envelope.discard();
+        }
         // ractor drops its own mailbox, so only the gate knows how many messages were in it.
-        if self.ractor.is_some() { self.lifecycle.gate.depth() } else { dropped }
+        if self.ractor.is_some() {
+            lost.insert(Addressee::Actor, self.lifecycle.gate.depth());
+        }
+        lost
     }
 }
 

@@ -7,12 +7,13 @@ use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use umbel_actors::__private::derive::{self, Codec, CrossesNodes};
-use umbel_actors::__private::owned::Caller;
+use umbel_actors::__private::owned::{Addressee, Caller};
 use umbel_actors::ractor::message::{BoxedDowncastErr, BoxedMessage};
 use umbel_actors::{Message, Reply, TellError, ractor};
 
 use super::AsyncEntity;
 use super::gates::Room;
+use super::host::describe;
 use super::parcel::Luggage;
 use super::worker::Worker;
 
@@ -93,6 +94,16 @@ impl<E: AsyncEntity> Message for Mail<E> {
     fn set_caller(&mut self, find: impl FnOnce() -> Option<Caller>) {
         if let Self::Message { caller, .. } | Self::Notice { caller, .. } = self {
             *caller = find();
+        }
+    }
+
+    fn addressee(&self) -> Addressee {
+        match self {
+            Self::Message { key, .. } => Addressee::Entity(describe(key)),
+            Self::Notice { key, notice, .. } if matches!(**notice, Notice::Queued(_)) => {
+                Addressee::Entity(describe(key))
+            }
+            _ => Addressee::Internal,
         }
     }
 }
