@@ -67,7 +67,7 @@ pub(crate) struct Totals {
     pub(crate) refused: u64,
     /// Entities that the next holder has received.
     pub(crate) moved: u64,
-    /// Those of the dead letters that a planned move has caused.
+    /// Dead letters that a planned move has caused.
     pub(crate) lost_messages: u64,
     /// Entities whose state or turn a planned move has lost.
     pub(crate) lost: u64,

@@ -25,7 +25,7 @@ pub(super) enum Parcel<K, L> {
 /// Everything that an entity takes along, except its queue.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Luggage<M> {
-    /// The state with the names of its fields, if it moves.
+    /// The state as RON, with the names of its fields, if it moves.
     pub(super) state: Option<String>,
     pub(super) timers: Vec<Timer<M>>,
     /// True if the entity has stopped itself, so that a store of keys must forget it.
@@ -57,8 +57,8 @@ impl<M> Luggage<M> {
 impl<E: AsyncEntity + Serialize + DeserializeOwned> StateCodec<E> {
     pub(super) fn new() -> Self {
         Self {
-            write: |state| guarded(|| serde_json::to_string(state)),
-            read: |text| guarded(|| serde_json::from_str(text)),
+            write: |state| guarded(|| ron::to_string(state)),
+            read: |text| guarded(|| ron::from_str(text)),
             write_by_order: encode,
             read_by_order: decode,
         }

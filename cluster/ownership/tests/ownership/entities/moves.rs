@@ -175,7 +175,7 @@ async fn a_moved_state_is_read_by_the_names_of_its_fields() {
         odd: Odd,
     }
     fn odd() -> Odd {
-        (None, [].into(), 0.5)
+        (Some(None), [((1, 2), u128::MAX)].into(), f64::INFINITY)
     }
     impl Entity for Old {
         type Key = u64;
