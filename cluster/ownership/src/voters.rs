@@ -10,7 +10,6 @@ use std::fmt;
 use umbel_protocol::NodeName;
 
 pub use self::commands::VoterError;
-#[allow(unused_imports, reason = "for the commands of operators")]
 pub(crate) use self::commands::{admit, remove, replace, transfer_lead};
 pub use self::survivor::{RecoverError, Survivor};
 use crate::ownership::Ownership;

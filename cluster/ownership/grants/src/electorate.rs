@@ -52,6 +52,7 @@ pub struct Poll {
 
 /// The next action of the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Step {
     /// Nothing is to be done, so the leaving nodes may go.
     Keep,

@@ -52,6 +52,7 @@ impl Leader<'_> {
                         self.resign(next).await;
                     }
                 }
+                step => unreachable!("the leader knows every step of its electorate: {step:?}"),
             }
             self.tick().await;
         }
