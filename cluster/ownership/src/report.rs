@@ -23,12 +23,17 @@ pub(crate) fn account(shared: &Shared) -> Account {
             if let lost @ 1.. = now.lost - before.lost {
                 report.failed.push(format!("{name} ({lost} entities were not handed over)"));
             }
+            if let failed @ 1.. = now.failed_partings - before.failed_partings {
+                report.failed.push(format!("{name} ({failed} entities have failed in `stopped`)"));
+            }
         }
     })
 }
 
-/// Returns the actors and shards that have not moved in time, and logs them.
+/// Returns the actors and shards that have not moved in time, and logs them. Late entities give up their
+/// turns now, so that their queues still move.
 pub(crate) fn unmoved(shared: &Shared) -> Vec<String> {
+    shared.state.lock().out_of_time.cancel();
     let mut state = shared.state.lock();
     let mut unmoved = std::mem::take(&mut state.overdue);
     let Some(holdings) = &state.holdings else { return unmoved };

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use umbel_actors::__private::owned::Whereabouts;
 use umbel_actors::wire::ActorPath;
 use umbel_cluster::__private::{Account, Owner};
@@ -55,6 +56,8 @@ pub(crate) struct State {
     pub(crate) gates: BTreeMap<Name, Arc<Gates>>,
     /// The actors that a move has killed, for the report of a leave.
     pub(crate) overdue: Vec<String>,
+    /// Cancelled when a leave has no more time for its hand-over.
+    pub(crate) out_of_time: CancellationToken,
 }
 
 /// The actors that this node can run.

@@ -60,6 +60,8 @@ pub(crate) struct Totals {
     pub(crate) started: u64,
     /// Entities that have ended by an error or a panic, also in their start.
     pub(crate) failed: u64,
+    /// Hooks `stopped` that have failed in a move or a leave.
+    pub(crate) failed_partings: u64,
     pub(crate) passivated: u64,
     /// Entities that were dropped because of `entities_max`.
     pub(crate) evicted: u64,

@@ -188,16 +188,18 @@ impl<E: AsyncEntity> Departure<E> {
     async fn follow(self: Arc<Self>, late: Vec<Late<E>>, loan: Loan) {
         let deadline = after(self.host.options.finish_within);
         let (destination, transfers) = (loan.worker().shared(), Semaphore::new(TRANSFERS_MAX));
+        let out_of_time = &self.host.entities.shared.state.lock().out_of_time.clone();
         let send = |Late { key, parted, queue }| {
             let (this, destination, transfers) = (&self, destination.clone(), &transfers);
             async move {
-                let luggage = match timeout_at(deadline, parted).await {
-                    Ok(parted) => this.pack(&key, parted),
-                    Err(_) => {
-                        this.losses.add(Some(&key), TOO_SLOW);
-                        Luggage::none(false)
-                    }
-                };
+                let luggage =
+                    match timeout_at(deadline, out_of_time.run_until_cancelled(parted)).await {
+                        Ok(Some(parted)) => this.pack(&key, parted),
+                        Ok(None) | Err(_) => {
+                            this.losses.add(Some(&key), TOO_SLOW);
+                            Luggage::none(false)
+                        }
+                    };
                 let Some(destination) = destination.await else {
                     return this.losses.explain(Some(&key), "the next holder has ended");
                 };
@@ -264,6 +266,12 @@ impl<E: AsyncEntity> Departure<E> {
             let mut outcome = match entity {
                 Departing::Idle(entity) => Outcome::Runs(entity, Vec::new()),
                 Departing::Busy(parked) => parked.finish().await,
+                Departing::Dormant => {
+                    return Parted {
+                        entity: None,
+                        luggage: Luggage { timers, ..Luggage::none(false) },
+                    };
+                }
             };
             if let Outcome::Runs(entity, changes) = outcome {
                 changes.into_iter().for_each(|change| change.apply(&mut timers));

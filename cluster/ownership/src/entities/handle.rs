@@ -181,6 +181,8 @@ impl<E: AsyncEntity> Entities<E> {
         while Instant::now() < until {
             let holder = shared.until(|state| match state.table.holder(&row) {
                 _ if state.session().is_none() => Some(None),
+                // The worker may end before a probe arrives, which would be a dead letter.
+                Some((_, grant)) if grant.moving.is_some() => None,
                 Some((node, grant)) => Some(Some((node.clone(), grant.actor?, grant.epoch))),
                 None if state.table.is_offered(state.table.rows().get(&row)?) => None,
                 None => Some(None),

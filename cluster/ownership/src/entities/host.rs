@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::MutexGuard;
 use serde::Serialize;
+use tokio::sync::Semaphore;
 use umbel_actors::__private::owned::{Guests, LEASE_LOST, Lease};
 use umbel_actors::supervision::__private::contained;
 use umbel_actors::wire::Unanswered;
@@ -26,6 +27,8 @@ pub(super) struct Host<E: AsyncEntity> {
     pub(super) guests: Guests,
     /// Number of queues, and of the messages in them.
     pub(super) backlog: AtomicUsize,
+    /// The permits for hooks `stopped` that the worker causes.
+    pub(super) partings: Semaphore,
 }
 
 impl<E: AsyncEntity> Host<E> {

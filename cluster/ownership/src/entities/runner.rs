@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::{Mutex, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 use umbel_actors::__private::owned::{Grant, Guests};
 use umbel_actors::Restart;
@@ -37,6 +37,9 @@ const REVIVALS: (usize, Duration) = (100, Duration::from_millis(10));
 
 /// Interval at which a shard that must drain checks whether its entities are still busy.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Number of hooks `stopped` that a worker runs at once. Thousands would exhaust a database's pool.
+const PARTINGS_MAX: usize = 64;
 
 const WORKER_ENDED: &str = "its worker has ended";
 
@@ -125,6 +128,7 @@ impl<E: AsyncEntity> ShardRunner<E> {
                 lease,
                 guests,
                 backlog: AtomicUsize::new(0),
+                partings: Semaphore::new(PARTINGS_MAX),
             })
         });
         let grant = Grant::new(lease.clone(), None);

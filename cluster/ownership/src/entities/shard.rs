@@ -28,6 +28,8 @@ pub(super) struct Shard<E: AsyncEntity> {
     /// A cell is empty while its entity is in a turn that has not waited yet.
     idle: Map<E::Key, Cell<Option<Idle<E>>>>,
     busy: Map<E::Key, Busy<E>>,
+    /// The entities that could not start, and whose timers have moved here. Each timer tries again.
+    dormant: Map<E::Key, ()>,
     pub(super) remembered: Option<Remembered<E::Key>>,
 }
 
@@ -52,6 +54,7 @@ enum Work<E: AsyncEntity> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Start,
+    Arrive,
     Other,
 }
 
@@ -59,6 +62,7 @@ enum Kind {
 pub(super) enum Departing<E: AsyncEntity> {
     Idle(E),
     Busy(Parked<E>),
+    Dormant,
 }
 
 impl<E: AsyncEntity> Shard<E> {
@@ -70,8 +74,8 @@ impl<E: AsyncEntity> Shard<E> {
     ) -> Self {
         let permit = Lease::new(Instant::now());
         permit.set_end(Duration::from_nanos(u64::MAX));
-        let (idle, busy) = (Map::with_hasher(seed.clone()), Map::with_hasher(seed));
-        Self { number, epoch, permit, idle, busy, remembered }
+        let (idle, busy) = (Map::with_hasher(seed.clone()), Map::with_hasher(seed.clone()));
+        Self { number, epoch, permit, idle, busy, dormant: Map::with_hasher(seed), remembered }
     }
 
     /// Returns the number of entities that are between two turns.
@@ -168,12 +172,22 @@ impl<E: AsyncEntity> Shard<E> {
         self.proceed(desk, queue, outcome, kind);
     }
 
-    fn begin(&self, desk: &mut Desk<E>, key: &E::Key, hook: Hook<E>) -> (Option<Outcome<E>>, Kind) {
+    fn begin(
+        &mut self,
+        desk: &mut Desk<E>,
+        key: &E::Key,
+        hook: Hook<E>,
+    ) -> (Option<Outcome<E>>, Kind) {
         desk.host.check_lease();
-        let kind = if matches!(hook, Hook::Start) { Kind::Start } else { Kind::Other };
-        if kind == Kind::Start {
-            desk.host.totals().started += 1;
-        }
+        let kind = match hook {
+            Hook::Start => {
+                desk.host.totals().started += 1;
+                self.dormant.remove(key);
+                Kind::Start
+            }
+            Hook::Arrive(_) => Kind::Arrive,
+            Hook::Part(..) => Kind::Other,
+        };
         (desk.begin(|host| turn::hook(host, key.clone(), self.epoch, hook)), kind)
     }
 
@@ -237,10 +251,15 @@ impl<E: AsyncEntity> Shard<E> {
                 desk.host.check_lease();
                 desk.host.failed(key, &why);
                 self.remembered.iter_mut().for_each(|it| it.fails(key));
+                desk.host.totals().lost += u64::from(kind == Kind::Arrive);
                 Exit::Failed(why)
             }
         };
-        contained::discard(desk.timers.take(key));
+        if kind != Kind::Other && exit != Exit::Stopped && desk.timers.has(key) {
+            self.dormant.insert(key.clone(), ());
+        } else {
+            contained::discard(desk.timers.take(key));
+        }
         if kind == Kind::Start {
             // Each of the messages would repeat the start, and most likely its failure.
             queue.refuse_all(exit);
@@ -357,11 +376,14 @@ impl<E: AsyncEntity> Shard<E> {
         let idle = self.idle.drain();
         let idle =
             idle.filter_map(|(key, it)| Some((key, Departing::Idle(it.take()?.entity), None)));
-        idle.chain(self.busy.drain().filter_map(|(key, Busy { work, mut queue })| {
-            let Work::Turn(parked, _) = work else { return None };
-            queue.depart();
-            Some((key, Departing::Busy(parked), Some(queue)))
-        }))
+        let dormant = self.dormant.drain().map(|(key, ())| (key, Departing::Dormant, None));
+        idle.chain(dormant).chain(self.busy.drain().filter_map(
+            |(key, Busy { work, mut queue })| {
+                let Work::Turn(parked, _) = work else { return None };
+                queue.depart();
+                Some((key, Departing::Busy(parked), Some(queue)))
+            },
+        ))
     }
 }
 

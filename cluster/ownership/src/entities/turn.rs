@@ -2,13 +2,16 @@
 //!
 //! The worker polls a turn once, in place. Only a turn that has to wait gets a task.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
+use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::join_all;
+use futures_util::future::{join_all, select};
 use tokio::sync::oneshot;
+use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 use umbel_actors::__private::owned::{LEASE_LOST, Lease};
@@ -18,6 +21,9 @@ use umbel_actors::supervision::__private::contained::{self, Contained};
 use super::host::Host;
 use super::timers::TimerChange;
 use super::{AsyncEntity, EntityContext, EntityError, Parting};
+
+/// Time after which a hook `stopped` no longer keeps others waiting. It may be waiting for one of them.
+const PERMIT_TIME_MAX: Duration = Duration::from_secs(1);
 
 tokio::task_local! {
     /// The entity whose turn this task runs. A handle has no other way to know its caller.
@@ -117,8 +123,26 @@ async fn part<E: AsyncEntity>(
     why: Parting,
     mut context: EntityContext<'_, E>,
 ) -> Outcome<E> {
-    if let Err(why) = entity.stopped(why, &mut context).await {
-        context.host.failed(context.key(), &format!("in its hook `stopped`: {}", text(why)));
+    let host = context.host;
+    let permit = match host.partings.try_acquire() {
+        _ if why == Parting::Stopped => None,
+        Ok(permit) => Some(permit),
+        Err(_) => host.partings.acquire().await.ok(),
+    };
+    let yield_permit = async move {
+        sleep(PERMIT_TIME_MAX).await;
+        drop(permit);
+        pending().await
+    };
+    // `select!` would count against the task's budget, and so make a hook wait that need not.
+    let stopped = {
+        let hook = pin!(entity.stopped(why, &mut context));
+        select(hook, pin!(yield_permit)).await.factor_first().0
+    };
+    if let Err(error) = stopped {
+        host.totals().failed_partings +=
+            u64::from(matches!(why, Parting::Moving | Parting::Leaving));
+        host.failed(context.key(), &format!("in its hook `stopped`: {}", text(error)));
     }
     finish_waits(&mut *entity, &mut context).await;
     match why {

@@ -116,7 +116,7 @@ async fn a_turn_that_outlasts_the_move_is_reported_and_its_queue_moves_without_i
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leave_that_runs_out_of_time_reports_its_shards_and_messages() {
+async fn a_leave_that_runs_out_of_time_reports_the_turn_and_still_moves_its_queue() {
     let ((_cluster, [a, b, _c]), bank) = (Cluster::of_three().await, Bank::default());
     let wallets = held_by(&b, &a, || bank.options().move_states()).await;
     for order in [Order::Spin, Order::Add(1, 0), Order::Add(2, 0)] {
@@ -125,7 +125,56 @@ async fn a_leave_that_runs_out_of_time_reports_its_shards_and_messages() {
     until(async || bank.events(1).len() > 1).await;
     let report = b.node.leave(4 * SECOND).await;
     assert_eq!(report.failed[0], "wallets (1 shards were not handed over in time)");
-    assert_eq!(report.lost_messages, 2);
+    assert_eq!(report.lost_messages, 0);
+    assert_eq!(wallets.ask_within(SECOND, 1, Order::Read).await, Ok(vec![1, 2]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn few_hooks_run_at_once_in_a_leave_and_the_report_counts_those_that_fail() {
+    let ((_cluster, [a, b, _c]), bank) = (Cluster::of_three().await, Bank::default());
+    let wallets = held_by(&b, &a, || bank.options()).await;
+    let keys = || (0..150).map(|key| 2 * key);
+    join_all(keys().map(|key| wallets.ask(key, Order::Read))).await;
+    let stopped = || keys().filter(|key| bank.events(*key).len() > 1).count();
+    let outage = async {
+        until(async || stopped() > 0).await;
+        sleep(SECOND / 2).await;
+        assert_eq!(stopped(), 64);
+        bank.set_down(true);
+    };
+    let (report, ()) = tokio::join!(b.node.leave(60 * SECOND), outage);
+    assert_eq!(report.failed, ["wallets (86 entities have failed in `stopped`)"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timer_outlasts_a_failed_start_after_its_move_and_moves_again() {
+    let ((_cluster, [a, b, c]), bank) = (Cluster::of_three().await, Bank::default());
+    let wallets = held_by(&b, &a, || bank.options()).await;
+    wallets.tell(1, Order::After(20 * SECOND, 7)).await.unwrap();
+    wallets.ask(1, Order::Read).await.unwrap();
+    bank.set_down(true);
+    b.leave().await;
+    let wallets = c.owned.entities_with("wallets", bank.options()).await.unwrap();
+    a.leave().await;
+    sleep(SECOND).await;
+    bank.set_down(false);
+    sleep(20 * SECOND).await;
+    assert_eq!(wallets.ask(1, Order::Read).await, Ok(vec![7]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn senders_that_wait_during_a_move_cause_no_dead_letter() {
+    let ((_cluster, [a, b, _c]), bank) = (Cluster::of_three().await, Bank::default());
+    let wallets = held_by(&b, &a, || bank.options().move_states().queue_capacity(4)).await;
+    let mut letters = [&a, &b].map(|it| it.node.system().dead_letters());
+    let send = async {
+        for number in 0..100 {
+            wallets.tell(1, Order::Add(number, 50)).await.unwrap();
+        }
+    };
+    tokio::join!(send, b.leave());
+    assert_eq!(wallets.ask(1, Order::Read).await, Ok((0..100).collect()));
+    assert_eq!(letters.each_mut().map(|it| it.try_recv()), [None, None]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -104,14 +104,16 @@ async fn the_queues_of_a_node_that_ends_become_dead_letters_with_their_keys() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn messages_that_a_killed_worker_has_not_read_become_dead_letters_with_their_keys() {
+async fn messages_that_a_fenced_worker_has_not_read_become_dead_letters_with_their_keys() {
     let (a, wallets) = alone(Bank::default().options().queue_capacity(4)).await;
     wallets.ask(1, Order::Read).await.unwrap();
     let mut letters = a.node.system().dead_letters();
     for key in [7, 8, 7] {
         wallets.try_tell(key, Order::Add(0, 0)).unwrap();
     }
-    a.crash().await;
+    // The process was paused for longer than its lease.
+    tokio::time::advance(10 * SECOND).await;
+    sleep(SECOND).await;
     let lost = std::iter::from_fn(|| letters.try_recv()).map(|it| (it.to.to_string(), it.count));
     assert_eq!(lost.collect::<Vec<_>>(), [("wallets/7".into(), 2), ("wallets/8".into(), 1)]);
 }

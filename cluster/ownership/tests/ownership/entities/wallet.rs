@@ -52,6 +52,10 @@ impl Bank {
         self.is_down.store(is_down, Ordering::Relaxed);
     }
 
+    fn check(&self) -> ActorResult {
+        if self.is_down.load(Ordering::Relaxed) { Err("the bank is down".into()) } else { Ok(()) }
+    }
+
     pub(super) fn events(&self, key: u64) -> Vec<String> {
         self.events.lock().iter().filter(|it| it.0 == key).map(|it| it.1.clone()).collect()
     }
@@ -74,9 +78,7 @@ impl AsyncEntity for Wallet {
     async fn start(context: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
         record(context, "start");
         sleep(SECOND / 1000).await;
-        if context.resources().is_down.load(Ordering::Relaxed) {
-            return Err("the bank is down".into());
-        }
+        context.resources().check()?;
         Ok(Self(Vec::new()))
     }
 
@@ -135,7 +137,7 @@ impl AsyncEntity for Wallet {
             sleep(SECOND).await;
         }
         record(context, &format!("{why:?}"));
-        Ok(())
+        context.resources().check()
     }
 }
 
