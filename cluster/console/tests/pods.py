@@ -8,6 +8,7 @@ import contextlib
 import itertools
 import json
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -150,6 +151,9 @@ def check():
     first, *_ = [Pod(name) for name in names]
     until_ready()
     until("the metrics", lambda: 'umbel_members{state="up"} 3' in first.request("probes", "/metrics"))
+    alerts = (Path(__file__).resolve().parents[1] / "deploy/alerts.yaml").read_text().split("umbel-ownership")[1]
+    for metric in sorted(set(re.findall(r"umbel_[a-z_]+", alerts))):
+        until(metric, lambda: f"# TYPE {metric} " in first.request("probes", "/metrics"))
     assert names[2] in first.execute("umbel", "members", stdout=subprocess.PIPE).communicate()[0]
 
     first.renew()

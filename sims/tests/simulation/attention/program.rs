@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, Message, Overflow, Reply, SpawnOptions, Strategy, Supervisor};
+use umbel_cluster::certs::rustls::pki_types::UnixTime;
 use umbel_cluster::{
     Authority, Connection, Credentials, HealthCheck, HealthConfig, IssueOptions, Listener,
     MemoryNetwork, MemoryTransport, Node, NodeBuilder, NodeConfig, Observe, Offer, Permission,
@@ -320,7 +321,10 @@ impl Transport for Certified {
 #[tokio::test(start_paused = true)]
 async fn a_certificate_is_named_in_its_last_week() {
     let seen = both(async |pair, is_short| {
-        let options = IssueOptions::new().valid_for(SECOND * 86_400 * if is_short { 6 } else { 8 });
+        const DAY: Duration = Duration::from_secs(86_400);
+        let now = Duration::from_secs(UnixTime::now().as_secs());
+        let options = IssueOptions::new().issued_at(UnixTime::since_unix_epoch(now - 90 * DAY));
+        let options = options.valid_for(DAY * if is_short { 96 } else { 98 });
         let credentials = Authority::create("dev".parse().unwrap())
             .unwrap()
             .issue(&"c".parse().unwrap(), &options)
