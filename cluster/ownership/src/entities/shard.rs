@@ -136,9 +136,18 @@ impl<E: AsyncEntity> Shard<E> {
             return desk.host.refuse(&key, [letter.message], DeadLetterReason::NotStored);
         }
         self.record(&key, true);
-        let mut queue = Queue::new(&desk.host, key);
-        queue.insert(0, letter);
-        self.run(desk, queue, Hook::Start);
+        match self.begin(desk, &key, Hook::Start) {
+            // Most starts that do not wait need no queue.
+            (Some(Outcome::Runs(entity, timers)), _) if timers.is_empty() => {
+                self.idle.insert(key.clone(), Cell::new(Some(Idle { entity, used: desk.clock })));
+                self.deliver(desk, key, letter.message, letter.caller);
+            }
+            (outcome, kind) => {
+                let mut queue = Queue::new(&desk.host, key);
+                queue.insert(0, letter);
+                self.proceed(desk, queue, outcome, kind);
+            }
+        }
     }
 
     /// Answers a sending node as soon as an entity has room.
@@ -168,6 +177,7 @@ impl<E: AsyncEntity> Shard<E> {
 
     /// Runs a hook of an entity that is in neither map, and then the messages in its queue.
     fn run(&mut self, desk: &mut Desk<E>, queue: Queue<E>, hook: Hook<E>) {
+        desk.host.check_lease();
         let (outcome, kind) = self.begin(desk, &queue.key, hook);
         self.proceed(desk, queue, outcome, kind);
     }
@@ -178,7 +188,6 @@ impl<E: AsyncEntity> Shard<E> {
         key: &E::Key,
         hook: Hook<E>,
     ) -> (Option<Outcome<E>>, Kind) {
-        desk.host.check_lease();
         let kind = match hook {
             Hook::Start => {
                 desk.host.totals().started += 1;
@@ -207,6 +216,7 @@ impl<E: AsyncEntity> Shard<E> {
                 if queue.len() == 0 {
                     return;
                 }
+                desk.host.check_lease();
                 self.record(&queue.key, true);
                 (outcome, kind) = self.begin(desk, &queue.key, Hook::Start);
                 continue;
