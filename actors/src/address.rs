@@ -20,7 +20,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use self::ask::Ask;
+pub use self::ask::MakeRequest;
+pub(crate) use self::ask::{Ask, Compose};
 use self::local::LocalActor;
 pub use self::local::WeakAddress;
 use self::owned::Turn;
@@ -212,7 +213,7 @@ impl<M: Message> Address<M> {
     /// ```
     pub fn ask<T: Send + 'static>(
         &self,
-        request: impl FnOnce(Reply<T>) -> M,
+        request: impl MakeRequest<T, M>,
     ) -> impl Future<Output = Result<T, AskError>> {
         Ask::new(self, ASK_DEADLINE, request)
     }
@@ -249,7 +250,7 @@ impl<M: Message> Address<M> {
     pub fn ask_within<T: Send + 'static>(
         &self,
         deadline: Duration,
-        request: impl FnOnce(Reply<T>) -> M,
+        request: impl MakeRequest<T, M>,
     ) -> impl Future<Output = Result<T, AskError>> {
         Ask::new(self, deadline, request)
     }
@@ -297,7 +298,7 @@ impl<M: Message> Address<M> {
     }
 
     /// Returns the runtime whose timer a thread without one uses.
-    fn runtime(&self) -> Option<&Handle> {
+    pub(crate) fn runtime(&self) -> Option<&Handle> {
         match &self.target {
             Target::Local(slot) => slot.runtime(),
             Target::Remote(remote) => remote.runtime.as_ref(),

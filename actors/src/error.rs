@@ -217,6 +217,10 @@ pub enum AskError {
     /// deadline. The text gives the cause. The request was not handled.
     #[error("{0}; the request was not handled")]
     NoInstance(String),
+    /// The request is a call of a method, and the program on the actor's node lacks the method or cannot
+    /// take its arguments. The text gives the cause. The request was not handled.
+    #[error("the actor's node does not support the call, which was not handled: {0}")]
+    Unsupported(String),
 }
 
 impl AskError {
@@ -256,6 +260,7 @@ impl AskError {
             | Self::Fenced
             | Self::Unreachable(_)
             | Self::NoInstance(_)
+            | Self::Unsupported(_)
             | Self::Restarting => true,
             Self::TimedOut(_)
             | Self::Dropped
@@ -279,6 +284,7 @@ impl AskError {
             Unanswered::LinkLost(node) => Self::LinkLost(node),
             Unanswered::Restarting => Self::Restarting,
             Unanswered::Fenced => Self::Fenced,
+            Unanswered::Unsupported(why) => Self::Unsupported(why),
             Unanswered::Expired => Self::TimedOut(within),
         }
     }

@@ -67,6 +67,7 @@ mod lifecycle;
 mod mailbox;
 mod managed;
 mod message;
+pub mod methods;
 mod myself;
 mod named;
 mod owned;
@@ -86,7 +87,7 @@ mod trace;
 mod watch;
 pub mod wire;
 
-pub use address::{ASK_DEADLINE, Address, Recipient, WeakAddress};
+pub use address::{ASK_DEADLINE, Address, MakeRequest, Recipient, WeakAddress};
 pub use ask::reply::Reply;
 pub use buggify::Buggify;
 pub use clock::{Clock, WallClock};
@@ -99,8 +100,8 @@ pub use ractor::{self, Actor, ActorProcessingErr, ActorRef};
 pub use signal::{Signal, Signals};
 pub use simple::{OnThread, Pool, RestartPolicy};
 pub use system::{
-    ChildOptions, MAILBOX_CAPACITY, SHUTDOWN_PER_ACTOR, ShutdownReport, SpawnError, SpawnOptions,
-    System, SystemBuilder,
+    ChildOptions, MAILBOX_CAPACITY, RactorActor, SHUTDOWN_PER_ACTOR, ShutdownReport, SpawnError,
+    SpawnOptions, System, SystemBuilder,
 };
 pub use timer::Timer;
 pub use topic::{
@@ -135,6 +136,11 @@ pub mod __private {
     }
     pub mod inspect {
         pub use crate::inspect::*;
+    }
+    pub mod methods {
+        pub use crate::message::name_of;
+        pub use crate::methods::route::{Asking, EntityPath, Route};
+        pub use crate::wire::owner;
     }
     pub mod named {
         pub use crate::named::{Directory, Listing, Named};

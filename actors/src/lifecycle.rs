@@ -56,6 +56,9 @@ pub(crate) trait AnyIncarnation: Send + Sync + 'static {
 
     /// Closes the mailbox, because the actor takes no more messages.
     fn close(&self);
+
+    /// Returns the method that the actor is running or has run last, if its messages are calls.
+    fn method(&self) -> Option<&'static str>;
 }
 
 impl Lifecycle {

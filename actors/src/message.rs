@@ -56,7 +56,9 @@ use crate::mailbox::caller::Caller;
 /// type).
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a message",
-    note = "derive it with `#[derive(Message)]`, of `umbel_actors`"
+    note = "if it is the type of a message, write `#[derive(umbel::Message)]` above it",
+    note = "if it is an actor: an `Address` names the type of the messages, and the handle of an actor \
+            `Account` with methods is `AccountRef`"
 )]
 pub trait Message: ractor::Message {
     /// The name of the message type on both ends of a link.
@@ -72,6 +74,17 @@ pub trait Message: ractor::Message {
     #[doc(hidden)]
     const CODEC: Option<Codec<Self>>;
 
+    /// The names of the methods, if the messages are calls.
+    #[doc(hidden)]
+    const METHOD_NAMES: &'static [&'static str] = &[];
+
+    /// Returns the position of a call's method among those names.
+    #[doc(hidden)]
+    #[inline]
+    fn method_of(_: &Self) -> Option<usize> {
+        None
+    }
+
     /// Records the epoch of the holder to which the message is about to be sent.
     #[doc(hidden)]
     fn set_epoch(&mut self, _: u64) {}
@@ -86,6 +99,13 @@ pub trait Message: ractor::Message {
     fn addressee(&self) -> Addressee {
         Addressee::Actor
     }
+}
+
+/// Returns the name of a message in spans and dead letters: that of its method, or of its type.
+#[doc(hidden)]
+#[inline]
+pub fn name_of<M: Message>(message: &M) -> &'static str {
+    M::method_of(message).and_then(|method| M::METHOD_NAMES.get(method)).unwrap_or(&M::NAME)
 }
 
 /// The receiver of a message, if one actor runs many.
@@ -104,7 +124,8 @@ pub enum Addressee {
 /// #[message(remote)]`.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` does not cross nodes",
-    note = "derive it with `#[derive(Message, Serialize, Deserialize)]` and `#[message(remote)]`"
+    note = "derive it with `#[derive(Message, Serialize, Deserialize)]` and `#[message(remote)]`",
+    note = "for an actor with methods, write `#[umbel::actor(remote)]`"
 )]
 pub trait RemoteMessage: Message + Serialize + DeserializeOwned {}
 

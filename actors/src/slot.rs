@@ -7,6 +7,7 @@ mod drains;
 mod guard;
 mod head;
 mod incarnation;
+mod method_counts;
 mod owner;
 mod send;
 
@@ -63,7 +64,7 @@ impl<M: Message> Slot<M> {
 
     /// Creates a slot for an actor that has already ended for good.
     pub(crate) fn gone() -> Arc<Self> {
-        Self::new(SlotHead::gone(M::NAME), false)
+        Self::new(SlotHead::gone(), false)
     }
 
     /// Returns the current incarnation.

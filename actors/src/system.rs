@@ -43,6 +43,7 @@ use self::report::Losses;
 pub use self::report::ShutdownReport;
 use self::root::EndEvents;
 pub use self::shutdown::SHUTDOWN_PER_ACTOR;
+pub use self::spawn::RactorActor;
 use self::trees::Trees;
 
 /// The default capacity of a mailbox, in messages.
@@ -306,9 +307,9 @@ impl System {
     }
 
     /// Returns the head of a new slot, for an actor of the type `A` with messages of the type `M`.
-    pub(crate) fn slot_head<A, M: Message>(&self, name: Option<String>, place: Place) -> SlotHead {
+    pub(crate) fn slot_head<A>(&self, name: Option<String>, place: Place) -> SlotHead {
         let identity = (self.next_id(), WeakSystem(Arc::downgrade(&self.inner)));
-        let mut head = SlotHead::new(identity, (type_name::<A>(), M::NAME), place);
+        let mut head = SlotHead::new(identity, type_name::<A>(), place);
         head.name = name.map(Arc::from);
         head.is_audited = self.inner.auditor.is_some();
         head

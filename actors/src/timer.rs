@@ -15,8 +15,11 @@ use crate::error::TellError;
 use crate::hooks;
 use crate::lifecycle::{AnyIncarnation, TaskGuard};
 use crate::mailbox::envelope::{Charge, Credit};
-use crate::message::Message;
+use crate::message::{Message, name_of};
 use crate::system::System;
+
+/// The shortest period of a timer, which is the resolution of tokio's.
+pub(crate) const PERIOD_MIN: Duration = Duration::from_millis(1);
 
 /// A handle to a message that is sent later or periodically.
 ///
@@ -33,6 +36,15 @@ pub struct Timer {
 }
 
 impl Timer {
+    /// Runs a timer that ends with the incarnation whose hook is running on this thread, if there is one.
+    pub(crate) fn of_hook(run: impl Future<Output = ()> + Send + 'static) -> Self {
+        let task = match hooks::incarnation() {
+            Some(owner) => TaskGuard::new(owner, None).spawn(run),
+            None => tokio::spawn(run).abort_handle(),
+        };
+        Self { task }
+    }
+
     /// Cancels the timer. Messages that it has already sent are still delivered.
     pub fn cancel(&self) {
         self.task.abort();
@@ -108,6 +120,12 @@ impl<M: Message> Schedule<M> {
         Self { system: system.clone(), to: to.uncounted(), owner, is_own }
     }
 
+    /// Creates a timer to a local actor, which ends as that of [`Timer::of_hook`] does.
+    pub(crate) fn of_hook(to: &Address<M>) -> Option<Self> {
+        let system = to.slot()?.head.system.upgrade()?;
+        Some(Self { owner: hooks::incarnation(), ..Self::new(&system, to) })
+    }
+
     /// Creates a timer of an incarnation to itself.
     pub(crate) fn to_owner(
         system: &System,
@@ -130,7 +148,7 @@ impl<M: Message> Schedule<M> {
         period: Duration,
         mut message: impl FnMut() -> M + Send + 'static,
     ) -> Timer {
-        let period = period.max(Duration::from_millis(1));
+        let period = period.max(PERIOD_MIN);
         let first = after(period);
         self.spawn(|timer| async move {
             let (mut ticks, taken) = (interval_at(first, period), Arc::<Taken>::default());
@@ -170,6 +188,7 @@ impl<M: Message> Schedule<M> {
         if self.owner.as_ref().is_some_and(|owner| owner.lifecycle().gate.is_closed()) {
             return pending().await;
         }
+        let name = name_of(&message);
         let sent = match self.to.slot() {
             Some(slot) => slot.offer_beyond(message, charge),
             None => match self.to.try_tell(message) {
@@ -191,6 +210,6 @@ impl<M: Message> Schedule<M> {
             }
         };
         let why = DeadLetterReason::Timer(why);
-        self.system.dead_letter(DeadLetter::new(self.to.to_string(), M::NAME, 1, why));
+        self.system.dead_letter(DeadLetter::new(self.to.to_string(), name, 1, why));
     }
 }

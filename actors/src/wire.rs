@@ -71,6 +71,12 @@ pub trait Wire: Send + Sync {
         None
     }
 
+    /// Returns the part of the node that runs owned actors, if it has one.
+    #[doc(hidden)]
+    fn owner(&self) -> Option<Arc<dyn Any + Send + Sync>> {
+        None
+    }
+
     /// Registers an ask in the message, and returns its correlation id.
     ///
     /// # Errors
@@ -327,6 +333,10 @@ pub enum Unanswered {
     /// name. The request was not handled.
     #[error("the sender no longer holds its name")]
     Fenced,
+    /// The request is a call of a method, which the receiving node lacks or whose arguments it cannot
+    /// take. It was not handled. Only a node that has sent such a call gets this reason.
+    #[error("the call is not supported: {0}")]
+    Unsupported(String),
 }
 
 impl Unanswered {
@@ -335,6 +345,7 @@ impl Unanswered {
     pub(crate) fn passed_on(self) -> Self {
         match self {
             Self::NoSuchActor | Self::Restarting | Self::Fenced => Self::Dropped,
+            Self::Unsupported(why) => Self::Undecodable(why),
             other => other,
         }
     }
@@ -354,6 +365,13 @@ scoped_tls::scoped_thread_local!(static WIRE: Arc<dyn Wire>);
 /// Scopes can be nested. The innermost one applies.
 pub fn scope<R>(wire: &Arc<dyn Wire>, work: impl FnOnce() -> R) -> R {
     WIRE.set(wire, work)
+}
+
+/// Returns the part of the node that runs owned actors, while that node decodes a message.
+#[doc(hidden)]
+#[must_use]
+pub fn owner() -> Option<Arc<dyn Any + Send + Sync>> {
+    with(|wire| wire.owner()).flatten()
 }
 
 pub(crate) fn with<R>(work: impl FnOnce(&dyn Wire) -> R) -> Option<R> {

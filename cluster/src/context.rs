@@ -3,6 +3,7 @@
 mod interests;
 mod pending_pings;
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock, Weak};
@@ -409,6 +410,10 @@ impl LaneHost for NodeContext {
         let name = NodeName::new(&path.node).map_err(|why| WireError::BadNode(why.to_string()))?;
         let id = NodeId { name, incarnation: Incarnation(path.incarnation) };
         Ok(self.import_from(&id, path.actor))
+    }
+
+    fn owner(&self) -> Option<Arc<dyn Any + Send + Sync>> {
+        Some(self.owner()?)
     }
 
     fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {

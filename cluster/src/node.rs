@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use umbel_actors::{
-    Actor, Address, AskError, Message, ShutdownReport, SpawnError, SpawnOptions, System,
+    Address, AskError, RactorActor, ShutdownReport, SpawnError, SpawnOptions, System,
 };
 use umbel_protocol::{InterestView, NodeId, PeersView, RegistryView};
 
@@ -124,7 +124,7 @@ impl Node {
     ///
     /// # Errors
     /// Returns a [`SpawnError`] if the actor did not start.
-    pub async fn spawn<A: Actor<Msg: Message>>(
+    pub async fn spawn<A: RactorActor>(
         &self,
         actor: A,
         arguments: A::Arguments,
@@ -136,7 +136,7 @@ impl Node {
     ///
     /// # Errors
     /// Returns a [`SpawnError`] if the actor did not start.
-    pub async fn spawn_with<A: Actor<Msg: Message>>(
+    pub async fn spawn_with<A: RactorActor>(
         &self,
         options: SpawnOptions,
         actor: A,

@@ -1,5 +1,6 @@
 //! The interface between a node and `umbel-ownership`.
 
+use std::any::Any;
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
@@ -14,7 +15,7 @@ use crate::node::Node;
 pub type Account = Box<dyn FnOnce(&mut ShutdownReport) + Send>;
 
 /// The part of a node that runs owned actors.
-pub trait Owner: Send + Sync + 'static {
+pub trait Owner: Any + Send + Sync {
     /// Resolves the path of an owned actor. Returns `None` for all other paths.
     fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>>;
 

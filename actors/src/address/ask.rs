@@ -14,12 +14,35 @@ use crate::hooks;
 use crate::mailbox::envelope::PendingAsk;
 use crate::message::Message;
 
+/// A function that creates a request from its reply: a closure, or a variant whose only field is the reply.
+#[diagnostic::on_unimplemented(
+    message = "`ask` takes a function that creates the message from its reply, not a `{Self}`",
+    note = "give the message a field `Reply<T>`, and write `ask(|reply| Counter::Add(1, reply))`",
+    note = "with `#[umbel::actor]`, a call is `counter.add(1).await`"
+)]
+pub trait MakeRequest<T, M>: FnOnce(Reply<T>) -> M {}
+
+#[diagnostic::do_not_recommend]
+impl<T, M, F: FnOnce(Reply<T>) -> M> MakeRequest<T, M> for F {}
+
+/// A value that creates a request from its reply. Unlike `FnOnce`, a struct can implement it.
+pub(crate) trait Compose<T, M> {
+    fn compose(self, reply: Reply<T>) -> M;
+}
+
+impl<T, M, F: FnOnce(Reply<T>) -> M> Compose<T, M> for F {
+    #[inline]
+    fn compose(self, reply: Reply<T>) -> M {
+        self(reply)
+    }
+}
+
 /// The future of an ask. It sends the request at the first poll, and then waits for the answer.
 /// Dropping it notifies the actor that the caller no longer waits.
 ///
 /// It is written by hand: an `async` block would move all its data once more before it waits, which
 /// takes a tenth of the time of a local ask.
-pub(super) struct Ask<'a, M: Message, T, Q> {
+pub(crate) struct Ask<'a, M: Message, T, Q> {
     address: &'a Address<M>,
     within: Duration,
     /// The function that creates the request. Taken at the first poll.
@@ -38,10 +61,10 @@ impl<'a, M, T, Q> Ask<'a, M, T, Q>
 where
     M: Message,
     T: Send + 'static,
-    Q: FnOnce(Reply<T>) -> M,
+    Q: Compose<T, M>,
 {
     #[inline]
-    pub(super) fn new(address: &'a Address<M>, within: Duration, request: Q) -> Self {
+    pub(crate) fn new(address: &'a Address<M>, within: Duration, request: Q) -> Self {
         Self { address, within, request: Some(request), cell: None, rest: None }
     }
 
@@ -51,7 +74,7 @@ where
             return Poll::Ready(Err(AskError::Fenced));
         }
         let (address, within, cell) = (self.address, self.within, ReplyCell::new(self.within, cx));
-        let mut message = request(Reply::local(cell.clone()));
+        let mut message = request.compose(Reply::local(cell.clone()));
         if let Target::Local(slot) = &address.target {
             let Err(why) = slot.offer(message, Some(cell.clone())) else {
                 // The cell already has the waker of this poll.
@@ -115,7 +138,7 @@ impl<M, T, Q> Future for Ask<'_, M, T, Q>
 where
     M: Message,
     T: Send + 'static,
-    Q: FnOnce(Reply<T>) -> M,
+    Q: Compose<T, M>,
 {
     type Output = Result<T, AskError>;
 
@@ -148,7 +171,7 @@ impl<M: Message> Address<M> {
 
     /// Sends the request of an ask, and waits for room until its deadline. `within` is its timeout.
     /// An address that follows a name also waits for the answer, because it may have to send again.
-    pub(super) async fn send_request(
+    pub(crate) async fn send_request(
         &self,
         message: M,
         ask: Arc<dyn Repeatable>,

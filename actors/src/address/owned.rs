@@ -16,7 +16,7 @@ use crate::error::TellError;
 use crate::hooks;
 use crate::mailbox::coop_budget::tell_takes_budget;
 use crate::mailbox::envelope::PendingAsk;
-use crate::message::{Addressee, Message, RemoteMessage};
+use crate::message::{Addressee, Message, RemoteMessage, name_of};
 use crate::owned::{Grant, Location, Whereabouts};
 use crate::watch::{Exit, Watch};
 use crate::wire::Unanswered;
@@ -127,7 +127,7 @@ impl Whereabouts {
         }
         let (this, until) = (self.clone(), Instant::now() + 2 * self.patience);
         let send = |message: M| async move {
-            let to = this.receiver(message.addressee());
+            let (to, name) = (this.receiver(message.addressee()), name_of(&message));
             let send = async { this.send(message, None, Turn::HeldBack).await.is_ok() };
             // The user's `Serialize` or `Drop` must not end the task that sends the others.
             if !matches!(
@@ -135,7 +135,7 @@ impl Whereabouts {
                 Ok(Ok(true))
             ) {
                 let why = DeadLetterReason::Refused(Unanswered::NoSuchActor);
-                this.system.dead_letter(DeadLetter::new(to, M::NAME, 1, why));
+                this.system.dead_letter(DeadLetter::new(to, name, 1, why));
             }
         };
         if self.held_back.push(message, |message| send(message).boxed())? {

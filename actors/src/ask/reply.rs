@@ -8,6 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Waker};
 use std::time::Duration;
 
 use serde::de::{DeserializeOwned, Error as _};
@@ -139,6 +140,18 @@ impl<T> Reply<T> {
         }
     }
 
+    /// Creates a reply for which no caller waits. It has no deadline, and is never cancelled.
+    pub(crate) fn unheard() -> Self {
+        Self::local(ReplyCell::new(Duration::MAX, &Context::from_waker(Waker::noop())))
+    }
+
+    /// Notifies the caller that there will be no answer.
+    pub(crate) fn refuse(self, why: Unanswered) {
+        if !self.right.spent().swap(true, Ordering::AcqRel) {
+            self.right.refuse(why);
+        }
+    }
+
     /// Returns whether the reply was used or sent over a link.
     fn is_spent(&self) -> bool {
         self.right.spent().load(Ordering::Acquire)
@@ -230,6 +243,10 @@ impl<T> Right<T> {
         };
         // Only the actor that took the request knows that it was not handled.
         let why = if taker.is_none() || taker == hooks::taker() { why } else { why.passed_on() };
+        self.refuse(why);
+    }
+
+    fn refuse(&self, why: Unanswered) {
         match self {
             Self::Local(cell) => cell.resolve(|| Err(AskError::unanswered(why, cell.within()))),
             Self::Remote(right) => right.answers.refuse(right.correlation, why),
@@ -360,8 +377,6 @@ impl Drop for Relay {
 
 #[cfg(test)]
 mod tests {
-    use std::task::{Context, Waker};
-
     use super::*;
 
     #[tokio::test]

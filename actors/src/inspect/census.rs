@@ -47,6 +47,8 @@ pub struct ActorReading {
     pub handled: u64,
     /// A lower bound of the time in the current message.
     pub busy_ms: u64,
+    /// The method that it is running or has run last, if its messages are calls.
+    pub method: Option<&'static str>,
 }
 
 /// The sums over the actors of one type.
@@ -114,8 +116,18 @@ impl Census {
         for (top, score) in self.top[..orders].iter_mut().zip([queue, handled, busy_ms]) {
             if top.get(max - 1).is_none_or(|(least, _)| score > *least) {
                 let (id, label) = (entry.slot.head().id, entry.slot.head().label().into());
-                let actor =
-                    ActorReading { id, label, kind, waiting, capacity, senders, handled, busy_ms };
+                let method = entry.slot.any_incarnation().and_then(|it| it.method());
+                let actor = ActorReading {
+                    id,
+                    label,
+                    kind,
+                    waiting,
+                    capacity,
+                    senders,
+                    handled,
+                    busy_ms,
+                    method,
+                };
                 top.truncate(max - 1);
                 top.insert(top.partition_point(|(other, _)| *other >= score), (score, actor));
             }

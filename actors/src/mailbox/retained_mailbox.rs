@@ -1,6 +1,6 @@
 //! Unread messages that are kept for an actor's next incarnation.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -102,14 +102,21 @@ impl<M> RetainedMailbox<M> {
     }
 
     /// Drops all messages and fails their asks, because there will be no next incarnation. Returns
-    /// the number of unread messages, and how the last incarnation ended.
-    pub(crate) fn close(&self) -> (u64, Exit) {
+    /// the numbers of unread messages by their names, and how the last incarnation ended.
+    pub(crate) fn close(
+        &self,
+        name: fn(&M) -> &'static str,
+    ) -> (BTreeMap<&'static str, u64>, Exit) {
         let (unread, last_exit) = {
             let mut state = self.state.lock();
             state.closed = true;
             (std::mem::take(&mut state.unread), state.last_exit.clone())
         };
-        let unread = unread.into_iter().filter_map(|shared| shared.take());
-        (unread.map(Envelope::discard).count() as u64, last_exit)
+        let mut lost = BTreeMap::new();
+        for envelope in unread.into_iter().filter_map(|shared| shared.take()) {
+            *lost.entry(name(&envelope.message)).or_default() += 1;
+            envelope.discard();
+        }
+        (lost, last_exit)
     }
 }

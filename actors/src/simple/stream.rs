@@ -9,7 +9,7 @@ use futures_util::Stream;
 use tokio::sync::Semaphore;
 
 use crate::mailbox::envelope::{Admission, Charge, Credit};
-use crate::message::Message;
+use crate::message::{Message, name_of};
 use crate::slot::Incarnation;
 
 /// Maximum number of items of one stream that wait in a mailbox.
@@ -44,8 +44,9 @@ pub(super) async fn feed<M: Message, S: Stream>(
         let has_item = item.is_some();
         let mut envelope = to.envelope(message(item), Admission::Beyond);
         envelope.meta.rare().charge = Some(Charge::new(places.clone(), 0));
+        let name = name_of(&envelope.message);
         if to.send_beyond(envelope).is_err() && has_item {
-            to.lose_late();
+            to.lose_late(name);
         }
         if !has_item {
             return;

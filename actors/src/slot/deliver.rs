@@ -47,7 +47,8 @@ impl<M: Message> Slot<M> {
         let (mut undelivered, mut bad) = (Vec::new(), Vec::new());
         let mut decoded = VecDeque::with_capacity(batch.len());
         for (place, bytes) in batch.iter().enumerate() {
-            match decode(|| (codec.decode)(bytes, limits).map(&convert), trace.take()) {
+            let read = || (codec.decode)(bytes, limits).map(&convert).map_err(refusal::<T>);
+            match decode(read, trace.take()) {
                 Ok(envelope) => decoded.push_back(envelope),
                 Err(why) => {
                     undelivered.push(why);
@@ -122,13 +123,23 @@ fn codec<T: Message>(schema: u32) -> Result<&'static Codec<T>, Unanswered> {
     Ok(codec)
 }
 
+/// Returns the reason that the sender of a message gets, if it cannot be decoded as a `T`.
+#[cold]
+fn refusal<T: Message>(why: DecodeError) -> Unanswered {
+    match why {
+        why if T::METHOD_NAMES.is_empty() => Unanswered::Undecodable(why.to_string()),
+        DecodeError::Malformed(why) => Unanswered::Unsupported(why),
+        why => Unanswered::Unsupported(why.to_string()),
+    }
+}
+
 /// Decodes a message that came over a link.
 fn decode<M>(
-    decode: impl FnOnce() -> Result<M, DecodeError>,
+    decode: impl FnOnce() -> Result<M, Unanswered>,
     trace: Option<TraceContext>,
 ) -> Result<Envelope<M>, Unanswered> {
     let (decoded, asks) = guarded(|| reply::collect_asks(decode))?;
-    let message = decoded.map_err(|why| Unanswered::Undecodable(why.to_string()))?;
+    let message = decoded?;
     let has_rare = !asks.is_empty() || trace.is_some();
     let rare = has_rare.then(|| Box::new(RareMeta { asks, trace, ..RareMeta::default() }));
     Ok(Envelope { message, meta: Meta { admission: Admission::Beyond, ask: None, rare } })

@@ -118,9 +118,9 @@ impl<M: Message> Drop for End<M> {
             }
         }
         // Dead letters go to subscribers, whose code may panic.
-        for (to, count) in unread {
+        for ((to, name), count) in unread {
             let _ = contained::run(|| {
-                head.lose_for(to, count, || DeadLetterReason::Unread(exit.clone()))
+                head.lose_for(to, name, count, || DeadLetterReason::Unread(exit.clone()))
             });
         }
         let watchers = head.take_watchers();

@@ -26,8 +26,6 @@ pub(crate) struct SlotHead {
     pub(crate) name: Option<Arc<str>>,
     /// The name of the actor's type.
     pub(crate) kind: &'static str,
-    /// The name of the type of its messages.
-    pub(crate) message: &'static str,
     pub(crate) place: Place,
     pub(crate) system: WeakSystem,
     /// The position in the list of running actors. The lock of that list guards it.
@@ -80,16 +78,11 @@ struct Observers {
 }
 
 impl SlotHead {
-    pub(crate) fn new(
-        (id, system): (u64, WeakSystem),
-        (kind, message): (&'static str, &'static str),
-        place: Place,
-    ) -> Self {
+    pub(crate) fn new((id, system): (u64, WeakSystem), kind: &'static str, place: Place) -> Self {
         Self {
             id,
             name: None,
             kind,
-            message,
             place,
             system,
             position: AtomicU32::new(NOT_LISTED),
@@ -104,8 +97,8 @@ impl SlotHead {
         }
     }
 
-    pub(super) fn gone(message: &'static str) -> Self {
-        let head = Self::new(Default::default(), ("gone", message), Place::TopLevel);
+    pub(super) fn gone() -> Self {
+        let head = Self::new(Default::default(), "gone", Place::TopLevel);
         Self { is_gone: AtomicBool::new(true), ..head }
     }
 
@@ -244,14 +237,15 @@ impl SlotHead {
     }
 
     /// Reports accepted messages that the actor will not handle.
-    pub(crate) fn lose(&self, count: u64, why: impl FnOnce() -> DeadLetterReason) {
-        self.lose_for(Addressee::Actor, count, why);
+    pub(crate) fn lose(&self, message: &str, count: u64, why: impl FnOnce() -> DeadLetterReason) {
+        self.lose_for(Addressee::Actor, message, count, why);
     }
 
     /// Reports accepted messages that the actor, or one of its entities, will not handle.
     pub(crate) fn lose_for(
         &self,
         to: Addressee,
+        message: &str,
         count: u64,
         why: impl FnOnce() -> DeadLetterReason,
     ) {
@@ -267,7 +261,7 @@ impl SlotHead {
             Addressee::Internal => return,
         };
         system.record_loss(|losses| losses.messages += count);
-        system.dead_letter(DeadLetter::new(to, self.message, count, why()));
+        system.dead_letter(DeadLetter::new(to, message, count, why()));
     }
 }
 

@@ -9,7 +9,8 @@ use tokio::runtime::Handle;
 use tracing::Span;
 use umbel_supervision::__private::SHUTDOWN;
 
-use super::{Position, Reader, Receipt, Slot, SlotHead};
+use super::method_counts::MethodCounts;
+use super::{Position, Reader, Receipt, Slot};
 use crate::ask::pending_asks::PendingAsks;
 use crate::ask::reply;
 use crate::dead_letter::DeadLetterReason;
@@ -20,7 +21,7 @@ use crate::mailbox::backlog::Backlog;
 use crate::mailbox::caller::Caller;
 use crate::mailbox::envelope::{Admission, Envelope, Meta, RareMeta, has_spans};
 use crate::mailbox::ractor_mailbox::RactorMailbox;
-use crate::message::{Addressee, Message};
+use crate::message::{Addressee, Message, name_of};
 use crate::system::System;
 use crate::trace::Traces;
 use crate::watch::Exit;
@@ -47,6 +48,7 @@ pub(crate) struct Incarnation<M: Message> {
     /// The runtime that the actor runs on.
     pub(super) runtime: Handle,
     pub(super) slot: Weak<Slot<M>>,
+    methods: Option<Box<MethodCounts>>,
 }
 
 /// The values that are kept while the actor handles a message.
@@ -90,6 +92,7 @@ impl<M: Message> Incarnation<M> {
             handled: metrics::counter!("umbel_messages_handled_total", "actor" => kind),
             slot: Arc::downgrade(slot),
             is_audited: slot.head.is_audited,
+            methods: MethodCounts::new(kind, M::METHOD_NAMES),
         });
         for envelope in unread {
             incarnation.lifecycle.gate.readmit(envelope.meta.admission);
@@ -194,17 +197,18 @@ impl<M: Message> Incarnation<M> {
     /// becomes a dead letter.
     pub(crate) fn send_or_lose(&self, message: M) {
         if let Err(refused) = self.send_beyond(self.envelope(message, Admission::Beyond)) {
+            let name = name_of(&refused.message);
             refused.discard();
-            self.lose_late();
+            self.lose_late(name);
         }
     }
 
     /// Reports a message that came after the mailbox had closed.
-    pub(crate) fn lose_late(&self) {
+    pub(crate) fn lose_late(&self, name: &'static str) {
         if let Some(slot) = self.slot.upgrade() {
             self.receipt(&mut Meta::default(), Position::Any).iter().for_each(Receipt::report);
             let exit = self.lifecycle.failure().map_or(Exit::Stopped, Exit::Failed);
-            slot.head.lose(1, || DeadLetterReason::Unread(exit));
+            slot.head.lose(name, 1, || DeadLetterReason::Unread(exit));
         }
     }
 
@@ -258,9 +262,11 @@ impl<M: Message> Incarnation<M> {
             self.skip(message);
             return None;
         }
-        self.handled.increment(1);
+        let method = M::method_of(&message).and_then(|method| self.methods.as_ref()?.take(method));
+        method.unwrap_or(&self.handled).increment(1);
         message.set_caller(|| Caller::of(ask, rare.as_ref().map_or(&[], |rare| &rare.asks)));
-        let turn = if rare.is_some() || has_spans() { self.turn(rare) } else { Turn::default() };
+        let is_plain = rare.is_none() && !has_spans();
+        let turn = if is_plain { Turn::default() } else { self.turn(name_of(&message), rare) };
         Some((message, turn))
     }
 
@@ -274,21 +280,22 @@ impl<M: Message> Incarnation<M> {
     }
 
     #[inline(never)]
-    fn turn(&self, rare: Option<Box<RareMeta>>) -> Turn {
+    fn turn(&self, message: &str, rare: Option<Box<RareMeta>>) -> Turn {
         self.audit_taken(rare.as_deref(), false);
         let mut rare = rare.map_or_else(RareMeta::default, |rare| *rare);
         let slot = (rare.trace.is_some() || has_spans()).then(|| self.slot.upgrade()).flatten();
-        let span = slot.and_then(|slot| span(&slot.head, self.traces.as_ref(), &rare));
+        let span =
+            slot.and_then(|slot| span((slot.head.label(), message), self.traces.as_ref(), &rare));
         Turn { span, _job: rare.job.take() }
     }
 
     /// Keeps the unread messages for the next incarnation, or drops them. Returns the numbers of
-    /// those that are lost.
+    /// those that are lost, by their receivers and names.
     pub(super) fn dispose_of_unread(
         &self,
         slot: &Slot<M>,
         exit: &Exit,
-    ) -> BTreeMap<Addressee, u64> {
+    ) -> BTreeMap<(Addressee, &'static str), u64> {
         let (unread, mut lost) = (self.backlog.take_all(), BTreeMap::new());
         if let Some(retained) = &slot.retained {
             retained.record_exit(exit);
@@ -296,12 +303,13 @@ impl<M: Message> Incarnation<M> {
             return lost;
         }
         for envelope in unread {
-            *lost.entry(envelope.message.addressee()).or_default() += 1;
+            *lost.entry((envelope.message.addressee(), name_of(&envelope.message))).or_default() +=
+                1;
             envelope.discard();
         }
         // ractor drops its own mailbox, so only the gate knows how many messages were in it.
         if self.ractor.is_some() {
-            lost.insert(Addressee::Actor, self.lifecycle.gate.depth());
+            lost.insert((Addressee::Actor, M::NAME), self.lifecycle.gate.depth());
         }
         lost
     }
@@ -310,6 +318,10 @@ impl<M: Message> Incarnation<M> {
 impl<M: Message> AnyIncarnation for Incarnation<M> {
     fn lifecycle(&self) -> &Lifecycle {
         &self.lifecycle
+    }
+
+    fn method(&self) -> Option<&'static str> {
+        self.methods.as_ref()?.last()
     }
 
     fn request(&self, request: Request) {
@@ -368,8 +380,11 @@ impl Turn {
 ///
 /// If the message has a trace, the span has the level info instead of debug. So a tracer can record
 /// it without starting a trace for each tick of a timer. A recorded span costs 1 to 2 µs.
-fn span(head: &SlotHead, traces: Option<&Arc<dyn Traces>>, rare: &RareMeta) -> Option<Box<Span>> {
-    let (actor, message) = (head.label(), head.message);
+fn span(
+    (actor, message): (&str, &str),
+    traces: Option<&Arc<dyn Traces>>,
+    rare: &RareMeta,
+) -> Option<Box<Span>> {
     let span = match &rare.trace {
         None => {
             tracing::debug_span!(target: "umbel::message", parent: None, "handle", %actor, message)

@@ -1,5 +1,6 @@
 //! The right to start an actor.
 
+use std::collections::BTreeMap;
 use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,7 +10,7 @@ use umbel_supervision::__private::contained::Contained;
 use super::Slot;
 use crate::ask::reply;
 use crate::dead_letter::DeadLetterReason;
-use crate::message::Message;
+use crate::message::{Message, name_of};
 use crate::watch::Exit;
 use crate::wire::Unanswered;
 
@@ -25,16 +26,22 @@ impl<M: Message> SlotOwner<M> {
 
     /// Reports the messages that were kept for an incarnation that will never start.
     fn lose_kept(&self) {
-        let (mut local, mut remote) = (0, 0);
+        let mut lost = BTreeMap::<_, u64>::new();
         for (envelope, bytes) in self.restart_buffer.close() {
-            *(if bytes == 0 { &mut local } else { &mut remote }) += 1;
+            *lost.entry((bytes > 0, name_of(&envelope.message))).or_default() += 1;
             reply::drop_with_reason(&Unanswered::NoSuchActor, Contained::new(envelope));
         }
-        self.head.lose(local, || DeadLetterReason::Unread(Exit::NoSuchActor));
-        self.head.lose(remote, || DeadLetterReason::Undeliverable(Unanswered::NoSuchActor));
+        for ((is_remote, name), count) in lost {
+            self.head.lose(name, count, || match is_remote {
+                false => DeadLetterReason::Unread(Exit::NoSuchActor),
+                true => DeadLetterReason::Undeliverable(Unanswered::NoSuchActor),
+            });
+        }
         if let Some(retained) = &self.retained {
-            let (unread, exit) = retained.close();
-            self.head.lose(unread, || DeadLetterReason::Unread(exit));
+            let (unread, exit) = retained.close(name_of);
+            for (name, count) in unread {
+                self.head.lose(name, count, || DeadLetterReason::Unread(exit.clone()));
+            }
         }
     }
 }

@@ -17,6 +17,18 @@ use crate::managed::Managed;
 use crate::message::Message;
 use crate::slot::{AnySlot, Place, Slot, SlotOwner};
 
+/// An actor of ractor's trait, whose messages derive [`Message`].
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not an actor of ractor's trait with a `Message` of Umbel",
+    note = "for an actor of Umbel, write `system.start(actor)`, or `system.supervised(name, make)` \
+            for a supervisor",
+    note = "for an actor of ractor's trait, write `#[derive(umbel::Message)]` above the type of its messages"
+)]
+pub trait RactorActor: Actor<Msg: Message> {}
+
+#[diagnostic::do_not_recommend]
+impl<A: Actor<Msg: Message>> RactorActor for A {}
+
 impl System {
     /// Starts an actor without a supervisor. It is not restarted, and it is stopped when the system
     /// shuts down.
@@ -27,7 +39,7 @@ impl System {
     /// # Errors
     /// Returns a [`SpawnError`] if the actor does not start. Everything it has started is cleaned
     /// up.
-    pub async fn spawn<A: Actor<Msg: Message>>(
+    pub async fn spawn<A: RactorActor>(
         &self,
         actor: A,
         arguments: A::Arguments,
@@ -40,7 +52,7 @@ impl System {
     /// # Errors
     /// Returns a [`SpawnError`] if the actor does not start. Everything it has started is cleaned
     /// up.
-    pub async fn spawn_with<A: Actor<Msg: Message>>(
+    pub async fn spawn_with<A: RactorActor>(
         &self,
         options: SpawnOptions,
         actor: A,
@@ -49,7 +61,7 @@ impl System {
         self.inner.end_events.wait_for(self.root()).await;
         // Checked after the wait, because a shutdown may have started meanwhile.
         self.check_running()?;
-        let head = self.slot_head::<A, A::Msg>(options.name, Place::TopLevel);
+        let head = self.slot_head::<A>(options.name, Place::TopLevel);
         let owner = self.claim(Slot::new(head, false))?;
         let address = Address::local(Arc::clone(&owner));
         let mailbox = self.mailbox(options.mailbox_capacity, options.throughput);
@@ -74,7 +86,7 @@ impl System {
     /// The actor answers a [`Probe`](crate::Probe) between any two messages. Set the probe's
     /// `within` to more than the longest time that one message takes, regardless of how many are
     /// waiting.
-    pub fn child<A: Actor<Msg: Message>>(
+    pub fn child<A: RactorActor>(
         &self,
         name: impl Into<String>,
         make: impl Fn() -> (A, A::Arguments) + Send + Sync + 'static,
@@ -83,7 +95,7 @@ impl System {
     }
 
     /// Declares an actor for a [`Supervisor`](crate::Supervisor), with options. See [`System::child`].
-    pub fn child_with<A: Actor<Msg: Message>>(
+    pub fn child_with<A: RactorActor>(
         &self,
         name: impl Into<String>,
         options: ChildOptions,
@@ -112,7 +124,7 @@ impl System {
     where
         F: Future<Output = Result<(ActorCell, JoinHandle<()>), SpawnErr>> + Send + 'static,
     {
-        let head = self.slot_head::<A, M>(Some(name.clone()), Place::Supervised);
+        let head = self.slot_head::<A>(Some(name.clone()), Place::Supervised);
         let slot = Slot::new(head, keep_unread);
         let (system, owner, start) = (self.clone(), SlotOwner::new(slot.clone()), Arc::new(start));
         // If the name is taken, the next start tries again: a supervisor that is restarted declares

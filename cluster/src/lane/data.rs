@@ -4,6 +4,7 @@ mod answers;
 mod ends;
 mod obstacle;
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -448,6 +449,10 @@ impl Wire for DataLane {
 
     fn import(&self, path: &ActorPath) -> Result<Imported, WireError> {
         self.host.import(path)
+    }
+
+    fn owner(&self) -> Option<Arc<dyn Any + Send + Sync>> {
+        self.host.owner()
     }
 
     fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {

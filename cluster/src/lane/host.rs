@@ -1,5 +1,6 @@
 //! The interface between a lane and its node.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use umbel_actors::__private::owned::Whereabouts;
@@ -20,6 +21,11 @@ pub(crate) trait LaneHost: Send + Sync + 'static {
 
     /// Resolves the path of an actor that the cluster owns.
     fn locate(&self, _: &ActorPath) -> Option<Arc<Whereabouts>> {
+        None
+    }
+
+    /// Returns the part of the node that runs owned actors.
+    fn owner(&self) -> Option<Arc<dyn Any + Send + Sync>> {
         None
     }
 

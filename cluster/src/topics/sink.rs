@@ -1,5 +1,6 @@
 //! Delivery of other nodes' publications to subscribers on this node.
 
+use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -28,7 +29,7 @@ pub(crate) trait Sink: Send + Sync {
     /// for the first time or again.
     fn reset(&self);
     fn read(&self) -> TopicReading;
-    fn as_any(self: Arc<Self>) -> Arc<dyn std::any::Any + Send + Sync>;
+    fn as_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync>;
 }
 
 /// A topic on this node. It exists while this node has a handle, subscription or forwarding for it.
@@ -164,6 +165,10 @@ impl Wire for PublicWire {
 
     fn import(&self, path: &ActorPath) -> Result<Imported, WireError> {
         self.0.import(path)
+    }
+
+    fn owner(&self) -> Option<Arc<dyn Any + Send + Sync>> {
+        LaneHost::owner(&*self.0)
     }
 
     fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {

@@ -1,0 +1,35 @@
+//! Methods as messages: the types and traits behind `#[umbel::actor]`.
+//!
+//! A program meets few of them. The methods of a handle return a [`Call`], which fails with an
+//! [`Error`]. The attribute implements the traits, and a program could do so by hand:
+//!
+//! | trait | implemented for | purpose |
+//! |---|---|---|
+//! | [`Interface`] | the actor's type, or the handle of a trait | names the enum of all calls, and the handle |
+//! | [`Method`] | the arguments of each method | names the answer, and makes a call |
+//! | [`Dispatch`] | the interface | passes a call to its method |
+//! | [`Remote`], [`RemoteMethod`] | the interface, the arguments | encode a call for other nodes |
+
+mod call;
+mod encoding;
+mod error;
+mod interface;
+mod invocation;
+mod responder;
+mod returns;
+pub(crate) mod route;
+mod target;
+mod timers;
+
+pub use serde;
+
+pub use self::call::{Call, CallFuture};
+pub use self::encoding::{Encoding, Remote, RemoteMethod, RemoteReturns, Signatures, is_default};
+pub use self::error::{Error, Never, ServiceError};
+pub use self::interface::{Declares, Dispatch, Interface, Method};
+pub use self::invocation::Invocation;
+pub use self::responder::Responder;
+pub use self::returns::{Fallible, HookResult, MethodError, Returns, Value};
+pub use self::route::{IntoKey, Keyed};
+pub use self::target::Target;
+pub use self::timers::Timed;

@@ -1,0 +1,204 @@
+//! The encoding of calls for other nodes.
+//!
+//! A call has four parts: the method's name, a map from the names of the arguments to their values, the
+//! kind of answer that the caller expects, and its reply. A node stops reading at the first name that it
+//! does not know, and refuses the call before it reaches a mailbox. So no value needs a length.
+
+mod by_name;
+
+use std::fmt;
+use std::marker::PhantomData;
+
+use serde::de::{DeserializeOwned, Error as _, SeqAccess, Visitor};
+use serde::ser::{Error as _, SerializeTuple};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use self::by_name::ByName;
+use super::responder::{Caller, OtherVersion};
+use super::returns::name;
+use super::{Fallible, Interface, Invocation, Method, MethodError, Responder, Returns, Value};
+use crate::message::{Codec, Encodable, name_of};
+
+const PARTS: usize = 4;
+
+/// The kinds of answer that a caller expects: none, a value, or a `Result`.
+const TOLD: u8 = 0;
+const VALUE: u8 = 1;
+const FALLIBLE: u8 = 2;
+
+/// The encoding of an interface's calls: [`Encoding::LOCAL`] or [`Encoding::REMOTE`].
+pub struct Encoding<A: Interface>(pub(super) Option<Codec<Invocation<A>>>);
+
+/// An interface whose methods other nodes can call.
+#[diagnostic::on_unimplemented(
+    message = "other nodes cannot call the methods of `{Self}`",
+    note = "write `#[umbel::actor(remote)]`"
+)]
+pub trait Remote: Interface {
+    /// Encodes a call by [`RemoteMethod::write`]. Returns `None` if its method is local.
+    fn write<S: Serializer>(call: &Self::Calls, to: S) -> Option<Result<S::Ok, S::Error>>;
+
+    /// Decodes a call by [`RemoteMethod::read`]. Returns `None` if no method has this name.
+    fn read<'de, S: SeqAccess<'de>>(
+        method: &[u8],
+        rest: S,
+    ) -> Option<Result<Self::Calls, S::Error>>;
+
+    /// Shows each method that crosses nodes to `signatures`.
+    fn describe(signatures: &mut impl Signatures<Self>);
+}
+
+/// A reader of the methods of `A`.
+pub trait Signatures<A: Interface> {
+    /// Reads one method.
+    fn method<M: RemoteMethod<A>>(&mut self);
+}
+
+/// The arguments of a method that other nodes can call. serde must see them as a struct with named
+/// fields, which denies unknown ones.
+pub trait RemoteMethod<A: Interface>:
+    Method<A, Returns: RemoteReturns> + Serialize + DeserializeOwned
+{
+    /// The arguments that a caller leaves out while they have their default.
+    const DEFAULTS: &'static [&'static str] = &[];
+
+    /// Encodes a call.
+    ///
+    /// # Errors
+    /// Returns the error of the serializer.
+    #[inline]
+    fn write<S: Serializer>(
+        &self,
+        responder: &Responder<A, Self>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        let mut parts = to.serialize_tuple(PARTS)?;
+        parts.serialize_element(Self::NAME)?;
+        parts.serialize_element(&ByName(self))?;
+        match &responder.0 {
+            Caller::Told => end(parts, TOLD, &()),
+            Caller::Asked(reply) => end(parts, kind::<Self::Returns>(), reply),
+            Caller::Other(caller) => match &**caller {
+                OtherVersion::Value(reply) => end(parts, VALUE, reply),
+                OtherVersion::Fallible(reply) => end(parts, FALLIBLE, reply),
+            },
+        }
+    }
+
+    /// Decodes the parts of a call after its name.
+    ///
+    /// # Errors
+    /// Returns an error if the arguments are not those of this method.
+    #[inline]
+    fn read<'de, S: SeqAccess<'de>>(mut rest: S) -> Result<A::Calls, S::Error> {
+        let refusal =
+            |why: &dyn fmt::Display| S::Error::custom(format_args!("{}: {why}", name::<A, Self>()));
+        let ByName::<Self>(arguments) = next(&mut rest).map_err(|why| refusal(&why))?;
+        let other = |caller| Caller::Other(Box::new(caller));
+        let caller = match next(&mut rest)? {
+            TOLD => next(&mut rest).map(|()| Caller::Told)?,
+            expected if expected == kind::<Self::Returns>() => Caller::Asked(next(&mut rest)?),
+            VALUE if !Self::TAKES_REPLY => other(OtherVersion::Value(next(&mut rest)?)),
+            FALLIBLE if !Self::TAKES_REPLY => other(OtherVersion::Fallible(next(&mut rest)?)),
+            _ => return Err(refusal(&"the caller expects another kind of answer")),
+        };
+        Ok(arguments.call(Responder(caller)))
+    }
+}
+
+/// The answer of a method that other nodes can call.
+#[diagnostic::on_unimplemented(
+    message = "the answer of this method crosses nodes, so it needs `Serialize` and `Deserialize`",
+    label = "derive both for the type of this answer, and for that of its error",
+    note = "if other nodes do not call the method, mark it `#[local]`"
+)]
+pub trait RemoteReturns: Returns<Answer: Encodable, Ok: Encodable, Err: Encodable> {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Encodable + Send + 'static> RemoteReturns for Value<T> {}
+
+#[diagnostic::do_not_recommend]
+impl<T, E> RemoteReturns for Fallible<Result<T, E>>
+where
+    T: Encodable + Send + 'static,
+    E: Encodable + MethodError + Send + 'static,
+{
+}
+
+impl<A: Interface> Encoding<A> {
+    /// Calls never leave their node.
+    pub const LOCAL: Self = Self(None);
+}
+
+impl<A: Remote> Encoding<A> {
+    /// Calls are encoded by [`Remote`].
+    pub const REMOTE: Self = Self(Some(Codec::new()));
+}
+
+impl<A: Interface> fmt::Debug for Encoding<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if self.0.is_some() { "REMOTE" } else { "LOCAL" })
+    }
+}
+
+impl<A: Remote> Serialize for Invocation<A> {
+    #[inline]
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        A::write(&self.0, to).unwrap_or_else(|| {
+            Err(S::Error::custom(format_args!("{} is `#[local]`", name_of(self))))
+        })
+    }
+}
+
+impl<'de, A: Remote> Deserialize<'de> for Invocation<A> {
+    #[inline]
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_tuple(PARTS, Parts(PhantomData))
+    }
+}
+
+/// The reader of the parts of a call.
+struct Parts<A>(PhantomData<A>);
+
+impl<'de, A: Remote> Visitor<'de> for Parts<A> {
+    type Value = Invocation<A>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "a call of {}", A::NAME)
+    }
+
+    #[inline]
+    fn visit_seq<S: SeqAccess<'de>>(self, mut parts: S) -> Result<Self::Value, S::Error> {
+        let method: &[u8] = next(&mut parts)?;
+        let call = A::read(method, parts).unwrap_or_else(|| {
+            let method = method.escape_ascii();
+            Err(S::Error::custom(format_args!("{}::{method}: there is no such method", A::NAME)))
+        });
+        call.map(Invocation)
+    }
+}
+
+/// Returns whether an argument with `#[default]` has that value. A caller then leaves it out.
+pub fn is_default<T: Default + PartialEq>(argument: &T) -> bool {
+    *argument == T::default()
+}
+
+const fn kind<R: Returns>() -> u8 {
+    if R::CAN_FAIL { FALLIBLE } else { VALUE }
+}
+
+#[inline]
+fn end<S: SerializeTuple>(
+    mut parts: S,
+    kind: u8,
+    reply: &impl Serialize,
+) -> Result<S::Ok, S::Error> {
+    parts.serialize_element(&kind)?;
+    parts.serialize_element(reply)?;
+    parts.end()
+}
+
+#[inline]
+fn next<'de, T: Deserialize<'de>, S: SeqAccess<'de>>(parts: &mut S) -> Result<T, S::Error> {
+    parts.next_element()?.ok_or_else(|| S::Error::custom("a part of the call is missing"))
+}

@@ -1,0 +1,147 @@
+//! The errors of calls through a handle.
+
+use std::error::Error as StdError;
+use std::fmt;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::error::{AskError, TellError};
+
+/// The reason why a call returned no value. `E` is the method's own error.
+///
+/// `?` converts it to a `Box<dyn Error>` or to a `String`.
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Error<E = Never> {
+    /// The method has run, and has returned this error.
+    Failed(E),
+    /// The actor's version of the program lacks the method, or cannot take its arguments. The call was
+    /// not handled.
+    Unsupported(String),
+    /// The call did not reach the actor, or its answer did not come back.
+    Ask(AskError),
+    /// A service or its middleware has failed the call.
+    Service(ServiceError),
+}
+
+/// The error of a method that cannot fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Never {}
+
+/// The error of a call through a service. [`ServiceError::downcast_ref`] returns its `CallError`.
+#[derive(Clone)]
+pub struct ServiceError {
+    cause: Arc<dyn StdError + Send + Sync>,
+    was_not_handled: bool,
+}
+
+impl<E> Error<E> {
+    /// Returns whether the method has certainly not run and will not, so that it is safe to call again.
+    #[must_use]
+    pub fn was_not_handled(&self) -> bool {
+        match self {
+            Self::Failed(_) => false,
+            Self::Unsupported(_) => true,
+            Self::Ask(why) => why.was_not_handled(),
+            Self::Service(why) => why.was_not_handled,
+        }
+    }
+
+    /// Converts the method's own error.
+    pub fn map<F>(self, convert: impl FnOnce(E) -> F) -> Error<F> {
+        match self {
+            Self::Failed(why) => Error::Failed(convert(why)),
+            Self::Unsupported(why) => Error::Unsupported(why),
+            Self::Ask(why) => Error::Ask(why),
+            Self::Service(why) => Error::Service(why),
+        }
+    }
+}
+
+impl ServiceError {
+    /// Wraps the error of a call that was certainly not handled.
+    #[doc(hidden)]
+    pub fn unhandled(cause: impl StdError + Send + Sync + 'static) -> Self {
+        Self { was_not_handled: true, ..Self::new(cause) }
+    }
+
+    /// Wraps the error of a call that may have been handled.
+    #[doc(hidden)]
+    pub fn new(cause: impl StdError + Send + Sync + 'static) -> Self {
+        Self { cause: Arc::new(cause), was_not_handled: false }
+    }
+
+    /// Returns the cause, if it has the type `C`. That of a service is `umbel::services::CallError`.
+    #[must_use]
+    pub fn downcast_ref<C: StdError + 'static>(&self) -> Option<&C> {
+        self.cause.downcast_ref()
+    }
+}
+
+impl<E> From<AskError> for Error<E> {
+    fn from(why: AskError) -> Self {
+        match why {
+            AskError::Unsupported(why) => Self::Unsupported(why),
+            why => Self::Ask(why),
+        }
+    }
+}
+
+impl<E, M> From<TellError<M>> for Error<E> {
+    fn from(why: TellError<M>) -> Self {
+        Self::Ask(why.into())
+    }
+}
+
+impl<E: fmt::Display> From<Error<E>> for String {
+    fn from(why: Error<E>) -> Self {
+        why.to_string()
+    }
+}
+
+impl<E: fmt::Display> fmt::Display for Error<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failed(why) => why.fmt(f),
+            Self::Unsupported(why) => AskError::Unsupported(why.clone()).fmt(f),
+            Self::Ask(why) => why.fmt(f),
+            Self::Service(why) => why.fmt(f),
+        }
+    }
+}
+
+/// A `main` that returns the error prints this, so it is a sentence.
+impl<E: fmt::Display> fmt::Debug for Error<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+impl<E: fmt::Display> StdError for Error<E> {}
+
+impl fmt::Display for Never {
+    fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {}
+    }
+}
+
+impl fmt::Display for ServiceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.cause, f)
+    }
+}
+
+impl fmt::Debug for ServiceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.cause, f)
+    }
+}
+
+impl PartialEq for ServiceError {
+    fn eq(&self, other: &Self) -> bool {
+        self.was_not_handled == other.was_not_handled && self.to_string() == other.to_string()
+    }
+}
+
+impl Eq for ServiceError {}

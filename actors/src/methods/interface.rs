@@ -1,0 +1,73 @@
+//! The traits that describe an actor's methods.
+
+use super::{Encoding, Invocation, Responder, Returns, Target};
+use crate::simple::ActorResult;
+
+/// The methods that a handle can call. `#[umbel::actor]` implements it for the type of an `impl` block,
+/// or for the handle of a trait.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` has no methods that a handle can call",
+    note = "write `#[umbel::actor]` above its `impl` block, or above the trait"
+)]
+pub trait Interface: Sized + 'static {
+    /// The name by which other nodes know the interface.
+    const NAME: &'static str;
+
+    /// The names of the methods in logs and metrics, such as `Account::withdraw`.
+    const METHODS: &'static [&'static str];
+
+    /// The encoding of calls for other nodes.
+    const ENCODING: Encoding<Self> = Encoding::LOCAL;
+
+    /// An enum with a variant for each method, which holds its arguments and a [`Responder`].
+    type Calls: Send + 'static;
+
+    /// The handle.
+    type Handle: From<Target<Self>> + AsRef<Target<Self>> + Clone + Send + Sync + 'static;
+
+    /// Returns the [index](Method::INDEX) of a call's method.
+    fn index(call: &Self::Calls) -> usize;
+}
+
+/// The way from a trait to its interface, implemented for `dyn Trait`. That type is not the interface
+/// itself: it has a lifetime, so the compiler could not prove that a future with its calls is `Send`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not an interface",
+    note = "write `#[umbel::actor]` above the trait, too"
+)]
+pub trait Declares {
+    /// The interface.
+    type Interface: Interface;
+}
+
+/// The arguments of one method of the interface `A`.
+pub trait Method<A: Interface>: Sized + Send + 'static {
+    /// The name by which other nodes, services and models know the method.
+    const NAME: &'static str;
+
+    /// The position of the method in [`Interface::METHODS`].
+    const INDEX: usize;
+
+    /// True if the method gets the [`Reply`](crate::Reply), and answers by itself.
+    const TAKES_REPLY: bool = false;
+
+    /// The kind of its answer: a [`Value`](super::Value), or a [`Fallible`](super::Fallible) one.
+    type Returns: Returns;
+
+    /// Creates the variant of this method.
+    fn call(self, responder: Responder<A, Self>) -> A::Calls;
+}
+
+/// The way from a call to its method, for actors of the type `T` with a context of the type `C`.
+#[diagnostic::on_unimplemented(
+    message = "`{T}` cannot run the methods of `{Self}` in this place",
+    note = "a method that takes a `Context` runs only in an actor, and not in an entity"
+)]
+pub trait Dispatch<T, C>: Interface {
+    /// Runs the method, and answers its caller.
+    fn dispatch(
+        actor: &mut T,
+        call: Invocation<Self>,
+        context: &mut C,
+    ) -> impl Future<Output = ActorResult> + Send;
+}

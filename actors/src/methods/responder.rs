@@ -1,0 +1,83 @@
+//! The way back from a method to its caller.
+
+use std::fmt::{self, Display};
+
+use super::returns::{AnswerOf, ErrOf, OkOf, name};
+use super::{Interface, Method, Returns};
+use crate::ask::reply::Reply;
+use crate::wire::Unanswered;
+
+/// The way back from the method `M` to its caller, if that waits for the answer.
+pub struct Responder<A: Interface, M: Method<A>>(pub(super) Caller<M::Returns>);
+
+pub(super) enum Caller<R: Returns> {
+    Told,
+    Asked(Reply<R::Answer>),
+    /// Boxed to keep all other calls small.
+    Other(Box<OtherVersion<R::Ok, R::Err>>),
+}
+
+/// A caller whose version of the method differs from ours in whether it returns a `Result`.
+pub(super) enum OtherVersion<T, E> {
+    Value(Reply<T>),
+    Fallible(Reply<Result<T, E>>),
+}
+
+impl<A: Interface, M: Method<A>> Responder<A, M> {
+    /// Answers the caller. If the method was told, logs its error as a warning.
+    #[inline]
+    pub fn send(self, answer: AnswerOf<A, M>) {
+        match self.0 {
+            Caller::Asked(reply) => reply.send(answer),
+            Caller::Told => Self::log(M::Returns::split(answer).map(drop)),
+            Caller::Other(caller) => caller.send(M::Returns::split(answer)),
+        }
+    }
+
+    /// Answers the caller with the method's value or error.
+    pub fn send_result(self, result: Result<OkOf<A, M>, ErrOf<A, M>>) {
+        self.send(M::Returns::join(result));
+    }
+
+    /// Returns the reply, for a method that [answers by itself](Method::TAKES_REPLY). If the method was
+    /// told, the reply discards the answer.
+    #[must_use]
+    pub fn into_reply(self) -> Reply<AnswerOf<A, M>> {
+        match self.0 {
+            Caller::Asked(reply) => reply,
+            Caller::Told | Caller::Other(_) => Reply::unheard(),
+        }
+    }
+
+    /// Logs an error of the method that no caller gets.
+    #[inline]
+    pub fn log(result: Result<(), impl Display>) {
+        if let Err(why) = result {
+            warn(name::<A, M>(), &why);
+        }
+    }
+}
+
+impl<T, E: Display> OtherVersion<T, E> {
+    #[cold]
+    fn send(self, result: Result<T, E>) {
+        match (self, result) {
+            (Self::Fallible(reply), result) => reply.send(result),
+            (Self::Value(reply), Ok(value)) => reply.send(value),
+            (Self::Value(reply), Err(why)) => reply.refuse(Unanswered::Unencodable(format!(
+                "the caller's version of the method cannot fail, but this one has failed: {why}"
+            ))),
+        }
+    }
+}
+
+#[cold]
+fn warn(method: &str, why: &dyn Display) {
+    tracing::warn!(target: "umbel", method, %why, "a method has failed, and no caller gets its error");
+}
+
+impl<A: Interface, M: Method<A>> fmt::Debug for Responder<A, M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Responder").field(&name::<A, M>()).finish()
+    }
+}

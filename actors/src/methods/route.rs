@@ -1,0 +1,123 @@
+//! The ways to an actor that has no address of its own: to an entity, and through a service.
+
+use std::fmt;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use serde::{Deserialize, Serialize};
+
+use super::Error;
+use crate::address::Address;
+use crate::ask::reply::Repeatable;
+use crate::clock::time_out;
+use crate::error::AskError;
+use crate::message::Message;
+use crate::system::System;
+
+/// The way to an entity or through a service, for messages of the type `M`.
+#[doc(hidden)]
+pub trait Route<M>: fmt::Display + Send + Sync + 'static {
+    /// Sends a message. If it belongs to an ask, also waits until that has its outcome. `within` is the
+    /// time that the caller has set.
+    fn send<'a>(
+        &'a self,
+        message: M,
+        ask: Option<Asking>,
+        within: Option<Duration>,
+    ) -> BoxFuture<'a, Result<(), Error>>;
+
+    /// Sends a message if that is possible at once.
+    fn try_send(&self, message: M) -> Result<(), Error>;
+
+    /// Returns the system of the caller.
+    fn system(&self) -> &System;
+
+    /// Returns the path by which other nodes reach the same entity.
+    fn path(&self) -> Result<EntityPath, String>;
+}
+
+/// An ask with an answer of any type.
+#[doc(hidden)]
+pub struct Asking {
+    pub(super) ask: Arc<dyn Repeatable>,
+    /// The timeout of the ask.
+    pub within: Duration,
+}
+
+/// An entity, as it travels in a message.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EntityPath {
+    /// The name of the entities.
+    pub name: String,
+    /// The encoded key.
+    pub key: Vec<u8>,
+}
+
+/// All entities of one name, which take messages of the type `M`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` are not entities with these methods",
+    note = "pass the result of `Ownership::entities` for a type with `#[umbel::actor(entity(key = ..))]`"
+)]
+pub trait Keyed<M> {
+    /// The identity of an entity.
+    type Key;
+
+    /// Returns the way to one entity.
+    #[doc(hidden)]
+    fn route(&self, key: Self::Key) -> Arc<dyn Route<M>>;
+}
+
+/// A key of the type `K`, a reference to one, or a `&str` for a `String`.
+#[diagnostic::on_unimplemented(message = "the key of these entities is a `{K}`, not a `{Self}`")]
+pub trait IntoKey<K> {
+    /// Returns the key.
+    fn into_key(self) -> K;
+}
+
+impl<M, S: Keyed<M>> Keyed<M> for &S {
+    type Key = S::Key;
+
+    fn route(&self, key: S::Key) -> Arc<dyn Route<M>> {
+        S::route(self, key)
+    }
+}
+
+impl<K> IntoKey<K> for K {
+    fn into_key(self) -> K {
+        self
+    }
+}
+
+impl<K: Clone> IntoKey<K> for &K {
+    fn into_key(self) -> K {
+        self.clone()
+    }
+}
+
+impl IntoKey<String> for &str {
+    fn into_key(self) -> String {
+        self.to_owned()
+    }
+}
+
+impl Asking {
+    /// Sends the request, and waits until the ask has its outcome. An answer stays for the caller.
+    pub async fn send<M: Message>(self, to: &Address<M>, request: M) -> Result<(), AskError> {
+        let Self { ask, within } = self;
+        to.send_request(request, ask.clone(), within).await?;
+        tokio::select! {
+            biased;
+            error = poll_fn(|cx| ask.poll_error(cx)) => error.map_or(Ok(()), Err),
+            () = time_out(Some(ask.deadline()), to.runtime()) => Err(AskError::TimedOut(within)),
+        }
+    }
+}
+
+impl fmt::Debug for Asking {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Asking").field(&self.within).finish()
+    }
+}

@@ -1,0 +1,143 @@
+//! The receiver of a handle's calls.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use serde::de::Error as _;
+use serde::ser::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use super::route::{EntityPath, Route};
+use super::{Interface, IntoKey, Invocation, Keyed, Remote};
+use crate::address::Address;
+use crate::simple::{Actor, Context};
+use crate::wire;
+
+/// The receiver of a handle's calls: an address, an entity or a service. A handle wraps one.
+///
+/// Two targets are equal if they have the same address, the same entity, or a service of the same name.
+pub struct Target<A: Interface>(pub(super) Receiver<Invocation<A>>);
+
+pub(super) enum Receiver<M: crate::Message> {
+    Address(Address<M>),
+    Route(Arc<dyn Route<M>>),
+}
+
+/// A target in a message. Variants are only ever appended.
+#[derive(Serialize, Deserialize)]
+enum Travelling<T> {
+    Address(T),
+    Entity(EntityPath),
+}
+
+/// A function that returns the way to an entity, while a message is decoded.
+type Locate<M> = fn(EntityPath) -> Result<Arc<dyn Route<M>>, String>;
+
+impl<A: Interface> Target<A> {
+    /// Returns the target of the entity with this key. The entity starts with its first call.
+    pub fn entity<S: Keyed<Invocation<A>>>(entities: &S, key: impl IntoKey<S::Key>) -> Self {
+        Self::routed(entities.route(key.into_key()))
+    }
+
+    /// Creates the target at the end of a route.
+    #[doc(hidden)]
+    pub fn routed(route: Arc<dyn Route<Invocation<A>>>) -> Self {
+        Self(Receiver::Route(route))
+    }
+
+    /// Returns the address, or `None` for an entity or a service.
+    #[must_use]
+    pub fn address(&self) -> Option<&Address<Invocation<A>>> {
+        match &self.0 {
+            Receiver::Address(address) => Some(address),
+            Receiver::Route(_) => None,
+        }
+    }
+
+    /// Reads a target in a message.
+    #[doc(hidden)]
+    pub fn read<'de, D: Deserializer<'de>>(
+        from: D,
+        locate: Locate<Invocation<A>>,
+    ) -> Result<Self, D::Error>
+    where
+        A: Remote,
+    {
+        match Travelling::<Address<_>>::deserialize(from)? {
+            Travelling::Address(address) => Ok(address.into()),
+            Travelling::Entity(path) => locate(path).map(Self::routed).map_err(D::Error::custom),
+        }
+    }
+}
+
+impl<T: Actor<Message = Invocation<A>>, A: Interface> Context<T> {
+    /// Returns the handle of this actor, for example to set a timer: `context.me().flush().after(delay)`.
+    #[must_use]
+    pub fn me(&self) -> A::Handle {
+        Target::from(self.address().clone()).into()
+    }
+}
+
+impl<A: Interface> From<Address<Invocation<A>>> for Target<A> {
+    fn from(address: Address<Invocation<A>>) -> Self {
+        Self(Receiver::Address(address))
+    }
+}
+
+impl<A: Interface> Clone for Target<A> {
+    fn clone(&self) -> Self {
+        Self(match &self.0 {
+            Receiver::Address(address) => Receiver::Address(address.clone()),
+            Receiver::Route(route) => Receiver::Route(route.clone()),
+        })
+    }
+}
+
+impl<A: Interface> PartialEq for Target<A> {
+    fn eq(&self, other: &Self) -> bool {
+        match (&self.0, &other.0) {
+            (Receiver::Address(a), Receiver::Address(b)) => a == b,
+            (Receiver::Route(a), Receiver::Route(b)) => a.path() == b.path(),
+            _ => false,
+        }
+    }
+}
+
+impl<A: Interface> Eq for Target<A> {}
+
+impl<A: Interface> Hash for Target<A> {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match &self.0 {
+            Receiver::Address(address) => address.hash(state),
+            Receiver::Route(route) => route.path().map(|path| path.key).hash(state),
+        }
+    }
+}
+
+impl<A: Interface> fmt::Display for Target<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Receiver::Address(address) => address.fmt(f),
+            Receiver::Route(route) => route.fmt(f),
+        }
+    }
+}
+
+impl<A: Interface> fmt::Debug for Target<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}({self})", A::NAME)
+    }
+}
+
+impl<A: Remote> Serialize for Target<A> {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        wire::with(|_| ())
+            .ok_or_else(|| S::Error::custom("a handle can travel only in a message to an actor"))?;
+        match &self.0 {
+            Receiver::Address(address) => Travelling::Address(address),
+            Receiver::Route(route) => Travelling::Entity(route.path().map_err(S::Error::custom)?),
+        }
+        .serialize(to)
+    }
+}
