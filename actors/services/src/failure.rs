@@ -4,6 +4,7 @@ use std::any::type_name;
 use std::error::Error;
 use std::fmt;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::error::CallError;
@@ -11,6 +12,10 @@ use crate::error::CallError;
 /// The prefix that marks the message of an unexpected failure. It is part of the message because
 /// nodes and programs of earlier versions know no other field for it.
 const UNEXPECTED: &str = "unexpected error: ";
+
+/// The prefix of a code that holds the details of a failure, as JSON. There is no other field for them,
+/// for the same reason.
+const DETAILS: &str = "details:";
 
 /// A failure that a method returned: the request was executed, but not successfully.
 ///
@@ -73,6 +78,22 @@ impl Failure {
         self
     }
 
+    /// Adds a value for programs, such as the typed error of a method, in the place of a code. A value
+    /// that JSON cannot represent exactly is left out.
+    #[must_use]
+    pub fn with_details<T: Serialize>(self, details: &T) -> Self {
+        match crate::payload::exact_text(details) {
+            Some(json) => self.code(format!("{DETAILS}{json}")),
+            None => self,
+        }
+    }
+
+    /// Returns the value of [`Failure::with_details`], if there is one and it is a `T`.
+    #[must_use]
+    pub fn details<T: DeserializeOwned>(&self) -> Option<T> {
+        serde_json::from_str(self.code.as_ref()?.strip_prefix(DETAILS)?).ok()
+    }
+
     /// Marks the failure as transient: nothing was done, and a retry may succeed.
     #[must_use]
     pub fn transient(mut self) -> Self {
@@ -96,7 +117,7 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.code {
+        match self.code.as_ref().filter(|code| !code.starts_with(DETAILS)) {
             Some(code) => write!(f, "{} ({code})", self.text()),
             None => f.write_str(self.text()),
         }

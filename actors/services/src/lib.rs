@@ -113,6 +113,7 @@ mod method;
 mod middleware;
 mod payload;
 mod policy;
+mod served;
 mod service;
 mod services;
 mod spans;
@@ -142,6 +143,9 @@ pub use middleware::{
 };
 pub use payload::{Payload, PayloadError};
 pub use policy::{Placement, Policy};
+pub use served::{
+    Outlet, Sending, Serve, Served, ServedAnswer, ServedMethod, ServedReturns, serve,
+};
 pub use service::{Handle, HandleBatch, Methods, Service};
 pub use services::{
     BlockingHandle, BlockingServices, CallOptions, HANDLES_IDLE, HANDLES_MAX, Hosted,

@@ -148,6 +148,11 @@ impl Payload {
     }
 }
 
+/// Returns a value as JSON, unless it would be read as another one.
+pub(crate) fn exact_text(value: &impl Serialize) -> Option<String> {
+    String::from_utf8(exact::write(value, None).ok()?).ok()
+}
+
 impl Clone for Form {
     fn clone(&self) -> Self {
         match self {

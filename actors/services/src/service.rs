@@ -16,6 +16,11 @@ use crate::payload::Payload;
 ///
 /// A [`ServiceHost`](crate::ServiceHost) runs it, and creates a new value for each start and
 /// restart.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not a service",
+    note = "`#[umbel::actor(service)]` makes it one if it is `Sync`, and all its methods take `&self`",
+    note = "a type with `&mut self` runs as an actor: start it, and pass its handle to `services::serve`"
+)]
 pub trait Service: Send + Sync + Sized + 'static {
     /// Registers the methods of the service.
     fn methods(methods: Methods<Self>) -> Methods<Self>;

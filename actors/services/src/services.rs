@@ -297,6 +297,10 @@ impl ServiceHandle {
         &self.service
     }
 
+    pub(crate) fn system(&self) -> &System {
+        &self.system
+    }
+
     /// Returns the options with which the service is called.
     #[must_use]
     pub fn options(&self) -> &ServiceOptions {
