@@ -52,6 +52,7 @@
 //! The types that both forms of entities use are in the [root](crate) of the crate.
 
 mod arrival;
+mod by_name;
 mod census;
 mod context;
 mod departure;
@@ -66,6 +67,7 @@ mod map;
 mod options;
 mod parcel;
 mod queue;
+mod reference;
 mod remembered;
 mod runner;
 mod shard;
@@ -79,6 +81,8 @@ use serde::Serialize;
 use umbel_actors::__private::rendezvous;
 use umbel_actors::codec::{self, EncodeError};
 
+pub use self::by_name::AnyEntities;
+pub(crate) use self::by_name::{AnyFamily, Families};
 pub(crate) use self::census::Census;
 // In the root, a glob import of `AsyncEntity` would make the `handle` of an `Entity` ambiguous.
 pub use self::entity::{AsyncEntity, EntityError, Parting};
@@ -88,6 +92,7 @@ pub(crate) use self::runner::ShardRunner;
 
 /// The names that the root of the crate exports.
 pub(crate) mod root {
+    pub use super::by_name::locate;
     pub use super::context::EntityContext;
     pub use super::entity::Entity;
     pub use super::handle::Entities;

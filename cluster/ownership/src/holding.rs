@@ -9,9 +9,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::Lease;
-use umbel_grants::{Command, Ending, Enrolment, Key, Move, Row, SessionId};
+use umbel_grants::{Command, Ending, Enrolment, Key, Move, Name, Row, SessionId};
 
-use crate::entities::Census;
+use crate::entities::{AnyFamily, Census};
 use crate::holdings::Holdings;
 use crate::probe::Safeguard;
 use crate::shared::Shared;
@@ -81,6 +81,11 @@ pub(crate) trait Runner: Send + Sync {
 
     /// Returns the type of the actor's messages.
     fn messages(&self) -> TypeId;
+
+    /// Returns the routes to entities of this type by their encoded keys, if this runs entities.
+    fn family(&self, _: &Arc<Shared>, _: &Name, _since: u64) -> Option<AnyFamily> {
+        None
+    }
 
     /// Returns the numbers of the entities, if this runs entities.
     fn census(&self) -> Option<Census> {

@@ -92,6 +92,8 @@ pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, Vot
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::entities::root::locate;
+
     pub mod probe {
         pub use crate::probe::*;
     }

@@ -18,7 +18,7 @@ use umbel_protocol::NodeId;
 
 use crate::builder::OwnershipBuilder;
 use crate::clean_up::on_drop;
-use crate::entities::{AsyncEntity, Entities, EntityOptions, ShardRunner};
+use crate::entities::{AnyEntities, AsyncEntity, Entities, EntityOptions, ShardRunner};
 use crate::error::{OwnershipError, StartError};
 use crate::holding::Runner;
 use crate::packet::{Answer, Request};
@@ -212,11 +212,33 @@ impl Ownership {
         &self,
         name: &str,
     ) -> Result<Option<Entities<E>>, OwnershipError> {
+        let found = self.find_shards(name, &signature::of::<E::Key, E::Message>()).await?;
+        Ok(found.map(|(name, shards, index)| Entities::new(&self.shared, name, shards, index)))
+    }
+
+    /// Finds entities as [`Ownership::find_entities`] does, by the types of their messages and keys. A
+    /// program that knows only the trait of an interface calls them in this way.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Ownership::find_entities`].
+    pub async fn find_any_entities<M: RemoteMessage, K: DeserializeOwned>(
+        &self,
+        name: &str,
+    ) -> Result<Option<AnyEntities<M, K>>, OwnershipError> {
+        let found = self.find_shards(name, &signature::of::<K, M>()).await?;
+        Ok(found.map(|(name, ..)| AnyEntities::new(self.shared.clone(), name)))
+    }
+
+    /// Returns the name and the number of shards of entities, and an index at which they existed.
+    async fn find_shards(
+        &self,
+        name: &str,
+        signature: &Signature,
+    ) -> Result<Option<(Name, u16, u64)>, OwnershipError> {
         let name = checked(name)?;
         let (shards, index) = self.read(|table| (table.shards(&name), table.index())).await?;
-        let kind = grants::Kind::Entities(name.clone(), shards);
-        self.shared.agree(&kind, &signature::of::<E::Key, E::Message>()).await?;
-        Ok((shards > 0).then(|| Entities::new(&self.shared, name, shards, index)))
+        self.shared.agree(&grants::Kind::Entities(name.clone(), shards), signature).await?;
+        Ok((shards > 0).then_some((name, shards, index)))
     }
 
     /// Returns the address of the singleton, claimed or spawned actor with this name, if there is one.

@@ -17,7 +17,7 @@ use umbel_cluster::Node;
 use umbel_grants::{Changed, Grants, Key, Kind, Name, SessionId, Signature};
 use umbel_protocol::NodeName;
 
-use crate::entities::Gates;
+use crate::entities::{Families, Gates};
 use crate::holding::Runner;
 use crate::holdings::Holdings;
 use crate::leave;
@@ -54,6 +54,7 @@ pub(crate) struct State {
     pub(crate) runners: Runners,
     /// The back-pressure of each type of entities, which all its handles share.
     pub(crate) gates: BTreeMap<Name, Arc<Gates>>,
+    pub(crate) families: Families,
     /// The actors that a move has killed, for the report of a leave.
     pub(crate) overdue: Vec<String>,
     /// Cancelled when a leave has no more time for its hand-over.

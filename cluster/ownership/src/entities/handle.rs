@@ -30,7 +30,7 @@ pub struct Entities<E: AsyncEntity> {
     pub(super) shared: Arc<Shared>,
     pub(super) name: Name,
     pub(super) gates: Arc<Gates>,
-    shards: Arc<[Address<Mail<E>>]>,
+    pub(super) shards: Arc<[Address<Mail<E>>]>,
 }
 
 impl<E: AsyncEntity> Entities<E> {
@@ -106,11 +106,23 @@ impl<E: AsyncEntity> Entities<E> {
     ///
     /// # Errors
     /// Returns an [`AskError`].
-    pub async fn ask_within<T: Send + 'static>(
+    pub fn ask_within<T: Send + 'static>(
         &self,
         deadline: Duration,
         key: E::Key,
         request: impl FnOnce(Reply<T>) -> E::Message,
+    ) -> impl Future<Output = Result<T, AskError>> {
+        self.ask_by(deadline, key, |(to, shard), key, left| {
+            to.ask_within(left, move |reply| Mail::new(shard, key, request(reply)))
+        })
+    }
+
+    /// Waits for room in an entity's queue, and then lets `ask` ask its shard in the time that is left.
+    pub(super) async fn ask_by<'a, T, F: Future<Output = Result<T, AskError>>>(
+        &'a self,
+        deadline: Duration,
+        key: E::Key,
+        ask: impl FnOnce((&'a Address<Mail<E>>, u16), E::Key, Duration) -> F,
     ) -> Result<T, AskError> {
         let hash = hash_of(&key).map_err(|why| AskError::Unencodable(why.to_string()))?;
         let left = match self.enter(&key, hash) {
@@ -121,9 +133,7 @@ impl<E: AsyncEntity> Entities<E> {
         };
         let (shard, address) = self.shard(hash);
         let answer = match left {
-            Ok(left) => {
-                address.ask_within(left, |reply| Mail::new(shard, key, request(reply))).await
-            }
+            Ok(left) => ask((address, shard), key, left).await,
             Err(why) => Err(why),
         };
         answer.map_err(|why| match why {

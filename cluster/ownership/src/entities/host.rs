@@ -1,11 +1,13 @@
 //! The surroundings of the entities of one worker.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::MutexGuard;
 use serde::Serialize;
 use tokio::sync::Semaphore;
+use umbel_actors::__private::methods::name_of;
 use umbel_actors::__private::owned::{Guests, LEASE_LOST, Lease};
 use umbel_actors::supervision::__private::contained;
 use umbel_actors::wire::Unanswered;
@@ -67,16 +69,24 @@ impl<E: AsyncEntity> Host<E> {
         messages: impl IntoIterator<Item = E::Message>,
         why: DeadLetterReason,
     ) {
-        let refuse = |message| self.guests.refuse(message, &Unanswered::Restarting);
-        self.report(key, messages.into_iter().map(refuse).count(), why);
+        let mut counts = BTreeMap::<_, usize>::new();
+        for message in messages {
+            *counts.entry(name_of(&message)).or_default() += 1;
+            self.guests.refuse(message, &Unanswered::Restarting);
+        }
+        counts.into_iter().for_each(|named| self.report_named(key, named, why.clone()));
     }
 
     /// Publishes the dead letter for messages of an entity.
     pub(super) fn report(&self, key: &E::Key, count: usize, why: DeadLetterReason) {
+        self.report_named(key, (E::Message::NAME, count), why);
+    }
+
+    fn report_named(&self, key: &E::Key, (name, count): (&str, usize), why: DeadLetterReason) {
         if count > 0 {
             self.totals().refused += count as u64;
             let to = format!("{}/{}", self.name(), describe(key));
-            self.system().dead_letter(DeadLetter::new(to, E::Message::NAME, count as u64, why));
+            self.system().dead_letter(DeadLetter::new(to, name, count as u64, why));
         }
     }
 

@@ -83,6 +83,15 @@ impl<E: AsyncEntity> Message for Mail<E> {
     const NAME: &'static str = E::Message::NAME;
     const FINGERPRINT: u32 = !E::Message::FINGERPRINT;
     const CODEC: Option<Codec<Self>> = derive::codec();
+    const METHOD_NAMES: &'static [&'static str] = E::Message::METHOD_NAMES;
+
+    #[inline]
+    fn method_of(mail: &Self) -> Option<usize> {
+        match mail {
+            Self::Message { message, .. } => E::Message::method_of(message),
+            _ => None,
+        }
+    }
 
     fn set_epoch(&mut self, current: u64) {
         if let Self::Message { epoch, .. } = self {

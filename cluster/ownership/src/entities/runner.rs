@@ -13,8 +13,9 @@ use tokio::sync::{Mutex, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 use umbel_actors::__private::owned::{Grant, Guests};
 use umbel_actors::Restart;
-use umbel_grants::SessionId;
+use umbel_grants::{Name, SessionId};
 
+use super::by_name::{AnyFamily, family};
 use super::census::{Census, Ledger};
 use super::departure::Departure;
 use super::desk::Desk;
@@ -25,8 +26,9 @@ use super::remembered::{Remembered, Unsaved};
 use super::shard::Shard;
 use super::timers::after;
 use super::worker::Worker;
-use super::{AsyncEntity, Entities, EntityOptions, Parting, arrival, shard_of};
+use super::{AsyncEntity, Entities, EntityOptions, Parting, arrival, parcel, shard_of};
 use crate::holding::{Cargo, Fate, Holding, Order, Outcome, Runner};
+use crate::shared::Shared;
 use crate::supervised::{STOP_TIME_MIN, Supervised};
 
 /// Time in which the changes of remembered entities are collected.
@@ -263,6 +265,11 @@ impl<E: AsyncEntity> Runner for ShardRunner<E> {
 
     fn messages(&self) -> TypeId {
         TypeId::of::<E>()
+    }
+
+    fn family(&self, shared: &Arc<Shared>, name: &Name, since: u64) -> Option<AnyFamily> {
+        let entities = Entities::<E>::new(shared, name.clone(), self.options.shards, since);
+        Some(family(entities, parcel::decode))
     }
 
     fn census(&self) -> Option<Census> {
