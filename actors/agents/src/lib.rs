@@ -95,6 +95,7 @@ pub use policy::{
     Subject, UNTRUSTED,
 };
 pub use schedule::Allocation;
+pub use schemars;
 pub use store::{
     FileSessions, Note, OWN_SPACE, OpenSession, Recall, Recalled, SessionLog, SessionStore,
     StoreError,

@@ -143,6 +143,10 @@
 //! on ractor's feature `cluster`, without which ractor would take any type as a message. The page `docs/guides/from-ractor.md` in
 //! the repository has an example, and compares the two traits.
 
+#[doc(hidden)]
+pub mod __private;
+pub mod methods;
+
 pub use self::actors::{
     Actor, ActorResult, Address, AskError, Backoff, ChildSpec, Context, Exit, Message, Probe,
     Recipient, Reply, Restart, Signal, SpawnError, Strategy, Subscription, Supervisor,
@@ -151,9 +155,12 @@ pub use self::actors::{
 #[cfg(feature = "cluster")]
 pub use self::cluster::Node;
 pub use tokio;
+pub use umbel_derive::actor;
 
 /// Everything about actors, their systems and supervisors.
 pub mod actors {
+    #[doc(no_inline)]
+    pub use crate::methods;
     pub use umbel_actors::simple::{Actor, ActorResult, Context};
     #[doc(inline)]
     pub use umbel_actors::*;

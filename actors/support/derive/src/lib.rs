@@ -1,6 +1,7 @@
-//! Derive macros for Umbel's crates: `Message`, which `umbel-actors` re-exports and documents, and
-//! `DebugAsDisplay` for their errors.
+//! The macros of Umbel: the attribute `actor`, which `umbel` re-exports and documents, the derive
+//! `Message`, and `DebugAsDisplay` for the errors of its crates.
 
+mod actor;
 mod representation;
 mod since;
 
@@ -8,6 +9,12 @@ use proc_macro::TokenStream;
 use proc_macro2::{Delimiter, TokenStream as Tokens, TokenTree};
 use quote::{ToTokens, quote, quote_spanned};
 use syn::{Attribute, Data, DeriveInput, Fields, LitStr, parse_macro_input};
+
+/// Makes the methods of an `impl` block or of a trait the messages of an actor, and generates a handle.
+#[proc_macro_attribute]
+pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
+    actor::expand(options.into(), item.into()).into()
+}
 
 /// Implements `Message`, so that actors can receive the type.
 ///

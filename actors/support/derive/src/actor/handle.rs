@@ -1,0 +1,174 @@
+//! The handle: a target with a method for each message.
+
+use proc_macro2::TokenStream;
+use quote::quote;
+
+use super::block::Block;
+use super::calls::marker;
+use super::method::Method;
+use super::quiet;
+
+pub(super) fn generate(block: &Block) -> TokenStream {
+    let Block { subject, visibility, generics, .. } = block;
+    let ((of, with, such), quiet, ident) = (generics.split_for_impl(), quiet(), block.named("Ref"));
+    let target = quote!(::umbel::methods::Target<#subject>);
+    let address = quote!(::umbel::Address<::umbel::methods::Invocation<#subject>>);
+    let methods = block.methods.iter().map(|method| call(block, method));
+    let constructors = constructors(block, &address);
+    let about =
+        format!("The handle that calls `{}`, wherever it runs. Cheap to clone.", block.ident);
+    let implement = |name: TokenStream, items: TokenStream| quote!(#quiet impl #of #name for #ident #with #such { #items });
+    let format = |name: TokenStream| {
+        let fmt = quote! {
+            fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
+                #name::fmt(&self.0, f)
+            }
+        };
+        implement(name, fmt)
+    };
+    let traits = [
+        implement(
+            quote!(::core::convert::From<#target>),
+            quote!(fn from(it: #target) -> Self { Self(it) }),
+        ),
+        implement(
+            quote!(::core::convert::From<#address>),
+            quote!(fn from(it: #address) -> Self { Self(it.into()) }),
+        ),
+        implement(
+            quote!(::core::convert::AsRef<#target>),
+            quote!(fn as_ref(&self) -> &#target { &self.0 }),
+        ),
+        implement(
+            quote!(::core::clone::Clone),
+            quote!(
+                fn clone(&self) -> Self {
+                    Self(self.0.clone())
+                }
+            ),
+        ),
+        implement(
+            quote!(::core::cmp::PartialEq),
+            quote!(
+                fn eq(&self, to: &Self) -> bool {
+                    self.0 == to.0
+                }
+            ),
+        ),
+        implement(quote!(::core::cmp::Eq), quote!()),
+        implement(
+            quote!(::core::hash::Hash),
+            quote! {
+                fn hash<__H: ::core::hash::Hasher>(&self, state: &mut __H) {
+                    ::core::hash::Hash::hash(&self.0, state)
+                }
+            },
+        ),
+        format(quote!(::core::fmt::Debug)),
+        format(quote!(::core::fmt::Display)),
+    ];
+    quote! {
+        #[doc = #about]
+        #quiet
+        #visibility struct #ident #of (#target) #such;
+
+        #quiet
+        impl #of #ident #with #such {
+            #(#methods)*
+            #constructors
+        }
+
+        #(#traits)*
+    }
+}
+
+fn call(block: &Block, method: &Method) -> TokenStream {
+    let Method { ident, visibility, cfgs, docs, deprecation, .. } = method;
+    let (subject, arguments) = (&block.subject, block.arguments(method));
+    let (names, types): (Vec<_>, Vec<_>) = method.arguments().map(|it| (&it.ident, &it.of)).unzip();
+    let (literal, marker) = (block.arguments_ident(method), marker(block));
+    quote! {
+        #(#cfgs)*
+        #(#docs)*
+        #(#deprecation)*
+        #[inline]
+        #visibility fn #ident(&self, #(#names: #types),*) -> ::umbel::methods::Call<'_, #subject, #arguments> {
+            ::umbel::methods::Call::new(&self.0, #literal { #(#names,)* #marker })
+        }
+    }
+}
+
+/// Returns the functions that every handle has. A method of the same name takes the place of one.
+fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
+    let (subject, result) = (&block.subject, quote!(::core::result::Result));
+    let message = quote!(::umbel::methods::Invocation<#subject>);
+    let (is_remote, is_service) = (block.options.is_remote, block.options.is_service);
+    let on_cluster = |function| is_remote.then(|| quote!(::umbel::__with_cluster! { #function }));
+    let of = quote! {
+        /// Returns the handle for an address, such as that of a supervised actor or of a singleton.
+        pub fn of(address: #address) -> Self {
+            Self(address.into())
+        }
+    };
+    let start = quote! {
+        /// Starts an actor without a supervisor, and returns its handle.
+        pub async fn start(
+            system: &::umbel::System,
+            actor: impl ::umbel::Actor<Message = #message>,
+        ) -> #result<Self, ::umbel::SpawnError> {
+            system.start(actor).await.map(|address| Self(address.into()))
+        }
+    };
+    let address = quote! {
+        /// Returns the address, which watches and stops the actor. An entity and a service have none.
+        pub fn address(&self) -> ::core::option::Option<&#address> {
+            self.0.address()
+        }
+    };
+    let entity = quote! {
+        /// Returns the handle of the entity with this key. The entity starts with its first call.
+        pub fn entity<__S: ::umbel::methods::Keyed<#message>>(
+            entities: &__S,
+            key: impl ::umbel::methods::IntoKey<__S::Key>,
+        ) -> Self {
+            Self(::umbel::methods::Target::entity(entities, key))
+        }
+    };
+    let service = quote! {
+        /// Returns a handle whose calls go to the service of this name, through its middleware.
+        pub fn service(services: &::umbel::services::ServiceManager, name: &str) -> Self {
+            Self(services.service(name).target())
+        }
+    };
+    let resolve = quote! {
+        /// Returns the handle of an actor that any node has registered, as `Node::resolve` finds it.
+        pub async fn resolve(node: &::umbel::Node, name: &str) -> #result<Self, ::umbel::cluster::ResolveError> {
+            node.resolve::<#message>(name).await.map(|address| Self(address.into()))
+        }
+    };
+    let follow = quote! {
+        /// Returns a handle that follows a name from node to node, as `Node::follow` does.
+        pub fn follow(node: &::umbel::Node, query: impl ::core::convert::Into<::umbel::cluster::Query>) -> Self {
+            Self(node.follow::<#message>(query).into())
+        }
+    };
+    let register = quote! {
+        /// Offers this actor to all nodes under a name, as `Node::register` does. It must run on `node`.
+        pub async fn register(&self, node: &::umbel::Node, name: &str) -> #result<(), ::umbel::cluster::RegisterError> {
+            let refusal = || ::umbel::cluster::RegisterError::NotLocal(::std::string::ToString::to_string(self));
+            node.register(name, self.0.address().ok_or_else(refusal)?).await
+        }
+    };
+    let all = [
+        ("of", Some(of)),
+        ("start", Some(start)),
+        ("address", Some(address)),
+        ("entity", is_remote.then_some(entity)),
+        ("service", is_service.then_some(service)),
+        ("resolve", on_cluster(resolve)),
+        ("follow", on_cluster(follow)),
+        ("register", on_cluster(register)),
+    ];
+    let is_free = |name: &str| block.methods.iter().all(|method| method.ident != name);
+    all.into_iter().filter(|(name, _)| is_free(name)).filter_map(|(_, function)| function).collect()
+}

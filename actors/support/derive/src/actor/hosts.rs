@@ -1,0 +1,162 @@
+//! The traits by which a type runs as an actor and as an entity.
+
+use proc_macro2::TokenStream;
+use quote::{quote, quote_spanned};
+use syn::{Type, parse_quote};
+
+use super::block::{Block, Form};
+use super::options::Entity;
+use super::quiet;
+use super::types::{self, Host};
+
+/// Returns `impl Dispatch`: the one `match` that passes each call to its method.
+pub(super) fn dispatch(block: &Block) -> TokenStream {
+    let (subject, calls, quiet) = (&block.subject, block.named("Calls"), quiet());
+    let (mut generics, send) = (block.generics.clone(), quote!(::core::marker::Send));
+    let (actor, owner) = match block.form {
+        Form::Trait => {
+            let (ident, (_, with, _)) = (&block.ident, block.generics.split_for_impl());
+            let host = match block.host {
+                Some(Host::Entity) => quote!(::umbel::ownership::entities::AsyncEntity),
+                Some(_) => quote!(::umbel::Actor),
+                None => send.clone(),
+            };
+            generics.params.push(parse_quote!(__T: #ident #with + #host));
+            (quote!(__T), quote!(<__T as #ident #with>))
+        }
+        _ => (quote!(Self), quote!(Self)),
+    };
+    let context = match block.host {
+        Some(Host::Service) => return TokenStream::new(),
+        Some(Host::Actor) => quote!(::umbel::Context<#actor>),
+        Some(Host::Entity) => quote!(::umbel::ownership::EntityContext<'_, #actor>),
+        None => {
+            generics.params.push(parse_quote!(__C: #send));
+            quote!(__C)
+        }
+    };
+    let arms = block.methods.iter().map(|method| {
+        let (cfgs, variant, arguments) = (&method.cfgs, method.variant(), block.arguments(method));
+        let call = method.call(&owner);
+        let run = match (method.takes_reply(), types::is_result(&method.output)) {
+            (false, _) => quote!({ let answer = #call; responder.send(answer) }),
+            (true, false) => call,
+            (true, true) => quote!(::umbel::methods::Responder::<Self, #arguments>::log(#call)),
+        };
+        quote!(#(#cfgs)* #calls::#variant(arguments, responder) => #run)
+    });
+    let (of, _, such) = generics.split_for_impl();
+    quote! {
+        #quiet
+        #[allow(unreachable_code)]
+        impl #of ::umbel::methods::Dispatch<#actor, #context> for #subject #such {
+            #[inline]
+            async fn dispatch(
+                actor: &mut #actor,
+                call: ::umbel::methods::Invocation<Self>,
+                context: &mut #context,
+            ) -> ::umbel::ActorResult {
+                match call.0 { #(#arms),* }
+                ::umbel::ActorResult::Ok(())
+            }
+        }
+    }
+}
+
+/// Returns `impl Actor` and `impl AsyncEntity`, as far as the methods can run there.
+pub(super) fn generate(block: &Block) -> TokenStream {
+    let ((of, _, such), mut items) = (block.generics.split_for_impl(), TokenStream::new());
+    let actor = match &block.form {
+        Form::Trait => return items,
+        Form::Inherent => &block.subject,
+        Form::Implementation { actor, hooks } => {
+            items.extend(quote!(impl #of #actor #such { #(#hooks)* }));
+            actor
+        }
+    };
+    if matches!(block.host, None | Some(Host::Actor)) {
+        items.extend(as_actor(block, actor));
+    }
+    items.extend(block.options.entity.as_ref().map(|entity| as_entity(block, actor, entity)));
+    items
+}
+
+fn as_actor(block: &Block, actor: &Type) -> TokenStream {
+    let Block { subject, generics, constant, .. } = block;
+    let ((of, _, such), quiet) = (generics.split_for_impl(), quiet());
+    let context = quote!(::umbel::Context<Self>);
+    let handle = handle(subject, &context);
+    let hooks = [("started", quote!()), ("stopped", quote!()), ("failed", quote!(why: &str,))];
+    let hooks =
+        hooks.map(|(name, reason)| hook(block, name, &quote!(#reason context: &mut #context)));
+    quote! {
+        #quiet
+        impl #of ::umbel::Actor for #actor #such {
+            type Message = ::umbel::methods::Invocation<#subject>;
+            #constant
+            #handle
+            #(#hooks)*
+        }
+    }
+}
+
+fn as_entity(block: &Block, actor: &Type, entity: &Entity) -> TokenStream {
+    let Some(key) = &entity.key else { return TokenStream::new() };
+    let (subject, (of, _, such), quiet) =
+        (&block.subject, block.generics.split_for_impl(), quiet());
+    let entities = quote!(::umbel::ownership::entities);
+    let context = quote!(::umbel::ownership::EntityContext<'_, Self>);
+    let resources = entity.resources.clone().unwrap_or_else(|| parse_quote!(()));
+    let handle = handle(subject, &context);
+    let new = match block.hook("start") {
+        Some(constructor) => constructor.construct(),
+        None => quote_spanned!(entity.span=> ::umbel::__private::new_entity::<#actor>()),
+    };
+    let started = block.hooks.iter().filter(|hook| hook.ident == "started").map(|hook| {
+        let (cfgs, call) = (&hook.cfgs, hook.call(&quote!(&mut entity)));
+        quote!(#(#cfgs)* let () = (#call)?;)
+    });
+    let hooks = [("arrived", quote!()), ("stopped", quote!(why: #entities::Parting,))];
+    let hooks =
+        hooks.map(|(name, reason)| hook(block, name, &quote!(#reason context: &mut #context)));
+    quote! {
+        #quiet
+        #[allow(unused_mut)]
+        impl #of #entities::AsyncEntity for #actor #such {
+            type Key = #key;
+            type Message = ::umbel::methods::Invocation<#subject>;
+            type Resources = #resources;
+
+            async fn start(context: &mut #context) -> ::core::result::Result<Self, #entities::EntityError> {
+                let mut entity: Self = #new;
+                #(#started)*
+                ::core::result::Result::Ok(entity)
+            }
+
+            #handle
+            #(#hooks)*
+        }
+    }
+}
+
+fn handle(subject: &Type, context: &TokenStream) -> TokenStream {
+    quote! {
+        #[inline]
+        fn handle(
+            &mut self,
+            call: Self::Message,
+            context: &mut #context,
+        ) -> impl ::core::future::Future<Output = ::umbel::ActorResult> + ::core::marker::Send {
+            <#subject as ::umbel::methods::Dispatch<Self, #context>>::dispatch(self, call, context)
+        }
+    }
+}
+
+/// Returns the hook of a trait that calls the method of the same name. There is one for each `cfg`.
+fn hook(block: &Block, name: &str, parameters: &TokenStream) -> TokenStream {
+    let hooks = block.hooks.iter().filter(|hook| hook.ident == name).map(|hook| {
+        let (ident, cfgs, call) = (&hook.ident, &hook.cfgs, hook.call(&quote!(self)));
+        quote!(#(#cfgs)* async fn #ident(&mut self, #parameters) -> ::umbel::ActorResult { #call })
+    });
+    hooks.collect()
+}

@@ -1,0 +1,262 @@
+//! A method that is a message.
+
+use proc_macro2::TokenStream;
+use quote::{format_ident, quote, quote_spanned};
+use syn::ext::IdentExt;
+use syn::spanned::Spanned;
+use syn::{
+    Attribute, Error, Expr, FnArg, Ident, Lit, Meta, Pat, PatType, ReturnType, Signature, Type,
+    Visibility, parse_quote_spanned,
+};
+
+use super::options;
+use super::types::{self, Host};
+
+pub(super) struct Method {
+    pub(super) ident: Ident,
+    pub(super) visibility: Visibility,
+    /// The name for other nodes, services and models.
+    pub(super) name: String,
+    pub(super) marks: Marks,
+    pub(super) cfgs: Vec<Attribute>,
+    pub(super) docs: Vec<Attribute>,
+    pub(super) deprecation: Vec<Attribute>,
+    pub(super) is_async: bool,
+    pub(super) is_mutable: bool,
+    pub(super) parameters: Vec<Parameter>,
+    /// The type of the answer: the return type, or that in the reply.
+    pub(super) answer: Type,
+    /// The declared return type.
+    pub(super) output: Type,
+}
+
+pub(super) enum Parameter {
+    Argument(Box<Argument>),
+    Context(Host, Box<Type>),
+    Reply,
+}
+
+pub(super) struct Argument {
+    pub(super) ident: Ident,
+    pub(super) name: String,
+    pub(super) of: Type,
+    pub(super) has_default: bool,
+    pub(super) docs: Vec<Attribute>,
+    pub(super) serde: Vec<Attribute>,
+    pub(super) schemars: Vec<Attribute>,
+}
+
+/// The attributes of this macro on a method.
+#[derive(Default)]
+pub(super) struct Marks {
+    pub(super) local: Option<Attribute>,
+    pub(super) idempotent: Option<Attribute>,
+    name: Option<Attribute>,
+    /// Those of each parameter.
+    parameters: Vec<Vec<Attribute>>,
+}
+
+impl Marks {
+    /// Removes the attributes that the compiler does not know, or does not allow on a parameter.
+    pub(super) fn take(attributes: &mut Vec<Attribute>, signature: &mut Signature) -> Self {
+        let mut one = |name| take(attributes, &[name]).pop();
+        let (local, idempotent, name) = (one("local"), one("idempotent"), one("name"));
+        let parameters = signature.inputs.iter_mut().filter_map(|input| match input {
+            FnArg::Receiver(_) => None,
+            FnArg::Typed(it) => {
+                Some(take(&mut it.attrs, &["default", "name", "doc", "serde", "schemars"]))
+            }
+        });
+        Self { local, idempotent, name, parameters: parameters.collect() }
+    }
+
+    /// Returns one of the attributes that mean something only on a message.
+    pub(super) fn any(&self) -> Option<&Attribute> {
+        let on_method = self.local.iter().chain(&self.idempotent).chain(&self.name);
+        on_method
+            .chain(self.parameters.iter().flatten().filter(|it| !it.path().is_ident("doc")))
+            .next()
+    }
+}
+
+impl Method {
+    /// Reads a method. `subject` is the type that `Self` stands for, unless the method is in a trait.
+    pub(super) fn read(
+        (attributes, visibility, signature): (&[Attribute], &Visibility, &Signature),
+        marks: Marks,
+        subject: Option<&Type>,
+    ) -> syn::Result<Self> {
+        if let Some(keyword) = &signature.unsafety {
+            return Err(Error::new_spanned(keyword, "a message cannot be `unsafe`: remove `pub`"));
+        }
+        if !signature.generics.params.is_empty() {
+            let text = "a message cannot be generic: name the types, or make the actor generic";
+            return Err(Error::new_spanned(&signature.generics, text));
+        }
+        let output = match &signature.output {
+            ReturnType::Default => parse_quote_spanned!(signature.ident.span()=> ()),
+            ReturnType::Type(_, output) => types::without_self(output, subject)?,
+        };
+        types::check_owned(&output, "an answer")?;
+        let (mut parameters, mut reply) = (Vec::new(), None);
+        for (input, attributes) in typed(signature).zip(&marks.parameters) {
+            if let Some(cfg) = input.attrs.iter().find(|it| it.path().is_ident("cfg")) {
+                return Err(Error::new_spanned(
+                    cfg,
+                    "write `cfg` on the method, not on its argument",
+                ));
+            }
+            parameters.push(if let Some(host) = types::context(&input.ty)? {
+                Parameter::Context(host, input.ty.clone())
+            } else if let Some(answer) = types::inside(&input.ty, "Reply") {
+                if reply.replace(types::without_self(answer, subject)?).is_some() {
+                    return Err(Error::new_spanned(input, "a method has at most one `Reply`"));
+                }
+                Parameter::Reply
+            } else {
+                let argument = Argument::read(input, attributes, (parameters.len(), subject))?;
+                Parameter::Argument(Box::new(argument))
+            });
+        }
+        let is_unit = matches!(&output, Type::Tuple(it) if it.elems.is_empty());
+        if reply.is_some() && !is_unit && !types::is_result(&output) {
+            let text =
+                "this method answers through its `Reply`: return nothing, or a `Result<(), E>`";
+            return Err(Error::new_spanned(output, text));
+        }
+        Ok(Self {
+            ident: signature.ident.clone(),
+            visibility: visibility.clone(),
+            name: name(marks.name.as_ref())?.unwrap_or_else(|| signature.ident.unraw().to_string()),
+            marks,
+            cfgs: named(attributes, "cfg"),
+            docs: named(attributes, "doc"),
+            deprecation: named(attributes, "deprecated"),
+            is_async: signature.asyncness.is_some(),
+            is_mutable: signature.receiver().is_some_and(|it| it.mutability.is_some()),
+            parameters,
+            answer: reply.unwrap_or_else(|| output.clone()),
+            output,
+        })
+    }
+
+    pub(super) fn arguments(&self) -> impl Iterator<Item = &Argument> {
+        self.parameters.iter().filter_map(|parameter| match parameter {
+            Parameter::Argument(argument) => Some(&**argument),
+            _ => None,
+        })
+    }
+
+    pub(super) fn takes_reply(&self) -> bool {
+        self.parameters.iter().any(|parameter| matches!(parameter, Parameter::Reply))
+    }
+
+    pub(super) fn is_local(&self) -> bool {
+        self.marks.local.is_some()
+    }
+
+    /// Returns the name in the style of a type: `PayOut` for `pay_out`.
+    pub(super) fn variant(&self) -> Ident {
+        let name = self.ident.unraw().to_string();
+        let capital = |word: &str| {
+            let mut letters = word.chars();
+            letters
+                .next()
+                .into_iter()
+                .flat_map(char::to_uppercase)
+                .chain(letters)
+                .collect::<String>()
+        };
+        let name: String = name.split('_').map(capital).collect();
+        let is_valid = name.starts_with(char::is_alphabetic) && name != "Self";
+        format_ident!("{}{name}", if is_valid { "" } else { "_" }, span = self.ident.span())
+    }
+
+    /// Returns the kind of the answer, as a type.
+    pub(super) fn returns(&self) -> TokenStream {
+        let answer = &self.answer;
+        match types::is_result(answer) {
+            true => quote_spanned!(answer.span()=> ::umbel::methods::Fallible<#answer>),
+            false => quote_spanned!(answer.span()=> ::umbel::methods::Value<#answer>),
+        }
+    }
+
+    /// Returns a call of the method, in a scope with `actor`, `arguments`, `responder` and `context`.
+    pub(super) fn call(&self, owner: &TokenStream) -> TokenStream {
+        let values = self.parameters.iter().map(|parameter| match parameter {
+            Parameter::Argument(argument) => {
+                let field = &argument.ident;
+                quote!(arguments.#field)
+            }
+            Parameter::Context(..) => quote!(context),
+            Parameter::Reply => quote!(responder.into_reply()),
+        });
+        let (ident, wait) = (&self.ident, self.is_async.then(|| quote!(.await)));
+        quote!(#owner::#ident(actor, #(#values),*) #wait)
+    }
+}
+
+impl Argument {
+    fn read(
+        input: &PatType,
+        attributes: &[Attribute],
+        (position, subject): (usize, Option<&Type>),
+    ) -> syn::Result<Self> {
+        types::check_owned(&input.ty, "an argument")?;
+        let (ident, own_name) = match &*input.pat {
+            // An underscore only says that this version does not read the argument.
+            Pat::Ident(it) => {
+                let name = it.ident.unraw().to_string();
+                (it.ident.clone(), name.strip_prefix('_').unwrap_or(&name).to_owned())
+            }
+            pattern => {
+                let ident = format_ident!("argument_{position}", span = pattern.span());
+                (ident.clone(), ident.to_string())
+            }
+        };
+        let default = named(attributes, "default").pop();
+        if let Some(default) = default.as_ref().filter(|it| !matches!(it.meta, Meta::Path(_))) {
+            return Err(Error::new_spanned(
+                default,
+                "write `#[default]`: the value is `Default::default()`",
+            ));
+        }
+        Ok(Self {
+            ident,
+            name: name(named(attributes, "name").last())?.unwrap_or(own_name),
+            of: types::without_self(&input.ty, subject)?,
+            has_default: default.is_some(),
+            docs: named(attributes, "doc"),
+            serde: named(attributes, "serde"),
+            schemars: named(attributes, "schemars"),
+        })
+    }
+}
+
+/// Returns the parameters after `self`.
+pub(super) fn typed(signature: &Signature) -> impl Iterator<Item = &PatType> {
+    signature.inputs.iter().filter_map(|input| match input {
+        FnArg::Receiver(_) => None,
+        FnArg::Typed(it) => Some(it),
+    })
+}
+
+pub(super) fn named(attributes: &[Attribute], name: &str) -> Vec<Attribute> {
+    attributes.iter().filter(|it| it.path().is_ident(name)).cloned().collect()
+}
+
+fn take(attributes: &mut Vec<Attribute>, names: &[&str]) -> Vec<Attribute> {
+    attributes.extract_if(.., |it| names.iter().any(|name| it.path().is_ident(name))).collect()
+}
+
+/// Returns the text of `#[name = ".."]`.
+fn name(attribute: Option<&Attribute>) -> syn::Result<Option<String>> {
+    let Some(attribute) = attribute else { return Ok(None) };
+    match &attribute.meta {
+        Meta::NameValue(syn::MetaNameValue {
+            value: Expr::Lit(syn::ExprLit { lit: Lit::Str(name), .. }),
+            ..
+        }) => Ok(Some(options::name(name.clone())?.value())),
+        _ => Err(Error::new_spanned(attribute, "write `#[name = \"the_former_name\"]`")),
+    }
+}

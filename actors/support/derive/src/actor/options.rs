@@ -1,0 +1,82 @@
+//! The options of the attribute.
+
+use proc_macro2::{Span, TokenStream};
+use syn::meta::ParseNestedMeta;
+use syn::parse::Parser;
+use syn::spanned::Spanned;
+use syn::{LitStr, Type, token};
+
+use super::Mistakes;
+
+/// Maximum length of the name of an interface, which the registry sets.
+const NAME_BYTES_MAX: usize = 255;
+
+#[derive(Default)]
+pub(super) struct Options {
+    pub(super) is_remote: bool,
+    pub(super) is_service: bool,
+    pub(super) has_tools: bool,
+    pub(super) entity: Option<Entity>,
+    pub(super) name: Option<LitStr>,
+    /// The place of the first option that describes the interface, and not its implementation.
+    pub(super) of_interface: Option<Span>,
+}
+
+pub(super) struct Entity {
+    pub(super) span: Span,
+    pub(super) key: Option<Type>,
+    pub(super) resources: Option<Type>,
+}
+
+pub(super) fn read(tokens: TokenStream, mistakes: &mut Mistakes) -> Options {
+    let mut options = Options::default();
+    mistakes.keep(syn::meta::parser(|meta| options.add(&meta)).parse2(tokens));
+    options.is_service |= options.has_tools;
+    options.is_remote |= options.entity.is_some();
+    options
+}
+
+impl Options {
+    fn add(&mut self, meta: &ParseNestedMeta<'_>) -> syn::Result<()> {
+        match meta.path.get_ident().map(ToString::to_string).as_deref() {
+            Some("entity") => return Entity::read(meta).map(|entity| self.entity = Some(entity)),
+            Some("remote") => self.is_remote = true,
+            Some("service") => self.is_service = true,
+            Some("tools") => self.has_tools = true,
+            Some("name") => self.name = Some(name(meta.value()?.parse()?)?),
+            _ => {
+                return Err(meta.error(
+                    "expected `remote`, `entity(key = Type)`, `service`, `tools` or `name = \"..\"`",
+                ));
+            }
+        }
+        self.of_interface.get_or_insert(meta.path.span());
+        Ok(())
+    }
+}
+
+impl Entity {
+    fn read(meta: &ParseNestedMeta<'_>) -> syn::Result<Self> {
+        let mut entity = Self { span: meta.path.span(), key: None, resources: None };
+        if meta.input.peek(token::Paren) {
+            meta.parse_nested_meta(|meta| {
+                let option = match meta.path.get_ident() {
+                    Some(name) if name == "key" => &mut entity.key,
+                    Some(name) if name == "resources" => &mut entity.resources,
+                    _ => return Err(meta.error("expected `key = Type` or `resources = Type`")),
+                };
+                *option = Some(meta.value()?.parse()?);
+                Ok(())
+            })?;
+        }
+        Ok(entity)
+    }
+}
+
+/// Checks a name that leaves the process.
+pub(super) fn name(name: LitStr) -> syn::Result<LitStr> {
+    match name.value().len() {
+        1..=NAME_BYTES_MAX => Ok(name),
+        _ => Err(syn::Error::new(name.span(), format!("a name has 1 to {NAME_BYTES_MAX} bytes"))),
+    }
+}

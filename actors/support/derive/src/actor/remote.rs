@@ -1,0 +1,81 @@
+//! The encoding of calls and handles for other nodes.
+
+use proc_macro2::{Literal, TokenStream};
+use quote::{quote, quote_spanned};
+use syn::spanned::Spanned;
+
+use super::block::Block;
+use super::quiet;
+
+pub(super) fn generate(block: &Block) -> TokenStream {
+    let (subject, quiet) = (&block.subject, quiet());
+    let (calls, handle) = (block.named("Calls"), block.named("Ref"));
+    let (serde, remote) = (quote!(::umbel::methods::serde), quote!(::umbel::methods::RemoteMethod));
+    let (option, result) = (quote!(::core::option::Option), quote!(::core::result::Result));
+    let [mut writes, mut reads, mut descriptions, mut methods] =
+        [(); 4].map(|()| TokenStream::new());
+    for method in &block.methods {
+        let (cfgs, variant, arguments) = (&method.cfgs, method.variant(), block.arguments(method));
+        if !block.encodes(method) {
+            writes.extend(quote!(#(#cfgs)* #calls::#variant(..) => #option::None,));
+            continue;
+        }
+        let name = Literal::byte_string(method.name.as_bytes());
+        writes.extend(quote! {
+            #(#cfgs)*
+            #calls::#variant(ref it, ref responder) => #option::Some(#remote::write(it, responder, to)),
+        });
+        reads.extend(
+            quote!(#(#cfgs)* #name => #option::Some(<#arguments as #remote<Self>>::read(rest)),),
+        );
+        descriptions.extend(quote!(#(#cfgs)* signatures.method::<#arguments>();));
+        let defaults = method.arguments().filter(|it| it.has_default).map(|it| &it.name);
+        // An answer that cannot be encoded is reported at this name.
+        let (span, mut ident) = (method.answer.span(), block.arguments_ident(method));
+        ident.set_span(span);
+        methods.extend(quote_spanned! {span=>
+            #(#cfgs)*
+            #quiet
+            impl #remote<#subject> for #ident {
+                const DEFAULTS: &'static [&'static str] = &[#(#defaults),*];
+            }
+        });
+    }
+    quote! {
+        #quiet
+        impl ::umbel::methods::Remote for #subject {
+            #[inline]
+            fn write<__S: #serde::Serializer>(call: &#calls, to: __S) -> #option<#result<__S::Ok, __S::Error>> {
+                match *call { #writes }
+            }
+
+            #[inline]
+            fn read<'de, __S: #serde::de::SeqAccess<'de>>(
+                method: &[u8],
+                rest: __S,
+            ) -> #option<#result<#calls, __S::Error>> {
+                match method { #reads _ => #option::None }
+            }
+
+            fn describe(signatures: &mut impl ::umbel::methods::Signatures<Self>) {
+                #descriptions
+            }
+        }
+
+        #methods
+
+        #quiet
+        impl #serde::Serialize for #handle {
+            fn serialize<__S: #serde::Serializer>(&self, to: __S) -> #result<__S::Ok, __S::Error> {
+                #serde::Serialize::serialize(&self.0, to)
+            }
+        }
+
+        #quiet
+        impl<'de> #serde::Deserialize<'de> for #handle {
+            fn deserialize<__D: #serde::Deserializer<'de>>(from: __D) -> #result<Self, __D::Error> {
+                ::umbel::methods::read_target(from).map(Self)
+            }
+        }
+    }
+}

@@ -1,0 +1,21 @@
+//! Methods as messages: the types and traits behind [`#[umbel::actor]`](crate::actor).
+//!
+//! A program meets few of them. The methods of a handle return a [`Call`], which fails with an [`Error`].
+//! The attribute implements the traits, and a program could do so by hand.
+
+#[doc(inline)]
+pub use umbel_actors::methods::*;
+
+/// Reads the target of a handle in a message. `Deserialize` for a handle calls it.
+///
+/// # Errors
+/// Returns an error outside a message to an actor, and for an entity if the node has no `Ownership`.
+pub fn read_target<'de, A: Remote, D: serde::Deserializer<'de>>(
+    from: D,
+) -> Result<Target<A>, D::Error> {
+    #[cfg(feature = "ownership")]
+    let locate = umbel_ownership::__private::locate;
+    #[cfg(not(feature = "ownership"))]
+    let locate = |_| Err("the handle of an entity needs the feature `ownership`".to_owned());
+    Target::read(from, locate)
+}

@@ -1,0 +1,10 @@
+//! Actors whose methods are their messages, as a program that depends on `umbel` writes them.
+
+mod entities;
+mod forms;
+mod interfaces;
+mod local;
+mod nodes;
+mod reports;
+mod services;
+mod upgrades;

@@ -1,0 +1,114 @@
+//! Dead letters, metrics, spans and logs name the method.
+
+use std::io::Write;
+use std::sync::{Arc, Mutex};
+
+use metrics_util::debugging::{DebugValue, DebuggingRecorder};
+use tokio::time::sleep;
+use umbel::System;
+
+use crate::nodes::{SECOND, nodes};
+
+struct Door;
+
+#[umbel::actor(remote)]
+impl Door {
+    pub fn knock(&self) {}
+
+    pub fn open(&self) -> Result<(), String> {
+        Err("it is locked".into())
+    }
+
+    pub fn slam(&self) {
+        panic!("slammed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn unread_calls_are_dead_letters_by_their_methods() {
+    let system = System::new("test");
+    let (door, mut letters) = (DoorRef::start(&system, Door).await.unwrap(), system.dead_letters());
+    let sent = [
+        door.slam().try_tell(),
+        door.knock().try_tell(),
+        door.open().try_tell(),
+        door.knock().try_tell(),
+    ];
+    assert!(sent.iter().all(Result::is_ok));
+    for expected in [("Door::knock", 2), ("Door::open", 1)] {
+        let letter = letters.recv().await.unwrap();
+        assert_eq!((&*letter.message, letter.count), expected);
+    }
+}
+
+struct Visitor;
+
+#[umbel::actor]
+impl Visitor {
+    pub fn insist(&self, door: DoorRef) {
+        door.knock().every(SECOND);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_call_of_a_timer_that_cannot_reach_its_node_is_a_dead_letter() {
+    let [a, b] = nodes().await;
+    DoorRef::start(b.system(), Door).await.unwrap().register(&b, "door").await.unwrap();
+    let visitor = VisitorRef::start(a.system(), Visitor).await.unwrap();
+    visitor.insist(DoorRef::resolve(&a, "door").await.unwrap()).await.unwrap();
+    sleep(5 * SECOND / 2).await;
+    b.leave(SECOND).await;
+    assert_eq!(&*a.system().dead_letters().recv().await.unwrap().message, "Door::knock");
+}
+
+#[tokio::test]
+async fn handled_calls_are_counted_by_their_methods() {
+    let recorder = DebuggingRecorder::new();
+    let _recording = metrics::set_default_local_recorder(&recorder);
+    let door = DoorRef::start(&System::new("test"), Door).await.unwrap();
+    drop(tokio::join!(door.knock(), door.knock(), door.open()));
+    let counts = recorder.snapshotter().snapshot().into_vec().into_iter().filter_map(
+        |(key, _, _, value)| {
+            let method = key.key().labels().find(|label| label.key() == "method")?;
+            Some((format!("{} {}", key.key().name(), method.value()), value))
+        },
+    );
+    let count = |method, count| {
+        (format!("umbel_messages_handled_total Door::{method}"), DebugValue::Counter(count))
+    };
+    assert_eq!(counts.collect::<Vec<_>>(), [count("knock", 2), count("open", 1)]);
+}
+
+#[derive(Clone, Default)]
+struct Log(Arc<Mutex<Vec<u8>>>);
+
+impl Write for Log {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        self.0.lock().unwrap().write(bytes)
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn the_error_of_a_told_method_is_logged_in_the_span_of_that_method() {
+    // With only one subscriber in the process, tracing would let another thread disable a callsite.
+    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
+    let log = Log::default();
+    let writer = log.clone();
+    let subscriber =
+        tracing_subscriber::fmt().with_ansi(false).with_max_level(tracing::Level::DEBUG);
+    let _logging =
+        tracing::subscriber::set_default(subscriber.with_writer(move || writer.clone()).finish());
+    let door = DoorRef::start(&System::new("test"), Door).await.unwrap();
+    door.open().tell().await.unwrap();
+    door.knock().await.unwrap();
+    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
+    let line = log.lines().find(|line| line.contains("WARN")).unwrap_or(&log);
+    assert!(
+        line.contains("Door::open}") && line.ends_with(r#"method="Door::open" why=it is locked"#),
+        "{line}"
+    );
+}
