@@ -116,6 +116,15 @@ pub struct DatabaseConfig {
     /// Maximum time to wait while another connection writes. Only for SQLite.
     #[serde(default, deserialize_with = "optional_duration")]
     pub busy_within: Option<Duration>,
+    /// Deadline of `Database::transact` and `Database::run`. Only for PostgreSQL.
+    #[serde(default, deserialize_with = "optional_duration")]
+    pub operation_within: Option<Duration>,
+    /// Maximum time between two statements of a transaction from `Database::begin`. Only for PostgreSQL.
+    #[serde(default, deserialize_with = "optional_duration")]
+    pub transaction_idle_max: Option<Duration>,
+    /// Maximum time to wait for a lock in a transaction from `Database::begin`. Only for PostgreSQL.
+    #[serde(default, deserialize_with = "optional_duration")]
+    pub lock_within: Option<Duration>,
     /// Maximum time to wait while another process migrates.
     #[serde(default, deserialize_with = "optional_duration")]
     pub migrate_within: Option<Duration>,
@@ -219,6 +228,9 @@ impl DatabaseConfig {
             idle_max: None,
             age_max: None,
             busy_within: None,
+            operation_within: None,
+            transaction_idle_max: None,
+            lock_within: None,
             migrate_within: None,
             health_within: None,
             close_within: None,
@@ -234,6 +246,9 @@ impl DatabaseConfig {
         set(&mut options.idle_max, self.idle_max);
         set(&mut options.age_max, self.age_max);
         set(&mut options.busy_within, self.busy_within);
+        set(&mut options.operation_within, self.operation_within);
+        options.transaction_idle_max = self.transaction_idle_max;
+        options.lock_within = self.lock_within;
         set(&mut options.migrate_within, self.migrate_within);
         set(&mut options.health_within, self.health_within);
         set(&mut options.close_within, self.close_within);

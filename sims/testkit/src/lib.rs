@@ -19,6 +19,8 @@ pub mod modules;
 pub mod publications;
 #[cfg(feature = "receiver")]
 pub mod receiver;
+#[cfg(all(feature = "relay", unix))]
+pub mod relay;
 pub mod rerun;
 #[cfg(feature = "services")]
 pub mod services;

@@ -9,11 +9,13 @@ use std::time::Duration;
 use umbel_actors::{Clock, WallClock};
 use umbel_agents::__private::digest;
 use umbel_agents::{BoxFuture, Embedder, Note, Recall, Recalled, StoreError};
-use umbel_database::sqlx::{query, query_scalar};
-use umbel_database::{Database, Transaction};
+use umbel_database::Database;
+use umbel_database::sqlx::any::AnyArguments;
+use umbel_database::sqlx::query::QueryScalar;
+use umbel_database::sqlx::{Any, AnyConnection, query, query_as, query_scalar};
 
 use self::search::Cache;
-use crate::schema::{Fallible, NOTES, begin, erase, stored};
+use crate::schema::{Fallible, NOTES, erase, stored, write};
 use crate::vectors::quantize;
 
 const NOTE_BYTES_MAX: usize = 64 << 10;
@@ -21,6 +23,9 @@ const DIMENSIONS_MAX: usize = 16_384;
 
 /// Number of notes in one request to the embedder, and in one transaction.
 const BATCH: usize = 64;
+
+/// Number of notes that a removal examines in one transaction, so that each keeps its deadline.
+const PAGE: i64 = 1024;
 
 /// The long-term memory of agents, for `AgentsBuilder::memory`.
 ///
@@ -105,19 +110,27 @@ impl Memory {
             tracing::warn!(target: "umbel::memory", %why, "notes are stored without vectors; call `reembed` later");
             Vec::new()
         });
-        let (mut transaction, now_ms) =
-            (begin(&self.database).await?, WallClock.now().as_millis() as i64);
+        write(&self.database, async |it| self.store(it, notes, &vectors).await).await
+    }
+
+    async fn store(
+        &self,
+        connection: &mut AnyConnection,
+        notes: &[Note],
+        vectors: &[Vec<u8>],
+    ) -> Fallible<()> {
+        let now_ms = WallClock.now().as_millis() as i64;
         for space in BTreeSet::from_iter(notes.iter().map(|it| &*it.space)) {
-            self.lock_space(&mut transaction, space, vectors.first()).await?;
+            self.lock_space(connection, space, vectors.first()).await?;
             let mut added = 0;
             for (at, note) in notes.iter().enumerate().filter(|(_, it)| it.space == space) {
                 let replace = query("DELETE FROM agent_note WHERE space = $1 AND id = $2")
                     .bind(space)
                     .bind(&note.id);
-                added += 1 - replace.execute(&mut *transaction).await?.rows_affected() as i64;
-                self.insert(&mut transaction, (note, now_ms), vectors.get(at)).await?;
+                added += 1 - replace.execute(&mut *connection).await?.rows_affected() as i64;
+                self.insert(connection, (note, now_ms), vectors.get(at)).await?;
             }
-            if count(&mut transaction, space, added).await? > self.notes_max.into() {
+            if count(connection, space, added).await? > self.notes_max.into() {
                 return Err(StoreError::Invalid(format!(
                     "the space is limited to {} notes; remove some",
                     self.notes_max
@@ -125,23 +138,23 @@ impl Memory {
                 .into());
             }
         }
-        Ok(transaction.commit().await?)
+        Ok(())
     }
 
     /// Orders the writers of a space, so that readers see its notes in the order of their numbers.
     async fn lock_space(
         &self,
-        transaction: &mut Transaction,
+        connection: &mut AnyConnection,
         space: &str,
         vector: Option<&Vec<u8>>,
     ) -> Fallible<()> {
-        count(transaction, space, 0).await?;
+        count(connection, space, 0).await?;
         let Some(vector) = vector else { return Ok(()) };
         let any = query_scalar(
             "SELECT vector FROM agent_note WHERE space = $1 AND embedder = $2 LIMIT 1",
         );
         let any: Option<Vec<u8>> =
-            any.bind(space).bind(self.embedder_name()).fetch_optional(&mut **transaction).await?;
+            any.bind(space).bind(self.embedder_name()).fetch_optional(connection).await?;
         match any.map(|it| it.len()).filter(|it| *it != vector.len()) {
             Some(old) => Err(StoreError::Invalid(format!(
                 "the space has {old} dimensions, but the embedder now has {}",
@@ -154,7 +167,7 @@ impl Memory {
 
     async fn insert(
         &self,
-        transaction: &mut Transaction,
+        connection: &mut AnyConnection,
         (note, time_ms): (&Note, i64),
         vector: Option<&Vec<u8>>,
     ) -> Fallible<()> {
@@ -171,7 +184,7 @@ impl Memory {
             .bind(vector.cloned().unwrap_or_default())
             .bind(serde_json::to_string(&note.tags)?)
             .bind(marks(&note.tags))
-            .execute(&mut **transaction)
+            .execute(connection)
             .await?;
         Ok(())
     }
@@ -188,28 +201,28 @@ impl Memory {
                 let stale = query_scalar(
                     "SELECT n FROM agent_note WHERE n > $1 AND embedder <> $2 ORDER BY n LIMIT 64",
                 );
-                let stale: Vec<i64> = stale
-                    .bind(last)
-                    .bind(self.embedder_name())
-                    .fetch_all(self.database.pool())
-                    .await?;
+                let stale = stale.bind(last).bind(self.embedder_name());
+                let stale: Vec<i64> =
+                    self.database.run(async |it| stale.fetch_all(it).await).await?;
                 let Some(end) = stale.last() else { break };
                 let notes = self.fetch(&stale).await?;
                 let vectors =
                     self.embed(notes.values().map(|it| it.text.clone()).collect()).await?;
-                let mut transaction = begin(&self.database).await?;
-                for ((number, note), vector) in notes.iter().zip(&vectors) {
-                    self.lock_space(&mut transaction, &note.space, Some(vector)).await?;
-                    // A note that was forgotten meanwhile must not return.
-                    let take =
-                        query_scalar("DELETE FROM agent_note WHERE n = $1 RETURNING time_ms")
-                            .bind(number);
-                    if let Some(time_ms) = take.fetch_optional(&mut *transaction).await? {
-                        self.insert(&mut transaction, (note, time_ms), Some(vector)).await?;
-                        done += 1;
+                write(&self.database, async |connection| {
+                    for ((number, note), vector) in notes.iter().zip(&vectors) {
+                        self.lock_space(connection, &note.space, Some(vector)).await?;
+                        // A note that was forgotten meanwhile must not return.
+                        let take =
+                            query_scalar("DELETE FROM agent_note WHERE n = $1 RETURNING time_ms")
+                                .bind(number);
+                        if let Some(time_ms) = take.fetch_optional(&mut *connection).await? {
+                            self.insert(connection, (note, time_ms), Some(vector)).await?;
+                            done += 1;
+                        }
                     }
-                }
-                transaction.commit().await?;
+                    Ok(())
+                })
+                .await?;
                 last = *end;
             }
             Ok(done)
@@ -221,34 +234,50 @@ impl Memory {
     ///
     /// # Errors
     /// Returns [`StoreError::Failed`] if the database has failed, or if SQLite's write-ahead log still has
-    /// the notes.
+    /// the notes. Some notes may have been removed before an error.
     pub async fn remove_older(&self, age: Duration) -> Result<(), StoreError> {
         stored(async {
-            let (mut transaction, oldest) =
-                (begin(&self.database).await?, WallClock.now().saturating_sub(age));
-            let remove = query_scalar("DELETE FROM agent_note WHERE time_ms <= $1 RETURNING space");
-            let spaces =
-                remove.bind(oldest.as_millis() as i64).fetch_all(&mut *transaction).await?;
-            self.removed(transaction, spaces).await
+            let (until_ms, mut last) = (WallClock.now().saturating_sub(age).as_millis() as i64, 0);
+            loop {
+                let page = query_as(
+                    "SELECT COALESCE(MAX(n), 0), COALESCE(MIN(time_ms), 0)
+                     FROM (SELECT n, time_ms FROM agent_note WHERE n > $1 ORDER BY n LIMIT $2) page",
+                );
+                let page = page.bind(last).bind(PAGE);
+                let (end, oldest_ms): (i64, i64) =
+                    self.database.run(async |it| page.fetch_one(it).await).await?;
+                if end == 0 {
+                    return erase(&self.database).await;
+                }
+                if oldest_ms <= until_ms {
+                    let delete = query_scalar(
+                        "DELETE FROM agent_note WHERE n > $1 AND n <= $2 AND time_ms <= $3 RETURNING space",
+                    );
+                    self.remove(delete.bind(last).bind(end).bind(until_ms)).await?;
+                }
+                last = end;
+            }
         })
         .await
     }
 
-    /// Completes the removal of notes, given the space of each.
-    async fn removed(&self, mut transaction: Transaction, mut spaces: Vec<String>) -> Fallible<()> {
-        spaces.sort();
-        let counts: Vec<_> =
-            spaces.chunk_by(String::eq).map(|it| (&it[0], it.len() as i64)).collect();
-        for (space, notes) in counts {
-            if count(&mut transaction, space, -notes).await? == 0 {
-                query("DELETE FROM agent_space WHERE name = $1")
-                    .bind(space)
-                    .execute(&mut *transaction)
-                    .await?;
+    /// Runs a statement that deletes notes and returns the space of each, and updates those spaces.
+    async fn remove(&self, delete: QueryScalar<'_, Any, String, AnyArguments>) -> Fallible<()> {
+        write(&self.database, async |connection| {
+            let mut spaces = delete.fetch_all(&mut *connection).await?;
+            spaces.sort();
+            let counts: Vec<_> =
+                spaces.chunk_by(String::eq).map(|it| (&it[0], it.len() as i64)).collect();
+            for (space, notes) in counts {
+                if count(connection, space, -notes).await? == 0 {
+                    let empty = query("DELETE FROM agent_space WHERE name = $1");
+                    empty.bind(space).execute(&mut *connection).await?;
+                }
+                self.cache.lock().retain(|key, _| key.0 != *space);
             }
-            self.cache.lock().retain(|key, _| key.0 != *space);
-        }
-        erase(&self.database, transaction).await
+            Ok(())
+        })
+        .await
     }
 
     /// Returns the stored name of the embedder, which is never empty.
@@ -280,12 +309,12 @@ fn marks(tags: &BTreeSet<String>) -> String {
 }
 
 /// Adds to the number of notes in a space, and returns the sum.
-async fn count(transaction: &mut Transaction, space: &str, added: i64) -> Fallible<i64> {
+async fn count(connection: &mut AnyConnection, space: &str, added: i64) -> Fallible<i64> {
     let count = query_scalar(
         "INSERT INTO agent_space VALUES ($1, $2)
          ON CONFLICT (name) DO UPDATE SET notes = agent_space.notes + $2 RETURNING notes",
     );
-    Ok(count.bind(space).bind(added).fetch_one(&mut **transaction).await?)
+    Ok(count.bind(space).bind(added).fetch_one(connection).await?)
 }
 
 impl Recall for Memory {
@@ -309,10 +338,17 @@ impl Recall for Memory {
 
     fn forget<'a>(&'a self, author: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
         stored(async move {
-            let mut transaction = begin(&self.database).await?;
-            let remove = query_scalar("DELETE FROM agent_note WHERE author = $1 RETURNING space");
-            let spaces = remove.bind(author).fetch_all(&mut *transaction).await?;
-            self.removed(transaction, spaces).await
+            loop {
+                let any = query("SELECT n FROM agent_note WHERE author = $1 LIMIT 1").bind(author);
+                if self.database.run(async |it| any.fetch_optional(it).await).await?.is_none() {
+                    return erase(&self.database).await;
+                }
+                let delete = query_scalar(
+                    "DELETE FROM agent_note WHERE n IN (SELECT n FROM agent_note WHERE author = $1 LIMIT $2)
+                     RETURNING space",
+                );
+                self.remove(delete.bind(author).bind(PAGE)).await?;
+            }
         })
     }
 }

@@ -3,7 +3,8 @@
 use std::error::Error;
 
 use umbel_agents::{BoxFuture, StoreError};
-use umbel_database::{Database, DatabaseKind, Migration, Transaction, sqlx};
+use umbel_database::sqlx::{self, AnyConnection};
+use umbel_database::{Database, DatabaseKind, Migration};
 
 pub(crate) type Fallible<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
@@ -52,21 +53,23 @@ pub(crate) const NOTES: &[Migration] = &[
     ),
 ];
 
-/// Begins a transaction in which SQLite overwrites what it deletes.
-pub(crate) async fn begin(database: &Database) -> Fallible<Transaction> {
-    let mut transaction = database.begin().await?;
-    if database.kind() == DatabaseKind::Sqlite {
-        sqlx::query("PRAGMA secure_delete = ON")
-            .persistent(false)
-            .execute(&mut *transaction)
-            .await?;
-    }
-    Ok(transaction)
+/// Runs `work` in a transaction in which SQLite overwrites what it deletes.
+pub(crate) async fn write<T>(
+    database: &Database,
+    work: impl AsyncFnOnce(&mut AnyConnection) -> Fallible<T>,
+) -> Fallible<T> {
+    let securely = async |connection: &mut AnyConnection| {
+        if database.kind() == DatabaseKind::Sqlite {
+            let secure = sqlx::query("PRAGMA secure_delete = ON").persistent(false);
+            secure.execute(&mut *connection).await?;
+        }
+        work(connection).await
+    };
+    database.transact(securely).await
 }
 
-/// Commits a deletion, and empties SQLite's write-ahead log, which still has the data.
-pub(crate) async fn erase(database: &Database, transaction: Transaction) -> Fallible<()> {
-    transaction.commit().await?;
+/// Empties SQLite's write-ahead log, which still has the data of committed deletions.
+pub(crate) async fn erase(database: &Database) -> Fallible<()> {
     if database.kind() == DatabaseKind::Sqlite {
         let blocked: i64 = sqlx::query_scalar("PRAGMA wal_checkpoint(TRUNCATE)")
             .fetch_one(database.pool())

@@ -2,12 +2,14 @@
 
 use umbel_agents::__private::digest;
 use umbel_agents::{BoxFuture, OpenSession, SessionLog, SessionStore, StoreError};
-use umbel_database::sqlx::{query, query_as, query_scalar};
-use umbel_database::{Database, Transaction};
+use umbel_database::Database;
+use umbel_database::sqlx::{AnyConnection, query, query_as, query_scalar};
 
-use crate::schema::{Fallible, SESSIONS, begin, erase, stored};
+use crate::schema::{Fallible, SESSIONS, erase, stored, write};
 
 /// A [`SessionStore`] that nodes can share. Only the last one that opened a session can write it.
+///
+/// On PostgreSQL, each call has the deadline and the settings of [`Database::transact`].
 #[derive(Clone, Debug)]
 pub struct DatabaseSessions(Database);
 
@@ -32,15 +34,15 @@ impl DatabaseSessions {
 impl SessionStore for DatabaseSessions {
     fn open<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<OpenSession, StoreError>> {
         stored(async move {
-            let (mut transaction, holder) = (begin(&self.0).await?, digest::random::<16>());
-            query("UPDATE agent_session SET holder = $2 WHERE agent = $1")
-                .bind(agent)
-                .bind(&holder)
-                .execute(&mut *transaction)
-                .await?;
-            let read = query_scalar("SELECT record FROM agent_record WHERE agent = $1 ORDER BY n");
-            let records: Vec<String> = read.bind(agent).fetch_all(&mut *transaction).await?;
-            transaction.commit().await?;
+            let holder = digest::random::<16>();
+            let records: Vec<String> = write(&self.0, async |connection| {
+                let take = query("UPDATE agent_session SET holder = $2 WHERE agent = $1");
+                take.bind(agent).bind(&holder).execute(&mut *connection).await?;
+                let read =
+                    query_scalar("SELECT record FROM agent_record WHERE agent = $1 ORDER BY n");
+                Ok(read.bind(agent).fetch_all(connection).await?)
+            })
+            .await?;
             let log = Log {
                 database: self.0.clone(),
                 agent: agent.into(),
@@ -53,7 +55,7 @@ impl SessionStore for DatabaseSessions {
 
     fn busy(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
         let busy = query_scalar("SELECT agent FROM agent_session WHERE busy = 1 ORDER BY agent");
-        stored(async { Ok(busy.fetch_all(self.0.pool()).await?) })
+        stored(async { Ok(self.0.run(async |it| busy.fetch_all(it).await).await?) })
     }
 
     fn dated(&self, until_ms: u64) -> BoxFuture<'_, Result<Vec<(String, u64)>, StoreError>> {
@@ -62,81 +64,73 @@ impl SessionStore for DatabaseSessions {
                 "SELECT agent, dated_ms FROM agent_session WHERE dated_ms BETWEEN 1 AND $1",
             );
             let old: Vec<(String, i64)> =
-                old.bind(until_ms as i64).fetch_all(self.0.pool()).await?;
+                self.0.run(async |it| old.bind(until_ms as i64).fetch_all(it).await).await?;
             Ok(old.into_iter().map(|(agent, ms)| (agent, ms as u64)).collect())
         })
     }
 
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
         stored(async move {
-            let mut transaction = begin(&self.0).await?;
-            query("DELETE FROM agent_session WHERE agent = $1")
-                .bind(agent)
-                .execute(&mut *transaction)
-                .await?;
-            erase(&self.0, transaction).await
+            let remove = query("DELETE FROM agent_session WHERE agent = $1").bind(agent);
+            write(&self.0, async |it| Ok(remove.execute(it).await?)).await?;
+            erase(&self.0).await
         })
     }
 }
 
 impl Log {
-    /// Begins a transaction that holds the session's row, if this log still owns it.
-    async fn claim(&self) -> Fallible<Transaction> {
+    /// Locks the session's row, if this log still owns it.
+    async fn claim(&self, connection: &mut AnyConnection) -> Fallible<()> {
         let claim = query(match self.records {
             0 => "INSERT INTO agent_session VALUES ($1, $2, 1, 0) ON CONFLICT DO NOTHING",
             _ => "UPDATE agent_session SET busy = 1 WHERE agent = $1 AND holder = $2",
         });
-        let mut transaction = begin(&self.database).await?;
-        let claimed = claim.bind(&self.agent).bind(&self.holder).execute(&mut *transaction).await?;
-        if claimed.rows_affected() == 1 { Ok(transaction) } else { Err(StoreError::Fenced.into()) }
+        let claimed = claim.bind(&self.agent).bind(&self.holder).execute(connection).await?;
+        if claimed.rows_affected() == 1 { Ok(()) } else { Err(StoreError::Fenced.into()) }
     }
 
-    async fn insert(&mut self, mut transaction: Transaction, records: Vec<String>) -> Fallible<()> {
-        for record in records {
-            query("INSERT INTO agent_record VALUES ($1, $2, $3)")
-                .bind(&self.agent)
-                .bind(self.records)
-                .bind(record)
-                .execute(&mut *transaction)
-                .await?;
-            self.records += 1;
-        }
-        Ok(transaction.commit().await?)
+    /// Keeps the first `kept` records, and writes `records` after them.
+    async fn store(&mut self, kept: i64, records: Vec<String>) -> Fallible<()> {
+        let total = kept + records.len() as i64;
+        write(&self.database, async |connection| {
+            self.claim(connection).await?;
+            if kept < self.records {
+                let cut = query("DELETE FROM agent_record WHERE agent = $1 AND n >= $2");
+                cut.bind(&self.agent).bind(kept).execute(&mut *connection).await?;
+            }
+            for (number, record) in (kept..).zip(records) {
+                let insert = query("INSERT INTO agent_record VALUES ($1, $2, $3)");
+                insert
+                    .bind(&self.agent)
+                    .bind(number)
+                    .bind(record)
+                    .execute(&mut *connection)
+                    .await?;
+            }
+            Ok(())
+        })
+        .await?;
+        self.records = total;
+        Ok(())
     }
 }
 
 impl SessionLog for Log {
     fn append(&mut self, records: Vec<String>) -> BoxFuture<'_, Result<(), StoreError>> {
-        stored(async move {
-            let transaction = self.claim().await?;
-            self.insert(transaction, records).await
-        })
+        stored(self.store(self.records, records))
     }
 
     fn replace(&mut self, record: String) -> BoxFuture<'_, Result<(), StoreError>> {
-        stored(async move {
-            let mut transaction = self.claim().await?;
-            query("DELETE FROM agent_record WHERE agent = $1")
-                .bind(&self.agent)
-                .execute(&mut *transaction)
-                .await?;
-            self.records = 0;
-            self.insert(transaction, vec![record]).await
-        })
+        stored(self.store(0, vec![record]))
     }
 
     fn rest(&mut self, dated_ms: Option<u64>) -> BoxFuture<'_, Result<(), StoreError>> {
         stored(async move {
-            let mut transaction = begin(&self.database).await?;
             let rest = query(
                 "UPDATE agent_session SET busy = 0, dated_ms = $3 WHERE agent = $1 AND holder = $2",
             );
-            rest.bind(&self.agent)
-                .bind(&self.holder)
-                .bind(dated_ms.unwrap_or(0) as i64)
-                .execute(&mut *transaction)
-                .await?;
-            Ok(transaction.commit().await?)
+            let rest = rest.bind(&self.agent).bind(&self.holder).bind(dated_ms.unwrap_or(0) as i64);
+            write(&self.database, async |it| Ok(rest.execute(it).await.map(drop)?)).await
         })
     }
 }

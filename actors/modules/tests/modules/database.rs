@@ -185,3 +185,14 @@ async fn an_unusable_database_is_reported_before_any_module_starts() {
     assert!(why.starts_with("failed to open the runtime's database"), "{why}");
     assert_eq!(seen.lock().len(), 0);
 }
+
+#[tokio::test]
+async fn the_configured_limits_of_transactions_reach_the_database() {
+    let config = "[database]\nurl = 'sqlite::memory:'\n\
+        operation_within = '1s'\ntransaction_idle_max = '2s'\nlock_within = '3s'";
+    let config = RuntimeConfig::parse(config, ConfigFormat::Toml, []).unwrap();
+    let runtime = Runtime::builder("shop").config(config).start().await.unwrap();
+    let it = runtime.database().unwrap().options();
+    let limits = [Some(it.operation_within), it.transaction_idle_max, it.lock_within];
+    assert_eq!(limits.map(|it| it.unwrap().as_secs()), [1, 2, 3]);
+}

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
@@ -13,15 +13,17 @@ use tokio::time::timeout;
 use umbel_derive::DebugAsDisplay;
 
 use crate::driver_error;
+use crate::loan::Loan;
 use crate::open::{self, OpenError};
-use crate::options::DatabaseOptions;
+use crate::options::{DatabaseOptions, millis};
 use crate::pool;
 use crate::transaction::Transaction;
 use crate::url::{Access, DatabaseKind, DatabaseUrl};
 
 /// An open database: a connection pool for SQLite or PostgreSQL. Clones share the same pool.
 ///
-/// Queries are written with sqlx. They run on the [`pool`](Database::pool), on a connection of
+/// Queries are written with sqlx. [`transact`](Database::transact) and [`run`](Database::run) run
+/// them with a deadline. Without one, they run on the [`pool`](Database::pool), on a connection of
 /// their own ([`acquire`](Database::acquire)), or in a transaction ([`begin`](Database::begin)).
 #[derive(Clone)]
 pub struct Database {
@@ -33,6 +35,8 @@ pub struct Database {
     write_permits: Arc<Semaphore>,
     /// True if a returned connection may have its foreign keys switched off; SQLite only.
     foreign_keys_off: Arc<AtomicBool>,
+    /// Number of operations that have missed their deadline.
+    unanswered: Arc<AtomicU64>,
 }
 
 /// Error returned when no connection is available. Nothing was done.
@@ -104,8 +108,8 @@ impl Database {
         let foreign_keys_off = Arc::new(AtomicBool::new(false));
         let pool = pool::options(&options, foreign_keys_off.clone()).connect_lazy_with(connect);
         tracing::debug!(url = %url, connections = options.connections_max, "opened a database");
-        let write_permits = Arc::new(Semaphore::new(1));
-        Ok(Self { options: Arc::new(options), pool, write_permits, foreign_keys_off })
+        let (write_permits, unanswered) = (Arc::new(Semaphore::new(1)), Arc::default());
+        Ok(Self { options: Arc::new(options), pool, write_permits, foreign_keys_off, unanswered })
     }
 
     /// Returns the kind of database, for SQL that only one of them supports.
@@ -141,17 +145,31 @@ impl Database {
     /// order, and hold no connection while they wait, for at most
     /// [`busy_within`](DatabaseOptions::busy_within).
     ///
-    /// On PostgreSQL, it has the server's default isolation level, which is `READ COMMITTED` unless
-    /// configured otherwise.
+    /// On PostgreSQL, it has the server's settings, such as the isolation level. It can take any
+    /// time, unless you set [`transaction_idle_max`](DatabaseOptions::transaction_idle_max) and
+    /// [`lock_within`](DatabaseOptions::lock_within). Prefer [`transact`](Self::transact) for short
+    /// transactions.
     pub async fn begin(&self) -> Result<Transaction, AcquireError> {
-        let (statement, permit) = match self.kind() {
-            DatabaseKind::Postgres => ("BEGIN", None),
-            DatabaseKind::Sqlite if self.options.url.access() == Some(Access::Read) => {
-                ("BEGIN", None)
-            }
-            DatabaseKind::Sqlite => ("BEGIN IMMEDIATE", Some(self.acquire_write_permit().await?)),
-        };
+        let (statement, permit) = self.beginning().await?;
         self.begin_with(statement, permit).await
+    }
+
+    /// Returns the statements of [`begin`](Self::begin), and the permit that they need.
+    pub(crate) async fn beginning(
+        &self,
+    ) -> Result<(String, Option<OwnedSemaphorePermit>), AcquireError> {
+        let mut statement = "BEGIN".to_owned();
+        if self.kind() == DatabaseKind::Postgres {
+            for (setting, limit) in [
+                ("idle_in_transaction_session_timeout", self.options.transaction_idle_max),
+                ("lock_timeout", self.options.lock_within),
+            ] {
+                statement.extend(limit.map(|it| format!("; SET LOCAL {setting} = {}", millis(it))));
+            }
+        } else if self.options.url.access() != Some(Access::Read) {
+            return Ok(("BEGIN IMMEDIATE".into(), Some(self.acquire_write_permit().await?)));
+        }
+        Ok((statement, None))
     }
 
     /// Begins a transaction that writes to SQLite without foreign keys. The pool switches them on
@@ -159,16 +177,20 @@ impl Database {
     pub(crate) async fn begin_without_foreign_keys(&self) -> Result<Transaction, AcquireError> {
         let permit = self.acquire_write_permit().await?;
         self.foreign_keys_off.store(true, Ordering::Relaxed);
-        self.begin_with("PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE", Some(permit)).await
+        self.begin_with("PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE".into(), Some(permit)).await
     }
 
     pub(crate) async fn begin_with(
         &self,
-        statement: &'static str,
+        statement: String,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Transaction, AcquireError> {
-        let begun = self.pool.begin_with(statement).await;
-        begun.map(|begun| Transaction::new(begun, permit)).map_err(|why| self.acquire_error(why))
+        let begun = Transaction::begin(self.lend().await?, statement, permit).await;
+        begun.map_err(|why| self.acquire_error(why))
+    }
+
+    pub(crate) async fn lend(&self) -> Result<Loan, AcquireError> {
+        Ok(Loan::new(self.acquire().await?, self.kind()))
     }
 
     async fn acquire_write_permit(&self) -> Result<OwnedSemaphorePermit, AcquireError> {
@@ -191,6 +213,14 @@ impl Database {
         let waited = self.options.close_within;
         let closed = timeout(waited, self.pool.close()).await;
         closed.map_err(|_| CloseError { in_use: self.in_use(), waited })
+    }
+
+    pub(crate) fn count_unanswered(&self) {
+        self.unanswered.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn unanswered(&self) -> u64 {
+        self.unanswered.load(Ordering::Relaxed)
     }
 
     /// Returns the number of connections that are in use or being opened.

@@ -1,6 +1,15 @@
 //! Classification of errors that the driver returns.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
+use std::time::Duration;
+
+use sqlx::postgres::{PgDatabaseError, PgSeverity};
+
+/// Returns the error for a request that got no answer in time.
+pub(crate) fn no_answer(within: Duration) -> sqlx::Error {
+    let why = format!("the database did not respond within {within:?}");
+    sqlx::Error::Io(io::Error::new(ErrorKind::TimedOut, why))
+}
 
 /// Returns whether another connection has SQLite's lock: `SQLITE_BUSY` or `SQLITE_LOCKED`, in the
 /// lowest byte of the [result code](https://www.sqlite.org/rescode.html).
@@ -49,10 +58,27 @@ pub(crate) fn is_broken(why: &sqlx::Error) -> bool {
         || matches!(why, sqlx::Error::Io(_) | sqlx::Error::Tls(_) | sqlx::Error::WorkerCrashed)
 }
 
+/// Returns whether the database has refused a request, which therefore had no effect. Other errors
+/// can also follow a commit.
+pub(crate) fn is_refusal(why: &sqlx::Error) -> bool {
+    if let Some(code) = sqlite_code(why) {
+        // `SQLITE_NOMEM`, `SQLITE_IOERR` and `SQLITE_FULL`.
+        return !matches!(code & 0xff, 7 | 10 | 13);
+    }
+    postgres(why).is_some_and(|it| {
+        // PgBouncer reports a lost server in class 08. The others are a shutdown, a failure of the
+        // system, an internal error, and `statement_completion_unknown`.
+        let is_unsure = ["08", "57P", "58", "XX", "40003"].iter().any(|x| it.code().starts_with(x));
+        it.severity() == PgSeverity::Error && !is_unsure
+    })
+}
+
+fn postgres(why: &sqlx::Error) -> Option<&PgDatabaseError> {
+    why.as_database_error()?.try_downcast_ref()
+}
+
 fn state(why: &sqlx::Error) -> Option<String> {
-    let database = why.as_database_error()?;
-    let postgres = database.try_downcast_ref::<sqlx::postgres::PgDatabaseError>()?;
-    Some(postgres.code().to_owned())
+    Some(postgres(why)?.code().to_owned())
 }
 
 fn sqlite_code(why: &sqlx::Error) -> Option<u32> {

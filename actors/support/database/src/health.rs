@@ -20,6 +20,9 @@ pub struct Health {
     pub connections: u32,
     /// Number of open connections that are not in use.
     pub idle: u32,
+    /// Number of operations that got no answer [in time](crate::DatabaseOptions::operation_within),
+    /// since the database was opened. They do not fail the check, because new connections may work.
+    pub unanswered: u64,
 }
 
 /// Error returned when a health check fails.
@@ -50,10 +53,8 @@ impl Database {
         let began = Instant::now();
         let waited = self.options().health_within;
         let deadline = began + waited;
-        let mut connection = match timeout_at(deadline, self.pool().acquire()).await {
-            Ok(connection) => {
-                connection.map_err(|why| HealthError::Acquire(self.acquire_error(why)))?
-            }
+        let mut connection = match timeout_at(deadline, self.lend()).await {
+            Ok(connection) => connection.map_err(HealthError::Acquire)?,
             Err(_) => return Err(HealthError::Acquire(self.acquire_timeout(waited))),
         };
         match timeout_at(deadline, connection.fetch_one(probe_query(self.kind()))).await {
@@ -66,6 +67,7 @@ impl Database {
             took: began.elapsed(),
             connections: self.pool().size(),
             idle: u32::try_from(self.pool().num_idle()).unwrap_or(u32::MAX),
+            unanswered: self.unanswered(),
         })
     }
 }

@@ -32,6 +32,7 @@
 //! | start here | for |
 //! |---|---|
 //! | [`Database`] | queries, transactions, health checks, closing |
+//! | [`Database::transact`], [`Database::run`] | short work with a deadline, which survives a failover |
 //! | [`DatabaseUrl`] | supported URLs, TLS, and the source of passwords |
 //! | [`DatabaseOptions`] | the number of connections, and all timeouts |
 //! | [`Migration`], [`Database::migrate`] | the schema of a module |
@@ -61,7 +62,12 @@
 //!
 //! # Guarantees
 //! A committed transaction is on disk; SQLite syncs its write-ahead log for that. An uncommitted
-//! one leaves no changes, even if the process is killed.
+//! one leaves no changes, even if the process is killed. [`Transaction::commit`] returns an error if
+//! the transaction was rolled back.
+//!
+//! On PostgreSQL, that needs `fsync` and `synchronous_commit`, which are on by default. Only
+//! [`Database::transact`] switches the second one on by itself. A failover to an asynchronous
+//! replica loses the last commits.
 //!
 //! Each migration runs exactly once, completely or not at all, even if several processes migrate at
 //! the same time. A program that is older than the schema [is accepted](Database::migrate), so that
@@ -79,6 +85,11 @@
 //! number of callers that wait for a connection is not limited here: use the queue of a service for
 //! that.
 //!
+//! **Only [`Database::transact`] and [`Database::run`] have a
+//! [deadline](DatabaseOptions::operation_within).** Other statements wait for as long as their
+//! connection to PostgreSQL is silent. The pool replaces an idle connection that does not answer
+//! within a second.
+//!
 //! **A statement keeps running when its future is dropped**, for example by `tokio::time::timeout`.
 //!
 //! * On PostgreSQL, the pool closes its connection after one second and can open a new one. On most
@@ -91,9 +102,11 @@
 mod database;
 mod driver_error;
 mod health;
+mod loan;
 mod migrate;
 mod migration;
 mod open;
+mod operation;
 mod options;
 mod pool;
 mod transaction;
@@ -104,6 +117,7 @@ pub use health::{Health, HealthError};
 pub use migrate::{MIGRATIONS_MAX, MigrateError, Migrated, NAME_BYTES_MAX, SQL_BYTES_MAX};
 pub use migration::Migration;
 pub use open::OpenError;
+pub use operation::OperationError;
 pub use options::{Ahead, DatabaseOptions};
 pub use sqlx;
 pub use transaction::Transaction;

@@ -6,6 +6,8 @@ mod history;
 mod plan;
 mod script;
 
+use std::time::Duration;
+
 use sqlx::{AnyConnection, AssertSqlSafe, Executor};
 use tokio::time::{Instant, sleep};
 
@@ -18,6 +20,7 @@ use self::script::Script;
 use crate::database::{AcquireError, Database};
 use crate::driver_error;
 use crate::migration::Migration;
+use crate::options::millis;
 use crate::transaction::Transaction;
 use crate::url::DatabaseKind;
 
@@ -39,7 +42,7 @@ pub struct Migrated {
 const LOCK: i64 = i64::from_be_bytes(*b"umbel-mi");
 
 /// Pause between two attempts to get SQLite's write lock.
-const LOCK_RETRY: std::time::Duration = std::time::Duration::from_millis(20);
+const LOCK_RETRY: Duration = Duration::from_millis(20);
 
 impl Database {
     /// Runs the migrations of a module that have not run on this database, in order.
@@ -50,6 +53,7 @@ impl Database {
     ///
     /// If several programs migrate at the same time, one of them runs the migrations. The others
     /// wait for at most [`migrate_within`](crate::DatabaseOptions::migrate_within) per migration.
+    /// The script of a migration has no deadline.
     ///
     /// # Rules for migrations
     /// A module has at most [`MIGRATIONS_MAX`] migrations, each of at most [`SQL_BYTES_MAX`]. New
@@ -78,12 +82,17 @@ impl Database {
         let kind = self.kind();
         let mut migrated = Migrated::default();
         let mut keys = ForeignKeys::On;
+        let bookkeeping = |why| MigrateError::Bookkeeping { module: module.into(), why };
+        let step_within = self.options().operation_within;
+        let waits = self.options().acquire_within.saturating_add(self.options().migrate_within);
+        let begin_within = waits.saturating_add(step_within);
         loop {
             // Read the history again under the lock: another program may have run migrations
             // meanwhile.
-            let mut transaction = self.begin_migrating(module, keys).await?;
-            let bookkeeping = |why| MigrateError::Bookkeeping { module: module.into(), why };
-            let applied = match history::read(&mut transaction, module, kind).await {
+            let begun = self.in_time(begin_within, self.begin_migrating(module, keys)).await;
+            let mut transaction = begun.map_err(bookkeeping)??;
+            let read = self.in_time(step_within, history::read(&mut transaction, module, kind));
+            let applied = match read.await.flatten() {
                 // A module without migrations does not need access to the history.
                 Err(why) if migrations.is_empty() && driver_error::is_permission_denied(&why) => {
                     return Ok(migrated);
@@ -98,7 +107,8 @@ impl Database {
                     let ahead = &migrated.ahead;
                     tracing::warn!(module, ?ahead, "the database is ahead of the module");
                 }
-                transaction.commit().await.map_err(bookkeeping)?;
+                let committed = self.in_time(step_within, transaction.commit()).await;
+                committed.flatten().map_err(bookkeeping)?;
                 return Ok(migrated);
             };
             if kind == DatabaseKind::Sqlite {
@@ -116,7 +126,7 @@ impl Database {
                 }
             }
             history::prepare(&mut transaction, kind).await.map_err(bookkeeping)?;
-            self.run(module, migration, transaction, keys).await?;
+            self.run_migration(module, migration, transaction, keys).await?;
             tracing::info!(module, %migration, "migrated the database");
             migrated.ran.push(migration.version());
             keys = ForeignKeys::On;
@@ -150,27 +160,32 @@ impl Database {
         }
         // Do not rely on the server's default isolation level: after waiting for the lock, the
         // transaction must see what its last holder has committed.
-        let begun =
-            match self.begin_with("BEGIN ISOLATION LEVEL READ COMMITTED READ WRITE", None).await {
-                // A replica may already have all migrations of the module.
-                Err(AcquireError::Refused(why)) if driver_error::is_replica(&why) => {
-                    self.begin_with("BEGIN ISOLATION LEVEL READ COMMITTED", None).await
-                }
-                begun => begun,
-            };
+        let idle = millis(self.options().operation_within);
+        let begin = |access: &str| {
+            let statement = format!(
+                "BEGIN ISOLATION LEVEL READ COMMITTED {access}; \
+                 SET LOCAL idle_in_transaction_session_timeout = {idle}"
+            );
+            self.begin_with(statement, None)
+        };
+        let begun = match begin("READ WRITE").await {
+            // A replica may already have all migrations of the module.
+            Err(AcquireError::Refused(why)) if driver_error::is_replica(&why) => begin("").await,
+            begun => begun,
+        };
         let mut transaction = begun.map_err(failed)?;
         if self.options().statement_within.is_some() {
             let unlimited = transaction.execute("SET LOCAL statement_timeout = 0").await;
             unlimited.map_err(|why| MigrateError::Bookkeeping { module: module.into(), why })?;
         }
-        match lock(&mut transaction, within.as_millis()).await {
+        match lock(&mut transaction, within).await {
             Ok(()) => Ok(transaction),
             Err(why) if driver_error::is_lock_timeout(&why) => Err(locked()),
             Err(why) => Err(MigrateError::Bookkeeping { module: module.into(), why }),
         }
     }
 
-    async fn run(
+    async fn run_migration(
         &self,
         module: &str,
         migration: &Migration,
@@ -210,9 +225,8 @@ impl Database {
     }
 }
 
-async fn lock(connection: &mut AnyConnection, millis: u128) -> Result<(), sqlx::Error> {
-    // 0 would mean no limit, and PostgreSQL refuses larger values.
-    let millis = millis.clamp(1, i32::MAX as u128);
+async fn lock(connection: &mut AnyConnection, within: Duration) -> Result<(), sqlx::Error> {
+    let millis = millis(within);
     connection.execute(AssertSqlSafe(format!("SET LOCAL lock_timeout = {millis}"))).await?;
     sqlx::query("SELECT pg_advisory_xact_lock($1)")
         .bind(LOCK)

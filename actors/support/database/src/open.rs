@@ -136,6 +136,9 @@ pub(crate) async fn reach(options: &DatabaseOptions) -> Result<(), OpenError> {
     }
 }
 
+/// Returns a row if PostgreSQL confirms a commit before it is on disk.
+const UNSYNCED: &str = "SELECT 1 WHERE current_setting('synchronous_commit') = 'off'";
+
 async fn try_connect(options: &DatabaseOptions) -> Result<(), sqlx::Error> {
     let url = &options.url;
     let mut connection = AnyConnection::connect_with(&options.connect()?).await?;
@@ -149,6 +152,15 @@ async fn try_connect(options: &DatabaseOptions) -> Result<(), sqlx::Error> {
         }
     }
     connection.fetch_one(probe_query(url.kind())).await?;
+    if url.kind() == DatabaseKind::Postgres
+        && connection.fetch_optional(UNSYNCED).await.is_ok_and(|row| row.is_some())
+    {
+        tracing::warn!(
+            %url,
+            "`synchronous_commit` is off, so a crash of the server can lose commits; switch it on, or \
+             write with `Database::transact`"
+        );
+    }
     connection.close().await
 }
 

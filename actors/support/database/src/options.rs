@@ -47,6 +47,22 @@ pub struct DatabaseOptions {
     /// this option. There, set the limit for the role instead: `ALTER ROLE shop SET
     /// statement_timeout = '30s'`.
     pub statement_within: Option<Duration>,
+    /// Deadline of [`Database::transact`](crate::Database::transact) and
+    /// [`Database::run`](crate::Database::run), counted from when they have a connection; PostgreSQL
+    /// only. The client enforces it, so it also holds if the server has vanished. Default: 15 s.
+    ///
+    /// The server's limits for a transaction of `transact` follow from it. The transaction may be
+    /// idle for a third of this time, and may wait for a lock for two thirds.
+    pub operation_within: Duration,
+    /// Maximum time between two statements of a transaction from
+    /// [`Database::begin`](crate::Database::begin); PostgreSQL only. The server then rolls it back,
+    /// frees its locks and closes the connection (`idle_in_transaction_session_timeout`). Default:
+    /// `None`, which keeps the server's setting.
+    pub transaction_idle_max: Option<Duration>,
+    /// Maximum time that a statement waits for a lock, in a transaction from
+    /// [`Database::begin`](crate::Database::begin) (`lock_timeout`); PostgreSQL only. Default:
+    /// `None`, which keeps the server's setting.
+    pub lock_within: Option<Duration>,
     /// Maximum time that [`Database::migrate`](crate::Database::migrate) waits for another process
     /// that migrates. Default: 60 s.
     pub migrate_within: Duration,
@@ -72,6 +88,9 @@ impl DatabaseOptions {
             age_max: Duration::from_secs(1800),
             busy_within: Duration::from_secs(5),
             statement_within: None,
+            operation_within: Duration::from_secs(15),
+            transaction_idle_max: None,
+            lock_within: None,
             migrate_within: Duration::from_secs(60),
             ahead: Ahead::Accept,
             health_within: Duration::from_secs(2),
@@ -85,8 +104,10 @@ impl DatabaseOptions {
         if self.url.is_memory() {
             self.connections_max = 1;
         }
-        let statement = self.statement_within.iter_mut();
-        for span in statement.chain([
+        let optional =
+            [&mut self.statement_within, &mut self.transaction_idle_max, &mut self.lock_within];
+        for span in optional.into_iter().flatten().chain([
+            &mut self.operation_within,
             &mut self.acquire_within,
             &mut self.open_within,
             &mut self.idle_max,
@@ -105,12 +126,17 @@ impl DatabaseOptions {
     pub(crate) fn connect(&self) -> Result<AnyConnectOptions, sqlx::Error> {
         let mut connect = self.url.connect()?;
         if let (DatabaseKind::Postgres, Some(within)) = (self.url.kind(), self.statement_within) {
-            let millis = within.as_millis().min(i32::MAX as u128);
-            let limit = format!("-c statement_timeout={millis}");
+            let limit = format!("-c statement_timeout={}", millis(within));
             connect.database_url.query_pairs_mut().append_pair("options", &limit);
         }
         Ok(connect)
     }
+}
+
+/// Returns a duration as the value of one of PostgreSQL's timeouts. There, 0 would mean no limit,
+/// and larger values are refused.
+pub(crate) fn millis(span: Duration) -> u128 {
+    span.as_millis().clamp(1, i32::MAX as u128)
 }
 
 /// The policy for a database that is ahead of a module: all migrations of the module have run

@@ -1,4 +1,5 @@
-//! Hooks of the connection pool. They set up each new connection, and check each returned one.
+//! Hooks of the connection pool. They set up each new connection, and check each one that is lent or
+//! returned.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,13 +14,21 @@ use crate::url::DatabaseKind;
 
 /// Maximum time to wait for an abandoned statement, or for any other outstanding response, before
 /// the connection is closed.
-const DONE_WITHIN: Duration = Duration::from_secs(1);
+pub(crate) const DONE_WITHIN: Duration = Duration::from_secs(1);
 
 /// Makes PostgreSQL check every second whether the client of a running statement is still
 /// connected. Keeps another interval that the administrator or the URL has set. Servers before
 /// version 14 do not have this setting.
 const WATCH_CLIENT: &str = "SELECT set_config('client_connection_check_interval', '1s', false)
      WHERE current_setting('client_connection_check_interval', true) = '0'";
+
+/// Makes PostgreSQL close the connection of a vanished client after a minute, which frees its
+/// locks. Most operating systems would wait for more than two hours. A client that is only idle
+/// answers the probes. Keeps the values that the administrator or the URL has set.
+const PROBE_CLIENT: &str = "SELECT set_config(name, value, false)
+     FROM (VALUES ('tcp_keepalives_idle', '30'), ('tcp_keepalives_interval', '10'),
+         ('tcp_keepalives_count', '3')) AS wanted (name, value)
+     JOIN pg_catalog.pg_settings USING (name) WHERE source = 'default'";
 
 /// Returns the options of a pool. `foreign_keys_off` is set when a SQLite connection may have its
 /// foreign keys switched off.
@@ -51,12 +60,24 @@ pub(crate) fn options(
 fn postgres(pool: AnyPoolOptions) -> AnyPoolOptions {
     pool.after_connect(|connection, _| {
         Box::pin(async move {
-            match connection.execute(WATCH_CLIENT).await {
-                // Some operating systems do not support the check, and the server then refuses the
-                // setting.
-                Err(why) if why.as_database_error().is_none() => Err(why),
-                _ => Ok(()),
+            for setting in [WATCH_CLIENT, PROBE_CLIENT] {
+                match connection.execute(setting).await {
+                    // Some operating systems do not support a setting, and the server then refuses
+                    // it.
+                    Err(why) if why.as_database_error().is_none() => return Err(why),
+                    _ => {}
+                }
             }
+            Ok(())
+        })
+    })
+    // After a failover, all idle connections can be silent. The driver's own check would use up a
+    // caller's whole time for each of them. After this one, the pool opens a new connection.
+    .test_before_acquire(false)
+    .before_acquire(|connection, _| {
+        Box::pin(async move {
+            let answered = timeout(DONE_WITHIN, connection.ping()).await;
+            Ok(matches!(answered, Ok(Ok(()))))
         })
     })
     // If the future of a statement was dropped, the driver would wait for the statement without a
@@ -75,10 +96,12 @@ fn sqlite(
     busy_within: Duration,
     foreign_keys_off: Arc<AtomicBool>,
 ) -> AnyPoolOptions {
-    let busy = format!("PRAGMA busy_timeout = {}", busy_within.as_millis());
+    // On macOS, a plain sync leaves the data in the drive's cache. Other systems ignore `fullfsync`.
+    let busy = busy_within.as_millis();
+    let pragmas = format!("PRAGMA busy_timeout = {busy}; PRAGMA fullfsync = ON");
     pool.after_connect(move |connection, _| {
-        let busy = sqlx::AssertSqlSafe(busy.clone());
-        Box::pin(async move { connection.execute(busy).await.map(drop) })
+        let pragmas = sqlx::AssertSqlSafe(pragmas.clone());
+        Box::pin(async move { connection.execute(pragmas).await.map(drop) })
     })
     // SQLite may end a transaction by itself (a full disk, `ON CONFLICT ROLLBACK`), or a statement
     // may do so. The driver then fails to end the transaction, counts it as open, and cannot begin

@@ -3,8 +3,13 @@
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
-use sqlx::{Any, AnyConnection};
+use sqlx::any::AnyTransactionManager as Driver;
+use sqlx::{AnyConnection, AssertSqlSafe, Executor, SqlSafeStr};
+use sqlx_core::transaction::TransactionManager;
 use tokio::sync::OwnedSemaphorePermit;
+
+use crate::loan::Loan;
+use crate::url::DatabaseKind;
 
 /// A database transaction. Its changes take effect together on [`commit`](Transaction::commit).
 /// Dropping it before that rolls it back.
@@ -26,30 +31,66 @@ use tokio::sync::OwnedSemaphorePermit;
 /// # }
 /// ```
 pub struct Transaction {
-    inner: sqlx::Transaction<'static, Any>,
+    loan: Loan,
+    is_open: bool,
     /// The permit to write to SQLite. Declared last, so that it is released after the transaction
     /// has ended.
     _write_permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Transaction {
-    pub(crate) fn new(
-        inner: sqlx::Transaction<'static, Any>,
+    pub(crate) async fn begin(
+        loan: Loan,
+        statement: String,
         permit: Option<OwnedSemaphorePermit>,
-    ) -> Self {
-        Self { inner, _write_permit: permit }
+    ) -> Result<Self, sqlx::Error> {
+        let mut it = Self { loan, is_open: true, _write_permit: permit };
+        // The driver does not roll back a `BEGIN` whose future was dropped. The next user of the
+        // connection would write into that transaction.
+        it.loan.is_reusable = false;
+        Driver::begin(&mut it.loan, Some(AssertSqlSafe(statement).into_sql_str())).await?;
+        it.loan.is_reusable = true;
+        Ok(it)
     }
 
     /// Commits the transaction. If the connection fails meanwhile, either all changes take effect
     /// or none.
-    pub async fn commit(self) -> Result<(), sqlx::Error> {
-        self.inner.commit().await
+    ///
+    /// # Errors
+    /// Returns an error if the transaction was rolled back. On PostgreSQL, any failed statement has
+    /// that effect, while SQLite usually undoes only the statement. To continue after an error on
+    /// both, run the statement in a savepoint: see [`sqlx::Connection::begin`].
+    pub async fn commit(mut self) -> Result<(), sqlx::Error> {
+        self.check().await?;
+        self.commit_checked().await
+    }
+
+    /// Checks that the transaction can still commit. PostgreSQL answers `COMMIT` without an error
+    /// if the transaction has failed or ended, and the driver hides the difference. `SAVEPOINT`
+    /// fails in both cases.
+    pub(crate) async fn check(&mut self) -> Result<(), sqlx::Error> {
+        if self.loan.kind() == DatabaseKind::Postgres {
+            self.loan.execute("SAVEPOINT umbel_commit").await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn commit_checked(mut self) -> Result<(), sqlx::Error> {
+        Driver::commit(&mut self.loan).await.map(|()| self.is_open = false)
     }
 
     /// Rolls the transaction back, and waits until this is done. Dropping it does the same in the
     /// background.
-    pub async fn rollback(self) -> Result<(), sqlx::Error> {
-        self.inner.rollback().await
+    pub async fn rollback(mut self) -> Result<(), sqlx::Error> {
+        Driver::rollback(&mut self.loan).await.map(|()| self.is_open = false)
+    }
+}
+
+impl Drop for Transaction {
+    fn drop(&mut self) {
+        if self.is_open {
+            Driver::start_rollback(&mut self.loan);
+        }
     }
 }
 
@@ -57,13 +98,13 @@ impl Deref for Transaction {
     type Target = AnyConnection;
 
     fn deref(&self) -> &AnyConnection {
-        &self.inner
+        &self.loan
     }
 }
 
 impl DerefMut for Transaction {
     fn deref_mut(&mut self) -> &mut AnyConnection {
-        &mut self.inner
+        &mut self.loan
     }
 }
 

@@ -59,7 +59,7 @@ impl fmt::Display for DatabaseKind {
 /// | `channel_binding` | `require` raises `sslmode` to `verify-full`, which protects against the same attack |
 /// | `application_name`, `options` | sent to the server, as in `options=-c search_path=shop` |
 /// | `statement-cache-capacity` | how many prepared statements a connection keeps; 100 by default |
-/// | `connect_timeout`, `keepalives…`, `tcp_user_timeout`, `target_session_attrs` | none. [`DatabaseOptions`](crate::DatabaseOptions) has the time limits, and the server is not asked whether it is the primary |
+/// | `connect_timeout`, `keepalives…`, `tcp_user_timeout`, `target_session_attrs` | none. [`DatabaseOptions`](crate::DatabaseOptions) has the time limits. The client sends no keepalive probes, and does not ask whether the server is the primary |
 ///
 /// Other options, and lists of hosts, are errors.
 ///
@@ -85,6 +85,10 @@ impl fmt::Display for DatabaseKind {
 ///   client**, because the driver prepares statements and clients share connections.
 ///   `statement-cache-capacity=0` does not prevent this. Only migrations are safe then, and queries
 ///   in a [transaction](crate::Database::begin) with `.persistent(false)`.
+///
+/// The server's keepalive probes end at PgBouncer. Set `tcp_keepidle`, `tcp_keepintvl` and
+/// `tcp_keepcnt` there, so that it notices a vanished client. The limits of transactions in
+/// [`DatabaseOptions`](crate::DatabaseOptions) pass it.
 ///
 /// ```
 /// use umbel::database::{DatabaseKind, DatabaseUrl};

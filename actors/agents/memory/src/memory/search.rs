@@ -72,12 +72,8 @@ impl Memory {
                  WHERE words @@ wanted AND space = $2 AND ($3 = '' OR marks LIKE $3)
                  ORDER BY ts_rank(words, wanted) DESC, n LIMIT 20"),
         };
-        Ok(query_scalar(sql)
-            .bind(words.join(or))
-            .bind(space)
-            .bind(&self.filter)
-            .fetch_all(self.database.pool())
-            .await?)
+        let search = query_scalar(sql).bind(words.join(or)).bind(space).bind(&self.filter);
+        Ok(self.database.run(async |it| search.fetch_all(it).await).await?)
     }
 
     async fn by_meaning(&self, spaces: &[String], question: &str) -> Fallible<Vec<Vec<i64>>> {
@@ -112,7 +108,8 @@ impl Memory {
     async fn vectors(&self, space: &str) -> Fallible<Arc<RwLock<Vectors>>> {
         let shared = self.cached(space);
         let notes = query_scalar("SELECT notes FROM agent_space WHERE name = $1").bind(space);
-        let notes: i64 = notes.fetch_optional(self.database.pool()).await?.unwrap_or(0);
+        let notes: i64 =
+            self.database.run(async |it| notes.fetch_optional(it).await).await?.unwrap_or(0);
         let mut vectors = shared.clone().write_owned().await;
         if vectors.count() as i64 > notes + notes / 4 {
             *vectors = Vectors::default();
@@ -124,7 +121,8 @@ impl Memory {
             );
             let new =
                 new.bind(space).bind(self.embedder_name()).bind(vectors.last()).bind(&self.filter);
-            let new: Vec<(i64, Vec<u8>)> = new.fetch_all(self.database.pool()).await?;
+            let new: Vec<(i64, Vec<u8>)> =
+                self.database.run(async |it| new.fetch_all(it).await).await?;
             if new.is_empty() {
                 return Ok(shared);
             }
@@ -148,8 +146,9 @@ impl Memory {
         let sql = format!(
             "SELECT n, space, id, body, source, author, labels, tags FROM agent_note WHERE n IN (0{list})"
         );
+        let read = query_as(AssertSqlSafe(sql)).persistent(false);
         let rows: Vec<(i64, _, _, _, _, _, String, String)> =
-            query_as(AssertSqlSafe(sql)).persistent(false).fetch_all(self.database.pool()).await?;
+            self.database.run(async |it| read.fetch_all(it).await).await?;
         let notes =
             rows.into_iter().map(|(number, space, id, text, source, author, labels, tags)| {
                 Ok((

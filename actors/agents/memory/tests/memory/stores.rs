@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use umbel_agents::*;
 use umbel_database::Database;
-use umbel_database::sqlx::{AssertSqlSafe, Executor};
+use umbel_database::sqlx::{Executor, query_as};
 use umbel_memory::{DatabaseSessions, Memory};
 use umbel_testkit::agents::*;
 
-use crate::sqlite;
+use crate::{on_postgres, sqlite};
 
 /// An embedder with this number of dimensions, which knows that a pot is a kettle.
 struct Kitchen(usize);
@@ -117,7 +117,27 @@ async fn database_conforms(database: &Database) {
     }
     words.remove_older(Duration::ZERO).await.unwrap();
     assert_eq!(best(&both, "kettle").await, "");
+    removals_continue_beyond_one_page(database).await;
     filled_tables_without_dates_and_tags_are_migrated(database).await;
+}
+
+async fn removals_continue_beyond_one_page(database: &Database) {
+    let memory = Memory::open(database).await.unwrap();
+    // The first 1,100 notes are new, and are by ada. Of the next 1,100, only the last one is new.
+    let fill = "INSERT INTO agent_space VALUES ('many', 2200);
+        WITH RECURSIVE x (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM x WHERE i < 2200)
+        INSERT INTO agent_note (space, id, author, source, labels, time_ms, embedder, body, vector)
+        SELECT 'many', CAST(i AS TEXT), CASE WHEN i <= 1100 THEN 'ada' ELSE '' END, '', '[]',
+            CASE WHEN i <= 1100 OR i = 2200 THEN 9000000000000 ELSE 1 END, '', '', '' FROM x";
+    database.pool().execute(fill).await.unwrap();
+    let left = async || {
+        let left = "SELECT notes, (SELECT COUNT(*) FROM agent_note) FROM agent_space";
+        query_as::<_, (i64, i64)>(left).fetch_all(database.pool()).await.unwrap()
+    };
+    memory.remove_older(MINUTE).await.unwrap();
+    assert_eq!(left().await, [(1101, 1101)]);
+    memory.forget("ada").await.unwrap();
+    assert_eq!(left().await, [(1, 1)]);
 }
 
 async fn filled_tables_without_dates_and_tags_are_migrated(database: &Database) {
@@ -151,18 +171,8 @@ async fn files_and_sqlite_pass_the_suite() {
 
 #[tokio::test]
 async fn postgresql_passes_the_suite() {
-    let Some(url) = needed("TEST_POSTGRES_URL") else { return };
-    let (admin, name) =
-        (Database::open(&url).await.unwrap(), format!("umbel_agents_{}", std::process::id()));
-    admin.pool().execute(AssertSqlSafe(format!("CREATE DATABASE {name}"))).await.unwrap();
-    let mut url = url::Url::parse(&url).unwrap();
-    url.set_path(&name);
-    database_conforms(&Database::open(url.as_str()).await.unwrap()).await;
-    admin
-        .pool()
-        .execute(AssertSqlSafe(format!("DROP DATABASE {name} WITH (FORCE)")))
-        .await
-        .unwrap();
+    on_postgres("suite", async |url| database_conforms(&Database::open(url).await.unwrap()).await)
+        .await;
 }
 
 #[tokio::test]

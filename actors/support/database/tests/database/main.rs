@@ -5,6 +5,8 @@ mod pgbouncer;
 mod processes;
 mod rebuild;
 mod server;
+mod silence;
 mod sqlite;
 mod suite;
 mod support;
+mod transactions;

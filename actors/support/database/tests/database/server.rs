@@ -259,3 +259,18 @@ async fn tls_certificates_and_passwords_are_verified() {
     assert!(matches!(&wrong, OpenError::Refused { .. }), "{wrong:?}");
     assert!(wrong.to_string().contains("password authentication failed"), "{wrong}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_server_probes_an_idle_client_within_a_minute_unless_it_has_other_settings() {
+    let (_, certificate, key) = certificates();
+    let Some(server) = Server::start_with_tls(&certificate, &key) else { return };
+    let probes = "SELECT concat_ws(' ', current_setting('tcp_keepalives_idle'),
+        current_setting('tcp_keepalives_interval'), current_setting('tcp_keepalives_count'))";
+    for (options, wanted) in [("", "30 10 3"), ("-c tcp_keepalives_idle=99", "99 10 3")] {
+        let url = with(&server.url_by_tcp("127.0.0.1"), &[("options", options)]);
+        let database = Database::open(&url).await.unwrap();
+        let found = sqlx::query_scalar::<_, String>(probes).fetch_one(database.pool()).await;
+        assert_eq!(found.unwrap(), wanted);
+        database.close().await.unwrap();
+    }
+}

@@ -49,6 +49,7 @@ async fn a_new_file_and_its_directories_are_accessible_only_by_their_owner() {
     assert_eq!(set("PRAGMA foreign_keys").await, 1);
     assert_eq!(set("PRAGMA busy_timeout").await, 5000);
     assert_eq!(set("PRAGMA synchronous").await, 2, "a commit is synced");
+    assert_eq!(set("PRAGMA fullfsync").await, 1, "macOS also empties the cache of the drive");
     database.close().await.unwrap();
     assert!(!above.join("shop.db-wal").exists(), "the log was merged into the file");
 }

@@ -1,7 +1,7 @@
 //! SQL that works on both databases, and its results.
 
 use umbel_database::sqlx::{self, Executor, Row};
-use umbel_database::{Database, Migration};
+use umbel_database::{Database, Migration, OperationError};
 
 use crate::support::Fixture;
 
@@ -42,6 +42,7 @@ pub(crate) async fn all(fixture: &Fixture) {
     a_transaction_takes_effect_completely_or_not_at_all(&database).await;
     constraint_violations_are_distinguished(&database).await;
     concurrent_writers_lose_no_update(&database).await;
+    an_operation_commits_only_if_its_work_succeeds(&database).await;
     database.close().await.unwrap();
 }
 
@@ -187,4 +188,19 @@ async fn concurrent_writers_lose_no_update(database: &Database) {
         moved.await.unwrap();
     }
     assert_eq!(cents(database).await.iter().map(|(_, cents)| cents).sum::<i64>(), before);
+}
+
+async fn an_operation_commits_only_if_its_work_succeeds(database: &Database) {
+    let insert = |id: i64| sqlx::query("INSERT INTO account (id, cents) VALUES ($1, 0)").bind(id);
+    let both = async |first, second| {
+        let work = database.transact(async |connection| {
+            insert(first).execute(&mut *connection).await?;
+            Ok(insert(second).execute(connection).await?.rows_affected())
+        });
+        work.await
+    };
+    assert!(matches!(both(50, 50).await, Err(OperationError::Failed(_))));
+    assert_eq!(both(50, 51).await.unwrap(), 1);
+    let again = database.run(async |it| insert(51).execute(it).await).await;
+    assert!(matches!(again, Err(OperationError::Failed(_))), "{again:?}");
 }

@@ -1,5 +1,7 @@
 //! Databases for tests: a SQLite file, or a separate database on a PostgreSQL server.
 
+pub(crate) mod bouncer;
+pub(crate) mod routes;
 pub(crate) mod server;
 
 use std::io::{BufRead, BufReader, Write};

@@ -1,0 +1,164 @@
+//! Operations: short work on a database, with a deadline and a truthful outcome.
+
+use std::time::Duration;
+
+use sqlx::{AnyConnection, Connection};
+use thiserror::Error;
+use tokio::time::timeout;
+use umbel_derive::DebugAsDisplay;
+
+use crate::database::{AcquireError, Database};
+use crate::driver_error;
+use crate::options::millis;
+use crate::transaction::Transaction;
+use crate::url::DatabaseKind;
+
+/// Error returned by [`Database::transact`] and [`Database::run`]. A write can have taken effect
+/// only after [`Unknown`](Self::Unknown).
+#[derive(DebugAsDisplay, Error)]
+#[non_exhaustive]
+pub enum OperationError {
+    /// No connection was available, or the transaction could not begin.
+    #[error("{0}; nothing was written")]
+    Acquire(#[from] AcquireError),
+    /// The deadline passed before the commit was sent. The transaction is never committed.
+    #[error("the database did not respond within {waited:?}; nothing was written")]
+    NoAnswer {
+        /// The deadline.
+        waited: Duration,
+    },
+    /// A statement or the commit failed, and was rolled back.
+    #[error("{0}; nothing was written")]
+    Failed(#[from] sqlx::Error),
+    /// A commit was sent, or a statement outside a transaction, and no valid answer arrived. A write
+    /// may have taken effect, or may still do so. Repeat it only if it is idempotent.
+    #[error("{0}; a write may have taken effect")]
+    Unknown(#[source] sqlx::Error),
+}
+
+impl OperationError {
+    /// Classifies the error of a request that commits by itself.
+    fn of_commit(why: sqlx::Error) -> Self {
+        if driver_error::is_refusal(&why) { Self::Failed(why) } else { Self::Unknown(why) }
+    }
+}
+
+impl Database {
+    /// Runs `work` in a short transaction, and commits if it returns `Ok`. Otherwise the transaction
+    /// is rolled back. `work` should wait for nothing but its statements.
+    ///
+    /// On PostgreSQL, this differs from [`begin`](Self::begin) in four ways:
+    ///
+    /// * It returns within [`operation_within`](crate::DatabaseOptions::operation_within) after it
+    ///   has a connection. A connection that stays silent is closed.
+    /// * If this machine vanishes, the server frees the locks after a third of that time. A
+    ///   statement waits for a lock for at most two thirds.
+    /// * The isolation level is `READ COMMITTED`, whatever the server's default.
+    /// * The commit waits for the disk, even if the server has `synchronous_commit = off`.
+    ///
+    /// These settings end with the transaction, so they also work behind PgBouncer. On SQLite there
+    /// is no deadline, because a statement cannot be cancelled there.
+    ///
+    /// ```
+    /// # use umbel::database::{Database, OperationError, sqlx};
+    /// # use umbel::tokio;
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let database = Database::open("sqlite::memory:").await?;
+    /// # sqlx::query("CREATE TABLE paid (id BIGINT PRIMARY KEY)").execute(database.pool()).await?;
+    /// let paid = database.transact(async |connection| {
+    ///     sqlx::query("INSERT INTO paid VALUES ($1)").bind(17_i64).execute(connection).await?;
+    ///     Ok(())
+    /// });
+    /// match paid.await {
+    ///     Ok(()) => println!("stored"),
+    ///     Err(OperationError::Unknown(why)) => println!("perhaps stored: {why}"),
+    ///     Err(why) => println!("not stored: {why}"),
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the error of `work`, or an [`OperationError`] that was converted into its type.
+    pub async fn transact<T, E: From<OperationError>>(
+        &self,
+        work: impl AsyncFnOnce(&mut AnyConnection) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let waited = self.options().operation_within;
+        let (statement, permit) = match self.kind() {
+            DatabaseKind::Postgres => (begin_operation(waited), None),
+            DatabaseKind::Sqlite => self.beginning().await.map_err(OperationError::Acquire)?,
+        };
+        let loan = self.lend().await.map_err(OperationError::Acquire)?;
+        let mut is_commit_sent = false;
+        let operation = async {
+            let begun = Transaction::begin(loan, statement, permit).await;
+            let mut transaction =
+                begun.map_err(|why| OperationError::Acquire(self.acquire_error(why)))?;
+            let value = work(&mut transaction).await?;
+            transaction.check().await.map_err(OperationError::Failed)?;
+            is_commit_sent = true;
+            transaction.commit_checked().await.map_err(OperationError::of_commit)?;
+            Ok(value)
+        };
+        match self.in_time(waited, operation).await {
+            Ok(outcome) => outcome,
+            Err(why) if is_commit_sent => Err(OperationError::Unknown(why).into()),
+            Err(_) => Err(OperationError::NoAnswer { waited }.into()),
+        }
+    }
+
+    /// Runs a query outside a transaction, with the deadline of [`transact`](Self::transact). It has
+    /// the server's settings, and needs fewer round trips. Use it to read, and for a single statement
+    /// that can be repeated.
+    ///
+    /// # Errors
+    /// Returns [`OperationError::Failed`] if the database has refused a statement. Earlier
+    /// statements of `work` stay committed. Returns [`OperationError::Unknown`] at the deadline, and
+    /// for all other errors of `work`.
+    pub async fn run<T>(
+        &self,
+        work: impl AsyncFnOnce(&mut AnyConnection) -> Result<T, sqlx::Error>,
+    ) -> Result<T, OperationError> {
+        let mut loan = self.lend().await?;
+        let operation = async {
+            let value = work(&mut loan).await?;
+            // `fetch_one` returns at the first row, before the server reports the commit.
+            loan.flush().await.map(|()| value)
+        };
+        let outcome = self.in_time(self.options().operation_within, operation).await;
+        outcome.flatten().map_err(OperationError::of_commit)
+    }
+
+    /// Waits for `work`, on PostgreSQL for at most `within`. A missed deadline is counted and logged.
+    pub(crate) async fn in_time<T>(
+        &self,
+        within: Duration,
+        work: impl Future<Output = T>,
+    ) -> Result<T, sqlx::Error> {
+        if self.kind() == DatabaseKind::Sqlite {
+            return Ok(work.await);
+        }
+        timeout(within, work).await.map_err(|_| {
+            tracing::warn!(url = %self.url(), ?within, "the database did not respond in time");
+            self.count_unanswered();
+            driver_error::no_answer(within)
+        })
+    }
+}
+
+/// Returns PostgreSQL's statements that begin an operation with this deadline.
+///
+/// A vanished holder loses a lock before its waiters give up. They give up before their deadline,
+/// so that their error names the cause. All levels of `synchronous_commit` but `off` wait for the
+/// server's disk, and are kept.
+fn begin_operation(within: Duration) -> String {
+    let (idle, lock) = (millis(within / 3), millis(within / 3 * 2));
+    format!(
+        "BEGIN ISOLATION LEVEL READ COMMITTED; \
+         SET LOCAL idle_in_transaction_session_timeout = {idle}; SET LOCAL lock_timeout = {lock}; \
+         SELECT set_config('synchronous_commit', 'on', true) \
+         WHERE current_setting('synchronous_commit') = 'off'"
+    )
+}
