@@ -136,7 +136,7 @@ pub(crate) struct Case<'a> {
 
 pub(crate) struct Enforcer {
     policy: Mutex<(Arc<dyn Policy>, Arc<str>)>,
-    tallies: BTreeMap<String, Tally>,
+    pub(crate) tallies: BTreeMap<String, Tally>,
     pub(crate) trail: Trail,
 }
 

@@ -9,7 +9,8 @@ use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 use crate::runtime::Runtime;
 use crate::{Agents, State, Status, restrictions};
 
-/// Time for which a model's failure counts. A node that is not ready gets no call that could clear it.
+/// Time for which the failure of a model or a tally counts. A node that is not ready gets no call that
+/// could clear it.
 const FAILURE_SHOWN: Duration = Duration::from_secs(30);
 
 /// Time after which an open approval needs attention.
@@ -60,10 +61,12 @@ impl Runtime {
         let sources = self.sources.iter().flat_map(|it| it.problems());
         let tools: Vec<_> = sources.chain(marks).chain(rule.map(|it| it.0)).take(8).collect();
         let sessions = self.active.lock().values().find_map(|it| it.status.failure.clone());
+        let tallies = self.enforcer.tallies.values().filter_map(|it| it.failure());
+        let tally = tallies.filter(|it| it.at.elapsed() < FAILURE_SHOWN).map(|it| it.reason).next();
         let parts = [
             ("model", model.map(|it| it.1)),
             ("policy", self.policy_error.lock().clone().map(|it| it.0)),
-            ("sessions", sessions),
+            ("sessions", sessions.or(tally)),
             ("tools", (!tools.is_empty()).then(|| tools.join("; "))),
             ("trail", trail.write_error.map(|it| it.to_string())),
             ("anchors", trail.anchor_error.map(|it| it.to_string())),

@@ -47,7 +47,7 @@ pub struct Status {
     pub is_day_spent: bool,
     /// The open approvals.
     pub approvals: Vec<ApprovalRequest>,
-    /// The reason for [`State::Failed`], or the failure of a delegate.
+    /// The reason for [`State::Failed`] until the session has been read again, or the failure of a delegate.
     pub failure: Option<String>,
 }
 

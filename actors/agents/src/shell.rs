@@ -179,9 +179,10 @@ impl Shell {
         let work = match self.work.take() {
             Some(work) => work,
             None => {
-                self.failure = None;
+                // The failure stays in the health meanwhile: a silent store fails only at its deadline.
                 self.enter(State::Initializing);
                 let mut work = Box::new(Work::load(self.agent.clone()).await?);
+                self.failure = None;
                 self.abandoned.iter().for_each(|id| work.cancel(Some(id.clone())));
                 work
             }

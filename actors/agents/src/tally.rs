@@ -7,7 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 use umbel_actors::System;
 
 use crate::{SessionLog, SessionStore, StoreError};
@@ -27,6 +29,15 @@ pub(crate) struct Tally {
     store: Arc<dyn SessionStore>,
     name: String,
     book: tokio::sync::Mutex<Option<Book>>,
+    /// The failure of the last count, unless that count succeeded.
+    failure: Mutex<Option<Failure>>,
+}
+
+/// A count that the store has failed.
+#[derive(Clone)]
+pub(crate) struct Failure {
+    pub(crate) at: Instant,
+    pub(crate) reason: String,
 }
 
 struct Book {
@@ -47,21 +58,46 @@ struct Use {
 
 impl Tally {
     pub(crate) fn new(system: &System, store: Arc<dyn SessionStore>, kind: &str) -> Self {
-        Self { system: system.clone(), store, name: format!("~tally/{kind}"), book: None.into() }
+        let name = format!("~tally/{kind}");
+        Self { system: system.clone(), store, name, book: None.into(), failure: None.into() }
+    }
+
+    pub(crate) fn failure(&self) -> Option<Failure> {
+        self.failure.lock().clone()
     }
 
     /// Counts an action once for its id, against all limits or none. An error is the reason to deny it.
     pub(crate) async fn count(&self, id: &str, limits: &Limits) -> Result<(), String> {
+        let arrived = Instant::now();
         let (mut book, mut attempts) = (self.book.lock().await, 0);
+        // All callers that waited for a failed count share its failure. Otherwise each of them would
+        // wait for the deadlines of all before it.
+        if let Some(failure) = self.failure().filter(|it| it.at > arrived) {
+            return Err(failure.reason);
+        }
+        let mut has_failed = false;
         loop {
             // After an error or a drop, the journal is read again.
             match self.attempt(book.take(), id, limits).await {
                 Ok((current, verdict)) => {
-                    *book = Some(current);
+                    (*book, *self.failure.lock()) = (Some(current), None);
                     return verdict;
                 }
                 Err(StoreError::Fenced) if attempts < ATTEMPTS_MAX => attempts += 1,
-                Err(why) => return Err(format!("`at_most` cannot be counted: {why}")),
+                // Another connection may work. The id shows whether the failed write took effect.
+                Err(StoreError::Failed(_)) if !has_failed => {
+                    has_failed = true;
+                    continue;
+                }
+                Err(why) => {
+                    let reason = format!("`at_most` cannot be counted: {why}");
+                    // Being fenced too often means contention, and no failure of the store.
+                    if why != StoreError::Fenced {
+                        let failure = Failure { at: Instant::now(), reason: reason.clone() };
+                        *self.failure.lock() = Some(failure);
+                    }
+                    return Err(reason);
+                }
             }
             let pause = Duration::from_millis(self.system.random() % (attempts * attempts));
             tokio::time::sleep(pause).await;

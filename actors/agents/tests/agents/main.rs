@@ -7,6 +7,7 @@ mod crashes;
 mod endings;
 mod limits;
 mod operation;
+mod outages;
 mod policies;
 mod teams;
 mod topics;
