@@ -3,6 +3,27 @@
 //! A turn continues after a crash, and no tool runs without the policy's consent. The manual is
 //! `docs/guides/agents/first-agent.md` in the repository; it begins with a whole program.
 //!
+//! A tool is a method of a service. Its doc comment and its parameters describe it to the model:
+//!
+//! ```
+//! use umbel::agents::{Agent, Rules};
+//!
+//! struct Shop;
+//!
+//! #[umbel::actor(tools)]
+//! impl Shop {
+//!     /// Pays money back to the customer.
+//!     pub fn refund(&self, order: u64, cents: u64) -> String {
+//!         format!("paid {cents} cents for order {order}")
+//!     }
+//! }
+//!
+//! # fn main() {
+//! let desk = Agent::new("desk").tool::<shop::Refund>("shop");
+//! let rules = Rules::new().allow::<shop::Refund>().require_approval_if(|it: &shop::Refund| it.cents > 2_500);
+//! # }
+//! ```
+//!
 //! | start here | for |
 //! |---|---|
 //! | [`Agents`], [`Agent`], [`Budget`] | defining and starting agents |

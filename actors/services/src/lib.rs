@@ -2,35 +2,17 @@
 //! service by name, on this node or another. Calls have deadlines, retries and middleware.
 //!
 //! ```
-//! use serde::{Deserialize, Serialize};
-//! use umbel::services::serde_json::json;
-//! use umbel::services::{
-//!     CallContext, Failure, Handle, Method, Methods, Service, ServiceHost, ServiceManager,
-//! };
 //! use umbel::System;
-//!
-//! /// Asks for the price of an item, in cents.
-//! #[derive(Clone, Serialize, Deserialize)]
-//! struct Price {
-//!     item: String,
-//! }
-//!
-//! impl Method for Price {
-//!     const NAME: &'static str = "price";
-//!     const IDEMPOTENT: bool = true;
-//!     type Answer = u64;
-//! }
+//! use umbel::services::serde_json::json;
+//! use umbel::services::{Failure, ServiceHost, ServiceManager};
 //!
 //! struct Catalog;
 //!
-//! impl Service for Catalog {
-//!     fn methods(methods: Methods<Self>) -> Methods<Self> {
-//!         methods.on::<Price>()
-//!     }
-//! }
-//!
-//! impl Handle<Price> for Catalog {
-//!     async fn handle(&self, Price { item }: Price, _: &CallContext) -> Result<u64, Failure> {
+//! #[umbel::actor(service)]
+//! impl Catalog {
+//!     /// Returns the price of an item, in cents.
+//!     #[idempotent]
+//!     pub fn price(&self, item: String) -> Result<u64, Failure> {
 //!         match item.as_str() {
 //!             "tea" => Ok(250),
 //!             item => Err(Failure::new(format!("there is no {item}"))),
@@ -44,7 +26,7 @@
 //! let services = ServiceManager::new(&System::new("shop"));
 //! services.start(ServiceHost::new("catalog", || Catalog)).await?;
 //!
-//! let price = services.call("catalog", Price { item: "tea".into() }).await?;
+//! let price = CatalogRef::service(&services, "catalog").price("tea".into()).await?;
 //! assert_eq!(price, 250);
 //! let price = services.call_json("catalog", "price", json!({ "item": "tea" })).await?;
 //! assert_eq!(price, json!(250));
@@ -55,7 +37,9 @@
 //! # Overview
 //! | start here | for |
 //! |---|---|
-//! | [`Method`], [`Service`], [`Handle`], [`HandleBatch`] | defining a service |
+//! | `#[umbel::actor(service)]` | defining a service |
+//! | [`serve`] | putting an actor or entities behind a service |
+//! | [`Service`], [`Method`], [`Handle`], [`HandleBatch`] | a service by hand, with a health check or batches |
 //! | [`ServiceHost`], [`HostOptions`] | running it: queue, workers, deadlines, health checks, restarts |
 //! | [`Figures`] | its request counts and response times |
 //! | [`ServiceManager`], [`ServiceHandle`], [`CallOptions`] | calling it |

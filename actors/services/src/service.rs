@@ -16,6 +16,44 @@ use crate::payload::Payload;
 ///
 /// A [`ServiceHost`](crate::ServiceHost) runs it, and creates a new value for each start and
 /// restart.
+///
+/// `#[umbel::actor(service)]` implements this trait. Implement it by hand for a [health check](Self::health),
+/// or for a method that takes [batches](HandleBatch). Each method is then a type, and callers pass a value of it
+/// to [`ServiceManager::call`](crate::ServiceManager::call).
+///
+/// ```
+/// use serde::{Deserialize, Serialize};
+/// use umbel::services::{CallContext, Failure, Handle, Method, Methods, Service};
+///
+/// /// Asks for the price list.
+/// #[derive(Clone, Serialize, Deserialize)]
+/// struct Prices;
+///
+/// impl Method for Prices {
+///     const NAME: &'static str = "prices";
+///     const IDEMPOTENT: bool = true;
+///     type Answer = String;
+/// }
+///
+/// struct Catalog(std::path::PathBuf);
+///
+/// impl Service for Catalog {
+///     fn methods(methods: Methods<Self>) -> Methods<Self> {
+///         methods.on::<Prices>()
+///     }
+///
+///     async fn health(&self) -> Result<(), Failure> {
+///         self.0.metadata()?;
+///         Ok(())
+///     }
+/// }
+///
+/// impl Handle<Prices> for Catalog {
+///     async fn handle(&self, _: Prices, _: &CallContext) -> Result<String, Failure> {
+///         Ok(std::fs::read_to_string(&self.0)?)
+///     }
+/// }
+/// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a service",
     note = "`#[umbel::actor(service)]` makes it one if it is `Sync`, and all its methods take `&self`",

@@ -1,41 +1,22 @@
 //! Actors with a key, which the cluster starts by their first message and spreads over its nodes.
 //!
 //! ```no_run
-//! use serde::{Deserialize, Serialize};
-//! use umbel::ownership::entities::{AsyncEntity, EntityError};
-//! use umbel::ownership::{EntityContext, Ownership};
-//! use umbel::{ActorResult, Message, Node, Reply};
+//! use umbel::{Node, ownership::Ownership};
 //!
-//! #[derive(Message, Serialize, Deserialize)]
-//! #[message(remote)]
-//! enum Order {
-//!     Deposit(u64, Reply<u64>),
-//!     Give(String, u64),
-//! }
-//!
+//! #[derive(Default)]
 //! struct Wallet(u64);
 //!
-//! impl AsyncEntity for Wallet {
-//!     type Key = String;
-//!     type Message = Order;
-//!     type Resources = ();
-//!
-//!     async fn start(_: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
-//!         Ok(Self(0))
+//! #[umbel::actor(entity(key = String))]
+//! impl Wallet {
+//!     pub fn deposit(&mut self, cents: u64) -> u64 {
+//!         self.0 += cents;
+//!         self.0
 //!     }
 //!
-//!     async fn handle(&mut self, order: Order, context: &mut EntityContext<'_, Self>) -> ActorResult {
-//!         match order {
-//!             Order::Deposit(cents, reply) => {
-//!                 self.0 += cents;
-//!                 reply.send(self.0);
-//!             }
-//!             Order::Give(to, cents) if cents <= self.0 => {
-//!                 context.entities().ask(to, |reply| Order::Deposit(cents, reply)).await?;
-//!                 self.0 -= cents;
-//!             }
-//!             Order::Give(..) => {}
-//!         }
+//!     pub async fn give(&mut self, to: WalletRef, cents: u64) -> Result<(), String> {
+//!         let left = self.0.checked_sub(cents).ok_or("too little is left")?;
+//!         to.deposit(cents).await?;
+//!         self.0 = left;
 //!         Ok(())
 //!     }
 //! }
@@ -43,13 +24,15 @@
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 //! let node = Node::dev("a").listen("127.0.0.1:7401").start().await?;
 //! let wallets = Ownership::start(&node).await?.entities::<Wallet>("wallets").await?;
-//! wallets.ask("ada".into(), |reply| Order::Deposit(100, reply)).await?;
-//! wallets.tell("ada".into(), Order::Give("bob".into(), 30)).await?;
+//! let ada = WalletRef::entity(&wallets, "ada");
+//! ada.deposit(100).await?;
+//! ada.give(WalletRef::entity(&wallets, "bob"), 30).await?;
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! The types that both forms of entities use are in the [root](crate) of the crate.
+//! The attribute implements [`AsyncEntity`], whose documentation shows an entity by hand. The types that all
+//! forms of entities use are in the [root](crate) of the crate.
 
 mod arrival;
 mod by_name;

@@ -1,24 +1,16 @@
 //! Actors that a cluster owns: each runs on one node at a time, and starts on another when that dies.
 //!
 //! ```no_run
-//! use serde::{Deserialize, Serialize};
-//! use umbel::ownership::Ownership;
-//! use umbel::{Actor, ActorResult, Context, Message, Node, Reply};
-//!
-//! #[derive(Message, Serialize, Deserialize)]
-//! #[message(remote)]
-//! struct Next(Reply<u64>);
+//! use umbel::{Node, ownership::Ownership};
 //!
 //! #[derive(Default)]
 //! struct Tickets(u64);
 //!
-//! impl Actor for Tickets {
-//!     type Message = Next;
-//!
-//!     async fn handle(&mut self, Next(reply): Next, _: &mut Context<Self>) -> ActorResult {
+//! #[umbel::actor(remote)]
+//! impl Tickets {
+//!     pub fn next(&mut self) -> u64 {
 //!         self.0 += 1;
-//!         reply.send(self.0);
-//!         Ok(())
+//!         self.0
 //!     }
 //! }
 //!
@@ -26,8 +18,8 @@
 //! let node = Node::dev("a").listen("127.0.0.1:7401").start().await?;
 //! let owned = Ownership::start(&node).await?;
 //! // Every node makes this call, and one of them runs the actor.
-//! let tickets = owned.singleton("tickets", Tickets::default).await?;
-//! println!("{}", tickets.ask(Next).await?);
+//! let tickets = TicketsRef::of(owned.singleton("tickets", Tickets::default).await?);
+//! println!("{}", tickets.next().await?);
 //! # Ok(())
 //! # }
 //! ```

@@ -20,7 +20,43 @@ pub type EntityError = Box<dyn std::error::Error + Send + Sync>;
 ///
 /// **The state is in memory only.** It is lost after a failure, when the entity was idle for two
 /// minutes, and when it changes its node: see [`EntityOptions`](super::EntityOptions). Load lasting
-/// state in [`start`](Self::start). See the [module](super) for an example.
+/// state in [`start`](Self::start).
+///
+/// `#[umbel::actor(entity(key = K))]` implements this trait, as the [module](super) shows. Implement it by
+/// hand for a message type of your own:
+///
+/// ```
+/// use serde::{Deserialize, Serialize};
+/// use umbel::ownership::entities::{AsyncEntity, EntityError};
+/// use umbel::ownership::{Entities, EntityContext};
+/// use umbel::{ActorResult, AskError, Message, Reply};
+///
+/// #[derive(Message, Serialize, Deserialize)]
+/// #[message(remote)]
+/// struct Deposit(u64, Reply<u64>);
+///
+/// struct Wallet(u64);
+///
+/// impl AsyncEntity for Wallet {
+///     type Key = String;
+///     type Message = Deposit;
+///     type Resources = ();
+///
+///     async fn start(_: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
+///         Ok(Self(0))
+///     }
+///
+///     async fn handle(&mut self, Deposit(cents, reply): Deposit, _: &mut EntityContext<'_, Self>) -> ActorResult {
+///         self.0 += cents;
+///         reply.send(self.0);
+///         Ok(())
+///     }
+/// }
+///
+/// async fn pay_ada(wallets: &Entities<Wallet>) -> Result<u64, AskError> {
+///     wallets.ask("ada".into(), |reply| Deposit(100, reply)).await
+/// }
+/// ```
 pub trait AsyncEntity: Sized + Send + 'static {
     /// The identity of an entity. Equal keys must have equal encodings, of at most 1 KiB.
     type Key: Clone + Eq + Hash + Serialize + DeserializeOwned + Send + Sync + 'static;
