@@ -57,6 +57,8 @@ pub mod pages {
     pub mod from_ractor {}
     #[doc = include_str!("../docs/guides/entities.md")]
     pub mod entities {}
+    #[doc = include_str!("../docs/guides/busy-and-idle-entities.md")]
+    pub mod busy_and_idle_entities {}
     #[doc = include_str!("../docs/guides/http-and-databases.md")]
     pub mod http_and_databases {}
     #[doc = include_str!("../docs/guides/mailboxes.md")]
@@ -72,6 +74,10 @@ pub mod pages {
     pub mod sandboxes {}
     #[doc = include_str!("../docs/guides/services.md")]
     pub mod services {}
+    #[doc = include_str!("../docs/guides/simulating-operations.md")]
+    pub mod simulating_operations {}
+    #[doc = include_str!("../docs/guides/services-under-load.md")]
+    pub mod services_under_load {}
     #[doc = include_str!("../docs/guides/supervision.md")]
     pub mod supervision {}
     #[doc = include_str!("../docs/guides/topics.md")]
