@@ -8,6 +8,8 @@
 //! ```
 //! use umbel::agents::{Agent, Rules};
 //!
+//! use self::shop::Refund; // the attribute writes this request
+//!
 //! struct Shop;
 //!
 //! #[umbel::actor(tools)]
@@ -19,8 +21,8 @@
 //! }
 //!
 //! # fn main() {
-//! let desk = Agent::new("desk").tool::<shop::Refund>("shop");
-//! let rules = Rules::new().allow::<shop::Refund>().require_approval_if(|it: &shop::Refund| it.cents > 2_500);
+//! let desk = Agent::new("desk").tool::<Refund>("shop");
+//! let rules = Rules::new().allow::<Refund>().require_approval_if(|it: &Refund| it.cents > 2_500);
 //! # }
 //! ```
 //!
