@@ -46,6 +46,10 @@ pub mod pages {
     pub mod agents_tools_and_memory {}
     #[doc = include_str!("../docs/guides/changing-messages.md")]
     pub mod changing_messages {}
+    #[doc = include_str!("../docs/guides/children.md")]
+    pub mod children {}
+    #[doc = include_str!("../docs/guides/cluster-topics.md")]
+    pub mod cluster_topics {}
     #[doc = include_str!("../docs/guides/clusters.md")]
     pub mod clusters {}
     #[cfg(target_os = "linux")]
@@ -61,8 +65,12 @@ pub mod pages {
     pub mod busy_and_idle_entities {}
     #[doc = include_str!("../docs/guides/http-and-databases.md")]
     pub mod http_and_databases {}
+    #[doc = include_str!("../docs/guides/interfaces.md")]
+    pub mod interfaces {}
     #[doc = include_str!("../docs/guides/mailboxes.md")]
     pub mod mailboxes {}
+    #[doc = include_str!("../docs/guides/message-enums.md")]
+    pub mod message_enums {}
     #[doc = include_str!("../docs/guides/modules.md")]
     pub mod modules {}
     #[doc = include_str!("../docs/guides/other-code.md")]
@@ -78,6 +86,8 @@ pub mod pages {
     pub mod simulating_operations {}
     #[doc = include_str!("../docs/guides/services-under-load.md")]
     pub mod services_under_load {}
+    #[doc = include_str!("../docs/guides/several-machines.md")]
+    pub mod several_machines {}
     #[doc = include_str!("../docs/guides/supervision.md")]
     pub mod supervision {}
     #[doc = include_str!("../docs/guides/topics.md")]

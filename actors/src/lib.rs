@@ -2,41 +2,37 @@
 //! asks with deadlines.
 //!
 //! ```
-//! use umbel::{Actor, ActorResult, Context, Message, Reply, System};
-//!
-//! #[derive(Message)]
-//! struct Hello(String, Reply<String>);
+//! use umbel::System;
 //!
 //! struct Greeter(u64);
 //!
-//! impl Actor for Greeter {
-//!     type Message = Hello;
-//!
-//!     async fn handle(&mut self, Hello(name, reply): Hello, _: &mut Context<Self>) -> ActorResult {
+//! #[umbel::actor]
+//! impl Greeter {
+//!     pub fn hello(&mut self, name: String) -> String {
 //!         self.0 += 1;
-//!         reply.send(format!("hello {name}, you are #{}", self.0));
-//!         Ok(())
+//!         format!("hello {name}, you are #{}", self.0)
 //!     }
 //! }
 //!
 //! # use umbel::tokio;
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! let greeter = System::new("hello").start(Greeter(0)).await?;
-//! let answer = greeter.ask(|reply| Hello("Ada".into(), reply)).await?;
+//! let greeter = GreeterRef::start(&System::new("hello"), Greeter(0)).await?;
+//! let answer = greeter.hello("Ada".into()).await?;
 //! assert_eq!(answer, "hello Ada, you are #1");
 //! # Ok(())
 //! # }
 //! ```
 //!
-//! The trait is [`simple::Actor`]. Programs that know [ractor]
-//! can implement its trait, which is exported as [`Actor`]. Both kinds can be mixed.
+//! The attribute belongs to the package `umbel`, and implements the trait [`simple::Actor`]. Programs
+//! that know [ractor] can implement its trait, which is exported as [`Actor`]. Both kinds can be mixed.
 //!
 //! # Overview
 //! - [`System`] owns names, topics, timers, clock, random numbers and shutdown. There is no global
 //!   state.
+//! - [`methods`] has the calls of a handle, their errors, and the traits behind the attribute.
 //! - [`simple`] has the trait for actors, and their context with timers, watches and children.
-//! - [`Address`] is the handle to an actor: `tell`, `ask`, `watch`, `drain`. A [`Recipient`] hides
+//! - [`Address`] leads to an actor: `tell`, `ask`, `watch`, `drain`. A [`Recipient`] hides
 //!   the type of its actor.
 //! - [`Reply`] is a field of a message through which the actor answers once.
 //! - [`Myself`] gives an actor of ractor's trait its own address and system in its hooks.

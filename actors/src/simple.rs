@@ -1,4 +1,7 @@
-//! The simplest way to write an actor: its state is `self`.
+//! Actors whose state is `self`, and their context.
+//!
+//! `#[umbel::actor]` implements the trait [`Actor`] for a type with [methods](crate::methods). Implement it
+//! by hand for an actor that treats its messages as data:
 //!
 //! ```
 //! use umbel::{Actor, ActorResult, Context, Message, Reply, System};

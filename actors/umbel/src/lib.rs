@@ -1,27 +1,22 @@
 //! Actors under supervision trees, on one machine or on a cluster.
 //!
 //! ```
-//! use umbel::{Actor, ActorResult, Context, Message, Reply, System, tokio};
-//!
-//! #[derive(Message)]
-//! struct Hello(String, Reply<String>);
+//! use umbel::{System, tokio};
 //!
 //! struct Greeter(u64);
 //!
-//! impl Actor for Greeter {
-//!     type Message = Hello;
-//!
-//!     async fn handle(&mut self, Hello(name, reply): Hello, _: &mut Context<Self>) -> ActorResult {
+//! #[umbel::actor]
+//! impl Greeter {
+//!     pub fn hello(&mut self, name: String) -> String {
 //!         self.0 += 1;
-//!         reply.send(format!("hello {name}, you are #{}", self.0));
-//!         Ok(())
+//!         format!("hello {name}, you are #{}", self.0)
 //!     }
 //! }
 //!
 //! #[tokio::main]
 //! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     let greeter = System::new("hello").start(Greeter(0)).await?;
-//!     println!("{}", greeter.ask(|reply| Hello("Ada".into(), reply)).await?);
+//!     let greeter = GreeterRef::start(&System::new("hello"), Greeter(0)).await?;
+//!     println!("{}", greeter.hello("Ada".into()).await?); // hello Ada, you are #1
 //!     Ok(())
 //! }
 //! ```
@@ -29,9 +24,12 @@
 //! # Where to start
 //! | start here | for |
 //! |---|---|
-//! | [`Actor`], [`Context`] | writing an actor: its state is `self`; the context has timers, watches and children |
+//! | [`#[actor]`](actor) | writing an actor: its state is `self`, and its methods are its messages |
+//! | [`Call`](methods::Call), [`Error`](methods::Error) | calling an actor through its handle |
+//! | [`Context`] | watches, streams, slow work and children |
 //! | [`System`] | starting actors; their names, topics and shutdown |
-//! | [`Address`], [`Reply`] | sending messages, and answering them |
+//! | [`Address`] | watching and ending an actor |
+//! | [`Actor`], [`Reply`] | writing an actor with a message enum by hand |
 //! | [`Supervisor`], [`ChildSpec`] | restarting actors after a crash |
 //! | [`Topic`] | publish and subscribe |
 #![cfg_attr(
@@ -72,24 +70,23 @@
 //!
 //! ```
 //! use std::time::Duration;
-//! use umbel::{Actor, ActorResult, Context, Message, Strategy, Supervisor, System, tokio};
+//! use umbel::{ActorResult, Context, Strategy, Supervisor, System, tokio};
 //!
-//! #[derive(Message, Clone, Debug, PartialEq)]
+//! #[derive(Clone, Debug, PartialEq)]
 //! struct Tick;
 //!
 //! struct Clock;
 //!
-//! impl Actor for Clock {
-//!     type Message = Tick;
-//!
-//!     async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
-//!         context.send_interval(Duration::from_millis(10), || Tick); // ends with the actor
-//!         Ok(())
+//! #[umbel::actor]
+//! impl Clock {
+//!     fn started(&mut self, context: &Context<Self>) {
+//!         context.me().tick().every(Duration::from_millis(10)); // ends with the actor
 //!     }
 //!
-//!     async fn handle(&mut self, tick: Tick, context: &mut Context<Self>) -> ActorResult {
-//!         context.system().topic("ticks")?.publish(tick);
-//!         Ok(()) // after an error or a panic, the supervisor starts another clock
+//!     // After a panic, the supervisor starts another clock.
+//!     pub fn tick(&self, context: &Context<Self>) -> ActorResult {
+//!         context.system().topic("ticks")?.publish(Tick);
+//!         Ok(())
 //!     }
 //! }
 //!
@@ -105,32 +102,37 @@
 //! ```
 //!
 //! # Two nodes
-//! With the feature `cluster`, actors on different nodes find each other by name and have the same addresses as on
-//! one machine. Messages between nodes are serde types: add `serde` with its feature `derive` to your dependencies.
+//! With the feature `cluster`, actors on different nodes find each other by name and have the same handles as on
+//! one machine. The option `remote` lets calls cross nodes. Their arguments and answers are serde types.
 //!
 //! ```no_run
 //! # #[cfg(feature = "cluster")] mod example {
-//! use serde::{Deserialize, Serialize};
-//! use umbel::{Actor, Message, Node, Reply, Signal};
-//!
-//! #[derive(Message, Serialize, Deserialize)]
-//! #[message(remote)]
-//! struct Hello(String, Reply<String>);
+//! use umbel::{Node, Signal};
 //!
 //! # type Done = Result<(), Box<dyn std::error::Error>>;
-//! async fn one_process(greeter: impl Actor<Message = Hello>) -> Done {
+//! struct Greeter(u64);
+//!
+//! #[umbel::actor(remote)]
+//! impl Greeter {
+//!     pub fn hello(&mut self, name: String) -> String {
+//!         self.0 += 1;
+//!         format!("hello {name}, you are #{}", self.0)
+//!     }
+//! }
+//!
+//! async fn one_process() -> Done {
 //!     let node = Node::dev("a").listen("127.0.0.1:7401").start().await?;
-//!     let greeter = node.system().start(greeter).await?;
-//!     node.register("greeter", &greeter).await?;
-//!     Signal::next().await?; // Ctrl-C or SIGTERM
+//!     let greeter = GreeterRef::start(node.system(), Greeter(0)).await?;
+//!     greeter.register(&node, "greeter").await?;
+//!     Signal::next().await?; // Ctrl-C, SIGTERM or SIGHUP
 //!     node.leave(std::time::Duration::from_secs(10)).await;
 //!     Ok(())
 //! }
 //!
 //! async fn another() -> Done {
 //!     let node = Node::dev("b").join(["127.0.0.1:7401"]).start().await?;
-//!     let greeter = node.resolve::<Hello>("greeter").await?;
-//!     println!("{}", greeter.ask(|reply| Hello("Ada".into(), reply)).await?);
+//!     let greeter = GreeterRef::follow(&node, "greeter");
+//!     println!("{}", greeter.hello("Ada".into()).await?);
 //!     Ok(())
 //! }
 //! # }
@@ -155,6 +157,118 @@ pub use self::actors::{
 #[cfg(feature = "cluster")]
 pub use self::cluster::Node;
 pub use tokio;
+
+/// Makes a type an actor whose messages are its methods.
+///
+/// The attribute implements [`Actor`], and generates a handle with each `pub` method that takes `&self` or
+/// `&mut self`. A method of the handle returns a [`Call`](methods::Call), which you await, tell, forward or schedule.
+///
+/// ```
+/// use std::time::Duration;
+/// use umbel::methods::Error;
+/// use umbel::{Context, System, tokio};
+///
+/// struct Account(u64);
+///
+/// #[umbel::actor]
+/// impl Account {
+///     fn started(&mut self, context: &Context<Self>) {
+///         context.me().add_interest().every(Duration::from_secs(3600));
+///     }
+///
+///     pub fn deposit(&mut self, cents: u64) {
+///         self.0 += cents;
+///     }
+///
+///     pub async fn withdraw(&mut self, cents: u64) -> Result<u64, String> {
+///         self.0 = self.0.checked_sub(cents).ok_or("too little is left")?;
+///         Ok(self.0)
+///     }
+///
+///     #[local]
+///     fn add_interest(&mut self) {
+///         self.0 += self.0 / 100;
+///     }
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let account = AccountRef::start(&System::new("bank"), Account(0)).await?;
+///     account.deposit(100).tell().await?;
+///     assert_eq!(account.withdraw(30).await?, 70);
+///     assert_eq!(account.withdraw(500).await, Err(Error::Failed("too little is left".into())));
+///     Ok(())
+/// }
+/// ```
+///
+/// # Methods
+/// The actor runs one method at a time, also across its `await`s. Arguments and answers are owned values. An `Err` is the
+/// caller's answer, and the actor continues; its type needs `Display`. A panic fails the actor.
+///
+/// Callers do not pass a parameter of the type `&Context<Self>` or `&mut Context<Self>`. Neither do they pass a
+/// [`Reply`]: a method that takes one answers through it, at any time, and returns nothing or a `Result<(), E>`.
+///
+/// | mark | effect |
+/// |---|---|
+/// | `#[local]` | makes a private method a message, and leaves a method out for other nodes, services and tools |
+/// | `#[idempotent]` | lets a service retry the method even if it may have run |
+/// | `#[name = "pay"]` | sets the name of a method or an argument for other nodes, services and models |
+/// | `#[default]` | lets callers of other versions omit an argument, which needs `Default` and `PartialEq` |
+///
+/// # Hooks
+/// Methods with the names [`started`](Actor::started), [`stopped`](Actor::stopped) and [`failed`](Actor::failed) are hooks,
+/// and not messages. They may be `async` and take the context, and `failed` may take `why: &str`. They return nothing, or a
+/// `Result` whose error fails the actor. The block may also set [`Actor::STOPS_WITH_LAST_ADDRESS`].
+///
+/// # Options
+/// | option | effect | feature |
+/// |---|---|---|
+/// | `remote` | calls and handles cross nodes; arguments, answers and errors need serde's traits | `cluster`, to use nodes |
+/// | `entity(key = K)` | the type is an entity; implies `remote`, and also takes `resources = R` | `ownership` |
+/// | `service` | the methods are those of a service | `services` |
+/// | `tools` | agents can call the methods, and read their documentation; implies `service` | `agents` |
+/// | `name = "Account"` | sets the name for other nodes and logs | |
+///
+/// # Generated items
+/// For `Account`, the handle is `AccountRef`. It has `start`, `of` for an [`Address`], and `address`. `remote` adds
+/// `register`, `follow`, `resolve` and `entity`, and `service` adds `service`.
+///
+/// `AccountMessage` is the message type of the address. It wraps the enum `AccountCalls`, whose variants contain structs such
+/// as `AccountWithdrawArgs`. With `service`, that struct is also `account::Withdraw`. All of them rest on the public traits
+/// in [`methods`].
+///
+/// # Interfaces
+/// Above a trait, the attribute generates a handle that reaches any implementation. Options and marks belong to the trait,
+/// and hooks and `entity(key = K)` to each implementation.
+///
+/// ```
+/// use umbel::{System, tokio};
+///
+/// #[umbel::actor]
+/// trait Prices {
+///     fn price(&self, item: String) -> u64;
+/// }
+///
+/// struct Flat(u64);
+///
+/// #[umbel::actor]
+/// impl Prices for Flat {
+///     fn price(&self, _item: String) -> u64 {
+///         self.0
+///     }
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let prices = PricesRef::start(&System::new("shop"), Flat(250)).await?;
+///     assert_eq!(prices.price("tea".into()).await?, 250);
+///     Ok(())
+/// }
+/// ```
+///
+/// The page `docs/reference/methods.md` in the repository has all rules.
+///
+/// # In short
 pub use umbel_derive::actor;
 
 /// Everything about actors, their systems and supervisors.
