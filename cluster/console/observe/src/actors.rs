@@ -123,6 +123,7 @@ impl Pass {
             senders_waiting: actor.senders,
             rate: self.rate(actor.handled),
             busy_ms: actor.busy_ms,
+            method: clean(actor.method.unwrap_or_default()),
         }
     }
 

@@ -130,6 +130,30 @@ async fn an_actor_in_one_message_for_two_seconds_is_stuck() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stuck_actor_with_methods_is_shown_with_the_one_that_it_is_in() {
+    struct Oven;
+
+    #[umbel::actor]
+    impl Oven {
+        pub async fn bake(&self) {
+            sleep(SECOND * 60).await;
+        }
+
+        pub fn clean(&self) {}
+    }
+
+    let pair = Pair::start().await;
+    let options = SpawnOptions { name: Some("oven".into()), ..SpawnOptions::default() };
+    let oven = OvenRef::of(pair.b.system().start_with(options, Oven).await.unwrap());
+    oven.bake().tell().await.unwrap();
+    oven.clean().tell().await.unwrap();
+    let seen = watch(&pair.a, 5).await;
+    assert!(named(&seen, ["stuck", "oven"], 2000).title.contains("has been in Oven::bake for"));
+    let actors = ask(&pair.a, Request::get("actors")).await.data.actors;
+    assert_eq!(actors.iter().find(|it| it.name == "oven").unwrap().method, "Oven::bake");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_failing_child_repeats_its_failure_nears_the_limit_and_ends_its_tree() {
     let seen = both(async |pair, fails| {
         let system = pair.b.system();

@@ -19,8 +19,9 @@ const REPEATS_MIN: u64 = 3;
 
 pub(crate) fn actor(actor: &Actor) -> Option<Finding> {
     let Actor { name, node, .. } = actor;
+    let message = if actor.method.is_empty() { "one message" } else { &actor.method };
     let finding = if actor.busy_ms >= STUCK_MS && actor.waiting > 0 {
-        Finding::critical("stuck", "actors", format!("{name} on {node} has been in one message for {}.", span(actor.busy_ms)))
+        Finding::critical("stuck", "actors", format!("{name} on {node} has been in {message} for {}.", span(actor.busy_ms)))
             .cause("Its handler waits for something, or computes for long. The node cannot see which.")
             .consequence("It handles nothing else, and asks to it expire.")
             .next("Look for a call without a deadline in its handler, or for two actors that ask each other.")

@@ -244,6 +244,8 @@ pub struct Actor {
     pub rate: u64,
     /// A lower bound of the time in the current message.
     pub busy_ms: u64,
+    /// The method that it is running or has run last. Empty if its messages are no methods.
+    pub method: String,
 }
 
 /// The sums over the actors of one type.

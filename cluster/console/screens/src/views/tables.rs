@@ -126,12 +126,14 @@ pub(super) fn actors(data: &Data, max: usize) -> Section {
             .attention
             .iter()
             .find(|found| found.subject == it.name && found.nodes.contains(&it.node));
+        let message = if it.method.is_empty() { "one message" } else { &it.method };
         let why = match it {
             Actor { capacity: 0, .. } => "not running".to_owned(),
-            Actor { busy_ms: 1.., .. } => format!("in one message for {}", span(it.busy_ms)),
+            Actor { busy_ms: 1.., .. } => format!("in {message} for {}", span(it.busy_ms)),
             Actor { senders_waiting: 1.., .. } => {
                 format!("blocks {}", count(it.senders_waiting, "sender"))
             }
+            Actor { method, .. } if !method.is_empty() => format!("last in {method}"),
             _ => String::new(),
         };
         let tone = finding.map_or(Tone::Soft, |found| found.severity.into());
