@@ -43,6 +43,16 @@ async fn run_with(example: &str, arguments: &[&str]) -> String {
 }
 
 #[tokio::test]
+async fn account_has_the_same_balance_in_five_places_also_in_a_simulation() {
+    let printed = run("account").await;
+    let places = ["here", "on another node", "as a singleton", "as an entity", "behind a service"];
+    let lines = places.map(|place| format!("{place}: 70 cents; only 70 cents are left\n"));
+    assert_eq!(printed, lines.concat());
+    #[cfg(target_os = "linux")]
+    assert_eq!(run_with("account", &["simulate"]).await, printed + "seed 0 passed\n");
+}
+
+#[tokio::test]
 async fn hello_greets() {
     assert_eq!(run("hello").await, "hello Ada, you are #1\n");
 }
