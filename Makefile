@@ -51,6 +51,7 @@ bench:
 	$(CARGO) bench -p umbel-sandboxes --bench untrusted
 	$(CARGO) bench -p umbel-supervision -- --json
 	$(CARGO) bench -p umbel-cluster --bench remote -- --json
+	$(CARGO) bench -p umbel-cluster --bench methods -- --json
 	$(CARGO) bench -p umbel-cluster --bench registry
 	$(CARGO) bench -p umbel-protocol --bench peers
 	$(CARGO) bench -p umbel-ownership --bench ownership -- --json
