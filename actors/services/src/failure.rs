@@ -6,6 +6,7 @@ use std::fmt;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use umbel_actors::methods;
 
 use crate::error::CallError;
 
@@ -30,7 +31,7 @@ const DETAILS: &str = "details:";
 /// Some errors are really answers, such as the error of a parser that reads the request. Create
 /// these with [`Failure::new`], or add a [code](Failure::code). The `?` operator also turns a
 /// [`CallError`] of another service into an answer: that call was already retried, and counts for
-/// the other service's breaker.
+/// the other service's breaker. The same holds for the error of a handle, unless it is an `Error::Ask`.
 ///
 /// ```
 /// use umbel::services::Failure;
@@ -109,6 +110,10 @@ impl Failure {
         self.message.starts_with(UNEXPECTED)
     }
 
+    pub(crate) fn unexpected(why: impl fmt::Display) -> Self {
+        Self { message: format!("{UNEXPECTED}{why}"), ..Self::new("") }
+    }
+
     /// Returns the message without the mark of an unexpected failure.
     fn text(&self) -> &str {
         self.message.trim_start_matches(UNEXPECTED)
@@ -137,10 +142,13 @@ impl<E: Error> From<E> for Failure {
             source = cause.source();
         }
         // `E` need not be `'static`, so it cannot be downcast.
-        if type_name::<E>() == type_name::<CallError>() {
+        let generic = |name: &'static str| name.split('<').next();
+        let is_of_handle = generic(type_name::<E>()) == generic(type_name::<methods::Error>());
+        if type_name::<E>() == type_name::<CallError>() || (is_of_handle && why.source().is_none())
+        {
             return Self::new(message);
         }
-        Self { message: format!("{UNEXPECTED}{message}"), ..Self::new("") }
+        Self::unexpected(message)
     }
 }
 
@@ -184,6 +192,14 @@ mod tests {
     fn an_error_of_another_service_stays_an_answer() {
         let why = CallError::Failed(Failure::new("sold out").code("sold_out"));
         assert_eq!(Failure::from(why), Failure::new("sold out (sold_out)"));
+    }
+
+    #[test]
+    fn the_error_of_a_method_stays_an_answer_but_a_lost_ask_is_unexpected() {
+        assert_eq!(Failure::from(methods::Error::Failed("sold out")), Failure::new("sold out"));
+        let lost = Failure::from(methods::Error::<String>::Ask(umbel_actors::AskError::Dropped));
+        assert!(lost.is_unexpected());
+        assert_eq!(lost.to_string(), "the actor dropped the reply without an answer");
     }
 
     #[test]

@@ -73,7 +73,7 @@ impl<T: Serialize + DeserializeOwned + Clone + Send + Sync + 'static> ServedAnsw
 #[derive(Debug)]
 pub struct Outlet<'a> {
     service: &'a ServiceHandle,
-    within: Option<Duration>,
+    options: CallOptions,
 }
 
 /// A call that runs through a service.
@@ -103,7 +103,7 @@ impl<A: Serve, M: ServedMethod<A>> Handle<M> for Served<A> {
         Call::new(&target, request).within(call.remaining()).await.map_err(|why| match why {
             Error::Failed(why) => failure(why),
             why if why.was_not_handled() => Failure::new(why.to_string()).transient(),
-            why => why.into(),
+            why => Failure::unexpected(why),
         })
     }
 }
@@ -116,8 +116,7 @@ impl<'a> Outlet<'a> {
         responder: Responder<A, M>,
     ) -> Sending<'a> {
         Box::pin(async move {
-            let options = self.within.into_iter().fold(CallOptions::new(), CallOptions::deadline);
-            let result = match self.service.call_with(options, request).await {
+            let result = match self.service.call_with(self.options, request).await {
                 Ok(answer) => Ok(answer),
                 Err(why) => Err(own_error(&why).ok_or_else(|| error(why))?),
             };
@@ -131,12 +130,19 @@ impl ServiceHandle {
     /// Returns a target whose calls go to this service. `AccountRef::service` wraps it in a handle.
     #[must_use]
     pub fn target<A: Serve>(&self) -> Target<A> {
-        Target::routed(Arc::new(Through(self.clone())))
+        self.target_with(CallOptions::new())
+    }
+
+    /// Returns a target whose calls all have these options, such as the header of a tenant.
+    /// `AccountRef::from` wraps it in a handle. With [`CallOptions::id`], use it for one call only.
+    #[must_use]
+    pub fn target_with<A: Serve>(&self, options: CallOptions) -> Target<A> {
+        Target::routed(Arc::new(Through(self.clone(), options)))
     }
 }
 
 /// The route through a service.
-struct Through(ServiceHandle);
+struct Through(ServiceHandle, CallOptions);
 
 impl<A: Serve> Route<Invocation<A>> for Through {
     fn send(
@@ -146,7 +152,8 @@ impl<A: Serve> Route<Invocation<A>> for Through {
         within: Option<Duration>,
     ) -> Sending<'_> {
         let name = name_of(&call);
-        A::send(call.0, Outlet { service: &self.0, within }).unwrap_or_else(|| {
+        let options = within.into_iter().fold(self.1.clone(), CallOptions::deadline);
+        A::send(call.0, Outlet { service: &self.0, options }).unwrap_or_else(|| {
             Box::pin(async move { Err(Error::Unsupported(format!("{name} is `#[local]`"))) })
         })
     }

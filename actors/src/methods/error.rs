@@ -90,7 +90,10 @@ impl<E> From<AskError> for Error<E> {
 
 impl<E, M> From<TellError<M>> for Error<E> {
     fn from(why: TellError<M>) -> Self {
-        Self::Ask(why.into())
+        Self::Ask(match why {
+            TellError::Restarting(_) => AskError::Restarting,
+            why => why.into(),
+        })
     }
 }
 
@@ -118,7 +121,14 @@ impl<E: fmt::Display> fmt::Debug for Error<E> {
     }
 }
 
-impl<E: fmt::Display> StdError for Error<E> {}
+impl<E: fmt::Display> StdError for Error<E> {
+    fn source(&self) -> Option<&(dyn StdError + 'static)> {
+        match self {
+            Self::Ask(why) => Some(why),
+            Self::Failed(_) | Self::Unsupported(_) | Self::Service(_) => None,
+        }
+    }
+}
 
 impl fmt::Display for Never {
     fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {

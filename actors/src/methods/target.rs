@@ -1,9 +1,12 @@
 //! The receiver of a handle's calls.
 
 use std::fmt;
+use std::future::pending;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use serde::de::Error as _;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -12,6 +15,7 @@ use super::route::{EntityPath, Route};
 use super::{Interface, IntoKey, Invocation, Keyed, Remote};
 use crate::address::Address;
 use crate::simple::{Actor, Context};
+use crate::watch::Exit;
 use crate::wire;
 
 /// The receiver of a handle's calls: an address, an entity or a service. A handle wraps one.
@@ -52,6 +56,40 @@ impl<A: Interface> Target<A> {
         match &self.0 {
             Receiver::Address(address) => Some(address),
             Receiver::Route(_) => None,
+        }
+    }
+
+    /// Stops a local actor after its current call, as [`Address::stop`] does. Returns `false` for any other
+    /// target.
+    pub fn stop(&self) -> bool {
+        self.address().is_some_and(Address::stop)
+    }
+
+    /// Stops a local actor after the calls in its mailbox, as [`Address::drain`] does. Returns `false` for
+    /// any other target.
+    pub fn drain(&self) -> bool {
+        self.address().is_some_and(Address::drain)
+    }
+
+    /// Ends a local actor at its next `await`, as [`Address::kill`] does. Returns `false` for any other
+    /// target.
+    pub fn kill(&self) -> bool {
+        self.address().is_some_and(Address::kill)
+    }
+
+    /// Watches the current incarnation of an actor, as [`Address::watch`] does. For an entity or a service
+    /// the future never resolves, because their callers see no incarnations.
+    pub fn watch(&self) -> BoxFuture<'static, Exit> {
+        let watch = self.address().map(Address::watch);
+        watch.map_or_else(|| pending().boxed(), FutureExt::boxed)
+    }
+
+    /// Waits until an actor has ended for good, as [`Address::until_gone`] does. For an entity or a
+    /// service, waits until this system has stopped.
+    pub async fn until_gone(&self) {
+        match &self.0 {
+            Receiver::Address(address) => address.until_gone().await,
+            Receiver::Route(route) => route.system().stopped().await,
         }
     }
 

@@ -65,6 +65,13 @@ impl<A: Actor> Context<A> {
         self.inbox.incarnation.request(Request::Stop);
     }
 
+    /// Fails the actor when the current method or hook has returned, as an error of a hook does. It handles
+    /// no further message, and its supervisor restarts it.
+    pub fn fail(&self, why: impl fmt::Display) {
+        let incarnation: Arc<dyn AnyIncarnation> = self.inbox.incarnation.clone();
+        incarnation.fail(why.to_string());
+    }
+
     /// Sends `message` to the actor itself, behind the waiting ones, even if the mailbox is full.
     ///
     /// Nothing limits such messages, so send one for each step of a long task, and not all at once.

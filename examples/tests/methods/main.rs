@@ -1,5 +1,6 @@
 //! Actors whose methods are their messages, as a program that depends on `umbel` writes them.
 
+mod allocations;
 mod entities;
 mod forms;
 mod interfaces;

@@ -1,7 +1,7 @@
 //! The handle: a target with a method for each message.
 
 use proc_macro2::TokenStream;
-use quote::quote;
+use quote::{format_ident, quote};
 
 use super::block::Block;
 use super::calls::marker;
@@ -119,12 +119,6 @@ fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
             system.start(actor).await.map(|address| Self(address.into()))
         }
     };
-    let address = quote! {
-        /// Returns the address, which watches and stops the actor. An entity and a service have none.
-        pub fn address(&self) -> ::core::option::Option<&#address> {
-            self.0.address()
-        }
-    };
     let entity = quote! {
         /// Returns the handle of the entity with this key. The entity starts with its first call.
         pub fn entity<__S: ::umbel::methods::Keyed<#message>>(
@@ -159,10 +153,28 @@ fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
             node.register(name, self.0.address().ok_or_else(refusal)?).await
         }
     };
+    // `Deref` cannot do this, because its public `Target` would name the actor, which may be private.
+    let of_target = |name: &'static str, output: TokenStream| {
+        let ident = format_ident!("{name}");
+        let about = format!("Calls [`Target::{name}`](umbel::methods::Target::{name}).");
+        (name, Some(quote!(#[doc = #about] pub fn #ident(&self) -> #output { self.0.#ident() })))
+    };
+    let future = quote!(::umbel::actors::futures_util::future::BoxFuture);
+    let until_gone = quote! {
+        /// Waits until the actor has ended for good.
+        pub async fn until_gone(&self) {
+            self.0.until_gone().await
+        }
+    };
     let all = [
+        of_target("address", quote!(::core::option::Option<&#address>)),
+        of_target("stop", quote!(bool)),
+        of_target("drain", quote!(bool)),
+        of_target("kill", quote!(bool)),
+        of_target("watch", quote!(#future<'static, ::umbel::Exit>)),
+        ("until_gone", Some(until_gone)),
         ("of", Some(of)),
         ("start", Some(start)),
-        ("address", Some(address)),
         ("entity", is_remote.then_some(entity)),
         ("service", is_service.then_some(service)),
         ("resolve", on_cluster(resolve)),
