@@ -136,9 +136,8 @@ impl<M: Message + CrossesNodes + Serialize + DeserializeOwned> RemoteMessage for
 #[doc(hidden)]
 pub trait CrossesNodes {}
 
-/// A message that serde can encode and decode. It is a trait of its own so that the compiler can
+/// A value that serde can encode and decode. It is a trait of its own so that the compiler can
 /// explain what to do if serde's derives are missing.
-#[doc(hidden)]
 #[diagnostic::on_unimplemented(
     message = "the message `{Self}` crosses nodes, so also derive `Serialize` and `Deserialize`",
     label = "also derive `Serialize` and `Deserialize` for this message",

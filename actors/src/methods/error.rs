@@ -1,10 +1,11 @@
 //! The errors of calls through a handle.
 
+use std::convert::Infallible;
 use std::error::Error as StdError;
 use std::fmt;
 use std::sync::Arc;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::error::{AskError, TellError};
 
@@ -25,9 +26,9 @@ pub enum Error<E = Never> {
     Service(ServiceError),
 }
 
-/// The error of a method that cannot fail.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Never {}
+/// The error of a method that cannot fail. It has no value. Unlike `Infallible`, it has serde's traits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Never(pub Infallible);
 
 /// The error of a call through a service. [`ServiceError::downcast_ref`] returns its `CallError`.
 #[derive(Clone)]
@@ -132,7 +133,21 @@ impl<E: fmt::Display> StdError for Error<E> {
 
 impl fmt::Display for Never {
     fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {}
+        match self.0 {}
+    }
+}
+
+impl Serialize for Never {
+    fn serialize<S: Serializer>(&self, _: S) -> Result<S::Ok, S::Error> {
+        match self.0 {}
+    }
+}
+
+impl<'de> Deserialize<'de> for Never {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        #[derive(Deserialize)]
+        enum Never {}
+        Never::deserialize(from).map(|never| match never {})
     }
 }
 

@@ -9,13 +9,13 @@ use super::{Interface, Method, Never};
 use crate::simple::ActorResult;
 
 /// The answer of the method `M`, as the method returns it.
-pub(super) type AnswerOf<A, M> = <<M as Method<A>>::Returns as Returns>::Answer;
+pub type AnswerOf<A, M> = <<M as Method<A>>::Returns as Returns>::Answer;
 
 /// The value of a successful call of the method `M`.
-pub(super) type OkOf<A, M> = <<M as Method<A>>::Returns as Returns>::Ok;
+pub type OkOf<A, M> = <<M as Method<A>>::Returns as Returns>::Ok;
 
 /// The error of the method `M`.
-pub(super) type ErrOf<A, M> = <<M as Method<A>>::Returns as Returns>::Err;
+pub type ErrOf<A, M> = <<M as Method<A>>::Returns as Returns>::Err;
 
 /// The kind of a method's answer: [`Value`] or [`Fallible`].
 pub trait Returns: 'static {

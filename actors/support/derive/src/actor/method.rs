@@ -52,7 +52,7 @@ pub(super) struct Marks {
     pub(super) local: Option<Attribute>,
     pub(super) idempotent: Option<Attribute>,
     name: Option<Attribute>,
-    /// Those of each parameter.
+    /// The attributes of each parameter.
     parameters: Vec<Vec<Attribute>>,
 }
 

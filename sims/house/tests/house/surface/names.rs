@@ -8,6 +8,7 @@ use crate::modules::{Modules, crate_of};
 /// The crates that signatures name although `umbel` does not export them, with the reason.
 const NOT_EXPORTED: &[(&str, &str)] = &[
     ("std", "every program has it"),
+    ("proc_macro", "only the compiler calls a macro"),
     ("serde", "its derives need it as a dependency of the program"),
     ("schemars", "its derive needs it as a dependency of the program"),
     ("thiserror", "only its derive is imported, under the name of the trait `std::error::Error`"),
