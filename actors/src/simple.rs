@@ -97,6 +97,11 @@ pub type ActorResult = Result<(), ActorProcessingErr>;
 /// An actor whose state is `self`. See the [module](self) for an example.
 ///
 /// An error or a panic in a hook ends the actor. Its supervisor, if it has one, starts a new one.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not an actor",
+    note = "write `#[umbel::actor]` above the `impl` block with its methods, also if that implements a trait",
+    note = "for messages that are written by hand, implement `Actor`"
+)]
 pub trait Actor: Sized + Send + 'static {
     /// The messages that the actor handles.
     type Message: Message;

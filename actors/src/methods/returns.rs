@@ -18,6 +18,10 @@ pub type OkOf<A, M> = <<M as Method<A>>::Returns as Returns>::Ok;
 pub type ErrOf<A, M> = <<M as Method<A>>::Returns as Returns>::Err;
 
 /// The kind of a method's answer: [`Value`] or [`Fallible`].
+#[diagnostic::on_unimplemented(
+    message = "this answer has the name of a `Result`, but it is another type",
+    note = "the attribute knows a result by its name: import this type under another one"
+)]
 pub trait Returns: 'static {
     /// True if the answer is a `Result`.
     const CAN_FAIL: bool;

@@ -1,6 +1,13 @@
 //! Items that generated code refers to. They can change in any release.
+//!
+//! Most of them are a known bound under a name of its own, so that the compiler can explain it.
 
-/// An entity that starts as its `Default`. It is a trait of its own, so that the compiler can explain it.
+use std::marker::PhantomData;
+
+use crate::methods::serde::Serialize;
+use crate::methods::serde::de::DeserializeOwned;
+
+/// An entity that starts as its `Default`.
 #[diagnostic::on_unimplemented(
     message = "the entity `{Self}` starts as its `Default`, which it does not have",
     note = "derive `Default`, or write `async fn start(context: &mut EntityContext<'_, Self>) -> \
@@ -17,18 +24,177 @@ pub fn new_entity<E: NewEntity>() -> E {
     E::default()
 }
 
-/// Keeps items only if the feature `cluster` is on. A crate with an interface does not need it.
-#[cfg(feature = "cluster")]
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __with_cluster {
-    ($($items:tt)*) => { $($items)* };
+/// An actor that can move between threads.
+#[diagnostic::on_unimplemented(
+    message = "the actor `{Self}` moves between threads, so all its fields must be `Send`",
+    note = "use `Arc` for `Rc`, and `dyn Trait + Send` for `dyn Trait`"
+)]
+pub trait IsState: Send {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Send> IsState for T {}
+
+/// The check of [`IsState`].
+pub struct State<T: IsState>(PhantomData<T>);
+
+/// An argument or an answer.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` travels in a message to another thread, so it must be `Send`",
+    note = "use `Arc` for `Rc`, and `dyn Error + Send + Sync` for `dyn Error`"
+)]
+pub trait IsSent: Send {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Send> IsSent for T {}
+
+/// The check of [`IsSent`].
+pub struct Sent<T: IsSent>(PhantomData<T>);
+
+/// An argument or an answer that other nodes or a service get.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is encoded for other nodes or a service, so it needs `Serialize` and `Deserialize`",
+    note = "derive both, also for the error of a `Result`; or mark the method `#[local]`"
+)]
+pub trait IsEncoded: Serialize + DeserializeOwned {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Serialize + DeserializeOwned> IsEncoded for T {}
+
+/// The check of [`IsEncoded`].
+pub struct Encoded<T: IsEncoded>(PhantomData<T>);
+
+/// An argument with `#[default]`.
+#[diagnostic::on_unimplemented(
+    message = "an argument with `#[default]` needs `Default` and `PartialEq`, and `{Self}` lacks one",
+    note = "derive both: a caller leaves the argument out while it equals its default"
+)]
+pub trait IsDefaulted: Default + PartialEq {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Default + PartialEq> IsDefaulted for T {}
+
+/// The check of [`IsDefaulted`].
+pub struct Defaulted<T: IsDefaulted>(PhantomData<T>);
+
+/// An argument of a tool.
+#[diagnostic::on_unimplemented(
+    message = "a model reads the schema of the argument `{Self}`, so it needs `JsonSchema`",
+    note = "derive `schemars::JsonSchema`; if the method is no tool, mark it `#[local]`"
+)]
+pub trait IsDescribed {}
+
+#[cfg(feature = "agents")]
+#[diagnostic::do_not_recommend]
+impl<T: crate::agents::schemars::JsonSchema> IsDescribed for T {}
+
+// The missing feature has an error of its own.
+#[cfg(not(feature = "agents"))]
+impl<T> IsDescribed for T {}
+
+/// The check of [`IsDescribed`].
+pub struct Described<T: IsDescribed>(PhantomData<T>);
+
+/// An argument of a service.
+#[diagnostic::on_unimplemented(
+    message = "a service may repeat a call, so its argument `{Self}` needs `Clone`",
+    note = "derive `Clone`; if the service does not need the method, mark it `#[local]`"
+)]
+pub trait IsCopied: Clone {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Clone> IsCopied for T {}
+
+/// Clones an argument of a service.
+pub fn copy<T: IsCopied>(argument: &T) -> T {
+    argument.clone()
 }
 
-/// Keeps items only if the feature `cluster` is on. A crate with an interface does not need it.
-#[cfg(not(feature = "cluster"))]
+/// An actor that a future can hold by a shared reference.
+#[diagnostic::on_unimplemented(
+    message = "an `async` method with `&self` needs `{Self}` to be `Sync`",
+    note = "take `&mut self`, or remove `async`"
+)]
+pub trait IsShared: Sync {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Sync> IsShared for T {}
+
+/// Returns the receiver of an `async` method with `&self`.
+#[inline]
+pub fn shared<T: IsShared>(actor: &T) -> &T {
+    actor
+}
+
+/// Returns the future of a method. If that is not `Send`, the compiler reports it at this call alone, and
+/// prints the line of the bound.
+#[inline]
+pub fn sendable<F>(future: F) -> impl Future<Output = F::Output> + Send
+where
+    F: Future + Send, // End the block of a guard or an `Rc` before the `.await`.
+{
+    future
+}
+
+/// The parameter of a function that a handle does not have. No type implements it.
+#[diagnostic::on_unimplemented(
+    message = "other nodes cannot call this actor",
+    label = "not available for this handle",
+    note = "write `#[umbel::actor(remote)]`"
+)]
+pub trait WithRemote {}
+
+/// The parameter of a function that a handle does not have. No type implements it.
+#[diagnostic::on_unimplemented(
+    message = "this actor is no entity",
+    label = "not available for this handle",
+    note = "write `#[umbel::actor(entity(key = String))]`"
+)]
+pub trait WithEntity {}
+
+/// The parameter of a function that a handle does not have. No type implements it.
+#[diagnostic::on_unimplemented(
+    message = "this actor is no service",
+    label = "not available for this handle",
+    note = "write `#[umbel::actor(service)]`, which needs the feature `services`"
+)]
+pub trait WithService {}
+
+/// The parameter of a function that a handle does not have. No type implements it.
+#[diagnostic::on_unimplemented(
+    message = "this function needs the feature `cluster`",
+    label = "not available for this handle",
+    note = "run `cargo add umbel -F cluster`"
+)]
+pub trait WithCluster {}
+
+/// Expands to the first of two blocks of items.
 #[doc(hidden)]
 #[macro_export]
-macro_rules! __with_cluster {
-    ($($items:tt)*) => {};
+macro_rules! __first {
+    ({ $($first:tt)* } $second:tt) => { $($first)* };
 }
+
+/// Expands to the second of two blocks of items.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __second {
+    ($first:tt { $($second:tt)* }) => { $($second)* };
+}
+
+// A `cfg` in generated code would ask for the features of the program, and not for those of `umbel`.
+#[cfg(feature = "agents")]
+pub use __first as if_agents;
+#[cfg(feature = "cluster")]
+pub use __first as if_cluster;
+#[cfg(feature = "ownership")]
+pub use __first as if_ownership;
+#[cfg(feature = "services")]
+pub use __first as if_services;
+#[cfg(not(feature = "agents"))]
+pub use __second as if_agents;
+#[cfg(not(feature = "cluster"))]
+pub use __second as if_cluster;
+#[cfg(not(feature = "ownership"))]
+pub use __second as if_ownership;
+#[cfg(not(feature = "services"))]
+pub use __second as if_services;

@@ -1,15 +1,20 @@
 //! The attribute `#[umbel::actor]`: it reads an `impl` block or a trait, and writes an interface for it.
 
+mod advice;
 mod block;
 mod calls;
+mod conditions;
 mod handle;
 mod hooks;
 mod hosts;
+mod marks;
 mod method;
 mod options;
 mod remote;
+mod rules;
 mod service;
-mod types;
+mod spans;
+mod spelling;
 
 use proc_macro2::TokenStream;
 use quote::{ToTokens, quote};
@@ -35,6 +40,9 @@ impl Mistakes {
 pub(crate) fn expand(options: TokenStream, input: TokenStream) -> TokenStream {
     // The compiler reports a syntax error better, and an editor still completes the rest.
     let Ok(mut item) = syn::parse2::<Item>(input.clone()) else { return input };
+    if let Some(versions) = conditions::branch(&options, &item) {
+        return versions;
+    }
     let mut mistakes = Mistakes::default();
     let options = options::read(options, &mut mistakes);
     let generated = Block::read(&mut item, options, &mut mistakes).map(|block| generate(&block));
@@ -45,19 +53,20 @@ pub(crate) fn expand(options: TokenStream, input: TokenStream) -> TokenStream {
 fn generate(block: &Block) -> TokenStream {
     let mut items = TokenStream::new();
     if !matches!(block.form, Form::Implementation { .. }) {
-        items.extend([calls::generate(block), handle::generate(block), hosts::dispatch(block)]);
+        items.extend([advice::checks(block), calls::generate(block), handle::generate(block)]);
         items.extend(block.options.is_remote.then(|| remote::generate(block)));
-        items.extend(block.options.is_service.then(|| service::generate(block)));
+        items.extend(block.options.service.map(|option| service::generate(block, option)));
     }
     items.extend(hosts::generate(block));
+    let mut items = spans::generated(items);
+    if let Form::Implementation { actor, hooks } = &block.form {
+        let (of, _, such) = block.generics.split_for_impl();
+        items.extend(quote!(impl #of #actor #such { #(#hooks)* }));
+    }
     items
 }
 
-/// Returns the attribute that silences lints about generated items, which their user cannot change.
+/// Returns the attribute that silences the lints which do not skip generated items by themselves.
 fn quiet() -> TokenStream {
-    quote! {
-        #[allow(dead_code, deprecated, missing_docs, private_bounds, private_interfaces, unreachable_pub)]
-        #[allow(unused_imports, unused_variables, missing_debug_implementations, non_camel_case_types)]
-        #[allow(clippy::all, clippy::nursery, clippy::pedantic, rustdoc::all)]
-    }
+    quote!(#[allow(deprecated, clippy::all, clippy::nursery, clippy::pedantic, rustdoc::all)])
 }

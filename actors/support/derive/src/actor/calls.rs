@@ -6,10 +6,12 @@ use syn::ext::IdentExt;
 use syn::spanned::Spanned;
 use syn::{WhereClause, parse_quote};
 
+use super::advice::if_feature;
 use super::block::{Block, Form};
 use super::method::{Argument, Method};
 use super::quiet;
-use super::types::Host;
+use super::spans::at;
+use super::spelling::Host;
 
 pub(super) fn generate(block: &Block) -> TokenStream {
     let Block { subject, visibility, generics, methods, .. } = block;
@@ -18,13 +20,29 @@ pub(super) fn generate(block: &Block) -> TokenStream {
         (block.named("Calls"), block.named("Message"), block.named("Ref"));
     let names = methods.iter().map(|method| format!("{name}::{}", method.name));
     let variants = methods.iter().map(|method| {
-        let (cfgs, variant, arguments) = (&method.cfgs, method.variant(), block.arguments(method));
-        quote!(#(#cfgs)* #variant(#arguments, ::umbel::methods::Responder<#subject, #arguments>))
+        let (variant, arguments) = (method.variant(), block.arguments(method));
+        let about = format!("A call of `{}`.", method.ident);
+        let fields = at(
+            method.ident.span(),
+            quote!((#arguments, ::umbel::methods::Responder<#subject, #arguments>)),
+        );
+        quote!(#[doc = #about] #variant #fields)
     });
     let indexes = methods.iter().enumerate().map(|(index, method)| {
-        let (cfgs, variant) = (&method.cfgs, method.variant());
-        quote!(#(#cfgs)* #calls::#variant(..) => #index)
+        let variant = method.variant();
+        at(method.ident.span(), quote!(#calls::#variant(..) => #index))
     });
+    // This variant uses the parameters of a generic actor that has no method. It has no value and no size.
+    let (unused, of_unused) = marker(block)
+        .map(|_| {
+            let fields =
+                quote!(::core::convert::Infallible, ::core::marker::PhantomData<fn(&#subject)>);
+            (
+                quote!(#[doc(hidden)] __Unused(#fields)),
+                quote!(#calls::__Unused(it, _) => match it {}),
+            )
+        })
+        .unzip();
     let structs = methods.iter().enumerate().map(|(index, method)| arguments(block, method, index));
     let encoding = block.options.is_remote.then(|| {
         quote!(
@@ -35,18 +53,19 @@ pub(super) fn generate(block: &Block) -> TokenStream {
         .then(|| quote!(#quiet impl #of ::umbel::methods::Timed for #subject #such {}));
     let declares = matches!(block.form, Form::Trait).then(|| {
         let ident = &block.ident;
-        quote!(#quiet impl #of ::umbel::methods::Declares for dyn #ident #with #such { type Interface = #subject; })
+        quote_spanned!(ident.span()=> #quiet impl #of ::umbel::methods::Declares for dyn #ident #with #such { type Interface = #subject; })
     });
     let about_calls = format!("The calls of `{}`, with a variant for each method.", block.ident);
     let about_message = format!("A call of `{}`, as the message of an address.", block.ident);
-    quote! {
+    quote_spanned! {block.ident.span()=>
+        #(#structs)*
+
         #[doc = #about_calls]
         #quiet
-        #visibility enum #calls #of #such { #(#variants),* }
+        #visibility enum #calls #of #such { #(#variants,)* #unused }
 
         #[doc = #about_message]
         #quiet
-        #[allow(type_alias_bounds)]
         #visibility type #message #of = ::umbel::methods::Invocation<#subject>;
 
         #quiet
@@ -59,77 +78,43 @@ pub(super) fn generate(block: &Block) -> TokenStream {
 
             #[inline]
             fn index(call: &Self::Calls) -> usize {
-                match *call { #(#indexes),* }
+                match *call { #(#indexes,)* #of_unused }
             }
         }
 
         #timed
         #declares
-        #(#structs)*
     }
 }
 
 /// Returns the initializer of the field that uses the parameters of a generic actor, if it has some.
 pub(super) fn marker(block: &Block) -> Option<TokenStream> {
-    (!block.generics.params.is_empty()).then(|| quote!(_actor: ::core::marker::PhantomData))
+    (!block.generics.params.is_empty()).then(|| quote!(__actor: ::core::marker::PhantomData))
 }
 
 /// Returns the struct of a method's arguments, and its `impl Method`.
 fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
-    let Block { subject, visibility, generics, .. } = block;
-    let Method { cfgs, name, .. } = method;
-    let ((of, with, such), quiet) = (generics.split_for_impl(), quiet());
-    let (ident, calls, variant) =
-        (block.arguments_ident(method), block.named("Calls"), method.variant());
-    let has_serde = block.encodes(method) || block.serves(method);
-    let is_tool = block.options.has_tools && block.serves(method);
-    let fields = method.arguments().map(|argument| {
-        let Argument { ident, of, docs, schemars, .. } = argument;
-        let (serde, schemars) =
-            (has_serde.then(|| serde(argument)), schemars.iter().filter(|_| is_tool));
-        quote!(#(#docs)* #serde #(#schemars)* pub #ident: #of)
-    });
-    let marker = marker(block).map(|_| {
-        let skip = has_serde.then(|| quote!(#[serde(skip)]));
-        quote!(#skip _actor: ::core::marker::PhantomData<fn(&#subject)>)
-    });
-    let title = variant.unraw().to_string();
-    let serde = has_serde.then(|| {
-        quote! {
-            #[derive(::umbel::methods::serde::Serialize, ::umbel::methods::serde::Deserialize)]
-            #[serde(crate = "::umbel::methods::serde", rename = #title, deny_unknown_fields, bound = "")]
-        }
-    });
-    let (docs, about) =
-        (&method.docs, format!("The arguments of `{}::{}`.", block.ident, method.ident));
-    // A model reads the documentation of this struct.
-    let docs = match is_tool {
-        true => quote! {
-            #(#docs)*
-            #[derive(::umbel::agents::schemars::JsonSchema)]
-            #[schemars(crate = "::umbel::agents::schemars", bound = "")]
-        },
-        false => quote!(#[doc = #about]),
-    };
-    let (returns, clone) = (method.returns(), clone(block, method));
+    let (subject, name) = (&block.subject, &method.name);
+    let ((of, with, such), quiet) = (block.generics.split_for_impl(), quiet());
+    let (arguments, calls, variant) =
+        (block.arguments(method), block.named("Calls"), method.variant());
+    let mut definition = definition(block, method, Purpose::Call);
+    if block.options.tools.is_some() && block.serves(method) {
+        definition =
+            if_feature("agents", &self::definition(block, method, Purpose::Tool), &definition);
+    }
+    let (returns, clone) = (at(method.answer.span(), method.returns()), clone(block, method));
     let takes_reply = method.takes_reply().then(|| {
         quote!(
             const TAKES_REPLY: bool = true;
         )
     });
-    let header = quote_spanned! {method.ident.span()=>
-        impl #of ::umbel::methods::Method<#subject> for #ident #with #such
-    };
-    quote! {
-        #(#cfgs)*
+    let span = method.ident.span();
+    let (subject, calls) = (at(span, subject), at(span, calls));
+    quote_spanned! {span=>
+        #definition
         #quiet
-        #serde
-        #docs
-        #visibility struct #ident #of #such { #(#fields,)* #marker }
-
-        #(#cfgs)*
-        #quiet
-        #header {
+        impl #of ::umbel::methods::Method<#subject> for #arguments #such {
             const NAME: &'static str = #name;
             const INDEX: usize = #index;
             #takes_reply
@@ -140,11 +125,53 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
                 #calls::#variant(self, responder)
             }
         }
-
-        #(#cfgs)*
         #quiet
         #clone
     }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    Call,
+    /// The struct also has a schema, and a model reads its documentation.
+    Tool,
+}
+
+/// Returns the struct alone.
+fn definition(block: &Block, method: &Method, purpose: Purpose) -> TokenStream {
+    let (subject, Method { visibility, docs, .. }) = (&block.subject, method);
+    let ((of, _, such), quiet, span) =
+        (block.generics.split_for_impl(), quiet(), method.ident.span());
+    let (has_serde, is_tool) =
+        (block.encodes(method) || block.serves(method), purpose == Purpose::Tool);
+    let fields = method.arguments().map(|argument| {
+        let Argument { ident, of, docs, schemars, .. } = argument;
+        let (serde, schemars) =
+            (has_serde.then(|| serde(argument)), schemars.iter().filter(|_| is_tool));
+        let field = at(of.span(), quote!(#docs #serde #(#schemars)* pub #ident:));
+        quote!(#field #of)
+    });
+    let marker = marker(block).map(|_| {
+        let skip = has_serde.then(|| quote!(#[serde(skip)]));
+        quote!(#skip __actor: ::core::marker::PhantomData<fn(&#subject)>)
+    });
+    let (ident, title) = (block.arguments_ident(method), method.variant().unraw().to_string());
+    let serde = has_serde.then(|| {
+        quote_spanned! {span=>
+            #[derive(::umbel::methods::serde::Serialize, ::umbel::methods::serde::Deserialize)]
+            #[serde(crate = "::umbel::methods::serde", rename = #title, deny_unknown_fields, bound = "")]
+        }
+    });
+    let about = format!("The arguments of `{}::{}`.", block.ident, method.ident);
+    let docs = match is_tool {
+        true => quote_spanned! {span=>
+            #docs
+            #[derive(::umbel::agents::schemars::JsonSchema)]
+            #[schemars(crate = "::umbel::agents::schemars", bound = "")]
+        },
+        false => quote!(#[doc = #about]),
+    };
+    quote!(#quiet #serde #docs #visibility struct #ident #of #such { #(#fields,)* #marker })
 }
 
 fn serde(Argument { name, has_default, serde, .. }: &Argument) -> TokenStream {
@@ -164,9 +191,7 @@ fn clone(block: &Block, method: &Method) -> TokenStream {
     let fields = method.arguments().map(|Argument { ident, of, .. }| {
         let field = quote!(&self.#ident);
         match block.serves(method) {
-            true => {
-                quote_spanned!(of.span()=> #ident: <#of as ::core::clone::Clone>::clone(#field))
-            }
+            true => at(of.span(), quote!(#ident: ::umbel::__private::copy(#field))),
             false => quote!(#ident: ::core::clone::Clone::clone(#field)),
         }
     });

@@ -1,12 +1,15 @@
 //! The handle: a target with a method for each message.
 
 use proc_macro2::TokenStream;
-use quote::{format_ident, quote};
+use quote::{format_ident, quote, quote_spanned};
+use syn::ext::IdentExt;
 
+use super::advice::{Rejected, absent, if_feature};
 use super::block::Block;
 use super::calls::marker;
 use super::method::Method;
 use super::quiet;
+use super::spans::at;
 
 pub(super) fn generate(block: &Block) -> TokenStream {
     let Block { subject, visibility, generics, .. } = block;
@@ -14,7 +17,8 @@ pub(super) fn generate(block: &Block) -> TokenStream {
     let target = quote!(::umbel::methods::Target<#subject>);
     let address = quote!(::umbel::Address<::umbel::methods::Invocation<#subject>>);
     let methods = block.methods.iter().map(|method| call(block, method));
-    let constructors = constructors(block, &address);
+    let rejected = block.rejected.iter().map(Rejected::method);
+    let constructors = at(block.ident.span(), constructors(block, &address));
     let about =
         format!("The handle that calls `{}`, wherever it runs. Cheap to clone.", block.ident);
     let implement = |name: TokenStream, items: TokenStream| quote!(#quiet impl #of #name for #ident #with #such { #items });
@@ -67,6 +71,7 @@ pub(super) fn generate(block: &Block) -> TokenStream {
         format(quote!(::core::fmt::Debug)),
         format(quote!(::core::fmt::Display)),
     ];
+    let traits = at(block.ident.span(), quote!(#(#traits)*));
     quote! {
         #[doc = #about]
         #quiet
@@ -75,26 +80,29 @@ pub(super) fn generate(block: &Block) -> TokenStream {
         #quiet
         impl #of #ident #with #such {
             #(#methods)*
+            #(#rejected)*
             #constructors
         }
 
-        #(#traits)*
+        #traits
     }
 }
 
 fn call(block: &Block, method: &Method) -> TokenStream {
-    let Method { ident, visibility, cfgs, docs, deprecation, .. } = method;
+    let Method { ident, visibility, docs, deprecation, .. } = method;
     let (subject, arguments) = (&block.subject, block.arguments(method));
     let (names, types): (Vec<_>, Vec<_>) = method.arguments().map(|it| (&it.ident, &it.of)).unzip();
     let (literal, marker) = (block.arguments_ident(method), marker(block));
-    quote! {
-        #(#cfgs)*
-        #(#docs)*
+    let call = at(ident.span(), quote!(::umbel::methods::Call<'_, #subject, #arguments>));
+    let body = at(
+        ident.span(),
+        quote!(::umbel::methods::Call::new(&self.0, #literal { #(#names,)* #marker })),
+    );
+    quote_spanned! {ident.span()=>
+        #docs
         #(#deprecation)*
         #[inline]
-        #visibility fn #ident(&self, #(#names: #types),*) -> ::umbel::methods::Call<'_, #subject, #arguments> {
-            ::umbel::methods::Call::new(&self.0, #literal { #(#names,)* #marker })
-        }
+        #visibility fn #ident(&self, #(#names: #types),*) -> #call { #body }
     }
 }
 
@@ -102,8 +110,11 @@ fn call(block: &Block, method: &Method) -> TokenStream {
 fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
     let (subject, result) = (&block.subject, quote!(::core::result::Result));
     let message = quote!(::umbel::methods::Invocation<#subject>);
-    let (is_remote, is_service) = (block.options.is_remote, block.options.is_service);
-    let on_cluster = |function| is_remote.then(|| quote!(::umbel::__with_cluster! { #function }));
+    let (is_remote, is_service) = (block.options.is_remote, block.options.service.is_some());
+    let on_cluster = |name, function| match is_remote {
+        true => (name, if_feature("cluster", &function, &absent(name, "WithCluster"))),
+        false => (name, absent(name, "WithRemote")),
+    };
     let of = quote! {
         /// Returns the handle for an address, such as that of a supervised actor or of a singleton.
         pub fn of(address: #address) -> Self {
@@ -157,7 +168,7 @@ fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
     let of_target = |name: &'static str, output: TokenStream| {
         let ident = format_ident!("{name}");
         let about = format!("Calls [`Target::{name}`](umbel::methods::Target::{name}).");
-        (name, Some(quote!(#[doc = #about] pub fn #ident(&self) -> #output { self.0.#ident() })))
+        (name, quote!(#[doc = #about] pub fn #ident(&self) -> #output { self.0.#ident() }))
     };
     let future = quote!(::umbel::actors::futures_util::future::BoxFuture);
     let until_gone = quote! {
@@ -166,21 +177,28 @@ fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
             self.0.until_gone().await
         }
     };
+    let no_service = absent("service", "WithService");
     let all = [
         of_target("address", quote!(::core::option::Option<&#address>)),
         of_target("stop", quote!(bool)),
         of_target("drain", quote!(bool)),
         of_target("kill", quote!(bool)),
         of_target("watch", quote!(#future<'static, ::umbel::Exit>)),
-        ("until_gone", Some(until_gone)),
-        ("of", Some(of)),
-        ("start", Some(start)),
-        ("entity", is_remote.then_some(entity)),
-        ("service", is_service.then_some(service)),
-        ("resolve", on_cluster(resolve)),
-        ("follow", on_cluster(follow)),
-        ("register", on_cluster(register)),
+        ("until_gone", until_gone),
+        ("of", of),
+        ("start", start),
+        ("entity", if is_remote { entity } else { absent("entity", "WithEntity") }),
+        (
+            "service",
+            if is_service { if_feature("services", &service, &no_service) } else { no_service },
+        ),
+        on_cluster("resolve", resolve),
+        on_cluster("follow", follow),
+        on_cluster("register", register),
     ];
-    let is_free = |name: &str| block.methods.iter().all(|method| method.ident != name);
-    all.into_iter().filter(|(name, _)| is_free(name)).filter_map(|(_, function)| function).collect()
+    let methods = || {
+        block.methods.iter().map(|it| &it.ident).chain(block.rejected.iter().map(|it| &it.ident))
+    };
+    let is_free = |name: &str| methods().all(|it| it.unraw() != name);
+    all.into_iter().filter(|(name, _)| is_free(name)).map(|(_, function)| function).collect()
 }

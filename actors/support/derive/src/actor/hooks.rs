@@ -3,14 +3,15 @@
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
 use syn::spanned::Spanned;
-use syn::{Attribute, Error, Ident, ReturnType, Signature, Type};
+use syn::{Error, Ident, ReturnType, Signature, Type};
 
-use super::method::{named, typed};
-use super::types::{self, Host};
+use super::method::{awaited, typed};
+use super::options::Options;
+use super::spans::at;
+use super::spelling::{self, Host};
 
 pub(super) struct Hook {
     pub(super) ident: Ident,
-    pub(super) cfgs: Vec<Attribute>,
     /// The values for its parameters, and the host that each needs.
     pub(super) parameters: Vec<(TokenStream, Host, Type)>,
     pub(super) is_mutable: bool,
@@ -21,7 +22,7 @@ pub(super) struct Hook {
 impl Hook {
     /// Returns whether a function is a hook. `start` is one only if it takes an entity's context.
     pub(super) fn is_one(signature: &Signature) -> bool {
-        let is_of_entity = |of| matches!(types::context(of), Ok(Some(Host::Entity)));
+        let is_of_entity = |of| matches!(spelling::context(of), Ok(Some(Host::Entity)));
         match signature.ident.to_string().as_str() {
             "started" | "stopped" | "failed" | "arrived" => signature.receiver().is_some(),
             "start" => {
@@ -31,29 +32,44 @@ impl Hook {
         }
     }
 
-    pub(super) fn read(attributes: &[Attribute], signature: &Signature) -> syn::Result<Self> {
-        let ident = signature.ident.clone();
+    pub(super) fn read(signature: &Signature, options: &Options) -> syn::Result<Self> {
+        let (ident, is_entity) = (signature.ident.clone(), options.entity.is_some());
+        if ident == "arrived" && !is_entity {
+            return Err(Error::new(
+                ident.span(),
+                "`arrived` is a hook of entities: choose another name",
+            ));
+        }
+        let is_mutable = spelling::self_is_mutable(signature);
+        if let Some(receiver) = signature.receiver().filter(|_| is_mutable.is_none()) {
+            return Err(Error::new_spanned(receiver, "a hook takes `&self` or `&mut self`"));
+        }
         let parameter = |of: &Type| {
-            let span = of.span();
-            let (value, host) = match types::context(of)? {
-                Some(Host::Service) => return Err(Error::new(span, "a hook has no `CallContext`")),
+            let (wrong, is_borrowed) =
+                (|text| Err(Error::new_spanned(of, text)), spelling::reference(of).is_some());
+            let is_parting = spelling::last(of).is_some_and(|it| it.ident == "Parting");
+            let (value, host) = match spelling::context(of)? {
+                Some(Host::Service) => return wrong("a hook has no `CallContext`: remove it"),
                 Some(host) => (quote!(context), host),
-                None if ident == "failed" => (quote!(why), Host::Actor),
-                None if ident == "stopped"
-                    && types::last(of).is_some_and(|it| it.ident == "Parting") =>
-                {
-                    (quote!(why), Host::Entity)
+                None if ident == "failed" && is_borrowed => (quote!(why), Host::Actor),
+                None if ident == "failed" => {
+                    return wrong("the reason is a text: write `why: &str`");
                 }
-                None if matches!(of, Type::Reference(_)) => (quote!(context.key()), Host::Entity),
+                None if !is_entity => {
+                    return wrong(
+                        "this hook takes only `&mut Context<Self>`: keep other values in the actor's fields",
+                    );
+                }
+                None if ident == "stopped" && is_parting => (quote!(why), Host::Entity),
+                None if is_borrowed => (quote!(context.key()), Host::Entity),
                 None => (quote!(::core::clone::Clone::clone(context.key())), Host::Entity),
             };
-            Ok((value, host, of.clone()))
+            Ok((at(of.span(), value), host, of.clone()))
         };
         Ok(Self {
             parameters: typed(signature).map(|it| parameter(&it.ty)).collect::<syn::Result<_>>()?,
             ident,
-            cfgs: named(attributes, "cfg"),
-            is_mutable: signature.receiver().is_none_or(|it| it.mutability.is_some()),
+            is_mutable: is_mutable != Some(false),
             is_async: signature.asyncness.is_some(),
             output: signature.output.clone(),
         })
@@ -74,14 +90,16 @@ impl Hook {
     pub(super) fn construct(&self) -> TokenStream {
         let call = self.plain_call(None);
         match &self.output {
-            ReturnType::Type(_, output) if types::is_result(output) => quote!(#call?),
+            ReturnType::Type(_, output) if spelling::is_result(output) => {
+                quote_spanned!(output.span()=> #call?)
+            }
             _ => call,
         }
     }
 
     fn plain_call(&self, actor: Option<&TokenStream>) -> TokenStream {
         let values = actor.into_iter().chain(self.parameters.iter().map(|(value, ..)| value));
-        let (ident, wait) = (&self.ident, self.is_async.then(|| quote!(.await)));
-        quote!(Self::#ident(#(#values),*) #wait)
+        let (ident, span) = (&self.ident, self.ident.span());
+        awaited(self.is_async, span, quote_spanned!(span=> Self::#ident(#(#values),*)))
     }
 }

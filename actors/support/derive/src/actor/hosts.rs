@@ -2,15 +2,18 @@
 
 use proc_macro2::TokenStream;
 use quote::{quote, quote_spanned};
+use syn::spanned::Spanned;
 use syn::{Type, parse_quote};
 
+use super::advice::{self, need_feature};
 use super::block::{Block, Form};
 use super::options::Entity;
 use super::quiet;
-use super::types::{self, Host};
+use super::spans::at;
+use super::spelling::{self, Host};
 
 /// Returns `impl Dispatch`: the one `match` that passes each call to its method.
-pub(super) fn dispatch(block: &Block) -> TokenStream {
+fn dispatch(block: &Block) -> TokenStream {
     let (subject, calls, quiet) = (&block.subject, block.named("Calls"), quiet());
     let (mut generics, send) = (block.generics.clone(), quote!(::core::marker::Send));
     let (actor, owner) = match block.form {
@@ -36,19 +39,26 @@ pub(super) fn dispatch(block: &Block) -> TokenStream {
         }
     };
     let arms = block.methods.iter().map(|method| {
-        let (cfgs, variant, arguments) = (&method.cfgs, method.variant(), block.arguments(method));
-        let call = method.call(&owner);
-        let run = match (method.takes_reply(), types::is_result(&method.output)) {
-            (false, _) => quote!({ let answer = #call; responder.send(answer) }),
+        let (variant, arguments) = (method.variant(), block.arguments(method));
+        let is_shared =
+            method.is_async && !method.is_mutable && matches!(block.form, Form::Inherent);
+        let actor =
+            if is_shared { quote!(::umbel::__private::shared(actor)) } else { quote!(actor) };
+        let (call, span) = (method.call(&owner, &actor), method.output.span());
+        let arguments = at(span, arguments);
+        let run = match (method.takes_reply(), spelling::is_result(&method.output)) {
+            (false, _) => quote_spanned!(span=> { let answer = #call; responder.send(answer) }),
             (true, false) => call,
-            (true, true) => quote!(::umbel::methods::Responder::<Self, #arguments>::log(#call)),
+            (true, true) => {
+                quote_spanned!(span=> ::umbel::methods::Responder::<Self, #arguments>::log(#call))
+            }
         };
-        quote!(#(#cfgs)* #calls::#variant(arguments, responder) => #run)
+        let pattern = at(span, quote!(#calls::#variant(arguments, responder)));
+        quote_spanned!(span=> #pattern => { #run; ::umbel::ActorResult::Ok(()) })
     });
     let (of, _, such) = generics.split_for_impl();
-    quote! {
+    quote_spanned! {block.ident.span()=>
         #quiet
-        #[allow(unreachable_code)]
         impl #of ::umbel::methods::Dispatch<#actor, #context> for #subject #such {
             #[inline]
             async fn dispatch(
@@ -56,40 +66,38 @@ pub(super) fn dispatch(block: &Block) -> TokenStream {
                 call: ::umbel::methods::Invocation<Self>,
                 context: &mut #context,
             ) -> ::umbel::ActorResult {
-                match call.0 { #(#arms),* }
-                ::umbel::ActorResult::Ok(())
+                match call.0 { #(#arms)* }
             }
         }
     }
 }
 
-/// Returns `impl Actor` and `impl AsyncEntity`, as far as the methods can run there.
+/// Returns `impl Dispatch`, `impl Actor` and `impl AsyncEntity`, as far as the methods can run there.
 pub(super) fn generate(block: &Block) -> TokenStream {
-    let ((of, _, such), mut items) = (block.generics.split_for_impl(), TokenStream::new());
-    let actor = match &block.form {
-        Form::Trait => return items,
-        Form::Inherent => &block.subject,
-        Form::Implementation { actor, hooks } => {
-            items.extend(quote!(impl #of #actor #such { #(#hooks)* }));
-            actor
-        }
+    let (actor, dispatch) = match &block.form {
+        Form::Trait => return dispatch(block),
+        Form::Inherent => (&block.subject, Some(dispatch(block))),
+        Form::Implementation { actor, .. } => (&**actor, None),
     };
-    if matches!(block.host, None | Some(Host::Actor)) {
-        items.extend(as_actor(block, actor));
-    }
-    items.extend(block.options.entity.as_ref().map(|entity| as_entity(block, actor, entity)));
-    items
+    let state = advice::state(block, actor);
+    let as_actor = matches!(block.host, None | Some(Host::Actor)).then(|| as_actor(block, actor));
+    let as_entity = block
+        .options
+        .entity
+        .as_ref()
+        .map(|entity| need_feature("ownership", entity.span, &as_entity(block, actor, entity)));
+    quote!(#state #dispatch #as_actor #as_entity)
 }
 
 fn as_actor(block: &Block, actor: &Type) -> TokenStream {
     let Block { subject, generics, constant, .. } = block;
     let ((of, _, such), quiet) = (generics.split_for_impl(), quiet());
     let context = quote!(::umbel::Context<Self>);
-    let handle = handle(subject, &context);
+    let handle = at(block.ident.span(), handle(subject, &context));
     let hooks = [("started", quote!()), ("stopped", quote!()), ("failed", quote!(why: &str,))];
     let hooks =
         hooks.map(|(name, reason)| hook(block, name, &quote!(#reason context: &mut #context)));
-    quote! {
+    quote_spanned! {block.ident.span()=>
         #quiet
         impl #of ::umbel::Actor for #actor #such {
             type Message = ::umbel::methods::Invocation<#subject>;
@@ -107,21 +115,20 @@ fn as_entity(block: &Block, actor: &Type, entity: &Entity) -> TokenStream {
     let entities = quote!(::umbel::ownership::entities);
     let context = quote!(::umbel::ownership::EntityContext<'_, Self>);
     let resources = entity.resources.clone().unwrap_or_else(|| parse_quote!(()));
-    let handle = handle(subject, &context);
+    let handle = at(block.ident.span(), handle(subject, &context));
     let new = match block.hook("start") {
         Some(constructor) => constructor.construct(),
-        None => quote_spanned!(entity.span=> ::umbel::__private::new_entity::<#actor>()),
+        None => at(entity.span, quote!(::umbel::__private::new_entity::<#actor>())),
     };
-    let started = block.hooks.iter().filter(|hook| hook.ident == "started").map(|hook| {
-        let (cfgs, call) = (&hook.cfgs, hook.call(&quote!(&mut entity)));
-        quote!(#(#cfgs)* let () = (#call)?;)
+    let started = block.hook("started").map(|hook| {
+        let call = hook.call(&quote!(&mut entity));
+        quote!((#call)?;)
     });
     let hooks = [("arrived", quote!()), ("stopped", quote!(why: #entities::Parting,))];
     let hooks =
         hooks.map(|(name, reason)| hook(block, name, &quote!(#reason context: &mut #context)));
-    quote! {
+    quote_spanned! {block.ident.span()=>
         #quiet
-        #[allow(unused_mut)]
         impl #of #entities::AsyncEntity for #actor #such {
             type Key = #key;
             type Message = ::umbel::methods::Invocation<#subject>;
@@ -129,7 +136,7 @@ fn as_entity(block: &Block, actor: &Type, entity: &Entity) -> TokenStream {
 
             async fn start(context: &mut #context) -> ::core::result::Result<Self, #entities::EntityError> {
                 let mut entity: Self = #new;
-                #(#started)*
+                #started
                 ::core::result::Result::Ok(entity)
             }
 
@@ -152,11 +159,11 @@ fn handle(subject: &Type, context: &TokenStream) -> TokenStream {
     }
 }
 
-/// Returns the hook of a trait that calls the method of the same name. There is one for each `cfg`.
-fn hook(block: &Block, name: &str, parameters: &TokenStream) -> TokenStream {
-    let hooks = block.hooks.iter().filter(|hook| hook.ident == name).map(|hook| {
-        let (ident, cfgs, call) = (&hook.ident, &hook.cfgs, hook.call(&quote!(self)));
-        quote!(#(#cfgs)* async fn #ident(&mut self, #parameters) -> ::umbel::ActorResult { #call })
-    });
-    hooks.collect()
+/// Returns the hook of a trait that calls the method of the same name.
+fn hook(block: &Block, name: &str, parameters: &TokenStream) -> Option<TokenStream> {
+    let hook = block.hook(name)?;
+    let (ident, call) = (&hook.ident, hook.call(&quote!(self)));
+    Some(
+        quote_spanned!(ident.span()=> async fn #ident(&mut self, #parameters) -> ::umbel::ActorResult { #call }),
+    )
 }

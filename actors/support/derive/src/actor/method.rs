@@ -1,6 +1,6 @@
 //! A method that is a message.
 
-use proc_macro2::TokenStream;
+use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
@@ -9,8 +9,10 @@ use syn::{
     Visibility, parse_quote_spanned,
 };
 
+use super::marks::Marks;
 use super::options;
-use super::types::{self, Host};
+use super::spans::at;
+use super::spelling;
 
 pub(super) struct Method {
     pub(super) ident: Ident,
@@ -18,8 +20,7 @@ pub(super) struct Method {
     /// The name for other nodes, services and models.
     pub(super) name: String,
     pub(super) marks: Marks,
-    pub(super) cfgs: Vec<Attribute>,
-    pub(super) docs: Vec<Attribute>,
+    pub(super) docs: TokenStream,
     pub(super) deprecation: Vec<Attribute>,
     pub(super) is_async: bool,
     pub(super) is_mutable: bool,
@@ -32,8 +33,8 @@ pub(super) struct Method {
 
 pub(super) enum Parameter {
     Argument(Box<Argument>),
-    Context(Host, Box<Type>),
-    Reply,
+    Context(Span),
+    Reply(Span),
 }
 
 pub(super) struct Argument {
@@ -41,42 +42,9 @@ pub(super) struct Argument {
     pub(super) name: String,
     pub(super) of: Type,
     pub(super) has_default: bool,
-    pub(super) docs: Vec<Attribute>,
+    pub(super) docs: TokenStream,
     pub(super) serde: Vec<Attribute>,
     pub(super) schemars: Vec<Attribute>,
-}
-
-/// The attributes of this macro on a method.
-#[derive(Default)]
-pub(super) struct Marks {
-    pub(super) local: Option<Attribute>,
-    pub(super) idempotent: Option<Attribute>,
-    name: Option<Attribute>,
-    /// The attributes of each parameter.
-    parameters: Vec<Vec<Attribute>>,
-}
-
-impl Marks {
-    /// Removes the attributes that the compiler does not know, or does not allow on a parameter.
-    pub(super) fn take(attributes: &mut Vec<Attribute>, signature: &mut Signature) -> Self {
-        let mut one = |name| take(attributes, &[name]).pop();
-        let (local, idempotent, name) = (one("local"), one("idempotent"), one("name"));
-        let parameters = signature.inputs.iter_mut().filter_map(|input| match input {
-            FnArg::Receiver(_) => None,
-            FnArg::Typed(it) => {
-                Some(take(&mut it.attrs, &["default", "name", "doc", "serde", "schemars"]))
-            }
-        });
-        Self { local, idempotent, name, parameters: parameters.collect() }
-    }
-
-    /// Returns one of the attributes that mean something only on a message.
-    pub(super) fn any(&self) -> Option<&Attribute> {
-        let on_method = self.local.iter().chain(&self.idempotent).chain(&self.name);
-        on_method
-            .chain(self.parameters.iter().flatten().filter(|it| !it.path().is_ident("doc")))
-            .next()
-    }
 }
 
 impl Method {
@@ -95,31 +63,25 @@ impl Method {
         }
         let output = match &signature.output {
             ReturnType::Default => parse_quote_spanned!(signature.ident.span()=> ()),
-            ReturnType::Type(_, output) => types::without_self(output, subject)?,
+            ReturnType::Type(_, output) => spelling::without_self(output, subject)?,
         };
-        types::check_owned(&output, "an answer")?;
+        spelling::check_owned(&output, "an answer")?;
         let (mut parameters, mut reply) = (Vec::new(), None);
         for (input, attributes) in typed(signature).zip(&marks.parameters) {
-            if let Some(cfg) = input.attrs.iter().find(|it| it.path().is_ident("cfg")) {
-                return Err(Error::new_spanned(
-                    cfg,
-                    "write `cfg` on the method, not on its argument",
-                ));
-            }
-            parameters.push(if let Some(host) = types::context(&input.ty)? {
-                Parameter::Context(host, input.ty.clone())
-            } else if let Some(answer) = types::inside(&input.ty, "Reply") {
-                if reply.replace(types::without_self(answer, subject)?).is_some() {
+            parameters.push(if spelling::context(&input.ty)?.is_some() {
+                Parameter::Context(input.ty.span())
+            } else if let Some(answer) = spelling::inside(&input.ty, "Reply") {
+                if reply.replace(spelling::without_self(answer, subject)?).is_some() {
                     return Err(Error::new_spanned(input, "a method has at most one `Reply`"));
                 }
-                Parameter::Reply
+                Parameter::Reply(input.ty.span())
             } else {
                 let argument = Argument::read(input, attributes, (parameters.len(), subject))?;
                 Parameter::Argument(Box::new(argument))
             });
         }
         let is_unit = matches!(&output, Type::Tuple(it) if it.elems.is_empty());
-        if reply.is_some() && !is_unit && !types::is_result(&output) {
+        if reply.is_some() && !is_unit && !spelling::is_result(&output) {
             let text =
                 "this method answers through its `Reply`: return nothing, or a `Result<(), E>`";
             return Err(Error::new_spanned(output, text));
@@ -129,11 +91,10 @@ impl Method {
             visibility: visibility.clone(),
             name: name(marks.name.as_ref())?.unwrap_or_else(|| signature.ident.unraw().to_string()),
             marks,
-            cfgs: named(attributes, "cfg"),
-            docs: named(attributes, "doc"),
+            docs: docs(attributes),
             deprecation: named(attributes, "deprecated"),
             is_async: signature.asyncness.is_some(),
-            is_mutable: signature.receiver().is_some_and(|it| it.mutability.is_some()),
+            is_mutable: spelling::self_is_mutable(signature) == Some(true),
             parameters,
             answer: reply.unwrap_or_else(|| output.clone()),
             output,
@@ -148,7 +109,7 @@ impl Method {
     }
 
     pub(super) fn takes_reply(&self) -> bool {
-        self.parameters.iter().any(|parameter| matches!(parameter, Parameter::Reply))
+        self.parameters.iter().any(|parameter| matches!(parameter, Parameter::Reply(_)))
     }
 
     pub(super) fn is_local(&self) -> bool {
@@ -175,24 +136,34 @@ impl Method {
     /// Returns the kind of the answer, as a type.
     pub(super) fn returns(&self) -> TokenStream {
         let answer = &self.answer;
-        match types::is_result(answer) {
-            true => quote_spanned!(answer.span()=> ::umbel::methods::Fallible<#answer>),
-            false => quote_spanned!(answer.span()=> ::umbel::methods::Value<#answer>),
+        match spelling::is_result(answer) {
+            true => quote!(::umbel::methods::Fallible<#answer>),
+            false => quote!(::umbel::methods::Value<#answer>),
         }
     }
 
-    /// Returns a call of the method, in a scope with `actor`, `arguments`, `responder` and `context`.
-    pub(super) fn call(&self, owner: &TokenStream) -> TokenStream {
+    /// Returns a call of the method on `actor`, in a scope with `arguments`, `responder` and `context`.
+    pub(super) fn call(&self, owner: &TokenStream, actor: &TokenStream) -> TokenStream {
         let values = self.parameters.iter().map(|parameter| match parameter {
             Parameter::Argument(argument) => {
                 let field = &argument.ident;
-                quote!(arguments.#field)
+                at(field.span(), quote!(arguments.#field))
             }
-            Parameter::Context(..) => quote!(context),
-            Parameter::Reply => quote!(responder.into_reply()),
+            Parameter::Context(span) => at(*span, quote!(context)),
+            Parameter::Reply(span) => at(*span, quote!(responder.into_reply())),
         });
-        let (ident, wait) = (&self.ident, self.is_async.then(|| quote!(.await)));
-        quote!(#owner::#ident(actor, #(#values),*) #wait)
+        let ident = &self.ident;
+        let (span, function) = (ident.span(), at(ident.span(), quote!(#owner::#ident)));
+        let actor = at(span, actor);
+        awaited(self.is_async, span, quote_spanned!(span=> #function(#actor, #(#values),*)))
+    }
+}
+
+/// Returns the value of a call. If its future is not `Send`, the compiler reports that at `span`.
+pub(super) fn awaited(is_async: bool, span: Span, call: TokenStream) -> TokenStream {
+    match is_async {
+        true => quote_spanned!(span=> ::umbel::__private::sendable(#call).await),
+        false => call,
     }
 }
 
@@ -202,7 +173,7 @@ impl Argument {
         attributes: &[Attribute],
         (position, subject): (usize, Option<&Type>),
     ) -> syn::Result<Self> {
-        types::check_owned(&input.ty, "an argument")?;
+        spelling::check_owned(&input.ty, "an argument")?;
         let (ident, own_name) = match &*input.pat {
             // An underscore only says that this version does not read the argument.
             Pat::Ident(it) => {
@@ -224,9 +195,9 @@ impl Argument {
         Ok(Self {
             ident,
             name: name(named(attributes, "name").last())?.unwrap_or(own_name),
-            of: types::without_self(&input.ty, subject)?,
+            of: spelling::without_self(&input.ty, subject)?,
             has_default: default.is_some(),
-            docs: named(attributes, "doc"),
+            docs: docs(attributes),
             serde: named(attributes, "serde"),
             schemars: named(attributes, "schemars"),
         })
@@ -241,12 +212,14 @@ pub(super) fn typed(signature: &Signature) -> impl Iterator<Item = &PatType> {
     })
 }
 
-pub(super) fn named(attributes: &[Attribute], name: &str) -> Vec<Attribute> {
+fn named(attributes: &[Attribute], name: &str) -> Vec<Attribute> {
     attributes.iter().filter(|it| it.path().is_ident(name)).cloned().collect()
 }
 
-fn take(attributes: &mut Vec<Attribute>, names: &[&str]) -> Vec<Attribute> {
-    attributes.extract_if(.., |it| names.iter().any(|name| it.path().is_ident(name))).collect()
+/// Returns the documentation for a generated item. It is never missing, and its examples run only once.
+fn docs(attributes: &[Attribute]) -> TokenStream {
+    let docs = named(attributes, "doc").into_iter().map(|it| it.meta);
+    quote!(#[doc = ""] #[cfg_attr(not(doctest), #(#docs),*)])
 }
 
 /// Returns the text of `#[name = ".."]`.

@@ -1,6 +1,6 @@
 //! The options of the attribute.
 
-use proc_macro2::{Span, TokenStream};
+use proc_macro2::{Span, TokenStream, TokenTree};
 use syn::meta::ParseNestedMeta;
 use syn::parse::Parser;
 use syn::spanned::Spanned;
@@ -14,8 +14,9 @@ const NAME_BYTES_MAX: usize = 255;
 #[derive(Default)]
 pub(super) struct Options {
     pub(super) is_remote: bool,
-    pub(super) is_service: bool,
-    pub(super) has_tools: bool,
+    /// The place of the option `service`, or of `tools`, which implies it.
+    pub(super) service: Option<Span>,
+    pub(super) tools: Option<Span>,
     pub(super) entity: Option<Entity>,
     pub(super) name: Option<LitStr>,
     /// The place of the first option that describes the interface, and not its implementation.
@@ -30,8 +31,18 @@ pub(super) struct Entity {
 
 pub(super) fn read(tokens: TokenStream, mistakes: &mut Mistakes) -> Options {
     let mut options = Options::default();
-    mistakes.keep(syn::meta::parser(|meta| options.add(&meta)).parse2(tokens));
-    options.is_service |= options.has_tools;
+    let parser = syn::meta::parser(|meta| {
+        // The options after a wrong one still count.
+        if mistakes.keep(options.add(&meta)).is_none() {
+            while !meta.input.is_empty() && !meta.input.peek(token::Comma) {
+                meta.input.parse::<TokenTree>()?;
+            }
+        }
+        Ok(())
+    });
+    let outcome = parser.parse2(tokens);
+    mistakes.keep(outcome);
+    options.service = options.tools.or(options.service);
     options.is_remote |= options.entity.is_some();
     options
 }
@@ -41,8 +52,8 @@ impl Options {
         match meta.path.get_ident().map(ToString::to_string).as_deref() {
             Some("entity") => return Entity::read(meta).map(|entity| self.entity = Some(entity)),
             Some("remote") => self.is_remote = true,
-            Some("service") => self.is_service = true,
-            Some("tools") => self.has_tools = true,
+            Some("service") => self.service = Some(meta.path.span()),
+            Some("tools") => self.tools = Some(meta.path.span()),
             Some("name") => self.name = Some(name(meta.value()?.parse()?)?),
             _ => {
                 return Err(meta.error(

@@ -1,11 +1,12 @@
 //! The encoding of calls and handles for other nodes.
 
 use proc_macro2::{Literal, TokenStream};
-use quote::{quote, quote_spanned};
+use quote::quote;
 use syn::spanned::Spanned;
 
 use super::block::Block;
 use super::quiet;
+use super::spans::at;
 
 pub(super) fn generate(block: &Block) -> TokenStream {
     let (subject, quiet) = (&block.subject, quiet());
@@ -15,33 +16,32 @@ pub(super) fn generate(block: &Block) -> TokenStream {
     let [mut writes, mut reads, mut descriptions, mut methods] =
         [(); 4].map(|()| TokenStream::new());
     for method in &block.methods {
-        let (cfgs, variant, arguments) = (&method.cfgs, method.variant(), block.arguments(method));
+        let (variant, arguments) = (method.variant(), block.arguments(method));
         if !block.encodes(method) {
-            writes.extend(quote!(#(#cfgs)* #calls::#variant(..) => #option::None,));
+            writes.extend(quote!(#calls::#variant(..) => #option::None,));
             continue;
         }
         let name = Literal::byte_string(method.name.as_bytes());
-        writes.extend(quote! {
-            #(#cfgs)*
+        // An answer that cannot be encoded is reported at its type.
+        let here = |tokens| at(method.answer.span(), tokens);
+        writes.extend(here(quote! {
             #calls::#variant(ref it, ref responder) => #option::Some(#remote::write(it, responder, to)),
-        });
-        reads.extend(
-            quote!(#(#cfgs)* #name => #option::Some(<#arguments as #remote<Self>>::read(rest)),),
-        );
-        descriptions.extend(quote!(#(#cfgs)* signatures.method::<#arguments>();));
+        }));
+        reads.extend(here(
+            quote!(#name => #option::Some(<#arguments as #remote<Self>>::read(rest)),),
+        ));
+        descriptions.extend(here(quote!(signatures.method::<#arguments>();)));
         let defaults = method.arguments().filter(|it| it.has_default).map(|it| &it.name);
-        // An answer that cannot be encoded is reported at this name.
-        let (span, mut ident) = (method.answer.span(), block.arguments_ident(method));
-        ident.set_span(span);
-        methods.extend(quote_spanned! {span=>
-            #(#cfgs)*
+        methods.extend(here(quote! {
             #quiet
-            impl #remote<#subject> for #ident {
+            impl #remote<#subject> for #arguments {
                 const DEFAULTS: &'static [&'static str] = &[#(#defaults),*];
             }
-        });
+        }));
     }
     quote! {
+        #methods
+
         #quiet
         impl ::umbel::methods::Remote for #subject {
             #[inline]
@@ -61,8 +61,6 @@ pub(super) fn generate(block: &Block) -> TokenStream {
                 #descriptions
             }
         }
-
-        #methods
 
         #quiet
         impl #serde::Serialize for #handle {

@@ -1,44 +1,42 @@
 //! The methods as those of a service.
 
-use proc_macro2::TokenStream;
-use quote::{format_ident, quote, quote_spanned};
+use proc_macro2::{Span, TokenStream};
+use quote::{format_ident, quote};
 use syn::ext::IdentExt;
 use syn::spanned::Spanned;
-use syn::{Generics, Ident, parse_quote};
+use syn::{Generics, Ident, Visibility, parse_quote};
 
+use super::advice::need_feature;
 use super::block::Block;
 use super::method::Method;
 use super::quiet;
+use super::spans::at;
 
-pub(super) fn generate(block: &Block) -> TokenStream {
+pub(super) fn generate(block: &Block, option: Span) -> TokenStream {
     let Block { subject, visibility, generics, .. } = block;
     let ((of, _, such), quiet) = (generics.split_for_impl(), quiet());
     let (calls, module, services) =
         (block.named("Calls"), module(&block.ident), quote!(::umbel::services));
     let [mut names, mut additions, mut sends, mut methods] = [(); 4].map(|()| TokenStream::new());
     for method in &block.methods {
-        let (cfgs, variant, arguments) = (&method.cfgs, method.variant(), block.arguments(method));
+        let (variant, arguments) = (method.variant(), block.arguments(method));
         if !block.serves(method) {
-            sends.extend(quote!(#(#cfgs)* #calls::#variant(..) => ::core::option::Option::None,));
+            sends.extend(quote!(#calls::#variant(..) => ::core::option::Option::None,));
             continue;
         }
-        let ident = block.arguments_ident(method);
-        let export = match visibility {
-            syn::Visibility::Public(_) => quote!(pub),
-            syn::Visibility::Restricted(it) if it.path.is_ident("crate") => quote!(pub(crate)),
-            _ => quote!(pub(super)),
-        };
-        names.extend(quote!(#(#cfgs)* #export use super::#ident as #variant;));
-        additions.extend(quote!(#(#cfgs)* let methods = methods.on::<#arguments>();));
-        sends.extend(quote! {
-            #(#cfgs)*
+        let (ident, export) = (block.arguments_ident(method), from_below(&method.visibility));
+        names.extend(quote!(#export use super::#ident as #variant;));
+        // An answer that a service cannot return is reported at its type.
+        let here = |tokens| at(method.answer.span(), tokens);
+        additions.extend(here(quote!(let methods = methods.on::<#arguments>();)));
+        sends.extend(here(quote! {
             #calls::#variant(it, responder) => ::core::option::Option::Some(service.send(it, responder)),
-        });
-        methods.extend(request(block, method));
+        }));
+        methods.extend(here(request(block, method)));
     }
     let about = format!("The requests of the service `{}`, one for each method.", block.ident);
     let concurrent = block.is_concurrent().then(|| concurrent(block, &additions));
-    quote! {
+    let items = quote! {
         #[doc = #about]
         #quiet
         #visibility mod #module { #names }
@@ -63,13 +61,28 @@ pub(super) fn generate(block: &Block) -> TokenStream {
         }
 
         #concurrent
+    };
+    need_feature(if block.options.tools.is_some() { "agents" } else { "services" }, option, &items)
+}
+
+/// Returns the same visibility for an item in a module below.
+fn from_below(visibility: &Visibility) -> TokenStream {
+    let it = match visibility {
+        Visibility::Public(_) => return quote!(pub),
+        Visibility::Inherited => return quote!(pub(super)),
+        Visibility::Restricted(it) => it,
+    };
+    let mut path = it.path.segments.iter().filter(|it| it.ident != "self").peekable();
+    match path.peek() {
+        Some(first) if first.ident == "crate" || first.ident == "$crate" => quote!(#visibility),
+        _ => quote!(pub(in super #(::#path)*)),
     }
 }
 
 /// Returns `impl services::Method`. The answer is a parameter of it, because the struct is public and the
 /// compiler would refuse to name a private type there.
 fn request(block: &Block, method: &Method) -> TokenStream {
-    let Method { cfgs, name, answer, .. } = method;
+    let name = &method.name;
     let (quiet, arguments, returns) = (quiet(), block.arguments(method), method.returns());
     let mut generics = block.generics.clone();
     generics.params.push(parse_quote!(__T: ::umbel::services::ServedAnswer));
@@ -77,25 +90,16 @@ fn request(block: &Block, method: &Method) -> TokenStream {
     generics.make_where_clause().predicates.push(bound);
     let ((of, _, such), is_idempotent) =
         (generics.split_for_impl(), method.marks.idempotent.is_some());
-    let (subject, (own, with, own_such)) = (&block.subject, block.generics.split_for_impl());
-    // An answer that a service cannot return is reported at this name.
-    let mut ident = block.arguments_ident(method);
-    ident.set_span(answer.span());
-    let served = quote_spanned! {answer.span()=>
-        impl #own ::umbel::services::ServedMethod<#subject> for #ident #with #own_such {}
-    };
+    let (subject, (own, _, own_such)) = (&block.subject, block.generics.split_for_impl());
     quote! {
-        #(#cfgs)*
         #quiet
         impl #of ::umbel::services::Method for #arguments #such {
             const NAME: &'static str = #name;
             const IDEMPOTENT: bool = #is_idempotent;
             type Answer = __T;
         }
-
-        #(#cfgs)*
         #quiet
-        #served
+        impl #own ::umbel::services::ServedMethod<#subject> for #arguments #own_such {}
     }
 }
 
@@ -108,16 +112,14 @@ fn concurrent(block: &Block, additions: &TokenStream) -> TokenStream {
     let (of, _, such) = generics.split_for_impl();
     let result = quote!(::core::result::Result);
     let hooks = block.hooks.iter().map(|hook| {
-        let (cfgs, call) = (&hook.cfgs, hook.call(&quote!(self)));
+        let call = hook.call(&quote!(self));
         match hook.ident.to_string().as_str() {
             "started" => quote! {
-                #(#cfgs)*
                 async fn on_start(&self) -> #result<(), #services::Failure> {
                     (#call).map_err(|why| #services::Failure::from(&*why))
                 }
             },
             "stopped" => quote! {
-                #(#cfgs)*
                 async fn on_stop(&self) {
                     if let #result::Err(why) = #call {
                         ::umbel::actors::tracing::warn!(target: "umbel", %why, "the hook `stopped` has failed");
@@ -128,10 +130,9 @@ fn concurrent(block: &Block, additions: &TokenStream) -> TokenStream {
         }
     });
     let handlers = block.methods.iter().filter(|method| block.serves(method)).map(|method| {
-        let (cfgs, arguments, call) =
-            (&method.cfgs, block.arguments(method), method.call(&quote!(Self)));
-        quote! {
-            #(#cfgs)*
+        let (arguments, call) =
+            (block.arguments(method), method.call(&quote!(Self), &quote!(self)));
+        let handler = quote! {
             #quiet
             impl #of #services::Handle<#arguments> for #subject #such {
                 async fn handle(
@@ -139,11 +140,11 @@ fn concurrent(block: &Block, additions: &TokenStream) -> TokenStream {
                     arguments: #arguments,
                     context: &#services::CallContext,
                 ) -> #result<<#arguments as #services::Method>::Answer, #services::Failure> {
-                    let actor = self;
                     <#arguments as #services::ServedMethod<Self>>::outcome(#call)
                 }
             }
-        }
+        };
+        at(method.ident.span(), handler)
     });
     quote! {
         #quiet

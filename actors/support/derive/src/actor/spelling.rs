@@ -1,9 +1,11 @@
 //! Facts about a type that its spelling shows. A macro sees no more than that.
 
-use proc_macro2::{Group, TokenStream, TokenTree};
+use proc_macro2::{Group, Spacing, TokenStream, TokenTree};
 use quote::{ToTokens, quote_spanned};
 use syn::visit::Visit;
-use syn::{GenericArgument, PathArguments, PathSegment, Type};
+use syn::{GenericArgument, Generics, PathArguments, PathSegment, Signature, Type};
+
+use super::spans::at;
 
 /// The place in which a method or a hook can run, because of its parameters.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -19,6 +21,14 @@ impl Host {
             Self::Actor => "an actor",
             Self::Entity => "an entity",
             Self::Service => "a service",
+        }
+    }
+
+    pub(super) fn context(self) -> &'static str {
+        match self {
+            Self::Actor => "&mut Context<Self>",
+            Self::Entity => "&mut EntityContext<'_, Self>",
+            Self::Service => "&CallContext",
         }
     }
 }
@@ -48,13 +58,23 @@ pub(super) fn is_result(of: &Type) -> bool {
     last(of).is_some_and(|segment| segment.ident == "Result" || segment.ident == "ActorResult")
 }
 
+/// Returns whether a method borrows `self` mutably, or `None` if it does not borrow it.
+pub(super) fn self_is_mutable(signature: &Signature) -> Option<bool> {
+    reference(&signature.receiver()?.ty).map(|it| it.mutability.is_some())
+}
+
+/// Returns a type as a reference, if it is one.
+pub(super) fn reference(of: &Type) -> Option<&syn::TypeReference> {
+    match of {
+        Type::Reference(it) => Some(it),
+        Type::Group(it) => reference(&it.elem),
+        _ => None,
+    }
+}
+
 /// Returns the host whose context a parameter of this type is.
 pub(super) fn context(of: &Type) -> syn::Result<Option<Host>> {
-    let (is_borrowed, named) = match of {
-        Type::Reference(it) => (true, &*it.elem),
-        Type::Group(it) => return context(&it.elem),
-        other => (false, other),
-    };
+    let named = reference(of).map_or(of, |it| &it.elem);
     let host = last(named).and_then(|segment| match segment.ident.to_string().as_str() {
         "Context" if !segment.arguments.is_none() => Some(Host::Actor),
         "EntityContext" => Some(Host::Entity),
@@ -62,10 +82,10 @@ pub(super) fn context(of: &Type) -> syn::Result<Option<Host>> {
         _ => None,
     });
     match host {
-        Some(_) if !is_borrowed => Err(syn::Error::new_spanned(
-            of,
-            "take the context by reference, as `&mut Context<Self>`",
-        )),
+        Some(host) if reference(of).is_none() => {
+            let text = format!("take the context by reference, as `{}`", host.context());
+            Err(syn::Error::new_spanned(of, text))
+        }
         host => Ok(host),
     }
 }
@@ -120,6 +140,29 @@ impl<'t> Visit<'t> for Finder<'_> {
     }
 }
 
+/// Returns the generics of a block for the generated items, in which `Self` would be another type.
+pub(super) fn generics(of: &Generics, actor: Option<&Type>) -> syn::Result<Generics> {
+    let elided = actor.filter(|it| check_owned(it, "").is_err()).map(ToTokens::to_token_stream);
+    if let Some(at) = of.lifetimes().next().map(ToTokens::to_token_stream).or(elided) {
+        let text =
+            "an actor cannot borrow, because it outlives its creator: use owned types, or an `Arc`";
+        return Err(syn::Error::new_spanned(at, text));
+    }
+    let mut generics: Generics = syn::parse2(replace(of.to_token_stream(), actor)?)?;
+    // In a trait, a bound on `Self` is a supertrait, which only its implementations need.
+    let is_needed = |it: &&syn::WherePredicate| {
+        actor.is_some()
+            || !matches!(it, syn::WherePredicate::Type(it) if last(&it.bounded_ty).is_some_and(|it| it.ident == "Self"))
+    };
+    for bound in of.where_clause.iter().flat_map(|it| &it.predicates).filter(is_needed) {
+        generics
+            .make_where_clause()
+            .predicates
+            .push(syn::parse2(replace(bound.to_token_stream(), actor)?)?);
+    }
+    Ok(generics)
+}
+
 /// Returns a type in which `Self` is replaced, so that it can stand outside its block. Without a
 /// replacement, `Self` is an error.
 pub(super) fn without_self(of: &Type, subject: Option<&Type>) -> syn::Result<Type> {
@@ -129,8 +172,10 @@ pub(super) fn without_self(of: &Type, subject: Option<&Type>) -> syn::Result<Typ
 fn replace(tokens: TokenStream, subject: Option<&Type>) -> syn::Result<TokenStream> {
     let (mut tokens, mut replaced) = (tokens.into_iter().peekable(), TokenStream::new());
     while let Some(token) = tokens.next() {
-        let is_qualifier =
-            matches!(tokens.peek(), Some(TokenTree::Punct(it)) if it.as_char() == ':');
+        let is_qualifier = matches!(
+            tokens.peek(),
+            Some(TokenTree::Punct(it)) if it.as_char() == ':' && it.spacing() == Spacing::Joint
+        );
         replaced.extend(match (token, subject) {
             (TokenTree::Ident(it), None) if it == "Self" => {
                 let text = "callers of an interface do not know `Self`: name a type";
@@ -139,7 +184,7 @@ fn replace(tokens: TokenStream, subject: Option<&Type>) -> syn::Result<TokenStre
             (TokenTree::Ident(it), Some(subject)) if it == "Self" && is_qualifier => {
                 quote_spanned!(it.span()=> <#subject>)
             }
-            (TokenTree::Ident(it), Some(subject)) if it == "Self" => subject.to_token_stream(),
+            (TokenTree::Ident(it), Some(subject)) if it == "Self" => at(it.span(), subject),
             (TokenTree::Group(it), _) => {
                 let mut group = Group::new(it.delimiter(), replace(it.stream(), subject)?);
                 group.set_span(it.span());

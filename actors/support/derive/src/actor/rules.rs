@@ -1,0 +1,102 @@
+//! The rules that relate the options, the methods and the hooks of a block.
+
+use syn::Type;
+
+use super::Mistakes;
+use super::advice::as_type;
+use super::block::{Block, Form};
+use super::method::Method;
+use super::spelling::Host;
+
+impl Block {
+    /// Records that the parameter `at` needs a host.
+    pub(super) fn need(&mut self, host: Host, at: &Type) -> syn::Result<()> {
+        let (is_entity, is_inherent) =
+            (self.options.entity.is_some(), matches!(self.form, Form::Inherent));
+        let text = match (host, self.host) {
+            (Host::Actor, _) if is_entity => {
+                "only an actor has this, and not an entity: its context is `&mut EntityContext<'_, Self>`".into()
+            }
+            (Host::Entity, _) if !is_entity => {
+                "only an entity has this: add the option `entity(key = Type)`, or take `&mut Context<Self>`".into()
+            }
+            (Host::Service, _) if self.options.service.is_none() || self.options.is_remote || !is_inherent => {
+                "only a plain service has this: write `#[umbel::actor(service)]` above a plain `impl`".into()
+            }
+            (_, Some(other)) if other != host => {
+                format!("only {} has this, but an earlier parameter needs {}", host.name(), other.name())
+            }
+            _ => {
+                self.host = Some(host);
+                return Ok(());
+            }
+        };
+        Err(syn::Error::new_spanned(at, text))
+    }
+
+    pub(super) fn check_options(&mut self, mistakes: &mut Mistakes) {
+        let is_concurrent = self.is_concurrent();
+        let Self { form, options, generics, .. } = self;
+        let mut add = |span, text: &str| mistakes.0.push(syn::Error::new(span, text));
+        if let (Form::Implementation { .. }, Some(span)) = (&*form, options.of_interface) {
+            add(span, "write this option above the trait: an `impl` of it takes only `entity`");
+        }
+        match (&*form, &mut options.entity) {
+            (Form::Trait, Some(it)) if it.key.is_some() || it.resources.is_some() => {
+                add(
+                    it.span,
+                    "write only `entity` here, and `entity(key = Type)` above each `impl`",
+                );
+            }
+            (Form::Inherent | Form::Implementation { .. }, Some(it)) if it.key.is_none() => {
+                // With the error as its key, the type is still an entity for the rest of the program.
+                let text = "an entity needs the type of its key: write `entity(key = String)`";
+                it.key = Some(as_type(&syn::Error::new(it.span, text)));
+            }
+            _ => {}
+        }
+        let is_interface = !matches!(form, Form::Implementation { .. });
+        if options.is_remote && is_interface && !generics.params.is_empty() {
+            (options.is_remote, options.entity) = (false, None);
+            mistakes.add(
+                generics,
+                "other nodes cannot know these types: put the methods in a trait with \
+                 `#[umbel::actor(remote)]`, and implement it for this generic type",
+            );
+        }
+        if self.host == Some(Host::Service) && !is_concurrent {
+            let text = "with a `CallContext`, all methods and hooks need `&self`, and none takes a `Reply`";
+            mistakes.add(&self.ident, text);
+        }
+        if let Some(hook) = self.hook("failed").filter(|_| self.host == Some(Host::Entity)) {
+            mistakes
+                .add(&hook.ident, "an entity has no hook `failed`: its next call starts it anew");
+        }
+    }
+
+    /// Removes the methods whose names are ambiguous.
+    pub(super) fn check_names(&mut self, mistakes: &mut Mistakes) {
+        let mut kept = Vec::<Method>::new();
+        for method in std::mem::take(&mut self.methods) {
+            let clashes = |it: &Method| it.name == method.name || it.variant() == method.variant();
+            let is_named = self.encodes(&method) || self.serves(&method);
+            let names: Vec<_> =
+                method.arguments().filter(|_| is_named).map(|it| &it.name).collect();
+            if let Some(other) = kept.iter().find(|it| clashes(it)) {
+                mistakes.add(
+                    &method.ident,
+                    format!("callers cannot tell this from `{}`: rename one", other.ident),
+                );
+            } else if let Some(at) = (1..names.len()).find(|at| names[..*at].contains(&names[*at]))
+            {
+                mistakes.add(
+                    &method.ident,
+                    format!("two arguments have the name `{}`: rename one", names[at]),
+                );
+            } else {
+                kept.push(method);
+            }
+        }
+        self.methods = kept;
+    }
+}
