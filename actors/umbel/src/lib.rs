@@ -145,6 +145,10 @@
 //! on ractor's feature `cluster`, without which ractor would take any type as a message. The page `docs/guides/from-ractor.md` in
 //! the repository has an example, and compares the two traits.
 
+// The code that `#[umbel::actor]` generates names this crate.
+#[cfg(test)]
+extern crate self as umbel;
+
 #[doc(hidden)]
 pub mod __private;
 pub mod methods;

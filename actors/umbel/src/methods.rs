@@ -1,10 +1,15 @@
 //! Methods as messages: the types and traits behind [`#[umbel::actor]`](crate::actor).
 //!
 //! A program meets few of them. The methods of a handle return a [`Call`], which fails with an [`Error`].
+//! A test calls [`assert_compatible`] to check that old and new nodes still understand each other.
 //! The attribute implements the traits, and a program could do so by hand.
+
+mod signatures;
 
 #[doc(inline)]
 pub use umbel_actors::methods::*;
+
+pub use self::signatures::assert_compatible;
 
 /// Reads the target of a handle in a message. `Deserialize` for a handle calls it.
 ///
