@@ -7,6 +7,7 @@ mod forms;
 mod interfaces;
 mod local;
 mod nodes;
+mod processes;
 mod reports;
 mod services;
 mod upgrades;
