@@ -26,6 +26,8 @@ use umbel_testkit::harness::{self, Case, Latencies, Options, Sample, Stopwatch};
 
 const NODES: [&str; 3] = ["a", "b", "c"];
 const MILLION: u64 = 1_000_000;
+/// A number of entities that fits into the processor's caches.
+const FEW: u64 = 10_000;
 /// The key of the entity that has too many senders, and the time that it takes for each message.
 const HOT: (u64, Duration) = (u64::MAX, Duration::from_millis(10));
 
@@ -118,11 +120,13 @@ fn main() {
     let mut cases = vec![
         case("activate", "umbel", MILLION, activate::<Counter>).apart(),
         case("activate", "async", MILLION, activate::<AsyncCounter>).apart(),
-        case("local_tell", "umbel", 4 * MILLION, |ops| tell_entities::<Counter>(ops, 0)),
-        case("local_tell", "async", 4 * MILLION, |ops| tell_entities::<AsyncCounter>(ops, 0)),
-        case("remote_tell", "umbel", 2 * MILLION, |ops| tell_entities::<Counter>(ops, 1)),
-        case("remote_tell", "async", 2 * MILLION, |ops| tell_entities::<AsyncCounter>(ops, 1)),
+        case("local_tell", "umbel", 4 * MILLION, |ops| tell::<Counter>(ops, MILLION, 0)),
+        case("local_tell", "async", 4 * MILLION, |ops| tell::<AsyncCounter>(ops, MILLION, 0)),
+        case("remote_tell", "umbel", 2 * MILLION, |ops| tell::<Counter>(ops, MILLION, 1)),
+        case("remote_tell", "async", 2 * MILLION, |ops| tell::<AsyncCounter>(ops, MILLION, 1)),
         case("remote_tell", "plain", 2 * MILLION, tell_plain),
+        case("remote_tell_to_few", "umbel", 2 * MILLION, |ops| tell::<Counter>(ops, FEW, 1)),
+        case("remote_tell_to_few", "async", 2 * MILLION, |ops| tell::<AsyncCounter>(ops, FEW, 1)),
         case("remote_ask", "umbel", 10_000, |ops| async move {
             let cluster = Cluster::start().await;
             let counters = cluster.started::<Counter>(MILLION, 1).await;
@@ -202,7 +206,7 @@ impl Cluster {
 
     /// Starts entities on the first node, and returns the handle of `node`.
     async fn started<E: Counts>(&self, count: u64, node: usize) -> Entities<E> {
-        add(&self.entities::<E>(0).await, count).await;
+        add(&self.entities::<E>(0).await, count, count).await;
         self.find(node).await
     }
 
@@ -218,20 +222,20 @@ async fn remote_actor() -> Address<Count> {
     nodes[1].resolve("counter").await.expect("it is found")
 }
 
-/// Sends messages to up to a million entities of one node, and waits until they are handled.
-async fn add<E: Counts>(counters: &Entities<E>, messages: u64) {
+/// Sends messages to the entities of one node in turn, and waits until they are handled.
+async fn add<E: Counts>(counters: &Entities<E>, messages: u64, keys: u64) {
     for number in 0..messages {
-        counters.tell(number % MILLION, Count::Add(1)).await.expect("it is sent");
+        counters.tell(number % keys, Count::Add(1)).await.expect("it is sent");
     }
-    counters.ask((messages - 1) % MILLION, Count::Total).await.expect("an answer");
+    counters.ask((messages - 1) % keys, Count::Total).await.expect("an answer");
 }
 
 async fn activate<E: Counts>(ops: u64) -> Sample {
     let cluster = Cluster::start().await;
     let counters = cluster.entities::<E>(0).await;
-    add(&counters, 1).await;
+    add(&counters, 1, 1).await;
     let (before, watch) = (resident_bytes(), Stopwatch::start());
-    add(&counters, ops).await;
+    add(&counters, ops, ops).await;
     let sample = watch.stop().sample(ops, Latencies::new());
     if let Some((before, after)) = before.zip(resident_bytes()) {
         eprintln!(
@@ -248,11 +252,11 @@ fn resident_bytes() -> Option<u64> {
     Some(status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse::<u64>().ok()? << 10)
 }
 
-async fn tell_entities<E: Counts>(ops: u64, node: usize) -> Sample {
+async fn tell<E: Counts>(ops: u64, keys: u64, node: usize) -> Sample {
     let cluster = Cluster::start().await;
-    let counters = cluster.started::<E>(ops.min(MILLION), node).await;
+    let counters = cluster.started::<E>(ops.min(keys), node).await;
     let watch = Stopwatch::start();
-    add(&counters, ops).await;
+    add(&counters, ops, keys).await;
     watch.stop().sample(ops, Latencies::new())
 }
 

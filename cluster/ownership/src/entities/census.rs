@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use umbel_actors::__private::rendezvous;
@@ -80,6 +81,10 @@ pub(crate) struct Totals {
 pub(super) struct Ledger {
     pub(super) totals: Mutex<Totals>,
     workers: Mutex<BTreeMap<u64, Census>>,
+    /// Number of late entities, which have left their workers and not yet this node.
+    pub(super) late: AtomicU64,
+    /// Number of messages in their queues.
+    pub(super) late_queued: AtomicU64,
 }
 
 /// A worker's count of messages. Dropping it removes the worker from the ledger.
@@ -95,7 +100,9 @@ pub(super) struct Sampler<E: AsyncEntity> {
 
 impl Ledger {
     pub(super) fn census(&self) -> Census {
-        let mut sum = Census { totals: *self.totals.lock(), ..Census::default() };
+        let [busy, queued] = [&self.late, &self.late_queued].map(|it| it.load(Ordering::Relaxed));
+        let totals = *self.totals.lock();
+        let mut sum = Census { entities: busy, busy, queued, totals, ..Census::default() };
         for (worker, part) in self.workers.lock().iter() {
             sum.entities += part.entities;
             sum.busy += part.busy;

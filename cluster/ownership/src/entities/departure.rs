@@ -282,6 +282,7 @@ impl<E: AsyncEntity> Departure<E> {
                     Some(Poll::Ready((outcome, _))) => outcome,
                     _ => Parked::new((&host, &permit), &key, turn, || ()).finish().await,
                 };
+                host.totals().failed_partings += u64::from(matches!(outcome, Outcome::Failed(_)));
             }
             match outcome {
                 Outcome::Runs(entity, changes) => {

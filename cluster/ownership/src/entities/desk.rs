@@ -23,8 +23,17 @@ pub(super) struct Desk<E: AsyncEntity> {
     pub(super) events: mpsc::UnboundedSender<Event<E::Key>>,
     /// The reference to the host that the last turn has handed back.
     spare: Option<Arc<Host<E>>>,
-    /// The memory of the last turn. A turn that never waits needs no allocation.
-    turn: ReusableBoxFuture<'static, Output<E>>,
+    /// The memory of the last turn of each [`Sort`]. A turn that never waits needs no allocation.
+    turns: [ReusableBoxFuture<'static, Output<E>>; 2],
+    /// The sort of the last turn that had to wait.
+    last: Sort,
+}
+
+/// The sort of a turn. The futures of the two differ in size, so they cannot reuse each other's memory.
+#[derive(Clone, Copy)]
+pub(super) enum Sort {
+    Message,
+    Hook,
 }
 
 /// A reason for a worker to act. There is at most one for each busy entity, and one alarm.
@@ -39,18 +48,24 @@ impl<E: AsyncEntity> Desk<E> {
         timers: Timers<E>,
         events: mpsc::UnboundedSender<Event<E::Key>>,
     ) -> Self {
-        let (clock, turn) = (NonZeroU64::MIN, ReusableBoxFuture::new(pending()));
-        Self { host, clock, timers, events, spare: None, turn }
+        let (clock, turns) = (NonZeroU64::MIN, [(); 2].map(|()| ReusableBoxFuture::new(pending())));
+        Self { host, clock, timers, events, spare: None, turns, last: Sort::Message }
     }
 
     /// Begins a turn. Returns `None` if it waits: the caller must then [park](Self::park) it.
     #[inline]
-    pub(super) fn begin<F>(&mut self, turn: impl FnOnce(Arc<Host<E>>) -> F) -> Option<Outcome<E>>
+    pub(super) fn begin<F>(
+        &mut self,
+        sort: Sort,
+        turn: impl FnOnce(Arc<Host<E>>) -> F,
+    ) -> Option<Outcome<E>>
     where
         F: Future<Output = Output<E>> + Send + 'static,
     {
-        self.turn.set(turn(self.spare.take().unwrap_or_else(|| self.host.clone())));
-        let Poll::Ready((outcome, host)) = turn::begin(&self.host, &mut self.turn) else {
+        let memory = &mut self.turns[sort as usize];
+        memory.set(turn(self.spare.take().unwrap_or_else(|| self.host.clone())));
+        let Poll::Ready((outcome, host)) = turn::begin(&self.host, memory) else {
+            self.last = sort;
             return None;
         };
         self.spare = Some(host);
@@ -59,7 +74,8 @@ impl<E: AsyncEntity> Desk<E> {
 
     /// Gives the turn that has just begun a task of its own.
     pub(super) fn park(&mut self, shard: u16, permit: &Arc<Lease>, key: &E::Key) -> Parked<E> {
-        let turn = std::mem::replace(&mut self.turn, ReusableBoxFuture::new(pending()));
+        let memory = &mut self.turns[self.last as usize];
+        let turn = std::mem::replace(memory, ReusableBoxFuture::new(pending()));
         let (events, finished) = (self.events.clone(), Event::Finished { shard, key: key.clone() });
         // The send fails only if the worker has ended.
         Parked::new((&self.host, permit), key, turn, move || drop(events.send(finished)))

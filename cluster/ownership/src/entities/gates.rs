@@ -4,6 +4,9 @@
 //! message would double the traffic. Instead, a few random messages open a *gate* for their key. The
 //! gate lets a window of messages pass, and sends a *probe* after them, which the holder answers when
 //! the entity's queue has room. A gate that few messages have passed meanwhile is removed.
+//!
+//! Among many keys, most random ones get no further message, and their probes would be wasted. So three
+//! of four only become *suspects*, whose next message opens the gate.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -44,6 +47,8 @@ pub(crate) struct Gates {
     gates: Mutex<BTreeMap<u64, Arc<Gate>>>,
     /// The number of gates in each group.
     counts: [AtomicU32; GROUPS],
+    /// The hash of the last suspect in each group.
+    suspects: [AtomicU64; GROUPS],
     /// The number of messages so far, from a random start.
     sent: AtomicU64,
     /// The capacity of a queue, as far as this node knows it.
@@ -78,6 +83,7 @@ impl Gates {
         Arc::new(Self {
             gates: Mutex::default(),
             counts: std::array::from_fn(|_| AtomicU32::new(0)),
+            suspects: std::array::from_fn(|_| AtomicU64::new(0)),
             sent: AtomicU64::new(random),
             capacity: AtomicUsize::new(MAILBOX_CAPACITY),
             paused_until: Mutex::default(),
@@ -89,7 +95,7 @@ impl Gates {
         self.capacity.store(capacity.clamp(1, 2 * MAILBOX_CAPACITY), Relaxed);
     }
 
-    /// Decides on a message for the key with this hash. One in a quarter of the capacity is sampled.
+    /// Decides on a message for the key with this hash. One in a quarter of the capacity is drawn.
     #[inline]
     pub(super) fn enter(&self, hash: u64) -> Entry {
         if self.count(hash).load(Relaxed) > 0
@@ -97,9 +103,18 @@ impl Gates {
         {
             return Entry::Gated(gate.clone());
         }
+        let suspect = &self.suspects[hash as usize % GROUPS];
+        if suspect.load(Relaxed) == hash {
+            suspect.store(!hash, Relaxed);
+            return Entry::Sampled;
+        }
         let random = rendezvous::mixed(self.sent.fetch_add(1, Relaxed)) >> 32;
-        let is_sampled = (random * self.capacity.load(Relaxed) as u64) >> 32 < 4;
-        if is_sampled { Entry::Sampled } else { Entry::Free }
+        match (random * self.capacity.load(Relaxed) as u64) >> 32 {
+            0 => return Entry::Sampled,
+            1..4 => suspect.store(hash, Relaxed),
+            _ => {}
+        }
+        Entry::Free
     }
 
     /// Opens a gate for a key. The returned future keeps it until it is no longer needed.
@@ -118,7 +133,10 @@ impl Gates {
         Box::pin(async move {
             loop {
                 let passed = gate.passed.swap(0, Relaxed);
-                let Some(room) = probe().await else { break };
+                let Some(room) = probe().await else {
+                    self.gates.lock().remove(&hash);
+                    break;
+                };
                 self.set_capacity(room.capacity.try_into().unwrap_or(usize::MAX));
                 if room.pause_millis > 0 {
                     *self.paused_until.lock() =
@@ -126,7 +144,7 @@ impl Gates {
                 }
                 gate.rounds.fetch_add(1, Relaxed);
                 gate.window.add_permits(passed);
-                if gate.size - gate.window.available_permits() <= gate.size / 4 {
+                if self.remove_if_calm(hash, &gate) {
                     break;
                 }
                 // The senders that got the permits have yet to run. One that is cancelled never does.
@@ -134,10 +152,17 @@ impl Gates {
                     let _ = tokio::time::timeout(STALL_MAX, gate.has_passed.notified()).await;
                 }
             }
-            self.gates.lock().remove(&hash);
             self.count(hash).fetch_sub(1, Relaxed);
             gate.window.close();
         })
+    }
+
+    /// Removes a gate whose window is almost unused. The lock keeps a burst of senders from queueing up
+    /// at it meanwhile, all of which its end would let through.
+    fn remove_if_calm(&self, hash: u64, gate: &Gate) -> bool {
+        let mut gates = self.gates.lock();
+        gate.size - gate.window.available_permits() <= gate.size / 4
+            && gates.remove(&hash).is_some()
     }
 
     /// Returns the end of the pause that the holders have asked for, if it is still ahead.

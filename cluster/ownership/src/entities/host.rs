@@ -77,6 +77,13 @@ impl<E: AsyncEntity> Host<E> {
         counts.into_iter().for_each(|named| self.report_named(key, named, why.clone()));
     }
 
+    /// Drops the message for an entity that may not start, because there are too many.
+    #[cold]
+    pub(super) fn refuse_start(&self, key: &E::Key, message: E::Message) {
+        self.guests.refuse(message, &Unanswered::NoSuchActor);
+        self.report(key, 1, DeadLetterReason::NotStored);
+    }
+
     /// Publishes the dead letter for messages of an entity.
     pub(super) fn report(&self, key: &E::Key, count: usize, why: DeadLetterReason) {
         self.report_named(key, (E::Message::NAME, count), why);

@@ -86,7 +86,7 @@ impl<E: AsyncEntity> Queue<E> {
     pub(super) fn pop(&mut self) -> Option<Letter<E::Message>> {
         loop {
             let letter = self.letters.pop_front()?;
-            self.host.backlog.fetch_sub(1, Ordering::Relaxed);
+            self.count_out(1);
             if !self.is_full() {
                 self.probes.drain(..).for_each(|probe| probe.send(room(&self.host)));
             }
@@ -111,11 +111,20 @@ impl<E: AsyncEntity> Queue<E> {
     pub(super) fn depart(&mut self) {
         self.is_moving = true;
         self.probes.clear();
+        self.host.ledger.late.fetch_add(1, Ordering::Relaxed);
+        self.host.ledger.late_queued.fetch_add(self.len() as u64, Ordering::Relaxed);
+    }
+
+    fn count_out(&self, messages: usize) {
+        self.host.backlog.fetch_sub(messages, Ordering::Relaxed);
+        if self.is_moving {
+            self.host.ledger.late_queued.fetch_sub(messages as u64, Ordering::Relaxed);
+        }
     }
 
     /// Turns all messages into dead letters.
     pub(super) fn refuse_all(&mut self, exit: Exit) {
-        self.host.backlog.fetch_sub(self.len(), Ordering::Relaxed);
+        self.count_out(self.len());
         if self.is_moving {
             self.host.totals().lost_messages += self.len() as u64;
         }
@@ -130,6 +139,7 @@ impl<E: AsyncEntity> Drop for Queue<E> {
             self.refuse_all(Exit::Killed);
         }
         self.host.backlog.fetch_sub(1, Ordering::Relaxed);
+        self.host.ledger.late.fetch_sub(self.is_moving.into(), Ordering::Relaxed);
     }
 }
 

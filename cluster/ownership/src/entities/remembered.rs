@@ -133,6 +133,11 @@ impl<K: Clone + Eq + Hash> Remembered<K> {
         self.unsaved.changes.lock().get(key) == Some(&false)
     }
 
+    /// Returns whether an entity has failed lately.
+    pub(super) fn has_failed(&self, key: &K) -> bool {
+        self.failures.contains_key(key)
+    }
+
     /// Plans the restart of an entity.
     pub(super) fn fails(&mut self, key: &K) {
         let count = self.failures.get(key).map_or(1, |it| it.count.saturating_add(1));

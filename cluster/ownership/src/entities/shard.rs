@@ -10,7 +10,7 @@ use umbel_actors::__private::owned::{Caller, Lease};
 use umbel_actors::supervision::__private::contained;
 use umbel_actors::{DeadLetterReason, Exit, Reply};
 
-use super::desk::Desk;
+use super::desk::{Desk, Sort};
 use super::gates::Room;
 use super::map::{Map, Seed};
 use super::queue::{self, Letter, Queue};
@@ -53,6 +53,8 @@ enum Work<E: AsyncEntity> {
 /// The kind of a turn, as far as its end depends on it.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
+    /// The start that a message has caused. The key is remembered only if it succeeds.
+    First,
     Start,
     Arrive,
     Other,
@@ -105,9 +107,11 @@ impl<E: AsyncEntity> Shard<E> {
         let Some((known, cell, idle)) =
             found.and_then(|(key, cell)| Some((key, cell, cell.take()?)))
         else {
-            return self.enqueue(desk, key, Letter::new(message, caller));
+            return self.enqueue(desk, key, message, caller);
         };
-        match desk.begin(|host| turn::handle(host, key, self.epoch, idle.entity, message)) {
+        match desk
+            .begin(Sort::Message, |host| turn::handle(host, key, self.epoch, idle.entity, message))
+        {
             Some(Outcome::Runs(entity, timers)) if timers.is_empty() => {
                 cell.set(Some(Idle { entity, used: desk.clock }));
             }
@@ -128,24 +132,30 @@ impl<E: AsyncEntity> Shard<E> {
     }
 
     /// Queues a message for an entity that is busy, or that must start first.
-    fn enqueue(&mut self, desk: &mut Desk<E>, key: E::Key, letter: Letter<E::Message>) {
+    fn enqueue(
+        &mut self,
+        desk: &mut Desk<E>,
+        key: E::Key,
+        message: E::Message,
+        caller: Option<Caller>,
+    ) {
         if let Some(busy) = self.busy.get_mut(&key) {
-            return busy.queue.push(letter);
+            return busy.queue.push(Letter::new(message, caller));
         }
         if queue::is_overrun(&desk.host) {
-            return desk.host.refuse(&key, [letter.message], DeadLetterReason::NotStored);
+            return desk.host.refuse_start(&key, message);
         }
-        self.record(&key, true);
-        match self.begin(desk, &key, Hook::Start) {
+        match self.begin(desk, &key, Hook::Start).0 {
             // Most starts that do not wait need no queue.
-            (Some(Outcome::Runs(entity, timers)), _) if timers.is_empty() => {
+            Some(Outcome::Runs(entity, timers)) if timers.is_empty() => {
+                self.record(&key, true);
                 self.idle.insert(key.clone(), Cell::new(Some(Idle { entity, used: desk.clock })));
-                self.deliver(desk, key, letter.message, letter.caller);
+                self.deliver(desk, key, message, caller);
             }
-            (outcome, kind) => {
+            outcome => {
                 let mut queue = Queue::new(&desk.host, key);
-                queue.insert(0, letter);
-                self.proceed(desk, queue, outcome, kind);
+                queue.insert(0, Letter::new(message, caller));
+                self.proceed(desk, queue, outcome, Kind::First);
             }
         }
     }
@@ -160,7 +170,13 @@ impl<E: AsyncEntity> Shard<E> {
 
     /// Starts a remembered entity, unless it runs or has just stopped.
     pub(super) fn revive(&mut self, desk: &mut Desk<E>, key: E::Key) {
-        if !self.has(&key) && self.remembered.as_ref().is_some_and(|it| !it.has_stopped(&key)) {
+        if self.remembered.as_ref().is_none_or(|it| it.has_stopped(&key)) {
+            return;
+        }
+        if let Some(Busy { work: Work::Turn(_, kind @ Kind::First), .. }) = self.busy.get_mut(&key)
+        {
+            *kind = Kind::Start;
+        } else if !self.has(&key) {
             self.run(desk, Queue::new(&desk.host, key), Hook::Start);
         }
     }
@@ -197,7 +213,7 @@ impl<E: AsyncEntity> Shard<E> {
             Hook::Arrive(_) => Kind::Arrive,
             Hook::Part(..) => Kind::Other,
         };
-        (desk.begin(|host| turn::hook(host, key.clone(), self.epoch, hook)), kind)
+        (desk.begin(Sort::Hook, |host| turn::hook(host, key.clone(), self.epoch, hook)), kind)
     }
 
     /// Runs the turns of an entity that is in neither map, until one waits or the queue is empty.
@@ -231,8 +247,9 @@ impl<E: AsyncEntity> Shard<E> {
             };
             span = Some(letter.span.entered());
             let (key, entity) = (queue.key.clone(), entity.into_inner());
-            outcome =
-                desk.begin(|host| turn::handle(host, key, self.epoch, entity, letter.message));
+            outcome = desk.begin(Sort::Message, |host| {
+                turn::handle(host, key, self.epoch, entity, letter.message)
+            });
             kind = Kind::Other;
         }
         let work = Work::Turn(desk.park(self.number, &self.permit, &queue.key), kind);
@@ -251,6 +268,9 @@ impl<E: AsyncEntity> Shard<E> {
         let exit = match outcome {
             Outcome::Runs(entity, timers) => {
                 timers.into_iter().for_each(|change| desk.timers.change(self.number, key, change));
+                if kind == Kind::First {
+                    self.record(key, true);
+                }
                 return Some(entity);
             }
             Outcome::Ended(_) => {
@@ -260,7 +280,9 @@ impl<E: AsyncEntity> Shard<E> {
             Outcome::Failed(why) => {
                 desk.host.check_lease();
                 desk.host.failed(key, &why);
-                self.remembered.iter_mut().for_each(|it| it.fails(key));
+                let remembered = self.remembered.iter_mut();
+                let is_known = |it: &&mut Remembered<_>| kind != Kind::First || it.has_failed(key);
+                remembered.filter(is_known).for_each(|it| it.fails(key));
                 desk.host.totals().lost += u64::from(kind == Kind::Arrive);
                 Exit::Failed(why)
             }
@@ -270,7 +292,7 @@ impl<E: AsyncEntity> Shard<E> {
         } else {
             contained::discard(desk.timers.take(key));
         }
-        if kind == Kind::Start {
+        if matches!(kind, Kind::First | Kind::Start) {
             // Each of the messages would repeat the start, and most likely its failure.
             queue.refuse_all(exit);
         }
@@ -383,6 +405,14 @@ impl<E: AsyncEntity> Shard<E> {
     pub(super) fn drain(
         &mut self,
     ) -> impl Iterator<Item = (E::Key, Departing<E>, Option<Queue<E>>)> {
+        for (key, busy) in &self.busy {
+            // The next holder does not learn how this start ends.
+            if let (Work::Turn(_, Kind::First), Some(remembered)) =
+                (&busy.work, &mut self.remembered)
+            {
+                remembered.record(key, true);
+            }
+        }
         let idle = self.idle.drain();
         let idle =
             idle.filter_map(|(key, it)| Some((key, Departing::Idle(it.take()?.entity), None)));

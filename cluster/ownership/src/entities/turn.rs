@@ -98,7 +98,9 @@ pub(super) async fn hook<E: AsyncEntity>(
                 entity.arrived(&mut context).await?;
                 entity
             }
-            Hook::Part(entity, why) => return Ok(part(Contained::new(entity), why, context).await),
+            Hook::Part(entity, why) => {
+                return Ok(Box::pin(part(Contained::new(entity), why, context)).await);
+            }
         };
         Ok(conclude(entity, context).await)
     };
@@ -112,7 +114,7 @@ async fn conclude<E: AsyncEntity>(
 ) -> Outcome<E> {
     finish_waits(&mut *entity, &mut context).await;
     if context.stops {
-        return part(entity, Parting::Stopped, context).await;
+        return Box::pin(part(entity, Parting::Stopped, context)).await;
     }
     Outcome::Runs(entity.into_inner(), context.timers)
 }

@@ -256,7 +256,7 @@ impl<E: AsyncEntity> Actor for Worker<E> {
                 self.host().refuse(&key, [message], CLOSED);
             }
             Mail::Message { shard, key, message, .. } if self.is_one_too_many(shard, &key) => {
-                self.host().refuse(&key, [message], DeadLetterReason::NotStored);
+                self.host().refuse_start(&key, message);
             }
             Mail::Message { shard, key, message, caller, .. } => {
                 self.desk.clock = self.desk.clock.saturating_add(1);

@@ -12,7 +12,8 @@ use umbel_observe::schema::{Answer, Data, Finding, Request};
 use umbel_ownership::{Entity, EntityContext, EntityOptions, Ownership};
 use umbel_protocol::Identity;
 
-use crate::cluster::SECOND;
+use crate::actors::{List, Note};
+use crate::cluster::{SECOND, until};
 
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -101,4 +102,25 @@ async fn evictions_and_states_that_a_move_has_lost_are_findings() {
     let rooted = rows.iter().filter(|it| it.name == "rooted");
     assert_eq!(rooted.clone().map(|it| it.shards).collect::<Vec<_>>(), [1, 1]);
     assert_eq!(rooted.map(|it| it.running + it.lost_states).sum::<u64>(), 100);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_queue_of_a_late_entity_is_counted_on_the_node_that_still_has_it() {
+    let network = MemoryNetwork::new();
+    let (a, b) = (node(&network, "a", &[]).await, node(&network, "b", &["a"]).await);
+    let (owned, _disk) = sole_voter(&a).await;
+    let other = Ownership::builder(&b).voters(["a"]).start().await.unwrap();
+    let options = || EntityOptions::<List>::new().shards(1);
+    let lists = other.entities_with("lists", options()).await.unwrap();
+    for number in 0..5 {
+        lists.tell(0, Note::AddAfter(10 * SECOND, number)).await.unwrap();
+    }
+    let lists = owned.entities_with("lists", options()).await.unwrap();
+    let observe = async {
+        until(async || lists.holders()[0].as_ref().unwrap().node == a.id()).await;
+        sleep(3 * SECOND).await;
+        let rows = ask(&a, "entities").await.entities;
+        assert_eq!(rows.iter().map(|it| it.waiting).sum::<u64>(), 4, "{rows:?}");
+    };
+    tokio::join!(b.leave(60 * SECOND), observe);
 }

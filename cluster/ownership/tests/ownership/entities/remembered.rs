@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
+use umbel_actors::AskError;
 use umbel_ownership::{EntityOptions, KeyChanges, KeyStore, KeyStoreError};
 
 use super::wallet::{Bank, Order, alone, held_by};
@@ -53,6 +54,21 @@ async fn a_remembered_entity_restarts_after_failures_with_a_growing_delay() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_key_is_remembered_only_after_a_start_has_succeeded() {
+    let (bank, keys) = (Bank::default(), Keys::default());
+    keys.0.lock().insert((0, 1));
+    bank.set_down(true);
+    let (_a, wallets) = alone(bank.options().remember(keys.clone())).await;
+    assert!(wallets.ask(3, Order::Read).await.unwrap_err().was_not_handled());
+    sleep(10 * SECOND).await;
+    assert_eq!(*keys.0.lock(), [(0, 1)].into());
+    assert!(bank.events(1).len() > 1 && bank.events(3).len() == 1);
+    bank.set_down(false);
+    wallets.ask(3, Order::Read).await.unwrap();
+    until(async || keys.0.lock().contains(&(0, 3))).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn while_the_store_is_down_entities_go_on_and_their_unsaved_keys_move_along() {
     let (_cluster, [a, b, _c]) = Cluster::of_three().await;
     let (bank, keys) = (Bank::default(), Keys::default());
@@ -87,7 +103,7 @@ async fn at_the_maximum_a_new_key_is_refused_and_no_remembered_entity_is_evicted
     let (_a, wallets) = alone(options).await;
     wallets.ask(1, |reply| Order::Write(1, reply)).await.unwrap();
     sleep(SECOND).await;
-    assert!(wallets.ask(3, Order::Read).await.unwrap_err().was_not_handled());
+    assert_eq!(wallets.ask(3, Order::Read).await, Err(AskError::NoSuchActor));
     assert_eq!(wallets.ask(1, Order::Read).await, Ok(vec![1]));
 }
 
