@@ -122,7 +122,9 @@ impl Whereabouts {
 
     /// Keeps a message until the move has ended. Returns it if there is no move, or no room.
     fn hold_back<M: Message>(self: &Arc<Self>, message: M) -> Result<(), M> {
-        if !matches!(self.get(), Location::Moving) {
+        // The lock lasts until the message is counted, so a node that leaves cannot overlook it.
+        let location = self.location.borrow();
+        if !matches!(*location, Location::Moving) {
             return Err(message);
         }
         let (this, until) = (self.clone(), Instant::now() + 2 * self.patience);
@@ -138,7 +140,9 @@ impl Whereabouts {
                 this.system.dead_letter(DeadLetter::new(to, name, 1, why));
             }
         };
-        if self.held_back.push(message, |message| send(message).boxed())? {
+        let is_first = self.held_back.push(message, |message| send(message).boxed())?;
+        drop(location);
+        if is_first {
             let this = self.clone();
             self.runtime.spawn(async move {
                 this.held_back.flush().await;

@@ -6,18 +6,22 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::Lease;
 use umbel_grants::{Command, Ending, Enrolment, Key, Move, Name, Row, SessionId};
 
+use crate::clean_up::on_drop;
 use crate::entities::{AnyFamily, Census};
-use crate::holdings::Holdings;
+use crate::inbox;
 use crate::probe::Safeguard;
-use crate::shared::Shared;
+use crate::shared::{Shared, State};
 
 /// Maximum time for which a move waits for the last messages of the other nodes.
 const MARKERS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Maximum number of loans that a node announces. Its status must fit into a packet.
+const LENDING_MAX: usize = 1024;
 
 /// Maximum number of overdue actors that the report of a leave names.
 const OVERDUE_MAX: usize = 1000;
@@ -126,6 +130,9 @@ impl Holding {
     /// Lets all nodes send to an exported actor. Returns when the actor must handle the rest of its
     /// mailbox and stop, with the deadline for that.
     pub(crate) async fn serve(&self, actor: u64) -> Instant {
+        if self.row.grant.is_some_and(|grant| grant.follows.is_some()) {
+            inbox::send_opening(self, actor);
+        }
         let opened = Command::Opened { key: self.key.clone(), epoch: self.epoch, actor };
         let _ = self.shared.links.decide(opened).await;
         let order = self.next_order().await;
@@ -144,34 +151,50 @@ impl Holding {
         orders.wait_for(|order| *order != Order::Run).await.map_or(Order::Close, |order| *order)
     }
 
-    /// Waits until each node that is present has sent its last message to this epoch.
+    /// Waits until each node has sent its last message to this epoch, unless this node has lost it.
     async fn wait_for_markers(&self, moving: Move) {
         let marked = self.shared.until(|state| {
             let holdings = state.holdings.as_ref()?;
             let senders = state.table.sessions().range(..SessionId(moving.index));
-            let mut senders = senders.map(|(_, session)| &session.enrolment.node.name);
-            let is_absent = |node| self.shared.links.status(node).is_none();
+            let senders = senders.filter(|(_, session)| !session.is_clerk());
+            let mut senders = senders.map(|(_, session)| &session.enrolment.node);
+            let is_lost = |node| self.shared.links.has_lost(node);
             senders
-                .all(|node| holdings.is_marked_by(&self.key, node) || is_absent(node))
+                .all(|node| holdings.is_marked_by(&self.key, &node.name) || is_lost(node))
                 .then_some(())
         });
         marked.await;
     }
 
-    /// Returns the next holder, unless its session has ended.
-    pub(crate) fn successor(&self, moving: Move) -> Option<Successor> {
+    /// Returns the next holder, unless its session has ended. Waits until the deadline for one that is
+    /// not present: a node that has just started can be linked with the leader long before all others.
+    pub(crate) async fn successor(&self, moving: Move, deadline: Instant) -> Option<Successor> {
+        let is_known = self.shared.until(|state| {
+            let session = state.table.sessions().get(&moving.to);
+            session.is_none_or(|it| self.shared.links.has(&it.enrolment.node)).then_some(())
+        });
+        let _ = timeout_at(deadline, is_known).await;
         let enrolment =
             self.shared.state.lock().table.sessions().get(&moving.to)?.enrolment.clone();
         let is_current = self.shared.links.is_current(&enrolment.node.name);
         Some(Successor { session: moving.to, enrolment, is_current })
     }
 
-    /// Waits until the previous holder can run no entity of this shard any more.
+    /// Waits until the previous holder can run no entity of this shard any more, and announces the loan
+    /// meanwhile.
     pub(crate) async fn loan_ended(&self) {
-        let is_lent = |holdings: &Holdings| holdings.loans.covers(&self.key);
-        self.shared
-            .until(|state| (!state.holdings.as_ref().is_some_and(is_lent)).then_some(()))
-            .await;
+        let (links, epoch) = (&self.shared.links, self.epoch);
+        let is_lent =
+            |state: &State| state.holdings.as_ref().is_some_and(|it| it.loans.covers(&self.key));
+        if !is_lent(&self.shared.state.lock()) {
+            return;
+        }
+        links.update(|status| {
+            let lending = &mut status.standing.lending;
+            lending.extend((lending.len() < LENDING_MAX).then_some(epoch));
+        });
+        let _end = on_drop(|| links.update(|it| it.standing.lending.retain(|it| *it != epoch)));
+        self.shared.until(|state| (!is_lent(state)).then_some(())).await;
     }
 
     /// Runs work that outlasts this grant, but not the session. A node that leaves waits for it.

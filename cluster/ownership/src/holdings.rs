@@ -11,7 +11,7 @@ use umbel_grants::{Grant, Grants, Key, Purpose, SessionId};
 use umbel_protocol::NodeName;
 
 use crate::holding::{Cargo, Holding, Order};
-use crate::inbox;
+use crate::inbox::{self, Opening};
 use crate::loan::Loans;
 use crate::shared::{Runners, Shared};
 
@@ -26,6 +26,8 @@ pub(crate) struct Holdings {
     /// The markers that this node sends for the moves in progress, with the epochs that they end.
     markers: BTreeMap<Key, (u64, AbortOnDropHandle<()>)>,
     arrived: BTreeMap<Key, Arrived>,
+    /// The actors that their holders have announced, until the table has them.
+    openings: BTreeMap<Key, Opening>,
     pub(crate) loans: Loans,
     /// The shards that have moved on, and whose late entities still run here.
     lingering: Vec<(Key, AbortOnDropHandle<()>)>,
@@ -50,12 +52,13 @@ struct Arrived {
 
 impl Holdings {
     pub(crate) fn new(session: SessionId, lease: Arc<Lease>) -> Self {
-        let (held, markers, arrived, loans, lingering) = Default::default();
-        Self { session, lease, held, markers, arrived, loans, lingering, is_closing: false }
+        let (held, markers, arrived, openings, loans, lingering, is_closing) = Default::default();
+        Self { session, lease, held, markers, arrived, openings, loans, lingering, is_closing }
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
-        self.held.keys().chain(self.markers.keys()).chain(self.arrived.keys())
+        let moving = self.markers.keys().chain(self.arrived.keys()).chain(self.openings.keys());
+        self.held.keys().chain(moving)
     }
 
     /// Starts, instructs or kills the actor of a row, so that it agrees with the table.
@@ -71,6 +74,10 @@ impl Holdings {
         let has_ended = |epoch| table.index() > epoch && grant.is_none_or(|it| it.epoch != epoch);
         if self.held.get(key).is_some_and(|held| has_ended(held.epoch)) {
             self.held.remove(key);
+        }
+        let is_open = |epoch| grant.is_some_and(|it| it.epoch == epoch && it.actor.is_some());
+        if self.openings.get(key).is_some_and(|it| has_ended(it.epoch) || is_open(it.epoch)) {
+            self.openings.remove(key);
         }
         let is_complete = self.arrived.get(key).is_some_and(|it| has_ended(it.epoch));
         let arrived = is_complete.then(|| self.arrived.remove(key)).flatten();
@@ -141,6 +148,18 @@ impl Holdings {
 
     pub(crate) fn is_marked_by(&self, key: &Key, node: &NodeName) -> bool {
         self.held.get(key).is_some_and(|held| held.marked_by.contains(node))
+    }
+
+    pub(crate) fn add_opening(&mut self, key: &Key, opening: Opening) {
+        if self.openings.get(key).is_none_or(|known| known.epoch < opening.epoch) {
+            self.openings.insert(key.clone(), opening);
+        }
+    }
+
+    /// Returns the actor of a grant, as soon as the table or its holder has named it.
+    pub(crate) fn actor(&self, key: &Key, grant: Grant) -> Option<u64> {
+        let is_it = |it: &&Opening| (it.session, it.epoch) == (grant.session, grant.epoch);
+        grant.actor.or_else(|| Some(self.openings.get(key).filter(is_it)?.actor))
     }
 
     /// Keeps entities until their shard opens here. Returns `false` if they are refused.

@@ -59,6 +59,20 @@ pub(crate) enum Handoff {
         key: Key,
         epoch: u64,
     },
+    /// Announces the actor of a row that has moved. The table has it only after a sync of the voters.
+    #[message(since = "parcels")]
+    Opening {
+        key: Key,
+        opening: Opening,
+    },
+}
+
+/// The actor that the holder of a grant has started.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Opening {
+    pub(crate) session: SessionId,
+    pub(crate) epoch: u64,
+    pub(crate) actor: u64,
 }
 
 struct Inbox(Weak<Shared>);
@@ -99,6 +113,10 @@ impl Handoff {
                 holdings.loans.take_back(&key, epoch);
                 return Changed::NoRow;
             }
+            Self::Opening { key, opening } => {
+                holdings.add_opening(&key, opening);
+                return Changed::Row(key);
+            }
         };
         if holdings.add_cargo(&key, epoch, cargo) {
             reply.send(());
@@ -124,6 +142,20 @@ pub(crate) async fn send_marker(node: &Node, holder: &Enrolment, key: Key, epoch
     while let Err(why) = inbox.tell(marker).await {
         marker = why.into_message();
         sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Lets the other nodes send to an actor that has moved here. A node that misses this waits for the table.
+pub(crate) fn send_opening(holding: &Holding, actor: u64) {
+    let Holding { shared, key, session, epoch, .. } = holding;
+    let opening = Opening { session: *session, epoch: *epoch, actor };
+    let inboxes: Vec<_> = (shared.state.lock().table.sessions().values())
+        .filter(|it| shared.links.has(&it.enrolment.node))
+        .filter(|it| shared.links.is_current(&it.enrolment.node.name))
+        .filter_map(|it| of(&shared.node, &it.enrolment))
+        .collect();
+    for inbox in inboxes {
+        let _ = inbox.try_tell(Handoff::Opening { key: key.clone(), opening });
     }
 }
 

@@ -199,10 +199,15 @@ impl Leader<'_> {
                     let node = &grants.sessions()[id].enrolment.node.name;
                     self.links.reaches(node.as_str()) || self.clients.lock().is_relayed(node)
                 });
-                if now >= due || planned_for.as_ref() != Some(&responsive) {
-                    commands.extend(plan.step(now, grants, &responsive));
+                let facts = (responsive, self.links.lending());
+                if now >= due || planned_for.as_ref() != Some(&facts) {
+                    let (responsive, lending) = &facts;
+                    let is_early =
+                        |it: &_| matches!(it, Command::Move { epoch, .. } if lending.contains(epoch));
+                    let planned = plan.step(now, grants, responsive);
+                    commands.extend(planned.into_iter().filter(|it| !is_early(it)));
                     (planned_for, due) =
-                        (Some(responsive), plan.wakes_at().unwrap_or(now + PLAN_INTERVAL));
+                        (Some(facts), plan.wakes_at().unwrap_or(now + PLAN_INTERVAL));
                 }
                 probe.inspect(|probe| probe.planned(grants, &mut commands));
                 commands

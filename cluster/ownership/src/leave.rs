@@ -8,6 +8,7 @@ use umbel_grants::{Command, Grants, SessionId};
 use crate::clean_up::on_drop;
 use crate::packet::{Request, Status};
 use crate::quorum::patience;
+use crate::routes::Stage;
 use crate::shared::Shared;
 
 /// Minimum time for which a leaving node waits for the end of an election.
@@ -82,9 +83,11 @@ async fn give_up_everything(shared: &Shared) {
         holdings.close();
     }
     shared.until(|state| state.holdings.as_ref().is_none_or(|it| it.is_idle()).then_some(())).await;
+    shared.close_routes(Stage::Closing);
     // If this node leads, the next holders need it to open their rows without an election.
     let _ = timeout(OPENING, shared.until(|state| (!is_opening(&state.table)).then_some(()))).await;
     shared.until(|state| (!state.routes.hold_back()).then_some(())).await;
+    shared.close_routes(Stage::Closed);
     links.update(|status| status.is_leaving = true);
     let _ = links.decide(Command::Close { session }).await;
     if shared.is_dev() && has_old_leader(shared) {

@@ -76,6 +76,21 @@ impl Links {
         self.roster.lock().status(node).cloned()
     }
 
+    /// Returns whether this incarnation of a node is present.
+    pub(crate) fn has(&self, node: &NodeId) -> bool {
+        node.name == self.me || self.roster.lock().has(node)
+    }
+
+    /// Returns whether a node was present, and no longer is. One that has just started is neither.
+    pub(crate) fn has_lost(&self, node: &NodeId) -> bool {
+        self.roster.lock().has_lost(node)
+    }
+
+    /// Returns the epochs of all shards that wait for late entities, as far as their holders are present.
+    pub(crate) fn lending(&self) -> BTreeSet<u64> {
+        self.roster.lock().statuses().flat_map(|(_, it)| &it.standing.lending).copied().collect()
+    }
+
     /// Returns the status of the leader.
     pub(crate) fn status_of_leader(&self) -> Option<Status> {
         self.roster.lock().leader().map(|(_, status)| status.clone())
@@ -261,6 +276,7 @@ impl Extension for Links {
     fn peer_up(&self, peer: &NodeId) {
         let mut roster = self.roster.lock();
         roster.link(peer);
+        self.choose_leader(&mut roster);
         self.announce(&roster, [peer]);
     }
 

@@ -4,6 +4,9 @@
 //! is returned or has ended. The voters give the shard to a third node only after that lease has
 //! ended, or after the next holder has released the shard, for which it waits. So an entity never
 //! runs twice, whichever node fails.
+//!
+//! The shard's senders would wait for that release, and a late entity can be one of them. So the leader
+//! does not move a shard while its holder announces a loan.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,7 +83,8 @@ impl Loan {
         Box::pin(self.shared.until(|state| match state.table.holder(&self.key) {
             Some((_, grant)) if grant.epoch == self.epoch => None,
             Some((node, grant)) if grant.follows == Some(self.epoch) => {
-                let (path, actor) = self.shared.node.import(node, grant.actor?);
+                let actor = state.holdings.as_ref()?.actor(&self.key, grant)?;
+                let (path, actor) = self.shared.node.import(node, actor);
                 Some(Address::imported(path, actor).map(|worker| (worker, grant.epoch)))
             }
             _ => Some(None),

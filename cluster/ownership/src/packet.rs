@@ -99,6 +99,8 @@ pub(crate) struct Standing {
     pub(crate) voters_on_disk: (u64, Vec<NodeName>),
     /// The time for which voters have been away, if the node leads them.
     pub(crate) away_seconds: Vec<(NodeName, u64)>,
+    /// The epochs of the node's shards that have given a [loan](crate::loan). The leader moves none of them.
+    pub(crate) lending: Vec<u64>,
 }
 
 /// The time in which one node leads a group.

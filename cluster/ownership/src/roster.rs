@@ -6,6 +6,7 @@ use std::fmt;
 use std::time::Duration;
 
 use tokio::time::Instant;
+use umbel_grants::SESSIONS_MAX;
 use umbel_protocol::{NodeId, NodeName};
 
 use crate::packet::{Path, Reign, Status};
@@ -25,6 +26,8 @@ pub(crate) struct Roster {
     /// The linked nodes that have announced a standing.
     pub(crate) current: BTreeSet<NodeName>,
     heard: BTreeMap<NodeName, (Instant, Status)>,
+    /// The incarnations that were present, and no longer are.
+    lost: BTreeSet<NodeId>,
     /// The best answer in the current round of seeking.
     best: Option<Finding>,
     /// The best answer of the last round that had one, if it came through a relay.
@@ -57,7 +60,8 @@ pub(crate) enum Outage {
 impl Roster {
     pub(crate) fn new(me: NodeName) -> Self {
         let (own, linked, current, heard, best, detour, last_leader, recovery) = Default::default();
-        Self { me, own, linked, current, heard, best, detour, last_leader, recovery }
+        let lost = BTreeSet::new();
+        Self { me, own, linked, current, heard, lost, best, detour, last_leader, recovery }
     }
 
     /// Returns the status of each node that is present, including this one.
@@ -71,6 +75,16 @@ impl Roster {
         if *node == self.me { Some(&self.own) } else { self.heard.get(node).map(|(_, it)| it) }
     }
 
+    /// Returns whether this incarnation of another node is present.
+    pub(crate) fn has(&self, node: &NodeId) -> bool {
+        self.heard.contains_key(&node.name) && self.linked.get(&node.name) == Some(node)
+    }
+
+    /// Returns whether an incarnation was present, and no longer is.
+    pub(crate) fn has_lost(&self, node: &NodeId) -> bool {
+        self.lost.contains(node) && !self.has(node)
+    }
+
     /// Records the status of a linked node. Returns its previous one.
     pub(crate) fn hear(&mut self, now: Instant, node: NodeName, status: Status) -> Option<Status> {
         let known = self.recovery.into_iter().chain(status.standing.recovery);
@@ -80,9 +94,10 @@ impl Roster {
 
     /// Records a link. Another incarnation of a node may be of another release.
     pub(crate) fn link(&mut self, peer: &NodeId) {
-        if self.linked.insert(peer.name.clone(), peer.clone()).as_ref() != Some(peer) {
-            self.current.remove(&peer.name);
+        if let Some(earlier) = self.linked.get(&peer.name).filter(|it| *it != peer).cloned() {
+            self.unlink(&earlier);
         }
+        self.linked.insert(peer.name.clone(), peer.clone());
     }
 
     /// Forgets a node whose link has ended.
@@ -91,14 +106,25 @@ impl Roster {
             self.linked.remove(&peer.name);
             self.current.remove(&peer.name);
             self.heard.remove(&peer.name);
+            self.lose(peer.clone());
             self.detour.take_if(|it| it.path.via.as_ref() == Some(&peer.name));
         }
     }
 
     /// Forgets the nodes that have been silent for too long.
     pub(crate) fn forget_silent(&mut self, now: Instant) {
-        self.heard.retain(|_, (at, _)| now - *at < SILENCE_MAX);
+        let silent = self.heard.extract_if(.., |_, (at, _)| now - *at >= SILENCE_MAX);
+        let silent: Vec<_> =
+            silent.filter_map(|(node, _)| self.linked.get(&node).cloned()).collect();
+        silent.into_iter().for_each(|node| self.lose(node));
         self.detour.take_if(|it| now - it.at >= SILENCE_MAX);
+    }
+
+    fn lose(&mut self, node: NodeId) {
+        if self.lost.len() >= SESSIONS_MAX {
+            self.lost.pop_first();
+        }
+        self.lost.insert(node);
     }
 
     /// Begins a round of seeking. Returns the nodes to ask: the last leader and some relays.

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use umbel_actors::__private::owned::{Location, Residence, Whereabouts};
 use umbel_actors::wire::ActorPath;
-use umbel_grants::{Grant, Grants, Key, Name};
+use umbel_grants::{Grants, Key, Name};
 
+use crate::holdings::Holdings;
 use crate::shared::Shared;
 
 /// The whereabouts that addresses on this node refer to.
@@ -15,6 +16,18 @@ pub(crate) struct Routes {
     routes: BTreeMap<Target, Arc<Whereabouts>>,
     /// Number of routes at which those without an address are removed.
     sweep_at: usize,
+    pub(crate) stage: Stage,
+}
+
+/// The steps by which a node that leaves stops sending, so that it accepts no message that it would lose.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Stage {
+    #[default]
+    Open,
+    /// Tells wait for a move, and are not held back.
+    Closing,
+    /// Nothing is sent. Once the session is closed, no move waits for this node's messages.
+    Closed,
 }
 
 /// The row to which an address leads.
@@ -30,7 +43,8 @@ pub(crate) struct Target {
 pub(crate) struct View<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) table: &'a Grants,
-    pub(crate) has_lease: bool,
+    /// Present while this node has a lease.
+    pub(crate) holdings: Option<&'a Holdings>,
 }
 
 /// Returns the target and the index in the path of an owned actor. No name of a node contains `=`.
@@ -80,14 +94,19 @@ impl Routes {
             _ => None,
         });
         routes.clone().next()?;
-        let (row, location) = (view.table.rows().get(key), view.locate(key, known.as_ref()));
+        let row = view.table.rows().get(key);
+        let location = match (view.locate(key, known.as_ref()), self.stage) {
+            (Location::Moving, Stage::Closing) => Location::Pending,
+            (_, Stage::Closed) => Location::NoOwner,
+            (location, _) => location,
+        };
         let stays = |known: &_| matches!(&location, Location::At(it) if Arc::ptr_eq(it, known));
         for (target, route) in routes {
             let exists = row.is_some_and(|row| target.created.is_none_or(|it| it == row.created));
             let location = match route.get() {
                 Location::Gone if target.created.is_some() => continue,
                 Location::At(residence) if exists && stays(&residence) => continue,
-                _ if exists || !view.has_lease => location.clone(),
+                _ if exists || view.holdings.is_none() => location.clone(),
                 _ if view.table.index() >= route.since() => Location::Gone,
                 _ => Location::Pending,
             };
@@ -100,18 +119,22 @@ impl Routes {
 impl View<'_> {
     /// Returns the location of the row that has a key now. `known` is kept if it has the row's epoch.
     fn locate(&self, key: &Key, known: Option<&Arc<Residence>>) -> Location {
-        let Self { shared, table, has_lease } = self;
-        match (table.rows().get(key), table.holder(key)) {
-            _ if !has_lease => Location::NoOwner,
-            (Some(row), None) if !table.is_offered(row) => Location::NoOwner,
-            (_, Some((node, Grant { epoch, actor: Some(actor), moving: None, .. }))) => {
-                Location::At(known.filter(|it| it.epoch() == epoch).cloned().unwrap_or_else(|| {
+        let Self { shared, table, holdings } = self;
+        let Some(holdings) = holdings else { return Location::NoOwner };
+        let Some((node, grant)) = table.holder(key) else {
+            let is_orphan = table.rows().get(key).is_some_and(|row| !table.is_offered(row));
+            return if is_orphan { Location::NoOwner } else { Location::Pending };
+        };
+        match holdings.actor(key, grant) {
+            _ if grant.moving.is_some() => Location::Moving,
+            Some(actor) => {
+                let known = known.filter(|it| it.epoch() == grant.epoch).cloned();
+                Location::At(known.unwrap_or_else(|| {
                     let (path, actor) = shared.node.import(node, actor);
-                    Residence::new(epoch, path, actor)
+                    Residence::new(grant.epoch, path, actor)
                 }))
             }
-            (_, Some((_, Grant { moving: Some(_), .. }))) => Location::Moving,
-            _ => Location::Pending,
+            None => Location::Pending,
         }
     }
 }

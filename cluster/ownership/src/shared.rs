@@ -23,7 +23,7 @@ use crate::holdings::Holdings;
 use crate::leave;
 use crate::links::Links;
 use crate::probe::{Probe, Safeguard};
-use crate::routes::{self, Routes, Target, View};
+use crate::routes::{self, Routes, Stage, Target, View};
 
 /// Interval at which a condition is checked again although the state has not changed. It may depend
 /// on the links.
@@ -120,8 +120,8 @@ impl Shared {
                 keys.extend(table.rows().keys().chain(routes.keys()).chain(held).cloned());
             }
         }
-        let view = View { shared: self, table, has_lease: holdings.is_some() };
         for key in keys {
+            let view = View { shared: self, table, holdings: holdings.as_ref() };
             let left = routes.follow(&view, &key);
             if let Some(holdings) = holdings {
                 holdings.mark(self, table, &key, left);
@@ -130,6 +130,14 @@ impl Shared {
         }
         drop(state);
         self.changed.send_replace(());
+    }
+
+    /// Takes the next step by which a node that leaves stops sending.
+    pub(crate) fn close_routes(&self, stage: Stage) {
+        let State { table, holdings, routes, .. } = &mut *self.state.lock();
+        routes.stage = stage;
+        let view = View { shared: self, table, holdings: holdings.as_ref() };
+        routes.keys().for_each(|key| drop(routes.follow(&view, key)));
     }
 
     /// Waits until `check` returns a value.
@@ -156,7 +164,7 @@ impl Shared {
     /// Returns the whereabouts of a target that existed at the index `since`.
     pub(crate) fn route(&self, target: Target, since: u64) -> Arc<Whereabouts> {
         let State { table, holdings, routes, .. } = &mut *self.state.lock();
-        routes.get(&View { shared: self, table, has_lease: holdings.is_some() }, target, since)
+        routes.get(&View { shared: self, table, holdings: holdings.as_ref() }, target, since)
     }
 }
 

@@ -84,8 +84,10 @@ impl Story {
     /// One node grows to three, and one of them stays.
     fn growing_and_shrinking(chance: &mut Chance, at_ms: u64) -> Self {
         let grown = Self::growing(at_ms);
-        let pause_ms = if chance.one_in(3) { BALANCES_AFTER_MS } else { 0 };
-        let at_ms = at_ms + pause_ms + chance.below(4_000) as u64;
+        // After the pause, the first leave meets the moves for balance.
+        let (pause_ms, spread_ms) =
+            if chance.one_in(3) { (BALANCES_AFTER_MS, 2_500) } else { (0, 4_000) };
+        let at_ms = at_ms + pause_ms + chance.below(spread_ms) as u64;
         Self { plan: remove(chance, grown.plan, at_ms, (2, 3)), ..grown }
     }
 

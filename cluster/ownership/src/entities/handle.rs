@@ -193,7 +193,10 @@ impl<E: AsyncEntity> Entities<E> {
                 _ if state.session().is_none() => Some(None),
                 // The worker may end before a probe arrives, which would be a dead letter.
                 Some((_, grant)) if grant.moving.is_some() => None,
-                Some((node, grant)) => Some(Some((node.clone(), grant.actor?, grant.epoch))),
+                Some((node, grant)) => {
+                    let actor = state.holdings.as_ref()?.actor(&row, grant)?;
+                    Some(Some((node.clone(), actor, grant.epoch)))
+                }
                 None if state.table.is_offered(state.table.rows().get(&row)?) => None,
                 None => Some(None),
             });

@@ -88,8 +88,9 @@ impl<E: AsyncEntity> ShardRunner<E> {
         });
         opened.await?;
         let serve = async {
-            let (deadline, arrived) =
-                tokio::join!(holding.serve(open.worker.id), open.await_late());
+            // In this order, the leader knows of a loan before it may move the shard again.
+            let (arrived, deadline) =
+                tokio::join!(biased; open.await_late(), holding.serve(open.worker.id));
             arrived.map(|()| deadline)
         };
         let deadline = tokio::select! {
@@ -177,7 +178,9 @@ impl<E: AsyncEntity> OpenShard<'_, E> {
     async fn close(&self, deadline: Instant) -> Result<(), String> {
         let (holding, number) = (self.holding, self.number);
         let (why, next) = match holding.next_order().await {
-            Order::Move(moving) => (Parting::Moving, holding.successor(moving)),
+            Order::Move(moving) => {
+                (Parting::Moving, holding.successor(moving, deadline - STOP_TIME_MIN).await)
+            }
             _ => (Parting::Leaving, None),
         };
         let lender = next.as_ref().filter(|next| next.is_current);

@@ -140,3 +140,19 @@ fn a_leader_from_before_a_recovery_of_its_group_is_not_followed() {
         assert_eq!(roster.leader().is_some(), is_followed, "group {group} at {number}");
     }
 }
+
+#[test]
+fn a_node_is_lost_only_after_it_was_linked_and_its_status_ends_with_its_incarnation() {
+    let now = Instant::now();
+    let (mut roster, new) = (roster(now), NodeId { incarnation: Incarnation(2), ..id("q") });
+    let presence = |roster: &Roster, node: &NodeId| (roster.has(node), roster.has_lost(node));
+    assert_eq!(presence(&roster, &id("q")), (true, false));
+    roster.link(&new);
+    assert_eq!(roster.status(&name("q")), None);
+    assert_eq!([&id("q"), &new].map(|it| presence(&roster, it)), [(false, true), (false, false)]);
+    roster.hear(now, name("q"), follows());
+    roster.forget_silent(now + SILENCE_MAX);
+    assert_eq!(presence(&roster, &new), (false, true));
+    roster.hear(now, name("q"), follows());
+    assert_eq!(presence(&roster, &new), (true, false));
+}

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use tempfile::TempDir;
 use tokio::time::{Instant, sleep};
 use umbel_actors::storage::DirStorage;
-use umbel_cluster::{MemoryNetwork, Node};
+use umbel_cluster::{MemoryNetwork, MemoryTransport, Node};
 use umbel_ownership::{Ownership, OwnershipBuilder};
 use umbel_protocol::Identity;
 
@@ -41,9 +41,12 @@ impl Cluster {
         self.disks.path().join(name)
     }
 
+    pub(crate) fn transport(&self, name: &str) -> MemoryTransport {
+        self.network.transport(Identity::new("dev".parse().unwrap(), name.parse().unwrap()))
+    }
+
     pub(crate) async fn node(&self, name: &str, seeds: &[&str]) -> Node {
-        let identity = Identity::new("dev".parse().unwrap(), name.parse().unwrap());
-        let node = Node::builder().transport(self.network.transport(identity)).listen(name);
+        let node = Node::builder().transport(self.transport(name)).listen(name);
         node.join(seeds.iter().copied().filter(|seed| *seed != name)).start().await.unwrap()
     }
 

@@ -2,6 +2,7 @@
 
 mod life;
 mod moves;
+mod overlaps;
 mod queues;
 mod remembered;
 mod wallet;

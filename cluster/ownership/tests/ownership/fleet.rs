@@ -88,8 +88,12 @@ impl Fleet {
         join_all(members.iter().map(|(member, _)| member.crash())).await;
     }
 
+    pub(crate) fn member(&self, name: char) -> &Member {
+        &self.running[&name].0
+    }
+
     pub(crate) fn on(&self, name: char) -> &Ownership {
-        &self.running[&name].0.owned
+        &self.member(name).owned
     }
 
     pub(crate) fn any(&self) -> &Ownership {

@@ -20,6 +20,8 @@ pub(super) const SLOW: u64 = 1;
 /// The account that all payers ask.
 pub(super) const GATEWAY: u64 = 2;
 pub(super) const PAYERS: Range<u64> = 3..7;
+/// The distance from a payer to the idle account that it asks as well. Two of these share its shard.
+const PAYEE_OFFSET: u64 = 8;
 /// The accounts that never wait.
 pub(super) const IDLE: Range<u64> = 7..15;
 
@@ -35,7 +37,7 @@ const FLUSH_MS: u64 = 50;
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
 pub(super) enum Order {
-    /// Takes this many milliseconds while the faults last. A payer then asks the gateway.
+    /// Takes this many milliseconds while the faults last. A payer then asks two accounts.
     Work(Id, u64),
     /// Answers with the epoch.
     Read(Reply<u64>),
@@ -109,12 +111,12 @@ impl Account {
         if ms > 0 && !host.faults_are_over() {
             sleep(Duration::from_millis(ms)).await;
         }
-        if PAYERS.contains(&key)
-            && message.is_some()
-            && let Err(why) = context.entities().ask(GATEWAY, Order::Read).await
-        {
-            let what = format!("the ask of payer {key} has failed: {why}");
-            Ledger::of(host, |entry| entry.harmed("nothing-lost", what));
+        let pays = PAYERS.contains(&key) && message.is_some();
+        for payee in [GATEWAY, key + PAYEE_OFFSET].into_iter().filter(|_| pays) {
+            if let Err(why) = context.entities().ask(payee, Order::Read).await {
+                let what = format!("the ask of payer {key} has failed: {why}");
+                Ledger::of(host, |entry| entry.harmed("nothing-lost", what));
+            }
         }
         Ledger::of(host, |entry| entry.ends(key, epoch, self.total, message));
         self.total += 1;

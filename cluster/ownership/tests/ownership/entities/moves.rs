@@ -8,9 +8,10 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use umbel_ownership::{Entity, EntityContext, EntityOptions};
 
-use super::wallet::{Bank, Order, held_by};
+use super::wallet::{Bank, Order, PANICS, Wallet, held_by};
 use crate::actors::Note;
 use crate::cluster::{Cluster, SECOND, until};
+use crate::fleet::Fleet;
 
 #[tokio::test(start_paused = true)]
 async fn a_queue_moves_with_its_state_in_order_and_its_requests_are_answered() {
@@ -68,6 +69,19 @@ async fn a_long_turn_delays_no_other_entity_of_its_shard_and_outlasts_a_lease() 
         assert_eq!(wallets.ask_within(20 * SECOND, 1, Order::Read).await, Ok(vec![1]));
     };
     assert!(tokio::join!(b.node.leave(60 * SECOND), others).0.is_clean());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shard_that_has_changed_its_holder_answers_without_a_further_sync_of_the_voters() {
+    let (fleet, bank) = (Fleet::of("abc").await, Bank::default());
+    let [a, b, c] = ['a', 'b', 'c'].map(|name| fleet.member(name));
+    held_by(b, a, || bank.options()).await;
+    let wallets = c.owned.find_entities::<Wallet>("wallets").await.unwrap().unwrap();
+    let ask = async {
+        until(async || wallets.holders()[0].as_ref().unwrap().node == a.node.id()).await;
+        wallets.ask_within(SECOND / 20, 1, Order::Read).await
+    };
+    assert_eq!(tokio::join!(ask, b.leave()).0, Ok(vec![]));
 }
 
 #[tokio::test(start_paused = true)]
@@ -144,6 +158,15 @@ async fn few_hooks_run_at_once_in_a_leave_and_the_report_counts_those_that_fail(
     };
     let (report, ()) = tokio::join!(b.node.leave(60 * SECOND), outage);
     assert_eq!(report.failed, ["wallets (86 entities have failed in `stopped`)"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_report_of_a_leave_counts_a_hook_that_panics() {
+    let ((_cluster, [a, b, _c]), bank) = (Cluster::of_three().await, Bank::default());
+    let wallets = held_by(&b, &a, || bank.options()).await;
+    wallets.ask(PANICS, Order::Read).await.unwrap();
+    let report = b.node.leave(60 * SECOND).await;
+    assert_eq!(report.failed, ["wallets (1 entities have failed in `stopped`)"]);
 }
 
 #[tokio::test(start_paused = true)]

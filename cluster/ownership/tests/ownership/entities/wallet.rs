@@ -14,6 +14,9 @@ use umbel_ownership::{Entities, EntityContext, EntityOptions};
 
 use crate::cluster::{Cluster, Member, SECOND};
 
+/// The key of the wallet whose hook `stopped` panics.
+pub(super) const PANICS: u64 = u64::MAX;
+
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
 pub(super) enum Order {
@@ -136,6 +139,7 @@ impl AsyncEntity for Wallet {
         if context.key().is_multiple_of(2) {
             sleep(SECOND).await;
         }
+        assert_ne!(*context.key(), PANICS, "as ordered");
         record(context, &format!("{why:?}"));
         context.resources().check()
     }

@@ -1,0 +1,111 @@
+//! Planned moves that overlap with another change of the cluster.
+
+use futures_util::future::{BoxFuture, join_all};
+use tokio::time::sleep;
+use umbel_cluster::{Connection, Listener, MemoryTransport, Node, Transport, TransportError};
+use umbel_ownership::Ownership;
+use umbel_protocol::Identity;
+
+use super::wallet::{Bank, Order, Wallet, held_by};
+use crate::cluster::{Cluster, Member, SECOND, VOTERS, until};
+use crate::fleet::Fleet;
+
+/// A transport whose dials take a second, except those to the voters.
+struct Distant(MemoryTransport);
+
+type Pending<T> = BoxFuture<'static, Result<T, TransportError>>;
+
+impl Transport for Distant {
+    fn identity(&self) -> &Identity {
+        self.0.identity()
+    }
+
+    fn listen(&self, address: &str) -> Pending<Box<dyn Listener>> {
+        self.0.listen(address)
+    }
+
+    fn dial(&self, address: &str) -> Pending<Connection> {
+        let (dial, is_far) = (self.0.dial(address), !VOTERS.contains(&address));
+        Box::pin(async move {
+            sleep(SECOND * u32::from(is_far)).await;
+            dial.await
+        })
+    }
+}
+
+async fn distant(cluster: &Cluster, name: &str) -> Member {
+    let node = Node::builder().transport(Distant(cluster.transport(name))).listen(name);
+    let node = node.join(VOTERS).start().await.unwrap();
+    Member { owned: Ownership::builder(&node).voters(VOTERS).start().await.unwrap(), node }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_move_to_a_node_that_has_just_started_waits_for_its_link() {
+    let ((cluster, _voters), bank) = (Cluster::of_three().await, Bank::default());
+    let d = distant(&cluster, "d").await;
+    let wallets = d.owned.entities_with("wallets", bank.options().move_states()).await.unwrap();
+    wallets.tell(1, Order::After(10 * SECOND, 2)).await.unwrap();
+    wallets.ask(1, |reply| Order::Write(1, reply)).await.unwrap();
+
+    let e = distant(&cluster, "e").await;
+    let wallets = e.owned.entities_with("wallets", bank.options().move_states()).await.unwrap();
+    assert!(!d.node.linked().contains(&e.node.id()));
+    let report = d.node.leave(30 * SECOND).await;
+    assert!(report.is_clean(), "{report:?}");
+    sleep(10 * SECOND).await;
+    assert_eq!(wallets.ask(1, Order::Read).await, Ok(vec![1, 2]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_that_leave_while_a_shard_moves_lose_no_tell_that_they_have_accepted() {
+    let (mut fleet, bank) = (Fleet::of("abc").await, Bank::default());
+    fleet.start("defgh").await;
+    let options = || bank.options().move_states();
+    let wallets = held_by(fleet.member('h'), fleet.member('a'), options).await;
+    let send_and_leave = async |(place, name): (usize, char)| {
+        let (sender, key) = (fleet.member(name), 2 * place as u64 + 1);
+        let wallets = sender.owned.find_entities::<Wallet>("wallets").await.unwrap().unwrap();
+        let mut accepted = Vec::new();
+        let send = async {
+            for number in 0.. {
+                accepted.extend(wallets.try_tell(key, Order::Add(number, 0)).map(|()| number));
+                sleep(SECOND / 50).await;
+            }
+        };
+        // One of the nodes closes its session just when the shard begins to move.
+        let leave = async {
+            sleep(SECOND / 8 * place as u32).await;
+            sender.leave().await;
+        };
+        tokio::select! {
+            () = send => {}
+            () = leave => {}
+        }
+        (key, accepted)
+    };
+    let senders = join_all("defg".char_indices().map(send_and_leave));
+    for (key, accepted) in tokio::join!(senders, fleet.member('h').leave()).0 {
+        assert_eq!(wallets.ask(key, Order::Read).await, Ok(accepted));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shard_moves_again_only_after_its_late_entities_have_arrived_and_serves_until_then() {
+    let (cluster, bank) = (Cluster::new(), Bank::default());
+    let [a, _b, _c, d, e] = cluster.members(["a", "b", "c", "d", "e"]).await;
+    let options = || bank.options().move_states();
+    let wallets = held_by(&d, &e, options).await;
+    wallets.tell(1, Order::Add(1, 8_000)).await.unwrap();
+    let second_move = async {
+        until(async || wallets.holders()[0].as_ref().unwrap().node == e.node.id()).await;
+        let wallets = a.owned.entities_with("wallets", options()).await.unwrap();
+        let others = async {
+            sleep(SECOND).await;
+            assert_eq!(wallets.ask_within(SECOND, 3, Order::Read).await, Ok(vec![]));
+        };
+        assert!(tokio::join!(e.node.leave(60 * SECOND), others).0.is_clean());
+        assert_eq!(wallets.ask(1, Order::Read).await, Ok(vec![1]));
+    };
+    assert!(tokio::join!(d.node.leave(60 * SECOND), second_move).0.is_clean());
+    assert_eq!(bank.events(1).last().unwrap(), "arrived on a");
+}
