@@ -31,8 +31,8 @@ chaos:
 
 # Without TRIALS, all run.
 moves:
-	$(CARGO) build -p umbel-hosts -p umbel-cli
-	$(TARGET)/debug/umbel-hosts moves $(TRIALS)
+	$(CARGO) build --release -p umbel-hosts -p umbel-cli
+	$(TARGET)/release/umbel-hosts moves $(TRIALS)
 
 # These two need root, iproute2 and nftables.
 hosts:
