@@ -3,7 +3,7 @@
 use std::fmt;
 use std::marker::PhantomData;
 
-use serde::de::{Error as _, SeqAccess, Visitor};
+use serde::de::{DeserializeOwned, Error as _, SeqAccess, Visitor};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use umbel_actors::__private::derive::{self, Codec, CrossesNodes};
@@ -39,6 +39,7 @@ pub(super) enum Mail<E: AsyncEntity> {
 
 /// A message about an entity. Variants are only ever appended.
 #[derive(Serialize, Deserialize)]
+#[serde(bound(serialize = "M: Serialize", deserialize = "M: DeserializeOwned"))]
 pub(super) enum Notice<M> {
     /// Asks for an answer when the entity's queue has room.
     Probe(Reply<Room>),

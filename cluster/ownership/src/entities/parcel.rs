@@ -24,6 +24,7 @@ pub(super) enum Parcel<K, L> {
 
 /// Everything that an entity takes along, except its queue.
 #[derive(Serialize, Deserialize)]
+#[serde(bound(serialize = "M: Serialize", deserialize = "M: DeserializeOwned"))]
 pub(super) struct Luggage<M> {
     /// The state as RON, with the names of its fields, if it moves.
     pub(super) state: Option<String>,

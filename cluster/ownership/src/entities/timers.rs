@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use umbel_actors::RemoteMessage;
 use umbel_actors::codec::{self, EncodeError, Limits};
 use umbel_actors::supervision::__private::contained;
 
-use super::AsyncEntity;
 use super::map::{Map, Seed};
 use super::queue::Letter;
+use super::{AsyncEntity, parcel};
 
 /// The longest delay. An `Instant` cannot be arbitrarily far ahead.
 const DELAY_MAX: Duration = Duration::from_secs(30 * 365 * 86_400);
@@ -33,6 +34,7 @@ type Numbered<M> = (Timer<M>, u64);
 
 /// A timer outside a worker.
 #[derive(Serialize, Deserialize)]
+#[serde(bound(serialize = "M: Serialize", deserialize = "M: DeserializeOwned"))]
 pub(super) struct Timer<M> {
     name: String,
     #[serde(with = "remaining")]
@@ -41,8 +43,10 @@ pub(super) struct Timer<M> {
 }
 
 #[derive(Serialize, Deserialize)]
+#[serde(bound(serialize = "M: Serialize", deserialize = "M: DeserializeOwned"))]
 enum Payload<M> {
-    Once(M),
+    /// `None` if the message came from a version of the program that this one cannot read.
+    Once(#[serde(with = "apart")] Option<M>),
     Every {
         period: Duration,
         encoded: Vec<u8>,
@@ -60,7 +64,7 @@ pub(super) enum TimerChange<M> {
 
 impl<M: RemoteMessage> Timer<M> {
     pub(super) fn once(name: String, delay: Duration, message: M) -> Self {
-        Self { name, due: after(delay), payload: Payload::Once(message) }
+        Self { name, due: after(delay), payload: Payload::Once(Some(message)) }
     }
 
     pub(super) fn every(name: String, period: Duration, message: &M) -> Result<Self, EncodeError> {
@@ -124,7 +128,7 @@ impl<E: AsyncEntity> Timers<E> {
         let ((_, number), (shard, key)) = first.remove_entry();
         let Timer { name, due, payload } = self.remove_if(&key, |it| it.1 == number)?;
         let letter = match payload {
-            Payload::Once(message) => Some(Ok(Letter::new(message, None))),
+            Payload::Once(message) => Some(message.map(|it| Letter::new(it, None)).ok_or(())),
             Payload::Every { period, encoded, tick } => {
                 let is_taken = tick.strong_count() == 0;
                 let token = tick.upgrade().unwrap_or_default();
@@ -168,13 +172,34 @@ impl<E: AsyncEntity> Timers<E> {
 pub(super) struct Fired<E: AsyncEntity> {
     pub(super) shard: u16,
     pub(super) key: E::Key,
-    /// An error if the message of an interval cannot be decoded.
+    /// An error if the message cannot be decoded.
     pub(super) letter: Option<Result<Letter<E::Message>, ()>>,
 }
 
 /// Returns the time after a delay of any length.
 pub(super) fn after(delay: Duration) -> Instant {
     Instant::now() + delay.min(DELAY_MAX)
+}
+
+/// Encodes a message as bytes of its own. A node that cannot read it still reads the entity's state.
+mod apart {
+    use serde::ser::Error as _;
+    use serde::{Deserializer, Serializer};
+
+    use super::*;
+
+    pub(super) fn serialize<M: Serialize, S: Serializer>(
+        message: &Option<M>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        message.as_ref().map(parcel::encode).transpose().map_err(S::Error::custom)?.serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, M: DeserializeOwned, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<M>, D::Error> {
+        Ok(Option::<Vec<u8>>::deserialize(from)?.and_then(|bytes| parcel::decode(&bytes).ok()))
+    }
 }
 
 /// Encodes an instant as the time that remains, because nodes share no clock.
