@@ -24,7 +24,9 @@ mod timers;
 pub use serde;
 
 pub use self::call::{Call, CallFuture};
-pub use self::encoding::{Encoding, Remote, RemoteMethod, RemoteReturns, Signatures, is_default};
+pub use self::encoding::{
+    Encoding, Remote, RemoteMethod, RemoteReturns, Signatures, encoded_default, is_default,
+};
 pub use self::error::{Error, Never, ServiceError};
 pub use self::interface::{Declares, Dispatch, Interface, Method};
 pub use self::invocation::Invocation;

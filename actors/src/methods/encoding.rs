@@ -17,9 +17,13 @@ use self::by_name::ByName;
 use super::responder::{Caller, OtherVersion};
 use super::returns::name;
 use super::{Fallible, Interface, Invocation, Method, MethodError, Responder, Returns, Value};
+use crate::codec;
 use crate::message::{Codec, Encodable, name_of};
 
 const PARTS: usize = 4;
+
+/// Maximum length of an encoded default.
+const DEFAULT_BYTES_MAX: usize = 1 << 20;
 
 /// The kinds of answer that a caller expects: none, a value, or a `Result`.
 const TOLD: u8 = 0;
@@ -59,8 +63,12 @@ pub trait Signatures<A: Interface> {
 pub trait RemoteMethod<A: Interface>:
     Method<A, Returns: RemoteReturns> + Serialize + DeserializeOwned
 {
-    /// The arguments that a caller leaves out while they have their default.
-    const DEFAULTS: &'static [&'static str] = &[];
+    /// Returns the arguments that a caller leaves out while they have their default, each with its
+    /// [`encoded_default`].
+    #[must_use]
+    fn defaults() -> Vec<(&'static str, Vec<u8>)> {
+        Vec::new()
+    }
 
     /// Encodes a call.
     ///
@@ -181,6 +189,13 @@ impl<'de, A: Remote> Visitor<'de> for Parts<A> {
 /// Returns whether an argument with `#[default]` has that value. A caller then leaves it out.
 pub fn is_default<T: Default + PartialEq>(argument: &T) -> bool {
     *argument == T::default()
+}
+
+/// Returns the encoding of a type's default, or no bytes if it has none. All versions must agree on it.
+#[must_use]
+pub fn encoded_default<T: Default + Serialize>() -> Vec<u8> {
+    let mut bytes = Vec::new();
+    codec::encode(&T::default(), &mut bytes, DEFAULT_BYTES_MAX).map(|()| bytes).unwrap_or_default()
 }
 
 const fn kind<R: Returns>() -> u8 {

@@ -50,8 +50,8 @@ const VARIABLE: &str = "UMBEL_SIGNATURES";
 /// * `update` creates the file, or records safe changes, such as a new method.
 /// * `accept:Account::withdraw,Account::audit` also records the breaking changes of these methods.
 ///
-/// It cannot see a change of meaning, a new `Default` of an argument, or the fields of `T` in a `Reply<T>`
-/// within another type. The file shows `?` for any other part that it cannot see.
+/// It cannot see a change of meaning, or the fields of `T` in a `Reply<T>` within another type.
+/// The file shows `?` for any other part that it cannot see.
 ///
 /// # Panics
 /// Panics after a breaking change, and if the file is missing, unreadable or lacks a safe change. Also

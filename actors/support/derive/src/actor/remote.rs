@@ -31,13 +31,20 @@ pub(super) fn generate(block: &Block) -> TokenStream {
             quote!(#name => #option::Some(<#arguments as #remote<Self>>::read(rest)),),
         ));
         descriptions.extend(here(quote!(signatures.method::<#arguments>();)));
-        let defaults = method.arguments().filter(|it| it.has_default).map(|it| &it.name);
-        methods.extend(here(quote! {
-            #quiet
-            impl #remote<#subject> for #arguments {
-                const DEFAULTS: &'static [&'static str] = &[#(#defaults),*];
+        let defaults = method.arguments().filter(|it| it.has_default).map(|it| {
+            let (name, of) = (&it.name, &it.of);
+            // With `#[serde(with)]`, the type need not have an encoding of its own.
+            let of = if it.serde.is_empty() { quote!(#of) } else { quote!(()) };
+            at(it.of.span(), quote!((#name, ::umbel::methods::encoded_default::<#of>())))
+        });
+        let header = here(quote!(#quiet impl #remote<#subject> for #arguments));
+        methods.extend(quote! {
+            #header {
+                fn defaults() -> ::std::vec::Vec<(&'static str, ::std::vec::Vec<u8>)> {
+                    ::std::vec![#(#defaults),*]
+                }
             }
-        }));
+        });
     }
     quote! {
         #methods

@@ -43,7 +43,8 @@ pub(super) enum Role {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Value {
     pub(super) of: Type,
-    pub(super) has_default: bool,
+    /// The encoding of the default in hexadecimal, if the argument has `#[default]`.
+    pub(super) default: Option<String>,
     pub(super) is_removed: bool,
 }
 
@@ -58,19 +59,20 @@ impl Record {
 
 impl<A: Remote> Signatures<A> for Record {
     fn method<M: RemoteMethod<A>>(&mut self) {
-        let value = |of, has_default| Value { of, has_default, is_removed: false };
-        let mut values = BTreeMap::new();
+        let value = |of, default| Value { of, default, is_removed: false };
+        let (mut values, defaults) = (BTreeMap::new(), M::defaults());
         for (names, of) in trace::fields::<M>() {
-            let has_default = names.iter().any(|name| M::DEFAULTS.contains(name));
+            let default = defaults.iter().find(|(name, _)| names.contains(name));
+            let default =
+                default.map(|(_, bytes)| bytes.iter().map(|it| format!("{it:02x}")).collect());
             // A caller sends only one of the names, and serde does not reveal which. So all of them count.
             let name = names.into_iter().map(word).collect::<Vec<_>>().join("|");
-            values.insert(Role::Argument(name), value(of, has_default));
+            values.insert(Role::Argument(name), value(of, default));
         }
-        values.insert(Role::Answer, value(trace::value::<<M::Returns as Returns>::Ok>(), false));
+        values.insert(Role::Answer, value(trace::value::<<M::Returns as Returns>::Ok>(), None));
         let manner = Manner { can_fail: M::Returns::CAN_FAIL, takes_reply: M::TAKES_REPLY };
         if manner.can_fail {
-            values
-                .insert(Role::Error, value(trace::value::<<M::Returns as Returns>::Err>(), false));
+            values.insert(Role::Error, value(trace::value::<<M::Returns as Returns>::Err>(), None));
         }
         let signature = Signature { is_removed: false, manners: [manner].into(), values };
         self.methods.insert(word(M::NAME), signature);

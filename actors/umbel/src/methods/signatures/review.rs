@@ -114,7 +114,7 @@ impl Changes {
         let (of, is_argument) = (&new.of.shape, matches!(role, Role::Argument(_)));
         let why = match (old, new.is_removed) {
             (None, true) => return,
-            (None, false) if new.has_default || !is_argument => {
+            (None, false) if new.default.is_some() || !is_argument => {
                 return self.safe.push(format!("{role} ({of}) is new"));
             }
             (None, false) => {
@@ -128,8 +128,11 @@ impl Changes {
                 "was removed, so this version refuses old calls that contain it\n\
                                 keep it, and ignore it; if it was renamed, keep the old name by `#[name = \"..\"]`"
             }
-            (Some(old), false) if old.has_default == new.has_default => return,
-            (Some(_), false) if new.has_default => {
+            (Some(old), false) if old.default == new.default => return,
+            (Some(old), false) if old.default.is_some() && new.default.is_some() => {
+                "has another default, so each version reads the other's as its own\nrestore its `Default`"
+            }
+            (Some(_), false) if new.default.is_some() => {
                 "has gained `#[default]`, so old nodes refuse calls that leave it out\nremove the mark"
             }
             (Some(_), false) => {

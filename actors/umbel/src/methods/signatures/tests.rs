@@ -18,7 +18,7 @@ fn review(recorded: &Record, current: &Record, accepted: &[&str]) -> Review {
 fn record(role: super::record::Role, of: super::shape::Type) -> Record {
     let mut record =
         text::parse("umbel-signatures 1 interface A method m returns value answer: ()").unwrap();
-    let value = super::record::Value { of, has_default: false, is_removed: false };
+    let value = super::record::Value { of, default: None, is_removed: false };
     record.methods.get_mut("m").unwrap().values.insert(role, value);
     record
 }

@@ -33,9 +33,10 @@ impl fmt::Display for Record {
         for (name, Signature { is_removed, manners, values }) in &self.methods {
             writeln!(f, "\nmethod {name}{}", mark(*is_removed, " (removed)"))?;
             writeln!(f, "  returns {}", join(manners))?;
-            for (role, Value { of, has_default, is_removed }) in values {
-                let marks = [mark(*has_default, " (default)"), mark(*is_removed, " (removed)")];
-                writeln!(f, "  {role}{}: {}", marks.concat(), of.shape)?;
+            for (role, Value { of, default, is_removed }) in values {
+                let default =
+                    default.as_ref().map(|it| format!(" (default 0x{it})")).unwrap_or_default();
+                writeln!(f, "  {role}{default}{}: {}", mark(*is_removed, " (removed)"), of.shape)?;
                 for (name, shape) in &of.definitions {
                     writeln!(f, "    type {name} = {shape:#}")?;
                 }
@@ -123,7 +124,7 @@ impl<'a> Parser<'a> {
     }
 
     fn value(&mut self) -> Result<Value, String> {
-        let (has_default, is_removed) = (self.mark("default"), self.mark("removed"));
+        let (default, is_removed) = (self.default()?, self.mark("removed"));
         self.require(":")?;
         let mut of = Type { shape: self.shape(0)?, definitions: BTreeMap::new() };
         while self.eat("type") {
@@ -133,7 +134,7 @@ impl<'a> Parser<'a> {
         }
         match self.used.drain(..).find(|name| !of.definitions.contains_key(*name)) {
             Some(name) => Err(format!("the type `{name}` has no definition")),
-            None => Ok(Value { of, has_default, is_removed }),
+            None => Ok(Value { of, default, is_removed }),
         }
     }
 
@@ -192,6 +193,16 @@ impl<'a> Parser<'a> {
             names.push(self.word()?.to_owned());
         }
         Ok(names)
+    }
+
+    /// Takes the mark of a default, if it comes next.
+    fn default(&mut self) -> Result<Option<String>, String> {
+        let next = self.tokens.iter().rev().take(2).map(|(_, token)| *token);
+        if !(next.eq(["(", "default"]) && self.eat("(") && self.eat("default")) {
+            return Ok(None);
+        }
+        let bytes = self.take(|it| it.starts_with("0x")).ok_or_else(|| self.expected("`0x`"))?;
+        self.require(")").map(|()| Some(bytes[2..].to_owned()))
     }
 
     /// Takes a word in parentheses, if it comes next.

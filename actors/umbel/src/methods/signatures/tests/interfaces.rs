@@ -144,6 +144,55 @@ async fn a_breaking_change_fails_with_advice() {
     }
 }
 
+#[test]
+fn another_default_of_the_same_type_fails() {
+    macro_rules! record {
+        ($($variants:tt)*) => {{
+            #[derive(Default, PartialEq, serde::Serialize, serde::Deserialize)]
+            enum Speed { $($variants)* }
+
+            struct Account;
+
+            #[umbel::actor(remote)]
+            impl Account {
+                pub fn pay(&self, #[default] _speed: Speed) {}
+            }
+
+            Record::of::<Account>()
+        }};
+    }
+    let old = record!(
+        #[default]
+        Slow,
+        Fast
+    );
+    assert_eq!(
+        review(
+            &old,
+            &record!(
+                #[default]
+                Slow,
+                Fast,
+                Instant
+            ),
+            &[]
+        )
+        .breaks,
+        []
+    );
+    let breaks = review(
+        &old,
+        &record!(
+            Slow,
+            #[default]
+            Fast
+        ),
+        &[],
+    )
+    .breaks;
+    assert!(matches!(&breaks[..], [(_, why)] if why.contains("has another default")), "{breaks:?}");
+}
+
 #[tokio::test]
 async fn another_name_of_the_interface_fails_until_it_is_accepted() {
     let old = versions().await.remove("first").unwrap().record;
