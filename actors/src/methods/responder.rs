@@ -24,12 +24,14 @@ pub(super) enum OtherVersion<T, E> {
 }
 
 impl<A: Interface, M: Method<A>> Responder<A, M> {
-    /// Answers the caller. If the method was told, logs its error as a warning.
+    /// Answers the caller. If none waits, logs the error of the method as a warning.
     #[inline]
     pub fn send(self, answer: AnswerOf<A, M>) {
         match self.0 {
-            Caller::Asked(reply) => reply.send(answer),
-            Caller::Told => Self::log(M::Returns::split(answer).map(drop)),
+            Caller::Asked(reply) if !(M::Returns::is_error(&answer) && reply.is_cancelled()) => {
+                reply.send(answer);
+            }
+            Caller::Told | Caller::Asked(_) => Self::log(M::Returns::split(answer).map(drop)),
             Caller::Other(caller) => caller.send(M::Returns::split(answer)),
         }
     }

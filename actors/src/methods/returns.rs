@@ -41,6 +41,9 @@ pub trait Returns: 'static {
     /// Returns the method's own error.
     fn split(answer: Self::Answer) -> Result<Self::Ok, Self::Err>;
 
+    /// Returns whether an answer is the method's error.
+    fn is_error(answer: &Self::Answer) -> bool;
+
     /// Converts a result to an answer.
     fn join(result: Result<Self::Ok, Self::Err>) -> Self::Answer;
 }
@@ -87,6 +90,11 @@ impl<T: Send + 'static> Returns for Value<T> {
         Ok(answer)
     }
 
+    #[inline]
+    fn is_error(_: &T) -> bool {
+        false
+    }
+
     fn join(Ok(answer): Result<T, Never>) -> T {
         answer
     }
@@ -101,6 +109,11 @@ impl<T: Send + 'static, E: MethodError + Send + 'static> Returns for Fallible<Re
     #[inline]
     fn split(answer: Result<T, E>) -> Result<T, E> {
         answer
+    }
+
+    #[inline]
+    fn is_error(answer: &Result<T, E>) -> bool {
+        answer.is_err()
     }
 
     fn join(result: Result<T, E>) -> Result<T, E> {

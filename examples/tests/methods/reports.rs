@@ -19,6 +19,11 @@ impl Door {
         Err("it is locked".into())
     }
 
+    pub async fn force(&self) -> Result<(), String> {
+        sleep(SECOND).await;
+        Err("it holds".into())
+    }
+
     pub fn slam(&self) {
         panic!("slammed");
     }
@@ -92,8 +97,8 @@ impl Write for Log {
     }
 }
 
-#[tokio::test]
-async fn the_error_of_a_told_method_is_logged_in_the_span_of_that_method() {
+#[tokio::test(start_paused = true)]
+async fn an_error_that_no_caller_gets_is_logged_in_the_span_of_that_method() {
     // With only one subscriber in the process, tracing would let another thread disable a callsite.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     let log = Log::default();
@@ -104,9 +109,12 @@ async fn the_error_of_a_told_method_is_logged_in_the_span_of_that_method() {
         tracing::subscriber::set_default(subscriber.with_writer(move || writer.clone()).finish());
     let door = DoorRef::start(&System::new("test"), Door).await.unwrap();
     door.open().tell().await.unwrap();
-    door.knock().await.unwrap();
+    door.force().within(SECOND / 2).await.unwrap_err();
+    door.force().await.unwrap_err();
     let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
-    let line = log.lines().find(|line| line.contains("WARN")).unwrap_or(&log);
+    let lines: Vec<_> = log.lines().filter(|line| line.contains("WARN")).collect();
+    let [line, late] = lines[..] else { panic!("{log}") };
+    assert!(late.ends_with("why=it holds"), "{late}");
     assert!(
         line.contains("Door::open}") && line.ends_with(r#"method="Door::open" why=it is locked"#),
         "{line}"
