@@ -56,8 +56,8 @@ use crate::payload::Payload;
 /// ```
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not a service",
-    note = "`#[umbel::actor(service)]` makes it one if it is `Sync`, and all its methods take `&self`",
-    note = "a type with `&mut self` runs as an actor: start it, and pass its handle to `services::serve`"
+    note = "`#[umbel::actor(service)]` above a plain `impl` makes it one if it is `Sync`, and all its methods take `&self`",
+    note = "with `&mut self` or an interface trait it runs as an actor: start it, and pass its handle to `services::serve`"
 )]
 pub trait Service: Send + Sync + Sized + 'static {
     /// Registers the methods of the service.
