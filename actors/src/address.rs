@@ -138,8 +138,23 @@ impl<M: Message> Address<M> {
     /// Returns a [`TellError`] that contains the message: [`Full`](TellError::Full) or
     /// [`Restarting`](TellError::Restarting) if the deadline has passed.
     pub async fn tell_within(&self, deadline: Duration, message: M) -> Result<(), TellError<M>> {
-        tokio::task::coop::consume_budget().await;
-        self.begin_tell(message, Some(after(deadline))).finish().await
+        self.tell_limited(Some(deadline), message).await
+    }
+
+    /// Sends a message as [`Address::tell`] does, or as [`Address::tell_within`] if there is a deadline.
+    pub(crate) async fn tell_limited(
+        &self,
+        deadline: Option<Duration>,
+        message: M,
+    ) -> Result<(), TellError<M>> {
+        if deadline.is_some() || tell_takes_budget() {
+            tokio::task::coop::consume_budget().await;
+        }
+        let waiting = match self.begin_tell(message, deadline.map(after)) {
+            Sending::Done(sent) => return sent,
+            Sending::Waits(waiting) => waiting,
+        };
+        waiting.await
     }
 
     #[inline]

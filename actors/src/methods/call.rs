@@ -106,12 +106,9 @@ async fn deliver<A: Interface>(
     within: Option<Duration>,
     message: Invocation<A>,
 ) -> Result<(), Error> {
-    match (&target.0, within) {
-        (Receiver::Address(address), None) => Ok(address.tell(message).await?),
-        (Receiver::Address(address), Some(within)) => {
-            Ok(address.tell_within(within, message).await?)
-        }
-        (Receiver::Route(route), _) => route.send(message, None, within).await,
+    match &target.0 {
+        Receiver::Address(address) => Ok(address.tell_limited(within, message).await?),
+        Receiver::Route(route) => route.send(message, None, within).await,
     }
 }
 
