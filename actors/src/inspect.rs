@@ -30,6 +30,12 @@ pub trait View: Send + Sync {
     fn reload(self: Arc<Self>, _name: &str) -> Option<BoxFuture<'static, Result<(), String>>> {
         None
     }
+
+    /// Carries out an operator's request, and returns its answer. Both are JSON. Returns `None` if this
+    /// view takes no requests.
+    fn request(self: Arc<Self>, _json: &str) -> Option<BoxFuture<'static, Result<String, String>>> {
+        None
+    }
 }
 
 /// A row of a [`View`].
