@@ -15,6 +15,7 @@ mod encoding;
 mod error;
 mod interface;
 mod invocation;
+mod once;
 mod responder;
 mod returns;
 pub(crate) mod route;
@@ -27,9 +28,10 @@ pub use self::call::{Call, CallFuture};
 pub use self::encoding::{
     Encoding, Remote, RemoteMethod, RemoteReturns, Signatures, encoded_default, is_default,
 };
-pub use self::error::{Error, Never, ServiceError};
+pub use self::error::{DurableError, Error, Never, ServiceError};
 pub use self::interface::{Declares, Dispatch, Interface, Method};
 pub use self::invocation::Invocation;
+pub use self::once::{Deduplicates, Once};
 pub use self::responder::Responder;
 pub use self::returns::{AnswerOf, ErrOf, Fallible, HookResult, MethodError, OkOf, Returns, Value};
 pub use self::route::{IntoKey, Keyed};

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 
 use super::responder::Caller;
 use super::returns::{AnswerOf, ErrOf, OkOf, name};
-use super::route::{Asking, Route};
+use super::route::{Asking, EntityPath, Route};
 use super::target::Receiver;
 use super::{Error, Interface, Invocation, Method, Responder, Returns, Target};
 use crate::address::{ASK_DEADLINE, Ask, Compose};
@@ -23,7 +23,7 @@ use crate::ask::reply::{Answer, Reply};
 pub struct Call<'a, A: Interface, M: Method<A>> {
     pub(super) target: &'a Target<A>,
     pub(super) arguments: M,
-    within: Option<Duration>,
+    pub(super) within: Option<Duration>,
 }
 
 /// The future of a [`Call`]. If it is dropped before the actor has taken the call, the method does not run.
@@ -46,7 +46,8 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     }
 
     /// Limits the time for the answer, or that for which a tell waits for room. By default an answer has
-    /// [`ASK_DEADLINE`], a service has its own deadline, and a tell waits as long as necessary.
+    /// [`ASK_DEADLINE`], a service and a durable actor have their own deadlines, and any other tell waits
+    /// as long as necessary.
     #[inline]
     pub fn within(self, deadline: Duration) -> Self {
         Self { within: Some(deadline), ..self }
@@ -55,7 +56,8 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     /// Sends the call, and does not wait for the method. Waits for room, as
     /// [`Address::tell`](crate::Address::tell) does. An error of the method is logged as a warning.
     ///
-    /// A service has no such calls, so through one this waits for the method.
+    /// A service has no such calls, so through one this waits for the method. For a durable actor, this
+    /// waits until the call is stored.
     ///
     /// # Errors
     /// Returns an [`Error`] if the call was not sent.
@@ -67,7 +69,8 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     /// Sends the call as [`Call::tell`] does, if there is room for it. Never waits.
     ///
     /// # Errors
-    /// Returns an [`Error`] if the call was not sent, and always [`Error::Unsupported`] for a service.
+    /// Returns an [`Error`] if the call was not sent, and always [`Error::Unsupported`] for a service
+    /// or a durable actor.
     #[inline]
     pub fn try_tell(self) -> Result<(), Error> {
         match &self.target.0 {
@@ -99,6 +102,15 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     pub fn message_for(self, reply: Reply<AnswerOf<A, M>>) -> Invocation<A> {
         Request(self.arguments, PhantomData).compose(reply)
     }
+
+    /// Returns the path of the receiver, for a call that is stored instead of sent.
+    #[doc(hidden)]
+    pub fn path(&self) -> Result<EntityPath, String> {
+        match &self.target.0 {
+            Receiver::Address(address) => Err(format!("{address} has no key")),
+            Receiver::Route(route) => route.path(),
+        }
+    }
 }
 
 async fn deliver<A: Interface>(
@@ -112,15 +124,19 @@ async fn deliver<A: Interface>(
     }
 }
 
-async fn ask_by<A: Interface, M: Method<A>>(
+pub(super) async fn ask_by<A: Interface, M: Method<A>>(
     route: &dyn Route<Invocation<A>>,
-    request: Request<A, M>,
+    (arguments, id): (M, Option<&str>),
     within: Option<Duration>,
 ) -> Result<AnswerOf<A, M>, Error> {
-    let timeout = within.unwrap_or(ASK_DEADLINE);
+    let timeout = within.unwrap_or_else(|| route.deadline());
     let (reply, answer) = Answer::within(timeout);
-    let ask = Asking { ask: answer.ask(), within: timeout };
-    route.send(request.compose(reply), Some(ask), within).await?;
+    let ask = Some(Asking { ask: answer.ask(), within: timeout });
+    let message = Request(arguments, PhantomData).compose(reply);
+    match id {
+        Some(id) => route.send_once(id, message, ask, within).await?,
+        None => route.send(message, ask, within).await?,
+    }
     Ok(answer.wait(None).await?)
 }
 
@@ -137,12 +153,14 @@ impl<'a, A: Interface, M: Method<A>> IntoFuture for Call<'a, A, M> {
 
     #[inline]
     fn into_future(self) -> Self::IntoFuture {
-        let request = Request(self.arguments, PhantomData);
         CallFuture(match &self.target.0 {
             Receiver::Address(address) => {
+                let request = Request(self.arguments, PhantomData);
                 Way::Direct(Ask::new(address, self.within.unwrap_or(ASK_DEADLINE), request))
             }
-            Receiver::Route(route) => Way::Routed(Box::pin(ask_by(&**route, request, self.within))),
+            Receiver::Route(route) => {
+                Way::Routed(Box::pin(ask_by(&**route, (self.arguments, None), self.within)))
+            }
         })
     }
 }

@@ -6,6 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use umbel_derive::DebugAsDisplay;
 
 use crate::error::{AskError, TellError};
 
@@ -24,6 +25,37 @@ pub enum Error<E = Never> {
     Ask(AskError),
     /// A service or its middleware has failed the call.
     Service(ServiceError),
+    /// A durable actor has committed no turn for the call, or it is unknown whether it has.
+    Durable(DurableError),
+}
+
+/// The reason why a request to a durable actor has no answer. The request can have taken effect only
+/// after [`Unknown`](Self::Unknown).
+// This crosses nodes, so variants are only ever appended.
+#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[non_exhaustive]
+pub enum DurableError {
+    /// The handler has failed, panicked or missed its deadline, or one of its values cannot be stored.
+    #[error("the turn has failed and was undone: {0}")]
+    Failed(String),
+    /// The holder cannot decode the stored state. The state is unchanged.
+    #[error("the stored state cannot be read, and is left as it is: {0}")]
+    Unreadable(String),
+    /// The holder's version of the program cannot decode the message.
+    #[error("the holder cannot decode the message, which was not handled: {0}")]
+    Undecodable(String),
+    /// The key, the id or the message cannot be stored.
+    #[error("the request was not sent: {0}")]
+    Invalid(String),
+    /// The actor has answered another message under the same id.
+    #[error("the id was used for another message; this one was not handled")]
+    IdReused,
+    /// The actor had no holder, no room or no database in time.
+    #[error("{0}; the request has not taken effect")]
+    Unavailable(String),
+    /// The request may have taken effect, or may still do so. Repeat it only under an id.
+    #[error("{0}; whether the request has taken effect is unknown")]
+    Unknown(String),
 }
 
 /// The error of a method that cannot fail. It has no value. Unlike `Infallible`, it has serde's traits.
@@ -46,6 +78,7 @@ impl<E> Error<E> {
             Self::Unsupported(_) => true,
             Self::Ask(why) => why.was_not_handled(),
             Self::Service(why) => why.was_not_handled,
+            Self::Durable(why) => why.was_not_handled(),
         }
     }
 
@@ -56,7 +89,17 @@ impl<E> Error<E> {
             Self::Unsupported(why) => Error::Unsupported(why),
             Self::Ask(why) => Error::Ask(why),
             Self::Service(why) => Error::Service(why),
+            Self::Durable(why) => Error::Durable(why),
         }
+    }
+}
+
+impl DurableError {
+    /// Returns whether the request has certainly not taken effect and will not. A handler that has failed
+    /// may still have acted on other systems.
+    #[must_use]
+    pub fn was_not_handled(&self) -> bool {
+        !matches!(self, Self::Unknown(_))
     }
 }
 
@@ -89,6 +132,15 @@ impl<E> From<AskError> for Error<E> {
     }
 }
 
+impl<E> From<DurableError> for Error<E> {
+    fn from(why: DurableError) -> Self {
+        match why {
+            DurableError::Undecodable(why) => Self::Unsupported(why),
+            why => Self::Durable(why),
+        }
+    }
+}
+
 impl<E, M> From<TellError<M>> for Error<E> {
     fn from(why: TellError<M>) -> Self {
         Self::Ask(match why {
@@ -111,6 +163,7 @@ impl<E: fmt::Display> fmt::Display for Error<E> {
             Self::Unsupported(why) => AskError::Unsupported(why.clone()).fmt(f),
             Self::Ask(why) => why.fmt(f),
             Self::Service(why) => why.fmt(f),
+            Self::Durable(why) => why.fmt(f),
         }
     }
 }
@@ -126,6 +179,7 @@ impl<E: fmt::Display> StdError for Error<E> {
     fn source(&self) -> Option<&(dyn StdError + 'static)> {
         match self {
             Self::Ask(why) => Some(why),
+            Self::Durable(why) => Some(why),
             Self::Failed(_) | Self::Unsupported(_) | Self::Service(_) => None,
         }
     }

@@ -36,6 +36,12 @@ impl<A: Interface, M: Method<A>> Responder<A, M> {
         }
     }
 
+    /// Returns whether the method was told, so that no caller waits for its answer.
+    #[must_use]
+    pub fn is_told(&self) -> bool {
+        matches!(self.0, Caller::Told)
+    }
+
     /// Answers the caller with the method's value or error.
     pub fn send_result(self, result: Result<OkOf<A, M>, ErrOf<A, M>>) {
         self.send(M::Returns::join(result));

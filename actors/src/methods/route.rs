@@ -1,7 +1,8 @@
-//! The ways to an actor that has no address of its own: to an entity, and through a service.
+//! The ways to an actor that has no address of its own: to an entity or a durable actor, and through
+//! a service.
 
 use std::fmt;
-use std::future::poll_fn;
+use std::future::{poll_fn, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,14 +10,14 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::Error;
-use crate::address::Address;
+use crate::address::{ASK_DEADLINE, Address};
 use crate::ask::reply::Repeatable;
 use crate::clock::time_out;
 use crate::error::AskError;
 use crate::message::Message;
 use crate::system::System;
 
-/// The way to an entity or through a service, for messages of the type `M`.
+/// The way to an entity, to a durable actor or through a service, for messages of the type `M`.
 #[doc(hidden)]
 pub trait Route<M>: fmt::Display + Send + Sync + 'static {
     /// Sends a message. If it belongs to an ask, also waits until that has its outcome. `within` is the
@@ -27,6 +28,22 @@ pub trait Route<M>: fmt::Display + Send + Sync + 'static {
         ask: Option<Asking>,
         within: Option<Duration>,
     ) -> BoxFuture<'a, Result<(), Error>>;
+
+    /// Sends a message as [`Route::send`] does, under the id by which its receiver knows a repetition.
+    fn send_once<'a>(
+        &'a self,
+        _id: &'a str,
+        _message: M,
+        _ask: Option<Asking>,
+        _within: Option<Duration>,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(ready(Err(no_ids(self))))
+    }
+
+    /// Returns the timeout of an ask whose caller has set none.
+    fn deadline(&self) -> Duration {
+        ASK_DEADLINE
+    }
 
     /// Sends a message if that is possible at once.
     fn try_send(&self, message: M) -> Result<(), Error>;
@@ -101,6 +118,11 @@ impl IntoKey<String> for &str {
     fn into_key(self) -> String {
         self.to_owned()
     }
+}
+
+/// Returns the error of a call with an id to a receiver that would ignore it.
+pub(super) fn no_ids(receiver: impl fmt::Display) -> Error {
+    Error::Unsupported(format!("{receiver} is no durable actor, so it keeps no ids"))
 }
 
 impl Asking {

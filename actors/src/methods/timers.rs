@@ -17,10 +17,11 @@ use crate::system::System;
 use crate::timer::{PERIOD_MIN, Schedule, Timer};
 
 /// An interface whose calls have [`Call::after`] and [`Call::every`]. An entity that takes its context is
-/// none, because only the timers of that context move with it.
+/// none, because only the timers of that context move with it. A durable actor has reminders instead.
 #[diagnostic::on_unimplemented(
     message = "the entity `{Self}` sets its timers by its context, so that they move with it",
-    note = "write `context.send_after(\"flush\", delay, context.me().flush().message())`"
+    note = "write `context.send_after(\"flush\", delay, context.me().flush().message())`",
+    note = "if this is a durable actor, set a reminder by `turn.remind`"
 )]
 pub trait Timed: Interface {}
 

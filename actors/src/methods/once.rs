@@ -1,0 +1,83 @@
+//! A call with an id, which takes effect once however often it is sent.
+
+use std::fmt;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use super::call::ask_by;
+use super::returns::{ErrOf, OkOf};
+use super::route::{Route, no_ids};
+use super::target::Receiver;
+use super::{Call, Error, Interface, Invocation, Method, Returns};
+
+/// A [`Call`] with an id that was not sent yet. Await it for the answer, or [`tell`](Once::tell) it.
+#[must_use = "a call is not sent until you write `.await` for its answer, or `.tell().await`"]
+pub struct Once<'a, A: Interface, M: Method<A>> {
+    call: Call<'a, A, M>,
+    id: String,
+}
+
+/// An interface whose calls have [`Call::once`]: that of a durable actor.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` keeps no ids, so it cannot recognize a repeated call",
+    note = "only an actor with `#[umbel::actor(durable)]` has `once`"
+)]
+pub trait Deduplicates: Interface {}
+
+impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
+    /// Gives the call to a durable actor an id of at most 256 bytes. Calls with the same key and id take
+    /// effect once, and get the same answer.
+    ///
+    /// Umbel repeats such a call until its deadline, so it survives the death of a node. The caller may
+    /// repeat it, too, for as long as the actor keeps its answers: by default for 24 hours.
+    pub fn once(self, id: impl fmt::Display) -> Once<'a, A, M>
+    where
+        A: Deduplicates,
+    {
+        Once { call: self, id: id.to_string() }
+    }
+}
+
+impl<'a, A: Interface, M: Method<A>> Once<'a, A, M> {
+    /// Limits the time for all attempts, as [`Call::within`] does.
+    pub fn within(self, deadline: Duration) -> Self {
+        Self { call: self.call.within(deadline), ..self }
+    }
+
+    /// Stores the call once, and does not wait for the method.
+    ///
+    /// # Errors
+    /// Returns an [`Error`] if the call was not stored, or if that is unknown.
+    pub async fn tell(self) -> Result<(), Error> {
+        let (route, within) = (self.route()?, self.call.within);
+        route.send_once(&self.id, self.call.message(), None, within).await
+    }
+
+    fn route(&self) -> Result<&'a dyn Route<Invocation<A>>, Error> {
+        match &self.call.target.0 {
+            Receiver::Address(address) => Err(no_ids(address)),
+            Receiver::Route(route) => Ok(&**route),
+        }
+    }
+}
+
+impl<'a, A: Interface, M: Method<A>> IntoFuture for Once<'a, A, M> {
+    type Output = Result<OkOf<A, M>, Error<ErrOf<A, M>>>;
+    type IntoFuture = BoxFuture<'a, Self::Output>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        let widen = |why: Error| why.map(|never| match never {});
+        Box::pin(async move {
+            let (route, Call { arguments, within, .. }) = (self.route().map_err(widen)?, self.call);
+            let answer = ask_by(route, (arguments, Some(&self.id)), within).await.map_err(widen)?;
+            M::Returns::split(answer).map_err(Error::Failed)
+        })
+    }
+}
+
+impl<A: Interface, M: Method<A>> fmt::Debug for Once<'_, A, M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Once").field(&self.call).field(&self.id).finish()
+    }
+}
