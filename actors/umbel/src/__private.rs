@@ -186,6 +186,8 @@ macro_rules! __second {
 pub use __first as if_agents;
 #[cfg(feature = "cluster")]
 pub use __first as if_cluster;
+#[cfg(feature = "durable")]
+pub use __first as if_durable;
 #[cfg(feature = "ownership")]
 pub use __first as if_ownership;
 #[cfg(feature = "services")]
@@ -194,6 +196,8 @@ pub use __first as if_services;
 pub use __second as if_agents;
 #[cfg(not(feature = "cluster"))]
 pub use __second as if_cluster;
+#[cfg(not(feature = "durable"))]
+pub use __second as if_durable;
 #[cfg(not(feature = "ownership"))]
 pub use __second as if_ownership;
 #[cfg(not(feature = "services"))]

@@ -44,6 +44,7 @@
 //! |---|---|
 //! | `cluster` | nodes that reach each other's actors over mutual TLS, with a registry and topics |
 //! | `ownership` | singletons, unique names, remote spawn and sharded entities, each on one node at a time |
+//! | `durable` | actors whose state, messages and reminders commit together, in SQLite or PostgreSQL; with `ownership`, on a cluster |
 //! | `hosting` | a node as a process under Kubernetes or systemd: probes, metrics, renewed certificates and signals |
 //! | `services` | typed methods behind a queue and workers, called by name, with retries and middleware |
 //! | `modules` | parts of a program that are loaded, reloaded and unloaded while the others run |
@@ -229,6 +230,7 @@ pub use tokio;
 /// |---|---|---|
 /// | `remote` | calls and handles cross nodes; arguments, answers and errors need serde's traits | `cluster`, to use nodes |
 /// | `entity(key = K)` | the type is an entity; implies `remote`, and also takes `resources = R` | `ownership` |
+/// | `durable` | the state is in a database, and each call is one commit; a method may take `&mut Turn<Self>` | `durable` |
 /// | `service` | the methods are those of a service | `services` |
 /// | `tools` | agents can call the methods, and read their documentation; implies `service` | `agents` |
 /// | `name = "Account"` | sets the name for other nodes and logs | |
@@ -298,6 +300,18 @@ pub mod cluster {
     #[cfg(feature = "services")]
     #[doc(inline)]
     pub use umbel_cluster_services::*;
+}
+
+/// Actors whose state, messages and reminders commit together, in SQLite or PostgreSQL.
+///
+/// Begin with [`Durables`](durable::Durables), which has a whole program.
+#[cfg(feature = "durable")]
+pub mod durable {
+    #[cfg(feature = "ownership")]
+    #[doc(inline)]
+    pub use umbel_cluster_durable::*;
+    #[doc(inline)]
+    pub use umbel_durable::*;
 }
 
 #[cfg(feature = "agents")]

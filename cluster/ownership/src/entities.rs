@@ -107,7 +107,8 @@ fn shard_by(hash: u64, shards: usize) -> u16 {
     hash.unbounded_shr(u64::BITS - shards.ilog2()) as u16
 }
 
-fn shard_of(key: &impl Serialize, shards: usize) -> Result<u16, EncodeError> {
+/// Returns the shard of a key.
+pub fn shard_of(key: &impl Serialize, shards: usize) -> Result<u16, EncodeError> {
     hash_of(key).map(|hash| shard_by(hash, shards))
 }
 

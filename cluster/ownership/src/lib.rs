@@ -85,6 +85,7 @@ pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, Vot
 #[doc(hidden)]
 pub mod __private {
     pub use crate::entities::root::locate;
+    pub use crate::entities::shard_of;
 
     pub mod probe {
         pub use crate::probe::*;

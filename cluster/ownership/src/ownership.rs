@@ -296,6 +296,19 @@ impl Ownership {
         self.in_time(stopped, OwnershipError::Unknown).await
     }
 
+    /// Returns the node.
+    #[must_use]
+    pub fn node(&self) -> &Node {
+        &self.shared.node
+    }
+
+    /// Returns whether the cluster has no named voters, and so is one for development.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_dev(&self) -> bool {
+        self.shared.is_dev()
+    }
+
     /// Returns whether this node has a lease. Without one it neither runs nor reaches owned actors.
     #[must_use]
     pub fn has_lease(&self) -> bool {

@@ -4,6 +4,7 @@ mod advice;
 mod block;
 mod calls;
 mod conditions;
+mod durable;
 mod handle;
 mod hooks;
 mod hosts;
@@ -57,7 +58,10 @@ fn generate(block: &Block) -> TokenStream {
         items.extend(block.options.is_remote.then(|| remote::generate(block)));
         items.extend(block.options.service.map(|option| service::generate(block, option)));
     }
-    items.extend(hosts::generate(block));
+    items.extend(match block.options.durable {
+        Some(option) => durable::generate(block, option),
+        None => hosts::generate(block),
+    });
     let mut items = spans::generated(items);
     if let Form::Implementation { actor, hooks } = &block.form {
         let (of, _, such) = block.generics.split_for_impl();

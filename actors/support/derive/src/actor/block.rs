@@ -4,8 +4,9 @@ use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote};
 use syn::ext::IdentExt;
 use syn::{
-    Attribute, Generics, Ident, ImplItem, Item, ItemImpl, ItemTrait, ReturnType, Signature,
-    TraitItem, TraitItemFn, Type, Visibility, parse_quote, parse_quote_spanned,
+    Attribute, Generics, Ident, ImplItem, ImplItemConst, ImplItemFn, Item, ItemImpl, ItemTrait,
+    ReturnType, Signature, TraitItem, TraitItemFn, Type, Visibility, parse_quote,
+    parse_quote_spanned,
 };
 
 use super::Mistakes;
@@ -32,6 +33,8 @@ pub(super) struct Block {
     pub(super) host: Option<Host>,
     /// The constant `STOPS_WITH_LAST_ADDRESS`, which belongs in `impl Actor`.
     pub(super) constant: Option<ImplItem>,
+    /// The constant `FORMAT` and the function `upgrade`, which belong in `impl Durable`.
+    pub(super) of_format: Vec<ImplItem>,
 }
 
 pub(super) enum Form {
@@ -72,7 +75,7 @@ impl Block {
         generics: Generics,
     ) -> Self {
         let visibility = parse_quote!(pub);
-        let (methods, rejected, hooks, host, constant) = Default::default();
+        let (methods, rejected, hooks, host, constant, of_format) = Default::default();
         Self {
             form,
             options,
@@ -85,6 +88,7 @@ impl Block {
             hooks,
             host,
             constant,
+            of_format,
         }
     }
 
@@ -112,10 +116,20 @@ impl Block {
         let mut block = Self::new(form, options, (ident, subject), generics);
         let mut private = Vec::new();
         for mut member in std::mem::take(&mut item.items) {
+            let is_method = matches!(&member, ImplItem::Fn(it) if it.sig.receiver().is_some());
+            let is_of_format = block.options.durable.is_some() && !is_method;
             match &mut member {
                 ImplItem::Const(it) if it.ident == "STOPS_WITH_LAST_ADDRESS" => {
                     it.vis = Visibility::Inherited;
                     block.constant = Some(member);
+                    continue;
+                }
+                ImplItem::Const(ImplItemConst { vis, ident, .. })
+                | ImplItem::Fn(ImplItemFn { vis, sig: Signature { ident, .. }, .. })
+                    if is_of_format && (ident == "FORMAT" || ident == "upgrade") =>
+                {
+                    *vis = Visibility::Inherited;
+                    block.of_format.push(member);
                     continue;
                 }
                 ImplItem::Fn(it) if Hook::is_one(&it.sig) => {
@@ -237,7 +251,8 @@ impl Block {
 
     /// Returns whether other nodes can get a call of the method. The timers of an entity move with it.
     pub(super) fn encodes(&self, method: &Method) -> bool {
-        self.options.is_remote && (!method.is_local() || self.options.entity.is_some())
+        self.options.durable.is_some()
+            || self.options.is_remote && (!method.is_local() || self.options.entity.is_some())
     }
 
     /// Returns whether the service has the method.

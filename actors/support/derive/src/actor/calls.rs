@@ -49,7 +49,7 @@ pub(super) fn generate(block: &Block) -> TokenStream {
             const ENCODING: ::umbel::methods::Encoding<Self> = ::umbel::methods::Encoding::REMOTE;
         )
     });
-    let timed = (block.host != Some(Host::Entity))
+    let timed = (!matches!(block.host, Some(Host::Entity | Host::Durable)))
         .then(|| quote!(#quiet impl #of ::umbel::methods::Timed for #subject #such {}));
     let declares = matches!(block.form, Form::Trait).then(|| {
         let ident = &block.ident;

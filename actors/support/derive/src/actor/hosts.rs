@@ -30,7 +30,7 @@ fn dispatch(block: &Block) -> TokenStream {
         _ => (quote!(Self), quote!(Self)),
     };
     let context = match block.host {
-        Some(Host::Service) => return TokenStream::new(),
+        Some(Host::Service | Host::Durable) => return TokenStream::new(),
         Some(Host::Actor) => quote!(::umbel::Context<#actor>),
         Some(Host::Entity) => quote!(::umbel::ownership::EntityContext<'_, #actor>),
         None => {

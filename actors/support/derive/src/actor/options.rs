@@ -18,6 +18,7 @@ pub(super) struct Options {
     pub(super) service: Option<Span>,
     pub(super) tools: Option<Span>,
     pub(super) entity: Option<Entity>,
+    pub(super) durable: Option<Span>,
     pub(super) name: Option<LitStr>,
     /// The place of the first option that describes the interface, and not its implementation.
     pub(super) of_interface: Option<Span>,
@@ -52,12 +53,13 @@ impl Options {
         match meta.path.get_ident().map(ToString::to_string).as_deref() {
             Some("entity") => return Entity::read(meta).map(|entity| self.entity = Some(entity)),
             Some("remote") => self.is_remote = true,
+            Some("durable") => self.durable = Some(meta.path.span()),
             Some("service") => self.service = Some(meta.path.span()),
             Some("tools") => self.tools = Some(meta.path.span()),
             Some("name") => self.name = Some(name(meta.value()?.parse()?)?),
             _ => {
                 return Err(meta.error(
-                    "expected `remote`, `entity(key = Type)`, `service`, `tools` or `name = \"..\"`",
+                    "expected `remote`, `entity(key = Type)`, `durable`, `service`, `tools` or `name = \"..\"`",
                 ));
             }
         }

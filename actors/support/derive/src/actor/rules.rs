@@ -1,11 +1,13 @@
 //! The rules that relate the options, the methods and the hooks of a block.
 
 use syn::Type;
+use syn::spanned::Spanned;
 
 use super::Mistakes;
 use super::advice::as_type;
 use super::block::{Block, Form};
 use super::method::Method;
+use super::options::Options;
 use super::spelling::Host;
 
 impl Block {
@@ -14,6 +16,12 @@ impl Block {
         let (is_entity, is_inherent) =
             (self.options.entity.is_some(), matches!(self.form, Form::Inherent));
         let text = match (host, self.host) {
+            (Host::Durable, _) if self.options.durable.is_none() => {
+                "only a durable actor has this: write `#[umbel::actor(durable)]`".into()
+            }
+            (Host::Actor | Host::Entity | Host::Service, _) if self.options.durable.is_some() => {
+                "a durable actor does not have this: take `&mut Turn<Self>`".into()
+            }
             (Host::Actor, _) if is_entity => {
                 "only an actor has this, and not an entity: its context is `&mut EntityContext<'_, Self>`".into()
             }
@@ -35,6 +43,7 @@ impl Block {
     }
 
     pub(super) fn check_options(&mut self, mistakes: &mut Mistakes) {
+        self.check_durable(mistakes);
         let is_concurrent = self.is_concurrent();
         let Self { form, options, generics, .. } = self;
         let mut add = |span, text: &str| mistakes.0.push(syn::Error::new(span, text));
@@ -72,6 +81,31 @@ impl Block {
             mistakes
                 .add(&hook.ident, "an entity has no hook `failed`: its next call starts it anew");
         }
+    }
+
+    fn check_durable(&mut self, mistakes: &mut Mistakes) {
+        let Some(option) = self.options.durable else { return };
+        let mut add = |span, text: &str| mistakes.0.push(syn::Error::new(span, text));
+        if self.options.is_remote || self.options.service.is_some() {
+            add(option, "all nodes can call a durable actor: remove all other options but `name`");
+            let Options { is_remote, entity, service, tools, .. } = &mut self.options;
+            (*is_remote, *entity, *service, *tools) = (false, None, None, None);
+        }
+        if !matches!(self.form, Form::Inherent) || !self.generics.params.is_empty() {
+            add(option, "write `durable` above a plain `impl` of a type without parameters");
+            (self.options.durable, self.host) = (None, None);
+            return;
+        }
+        for hook in &self.hooks {
+            add(hook.ident.span(), "a durable actor has no hooks: it begins as its `Default`");
+        }
+        if let Some(constant) = &self.constant {
+            add(constant.span(), "a durable actor has no address: remove this");
+        }
+        for method in self.methods.extract_if(.., |it| it.takes_reply()) {
+            add(method.ident.span(), "a durable actor answers after its commit: return the answer");
+        }
+        self.host = Some(Host::Durable);
     }
 
     /// Removes the methods whose names are ambiguous.

@@ -13,6 +13,7 @@ pub(super) enum Host {
     Actor,
     Entity,
     Service,
+    Durable,
 }
 
 impl Host {
@@ -21,6 +22,7 @@ impl Host {
             Self::Actor => "an actor",
             Self::Entity => "an entity",
             Self::Service => "a service",
+            Self::Durable => "a durable actor",
         }
     }
 
@@ -29,6 +31,7 @@ impl Host {
             Self::Actor => "&mut Context<Self>",
             Self::Entity => "&mut EntityContext<'_, Self>",
             Self::Service => "&CallContext",
+            Self::Durable => "&mut Turn<Self>",
         }
     }
 }
@@ -79,6 +82,8 @@ pub(super) fn context(of: &Type) -> syn::Result<Option<Host>> {
         "Context" if !segment.arguments.is_none() => Some(Host::Actor),
         "EntityContext" => Some(Host::Entity),
         "CallContext" => Some(Host::Service),
+        // A game may have a `Turn` of its own, which is an argument and so is no reference.
+        "Turn" if !segment.arguments.is_none() && reference(of).is_some() => Some(Host::Durable),
         _ => None,
     });
     match host {

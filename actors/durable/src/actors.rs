@@ -1,0 +1,117 @@
+//! The handle to all durable actors of one kind.
+
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::client::{Client, Draft};
+use crate::durable::Durable;
+use crate::limits::REQUEST_DEADLINE;
+use crate::methods::{self, DurableMethods};
+use crate::{DurableError, json};
+
+/// The handle to all durable actors of the kind `A`, wherever they run. Cheap to clone.
+///
+/// [`get`](Self::get) returns one actor with methods. The asks and tells are for an actor that implements
+/// [`Durable`] by hand. A request waits for a holder and for the database until its deadline.
+pub struct Actors<A> {
+    pub(crate) client: Client,
+    pub(crate) within: Duration,
+    actor: PhantomData<fn(A)>,
+}
+
+impl<A: Durable> Actors<A> {
+    pub(crate) fn new(client: Client) -> Self {
+        Self { client, within: REQUEST_DEADLINE, actor: PhantomData }
+    }
+
+    /// Returns the handle of the actor with this key, of 1 to 256 bytes. Each key has an actor, which
+    /// begins as its `Default`.
+    #[must_use]
+    pub fn get(&self, key: impl AsRef<str>) -> A::Handle
+    where
+        A: DurableMethods,
+    {
+        methods::handle(self, key.as_ref())
+    }
+
+    /// Returns the same actors with another deadline for requests. Default: [`REQUEST_DEADLINE`].
+    #[must_use]
+    pub fn within(&self, deadline: Duration) -> Self {
+        Self { within: deadline, ..self.clone() }
+    }
+
+    /// Runs a turn, and returns its answer after the commit. The handler runs at most once.
+    ///
+    /// # Errors
+    /// Returns a [`DurableError`].
+    pub async fn ask(&self, key: &str, message: A::Message) -> Result<A::Answer, DurableError> {
+        decode_answer(&self.call((key, None), message, false).await?)
+    }
+
+    /// Asks under an id. Requests with the same key and id take effect once, and get the same answer. Umbel
+    /// repeats the request until its deadline.
+    ///
+    /// # Errors
+    /// Returns a [`DurableError`].
+    pub async fn ask_once(
+        &self,
+        key: &str,
+        id: &str,
+        message: A::Message,
+    ) -> Result<A::Answer, DurableError> {
+        decode_answer(&self.call((key, Some(id)), message, false).await?)
+    }
+
+    /// Stores a message, and returns after the commit. The message then takes effect exactly once, or
+    /// becomes a dead letter.
+    ///
+    /// # Errors
+    /// Returns a [`DurableError`].
+    pub async fn tell(&self, key: &str, message: A::Message) -> Result<(), DurableError> {
+        self.call((key, None), message, true).await.map(drop)
+    }
+
+    /// Tells under an id, so that the message is stored once. Umbel repeats the request until its deadline.
+    ///
+    /// # Errors
+    /// Returns a [`DurableError`].
+    pub async fn tell_once(
+        &self,
+        key: &str,
+        id: &str,
+        message: A::Message,
+    ) -> Result<(), DurableError> {
+        self.call((key, Some(id)), message, true).await.map(drop)
+    }
+
+    async fn call(
+        &self,
+        (key, id): (&str, Option<&str>),
+        message: A::Message,
+        is_tell: bool,
+    ) -> Result<Arc<str>, DurableError> {
+        let message = json::encode("message", &message);
+        self.client.call(Draft { key, id, message, is_tell }, self.within).await
+    }
+}
+
+/// Decodes an answer. The turn is committed, so an error must not claim that it had no effect.
+pub(crate) fn decode_answer<T: serde::de::DeserializeOwned>(json: &str) -> Result<T, DurableError> {
+    serde_json::from_str(json).map_err(|why| {
+        DurableError::Unknown(format!("this program cannot decode the actor's answer: {why}"))
+    })
+}
+
+impl<A> Clone for Actors<A> {
+    fn clone(&self) -> Self {
+        Self { client: self.client.clone(), within: self.within, actor: PhantomData }
+    }
+}
+
+impl<A> fmt::Debug for Actors<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Actors").field(&self.client.kind).finish()
+    }
+}

@@ -1,0 +1,125 @@
+//! The caller's end of a request, which repeats it as far as that is safe.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout};
+use umbel_actors::Backoff;
+
+use crate::DurableError::{self, Invalid, Unavailable, Unknown};
+use crate::inbox::Inbox;
+use crate::json;
+use crate::limits::{self, FAR_OFF};
+use crate::probe::{Safeguard, Step};
+use crate::request::{Outcome, Request, margin};
+use crate::shared::Shared;
+use crate::store::shard_of;
+
+const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(5), Duration::from_millis(250));
+
+/// The way to the actors of one kind.
+#[derive(Clone)]
+pub(crate) struct Client {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) kind: &'static str,
+    inbox: Arc<Inbox>,
+}
+
+/// A request before its parts are checked.
+pub(crate) struct Draft<'a> {
+    pub(crate) key: &'a str,
+    pub(crate) id: Option<&'a str>,
+    pub(crate) message: Result<Arc<str>, String>,
+    pub(crate) is_tell: bool,
+}
+
+impl Client {
+    pub(crate) fn new(shared: Arc<Shared>, kind: &'static str) -> Self {
+        Self { inbox: shared.inbox(kind), shared, kind }
+    }
+
+    /// Returns the answer to a request, as JSON.
+    pub(crate) async fn call(
+        &self,
+        draft: Draft<'_>,
+        within: Duration,
+    ) -> Result<Arc<str>, DurableError> {
+        let request = self.request(draft).map_err(Invalid)?;
+        self.observe(Step::Called(&request));
+        let result = self.insist(&request, within.min(FAR_OFF)).await;
+        self.observe(Step::Returned(&request, &result));
+        result
+    }
+
+    fn request(&self, Draft { key, id, message, is_tell }: Draft<'_>) -> Result<Request, String> {
+        let (key, message) = (limits::name("key", key)?, message?);
+        let id = id.map(|id| limits::name("id", id)).transpose()?;
+        let once = id.map(|id| (id, (json::digest(&message) ^ u64::from(is_tell)).cast_signed()));
+        Ok(Request { key, message, is_tell, once, token: self.shared.random() })
+    }
+
+    async fn insist(&self, request: &Request, within: Duration) -> Result<Arc<str>, DurableError> {
+        let (began, mut is_in_doubt, mut tries) = (Instant::now(), false, 0);
+        let mut left = within;
+        loop {
+            let (why, repeats) = match self.send(request.clone(), left).await {
+                Outcome::Answered(answer) => return Ok(answer),
+                Outcome::Later(why) => (Unavailable(why), true),
+                Outcome::Failed(why) => {
+                    let repeats =
+                        request.once.is_some() && matches!(why, Unavailable(_) | Unknown(_));
+                    (why, repeats)
+                }
+            };
+            is_in_doubt |= !why.was_not_handled();
+            tries += 1;
+            let pause = PAUSES.ceiling(tries);
+            let has_time = began.elapsed() + pause + 2 * margin(within) < within;
+            if !repeats || !has_time || self.shared.system.is_stopping() {
+                return Err(if is_in_doubt && !self.omits(Safeguard::DoubtStays) {
+                    doubted(why)
+                } else {
+                    why
+                });
+            }
+            sleep(pause).await;
+            left = within.saturating_sub(began.elapsed());
+        }
+    }
+
+    async fn send(&self, request: Request, within: Duration) -> Outcome {
+        if let Some(cluster) = &self.shared.cluster
+            && !self.inbox.holds(shard_of(&request.key))
+        {
+            return cluster.send(self.kind, request, within).await;
+        }
+        let (caller, outcome) = oneshot::channel();
+        self.inbox.submit(request, within, Box::new(|outcome| _ = caller.send(outcome)));
+        Outcome::Failed(Unknown(match timeout(within, outcome).await {
+            Ok(Ok(outcome)) => return outcome,
+            Ok(Err(_)) => "the worker of the actor has stopped".into(),
+            Err(_) => "the turn or its commit has not ended before the deadline".into(),
+        }))
+    }
+
+    fn observe(&self, step: Step<'_>) {
+        if let Some(probe) = &self.shared.probe {
+            probe.observe(self.kind, step);
+        }
+    }
+
+    fn omits(&self, safeguard: Safeguard) -> bool {
+        self.shared.probe.as_ref().is_some_and(|probe| probe.omits(safeguard))
+    }
+}
+
+/// Returns the error of a request of which an earlier try may still take effect.
+fn doubted(why: DurableError) -> DurableError {
+    match why {
+        // No request with this id and this message can take effect.
+        DurableError::IdReused => why,
+        Unknown(why) | Unavailable(why) => Unknown(why),
+        why => Unknown(format!("an earlier try has no answer, and then {why}")),
+    }
+}

@@ -1,0 +1,125 @@
+//! The trait of durable actors, and the failure of a turn.
+
+use std::error::Error;
+use std::fmt;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::turn::Turn;
+
+/// An actor with a key, whose state is in a database. It begins as its `Default`.
+///
+/// Each message is one *turn*. The state, messages, reminders, events and answer of a turn commit together,
+/// or not at all.
+///
+/// `#[umbel::actor(durable)]` implements this trait, as [`Durables`](crate::Durables) shows. Implement it by
+/// hand for a message type of your own:
+///
+/// ```
+/// use serde::{Deserialize, Serialize};
+/// use umbel::durable::{Actors, Durable, DurableError, Failure, Turn};
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// struct Counter(u64);
+///
+/// impl Durable for Counter {
+///     const KIND: &str = "counter";
+///     type Message = u64;
+///     type Answer = u64;
+///
+///     async fn handle(&mut self, step: u64, _: &mut Turn<Self>) -> Result<u64, Failure> {
+///         self.0 = self.0.checked_add(step).ok_or("the counter is full")?;
+///         Ok(self.0)
+///     }
+/// }
+///
+/// async fn count(counters: &Actors<Counter>) -> Result<u64, DurableError> {
+///     counters.ask_once("visits", "request-17", 1).await
+/// }
+/// ```
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is no durable actor",
+    note = "write `#[umbel::actor(durable)]` above its `impl` block"
+)]
+pub trait Durable: Default + Serialize + DeserializeOwned + Send + 'static {
+    /// The name of these actors in the database, of 1 to 100 bytes. Their data stays under it for ever.
+    const KIND: &'static str;
+
+    /// The version of the state. Raise it when a field is removed or changes its meaning. A program never
+    /// reads a state of a higher format than its own.
+    const FORMAT: u32 = 1;
+
+    /// True if [`handle`](Self::handle) acts only on `self` and on its turn, and does not wait. A turn may
+    /// then start before the previous one is committed, so one actor does many turns in each commit.
+    const PURE: bool = false;
+
+    /// The messages that an actor handles.
+    type Message: Serialize + DeserializeOwned + Send + 'static;
+
+    /// The answer to a message.
+    type Answer: Serialize + DeserializeOwned + Send + 'static;
+
+    /// Handles a message. The caller gets the answer after the commit.
+    ///
+    /// An error, a panic or the deadline undoes the turn. A stored message is then tried again later.
+    /// So effects on other systems happen at least once: pass [`Turn::id`] to those.
+    fn handle(
+        &mut self,
+        message: Self::Message,
+        turn: &mut Turn<Self>,
+    ) -> impl Future<Output = Result<Self::Answer, Failure>> + Send;
+
+    /// Converts a state of a lower `format` to the current one.
+    ///
+    /// # Errors
+    /// An error makes the state unreadable, and leaves it as it is.
+    fn upgrade(format: u32, state: &mut serde_json::Value) -> Result<(), Failure> {
+        let _ = (format, state);
+        Ok(())
+    }
+
+    /// Returns whether a message leaves the state as it is. The state is then not encoded or compared.
+    fn only_reads(message: &Self::Message) -> bool {
+        let _ = message;
+        false
+    }
+}
+
+/// The reason why a turn has failed, and may succeed later. `?` converts any error or text to it.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure(String);
+
+impl Failure {
+    /// Creates a failure with this reason.
+    pub fn new(why: impl fmt::Display) -> Self {
+        Self(why.to_string())
+    }
+}
+
+impl<E: Into<Box<dyn Error>>> From<E> for Failure {
+    fn from(why: E) -> Self {
+        let why = why.into();
+        let mut text = why.to_string();
+        for cause in std::iter::successors(why.source(), |&it| it.source()).take(8) {
+            let cause = cause.to_string();
+            if !text.contains(&cause) {
+                text = format!("{text}: {cause}");
+            }
+        }
+        Self(text)
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// A `main` that returns the failure prints this, so it is a sentence.
+impl fmt::Debug for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}

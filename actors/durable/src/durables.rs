@@ -1,0 +1,183 @@
+//! The start of durable actors on a system or on a node.
+
+use std::any::TypeId;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use thiserror::Error;
+use tokio::sync::Mutex;
+use umbel_actors::{Strategy, Supervisor, System};
+use umbel_derive::DebugAsDisplay;
+
+use crate::actors::Actors;
+use crate::client::Client;
+use crate::durable::Durable;
+use crate::engine::Profile;
+use crate::host::Host;
+use crate::limits::KIND_BYTES_MAX;
+use crate::options::Options;
+use crate::runner;
+use crate::shared::{Cluster, Shared};
+use crate::store::{Deployment, Store};
+use crate::worker::Parts;
+
+/// The durable actors of a program, on one store. Cheap to clone. They run until the system stops.
+///
+/// ```
+/// use serde::{Deserialize, Serialize};
+/// use umbel::durable::{Durables, Failure, MemoryStore};
+/// use umbel::{System, tokio};
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// struct Counter(u64);
+///
+/// #[umbel::actor(durable)]
+/// impl Counter {
+///     pub fn add(&mut self, step: u64) -> u64 {
+///         self.0 += step;
+///         self.0
+///     }
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Failure> {
+///     let store = MemoryStore::new(); // or `SqlStore::open("sqlite:counters.db").await?`
+///     let durables = Durables::start(&System::new("site"), store).await?;
+///     let visits = durables.run::<Counter>().await?.get("visits");
+///     assert_eq!(visits.add(1).await?, 1);
+///     assert_eq!(visits.add(1).once("request-17").await?, 2);
+///     assert_eq!(visits.add(1).once("request-17").await?, 2);
+///     Ok(())
+/// }
+/// ```
+#[derive(Clone)]
+pub struct Durables {
+    shared: Arc<Shared>,
+    /// The type of each kind that runs on this node.
+    running: Arc<Mutex<BTreeMap<&'static str, TypeId>>>,
+}
+
+/// The place in which durable actors run: a [`System`] for one process, or the `Ownership` of a node for a
+/// cluster. The compiler infers `Form`.
+#[diagnostic::on_unimplemented(
+    message = "durable actors cannot run on a `{Self}`",
+    note = "pass a `&System`, or an `&Ownership` for a cluster"
+)]
+pub trait Home<Form> {
+    /// Returns the system, the deployment, and the way to other nodes.
+    #[doc(hidden)]
+    fn parts(&self) -> (System, Deployment, Option<Arc<dyn Cluster>>);
+}
+
+/// The reason why durable actors were not started.
+#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// The store cannot serve this deployment.
+    #[error("{0}")]
+    Store(String),
+    /// The name, the format or an option of a kind is wrong.
+    #[error("cannot run the durable actors `{kind}`: {why}")]
+    Invalid {
+        /// The kind.
+        kind: &'static str,
+        /// The mistake.
+        why: &'static str,
+    },
+    /// The system or the cluster has not accepted the kind. Call again, unless the system stops.
+    #[error("the durable actors `{kind}` were not started: {why}")]
+    NotStarted {
+        /// The kind.
+        kind: &'static str,
+        /// The cause.
+        why: String,
+    },
+}
+
+impl Home<()> for System {
+    fn parts(&self) -> (System, Deployment, Option<Arc<dyn Cluster>>) {
+        (self.clone(), Deployment::Alone, None)
+    }
+}
+
+impl Durables {
+    /// Prepares a system or a node for durable actors. No kind runs yet.
+    ///
+    /// # Errors
+    /// Returns [`StartError::Store`] if another process uses the same SQLite file, or if a production
+    /// cluster is given one.
+    pub async fn start<Form>(
+        home: &impl Home<Form>,
+        store: impl Store,
+    ) -> Result<Self, StartError> {
+        let (system, deployment, cluster) = home.parts();
+        store.attach(deployment).map_err(StartError::Store)?;
+        let shared = Arc::new(Shared::new(system, Arc::new(store), cluster));
+        Ok(Self { shared, running: Arc::default() })
+    }
+
+    /// Runs the actors of a kind here, with the default [`Options`], and returns them. From now on their
+    /// stored messages and reminders are handled. In a cluster, the nodes that make this call share them.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`].
+    pub async fn run<A: Durable>(&self) -> Result<Actors<A>, StartError> {
+        self.run_with(Options::new()).await
+    }
+
+    /// Runs a kind as [`Durables::run`] does, with options. A second call keeps the first options.
+    ///
+    /// # Errors
+    /// Returns a [`StartError`].
+    pub async fn run_with<A: Durable>(&self, options: Options) -> Result<Actors<A>, StartError> {
+        let (kind, shared) = (A::KIND, self.shared.clone());
+        if !(1..=i32::MAX.cast_unsigned()).contains(&A::FORMAT) {
+            return Err(StartError::Invalid { kind, why: "`FORMAT` must be from 1 to 2^31 - 1" });
+        }
+        let profile = Profile { kind, is_pure: A::PURE, options, probe: shared.probe.clone() };
+        let parts = Parts { inbox: shared.inbox(kind), shared, profile, runner: runner::run::<A> };
+        Box::pin(self.host(TypeId::of::<A>(), parts)).await?;
+        Ok(self.actors())
+    }
+
+    /// Returns the actors of a kind without running any here.
+    #[must_use]
+    pub fn actors<A: Durable>(&self) -> Actors<A> {
+        Actors::new(Client::new(self.shared.clone(), A::KIND))
+    }
+
+    async fn host(&self, of: TypeId, parts: Parts) -> Result<(), StartError> {
+        let (kind, inbox, system) = (parts.profile.kind, parts.inbox.clone(), &self.shared.system);
+        let invalid = |why| StartError::Invalid { kind, why };
+        let not_started = |why: String| StartError::NotStarted { kind, why };
+        if !(1..=KIND_BYTES_MAX).contains(&kind.len()) || kind.contains(char::is_control) {
+            return Err(invalid("the name of a kind has 1 to 100 bytes, and no control character"));
+        }
+        parts.profile.options.check().map_err(invalid)?;
+        let mut running = self.running.lock().await;
+        match running.get(kind) {
+            Some(known) if *known != of => return Err(invalid("another type has the same name")),
+            Some(_) => {}
+            None => {
+                let name = format!("durable/{kind}");
+                let host =
+                    system.supervised(format!("{name}/worker"), move || Host::new(parts.clone()));
+                let tree = Supervisor::new(name, Strategy::OneForOne).child(host);
+                system.supervise(tree).await.map_err(|why| not_started(why.to_string()))?;
+                running.insert(kind, of);
+            }
+        }
+        drop(running);
+        match &self.shared.cluster {
+            Some(cluster) => cluster.host(kind, inbox).await.map_err(not_started),
+            None => Ok(()),
+        }
+    }
+}
+
+impl fmt::Debug for Durables {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Durables").field("store", &self.shared.store).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,249 @@
+//! The decisions of a holder of one kind: which turn starts, what is read, what is committed, who is answered.
+//!
+//! The engine is pure. It knows states and messages only as JSON, so undoing a turn means dropping a text.
+//! It has at most one call of the store in progress. All turns that end meanwhile form the next commit.
+
+mod actor;
+mod batch;
+mod cache;
+mod calls;
+mod ending;
+mod reading;
+mod requests;
+mod shard;
+mod turns;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use umbel_actors::__private::rendezvous::mixed;
+
+use self::actor::{Actor, Job};
+use self::batch::Done;
+use self::cache::Cache;
+use self::calls::Flight;
+pub(crate) use self::calls::{Call, Reply};
+pub(crate) use self::ending::{Change, Effects, Ending};
+use self::shard::Shard;
+pub(crate) use self::turns::Start;
+use crate::options::Options;
+use crate::probe::{Probe, Safeguard, Step};
+use crate::request::Outcome;
+use crate::store::{Mail, SHARDS, shard_of, shards};
+
+/// Interval at which a holder reads its mail without a hint. This also shows a lost shard.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The function that passes an outcome to a caller.
+pub(crate) type Caller = Box<dyn FnOnce(Outcome) + Send>;
+
+/// The time on both clocks.
+#[derive(Clone, Copy)]
+pub(crate) struct Now {
+    pub(crate) instant: Instant,
+    /// The wall clock, in milliseconds since 1970.
+    pub(crate) wall: i64,
+}
+
+/// The facts about a kind that never change on a node.
+#[derive(Clone)]
+pub(crate) struct Profile {
+    pub(crate) kind: &'static str,
+    pub(crate) is_pure: bool,
+    pub(crate) options: Options,
+    pub(crate) probe: Option<Arc<dyn Probe>>,
+}
+
+/// An instruction for the shell.
+pub(crate) enum Output {
+    Answer(Caller, Outcome),
+    /// The turn of this number must stop.
+    Cancel(u64),
+    /// The holder of this kind and shard has new mail.
+    Hint(&'static str, u8),
+    Note(Note),
+}
+
+/// A fact for operators.
+pub(crate) enum Note {
+    /// A call of the store has failed, after one that had succeeded.
+    Outage(String),
+    /// A call of the store has succeeded, after an outage.
+    Recovered,
+    /// Another holder has claimed a shard that is granted to this node.
+    Fenced { shard: u8 },
+    /// A shard has a lower version than this node has seen.
+    WentBack { shard: u8, commits: i64 },
+    /// The failure of an attempt is committed. `mail` has the reason and the time of the next one.
+    Failed(Mail),
+    /// This number of turns is committed.
+    Committed(usize),
+}
+
+/// The holder of one kind on one node.
+pub(crate) struct Engine {
+    profile: Profile,
+    now: Now,
+    random: u64,
+    shards: [Shard; SHARDS],
+    cache: Cache,
+    /// The actors whose next turn can start.
+    ready: VecDeque<Arc<str>>,
+    /// The actors that need their state or a receipt.
+    unread: VecDeque<Arc<str>>,
+    running: usize,
+    /// The turns that have ended and are in no call yet, in order.
+    pending: VecDeque<Done>,
+    pending_bytes: usize,
+    flight: Flight,
+    /// The requests and the mail that this holder has taken and not finished.
+    requests: Load,
+    letters: Load,
+    /// The time at which the next waiting request may have expired.
+    expiry: Option<Instant>,
+    poll_at: Instant,
+    outputs: Vec<Output>,
+}
+
+/// A number of messages, and their length.
+#[derive(Default)]
+struct Load {
+    count: usize,
+    bytes: usize,
+}
+
+impl Engine {
+    pub(crate) fn new(profile: Profile, now: Now, seed: u64) -> Self {
+        Self {
+            cache: Cache::new(profile.options.cache_bytes_max),
+            profile,
+            now,
+            random: seed,
+            shards: std::array::from_fn(|_| Shard::default()),
+            ready: VecDeque::new(),
+            unread: VecDeque::new(),
+            running: 0,
+            pending: VecDeque::new(),
+            pending_bytes: 0,
+            flight: Flight::default(),
+            requests: Load::default(),
+            letters: Load::default(),
+            expiry: None,
+            poll_at: now.instant + POLL_INTERVAL,
+            outputs: Vec::new(),
+        }
+    }
+
+    /// Sets the time for the next steps, and does all that is due.
+    pub(crate) fn tick(&mut self, now: Now) {
+        self.now = now;
+        if self.expiry.is_some_and(|it| it <= now.instant) {
+            self.expire();
+        }
+        let polls = self.poll_at <= now.instant;
+        if polls {
+            self.poll_at = now.instant + POLL_INTERVAL;
+        }
+        let polls = polls && !self.omits(Safeguard::Polls);
+        for number in shards() {
+            let shard = &mut self.shards[usize::from(number)];
+            shard.wants_mail |= shard.next_due.take_if(|due| *due <= now.wall).is_some() || polls;
+            if shard.leaves_at.is_some_and(|it| it <= now.instant || shard.actors.is_empty()) {
+                self.revoke(number);
+            }
+        }
+    }
+
+    /// Returns the time of the next [`tick`](Self::tick) that has something to do.
+    pub(crate) fn wake_at(&self) -> Instant {
+        let Now { instant, wall } = self.now;
+        let of_shards = self.shards.iter().flat_map(|shard| {
+            let due = shard.next_due.map(|due| (due - wall).clamp(1, 1000).unsigned_abs());
+            let leaves_at =
+                shard.leaves_at.map(|it| if shard.actors.is_empty() { instant } else { it });
+            let claims_at = shard.claims_at.filter(|it| *it > instant);
+            [due.map(|it| instant + Duration::from_millis(it)), leaves_at, claims_at]
+        });
+        let retry_at = self.flight.retry_at.filter(|it| *it > instant);
+        of_shards.chain([self.expiry, retry_at]).flatten().fold(self.poll_at, Instant::min)
+    }
+
+    /// Returns the instructions since the last call.
+    pub(crate) fn outputs(&mut self) -> impl Iterator<Item = Output> {
+        self.outputs.drain(..)
+    }
+
+    fn actor(&mut self, key: &str) -> Option<&mut Actor> {
+        self.shards[usize::from(shard_of(key))].actors.get_mut(key)
+    }
+
+    /// Returns the actor of a key, and activates it if it has no work yet.
+    fn activate(&mut self, key: &Arc<str>) -> &mut Actor {
+        let shard = &mut self.shards[usize::from(shard_of(key))];
+        shard
+            .actors
+            .entry(key.clone())
+            .or_insert_with(|| Actor::new(self.cache.take(key, shard.tenure)))
+    }
+
+    /// Ends a job for good. A request gets the outcome, and mail stays in the store unless it was taken.
+    fn finish(&mut self, job: Job, outcome: Outcome) {
+        match job {
+            Job::Request(asked) => {
+                self.requests.remove(&asked.request.message);
+                self.outputs.push(Output::Answer(asked.caller, outcome));
+            }
+            Job::Mail(waiting) => self.letters.remove(&waiting.mail.message),
+        }
+    }
+
+    /// Ends a job of an actor that is still active. The caller then [advances](Self::advance) the actor.
+    fn settle(&mut self, job: Job, outcome: Outcome) {
+        let shard = &mut self.shards[usize::from(shard_of(job.key()))];
+        if let Some(actor) = shard.actors.get_mut(job.key()) {
+            // Reads have skipped the actor until now.
+            shard.wants_mail |= actor.release(&job);
+        }
+        self.finish(job, outcome);
+    }
+
+    /// Returns the next number of a SplitMix generator.
+    fn draw(&mut self) -> u64 {
+        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        mixed(self.random)
+    }
+
+    fn note(&mut self, note: Note) {
+        self.outputs.push(Output::Note(note));
+    }
+
+    fn observe(&self, step: Step<'_>) {
+        if let Some(probe) = &self.profile.probe {
+            probe.observe(self.profile.kind, step);
+        }
+    }
+
+    fn omits(&self, safeguard: Safeguard) -> bool {
+        self.profile.probe.as_ref().is_some_and(|probe| probe.omits(safeguard))
+    }
+}
+
+impl Load {
+    /// Maximum number of requests, and of letters, that a holder has at a time.
+    const COUNT_MAX: usize = 16_384;
+    const BYTES_MAX: usize = 64 << 20;
+
+    fn is_full(&self) -> bool {
+        self.count >= Self::COUNT_MAX || self.bytes >= Self::BYTES_MAX
+    }
+
+    fn add(&mut self, message: &str) {
+        (self.count, self.bytes) = (self.count + 1, self.bytes + message.len());
+    }
+
+    fn remove(&mut self, message: &str) {
+        (self.count, self.bytes) = (self.count - 1, self.bytes - message.len());
+    }
+}

@@ -1,0 +1,52 @@
+//! The states of idle actors.
+
+use std::collections::HashMap;
+use std::mem::take;
+use std::sync::Arc;
+
+use super::actor::Known;
+use crate::store::State;
+
+/// The memory of an entry beside its key and its text.
+const ENTRY_BYTES: usize = 128;
+
+/// A cache with two generations. When the young one is full, the old one is dropped. It is never iterated.
+pub(super) struct Cache {
+    young: Generation,
+    old: Generation,
+    young_bytes: usize,
+    bytes_max: usize,
+}
+
+/// States, each with the tenure of its shard in which it is valid.
+type Generation = HashMap<Arc<str>, (u64, Option<State>)>;
+
+impl Cache {
+    pub(super) fn new(bytes_max: usize) -> Self {
+        Self { young: Generation::new(), old: Generation::new(), young_bytes: 0, bytes_max }
+    }
+
+    /// Removes a state, and returns it if it belongs to this tenure.
+    pub(super) fn take(&mut self, key: &str, tenure: u64) -> Known<State> {
+        let young = self.young.remove(key);
+        self.young_bytes -= young.as_ref().map_or(0, |(_, state)| bytes(key, state.as_ref()));
+        young.or_else(|| self.old.remove(key)).filter(|it| it.0 == tenure).map(|it| it.1)
+    }
+
+    /// Adds the state of a key that was taken before.
+    pub(super) fn put(&mut self, key: Arc<str>, tenure: u64, state: Option<State>) {
+        let bytes = bytes(&key, state.as_ref());
+        if bytes > self.bytes_max / 2 {
+            return;
+        }
+        if self.young_bytes + bytes > self.bytes_max / 2 {
+            (self.old, self.young_bytes) = (take(&mut self.young), 0);
+        }
+        self.young_bytes += bytes;
+        self.young.insert(key, (tenure, state));
+    }
+}
+
+fn bytes(key: &str, state: Option<&State>) -> usize {
+    ENTRY_BYTES + key.len() + state.map_or(0, |it| it.json.len())
+}

@@ -1,0 +1,293 @@
+//! The one call of the store that is in progress, and the consequences of its result.
+
+use std::collections::BTreeSet;
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use umbel_actors::Backoff;
+
+use super::actor::Job;
+use super::batch::{BATCH_TURNS_MAX, Done};
+use super::ending::Ending;
+use super::shard::MOVING;
+use super::{Engine, Note, Output};
+use crate::DurableError::{Failed, Unavailable, Unknown};
+use crate::limits::reason;
+use crate::probe::{Safeguard, Step};
+use crate::request::Outcome;
+use crate::store::{Claimed, Commit, Fence, NEVER, Posted, Read, Snapshot, StoreError, shard_of};
+
+/// The pauses between the calls during an outage.
+const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(20), Duration::from_millis(500));
+
+/// A call of the store.
+#[derive(Clone)]
+pub(crate) enum Call {
+    Claim { shards: Arc<[u8]>, stamp: i64 },
+    Read(Arc<Read>),
+    Commit(Arc<Commit>),
+}
+
+/// The result of a successful call.
+pub(crate) enum Reply {
+    Claimed(Vec<Claimed>),
+    Read(Snapshot),
+    Committed,
+}
+
+/// The state of the calls.
+pub(super) struct Flight {
+    /// The call in progress, or the commit that is sent again after a pause.
+    call: Option<Call>,
+    is_sent: bool,
+    /// The turns that end with that call.
+    pub(super) batch: Vec<Done>,
+    /// True if an earlier try of the commit has an unknown outcome, and so may still take effect.
+    is_in_doubt: bool,
+    /// The reason why the last call has failed.
+    pub(super) outage: Option<String>,
+    failures: u32,
+    pub(super) retry_at: Option<Instant>,
+    /// The number of turns in the next call. It is halved while the turn with a rejected value is sought.
+    pub(super) turns_max: usize,
+    /// True if the last call was a commit. Reads and commits alternate, so that neither starves.
+    has_committed: bool,
+}
+
+impl Default for Flight {
+    fn default() -> Self {
+        let (call, is_sent, batch, is_in_doubt, outage, failures, retry_at, has_committed) =
+            Default::default();
+        let turns_max = BATCH_TURNS_MAX;
+        Self {
+            call,
+            is_sent,
+            batch,
+            is_in_doubt,
+            outage,
+            failures,
+            retry_at,
+            turns_max,
+            has_committed,
+        }
+    }
+}
+
+impl Engine {
+    /// Returns the call that the shell must make now, if there is one.
+    pub(crate) fn next_call(&mut self) -> Option<Call> {
+        if self.flight.is_sent || self.flight.retry_at.is_some_and(|it| it > self.now.instant) {
+            return None;
+        }
+        if self.flight.call.is_none() {
+            self.flight.call = self.plan();
+        }
+        self.flight.is_sent = self.flight.call.is_some();
+        self.flight.call.clone()
+    }
+
+    fn plan(&mut self) -> Option<Call> {
+        let shards = self.unclaimed();
+        if !shards.is_empty() {
+            return Some(Call::Claim { shards: shards.into(), stamp: self.draw().cast_signed() });
+        }
+        let len = self.batch_len();
+        let writes = self.pending.iter().take(len).any(Done::writes);
+        if (!writes || take(&mut self.flight.has_committed))
+            && let Some(read) = self.plan_read(if writes { 0 } else { len })
+        {
+            return Some(Call::Read(read.into()));
+        }
+        writes.then(|| {
+            let batch = self.take_batch(len);
+            let commit = self.commit_of(&batch);
+            (self.flight.batch, self.flight.has_committed) = (batch, true);
+            Call::Commit(commit.into())
+        })
+    }
+
+    /// Takes the result of the call in progress.
+    pub(crate) fn called(&mut self, result: Result<Reply, StoreError>) {
+        self.flight.is_sent = false;
+        let call = self.flight.call.take().expect("only a call in progress has a result");
+        match (&call, result) {
+            (Call::Claim { stamp, .. }, Ok(Reply::Claimed(shards))) => {
+                shards.into_iter().for_each(|claimed| self.claimed(claimed, *stamp));
+            }
+            (Call::Read(read), Ok(Reply::Read(snapshot))) => self.was_read(read, snapshot),
+            (Call::Commit(commit), Ok(Reply::Committed)) => self.committed(commit),
+            (Call::Commit(_), Err(why @ (StoreError::Fenced { .. } | StoreError::Rejected(_)))) => {
+                self.refused(&why);
+            }
+            (_, Err(why)) => return self.failed(call, &why),
+            (_, Ok(_)) => unreachable!("the shell passes the result of the same call"),
+        }
+        (self.flight.is_in_doubt, self.flight.failures, self.flight.retry_at) = (false, 0, None);
+        if self.flight.outage.take().is_some() {
+            self.note(Note::Recovered);
+        }
+    }
+
+    /// Pauses after a call that has failed. A commit is then sent again as it is, until its outcome is known.
+    fn failed(&mut self, call: Call, why: &StoreError) {
+        self.flight.failures = self.flight.failures.saturating_add(1);
+        self.flight.retry_at = Some(self.now.instant + PAUSES.ceiling(self.flight.failures));
+        if self.flight.outage.replace(why.to_string()).is_none() {
+            self.note(Note::Outage(why.to_string()));
+        }
+        match &call {
+            Call::Claim { .. } => {}
+            Call::Read(read) => {
+                self.put_back();
+                self.read_again(read, 0);
+            }
+            Call::Commit(_) => {
+                self.flight.is_in_doubt |= matches!(why, StoreError::Unknown(_));
+                self.flight.call = Some(call);
+            }
+        }
+    }
+
+    fn committed(&mut self, commit: &Commit) {
+        for fence in &commit.shards {
+            let shard = &mut self.shards[usize::from(fence.shard)];
+            shard.version = fence.version;
+            shard.held = shard.held.map(|_| Fence { stamp: commit.stamp, ..*fence });
+        }
+        self.flight.turns_max = (self.flight.turns_max * 2).min(BATCH_TURNS_MAX);
+        self.note(Note::Committed(commit.turns.len()));
+        self.announce(&commit.mail);
+        take(&mut self.flight.batch).into_iter().for_each(|done| self.confirm(done));
+    }
+
+    /// Lets the holders of new mail know of it.
+    fn announce(&mut self, mail: &[Posted]) {
+        let mut hints = BTreeSet::new();
+        for Posted { kind, mail } in mail.iter().filter(|it| it.mail.due != NEVER) {
+            let number = shard_of(&mail.key);
+            let shard = &mut self.shards[usize::from(number)];
+            if *kind != self.profile.kind || !shard.is_open() {
+                hints.extend((mail.due == 0).then_some((*kind, number)));
+            } else if mail.due <= self.now.wall {
+                shard.wants_mail = true;
+            } else {
+                shard.next_due = Some(shard.next_due.map_or(mail.due, |it| it.min(mail.due)));
+            }
+        }
+        self.outputs.extend(hints.into_iter().map(|(kind, shard)| Output::Hint(kind, shard)));
+    }
+
+    /// Ends a turn that the store has confirmed.
+    pub(super) fn confirm(&mut self, mut done: Done) {
+        self.observe(Step::Answered { turn: done.turn });
+        if let Some(mail) = done.failure.take() {
+            self.note(Note::Failed(*mail));
+        }
+        if !self.is_current(&done) {
+            return self.finish(done.job, done.outcome);
+        }
+        let key = done.job.key().clone();
+        self.activate(&key).uncommitted -= usize::from(done.blocks);
+        self.settle(done.job, done.outcome);
+        self.advance(&key);
+    }
+
+    /// Ends a turn of a lost shard that was certainly not committed.
+    pub(super) fn undone(&mut self, done: Done, why: &str) {
+        let outcome = match done.job.is_tell() || !done.is_handled {
+            true => Outcome::Later(why.into()),
+            false => Outcome::Failed(Unavailable(why.into())),
+        };
+        self.finish(done.job, outcome);
+    }
+
+    /// Returns whether the shard of a turn still has the memory in which that ran.
+    pub(super) fn is_current(&self, done: &Done) -> bool {
+        let shard = &self.shards[usize::from(done.shard)];
+        shard.tenure == done.tenure && shard.held.is_some()
+    }
+
+    /// Returns the turns of a call that had no effect to the front of the pending ones.
+    fn put_back(&mut self) {
+        for done in take(&mut self.flight.batch).into_iter().rev() {
+            if self.is_current(&done) {
+                self.pending_bytes += done.bytes();
+                self.pending.push_front(done);
+            } else {
+                self.undone(done, MOVING);
+            }
+        }
+    }
+
+    fn refused(&mut self, why: &StoreError) {
+        let len = self.flight.batch.len();
+        if self.flight.is_in_doubt && !self.omits(Safeguard::DoubtStays) {
+            // The earlier try may have taken effect, and may still do so until the next claim.
+            let why = format!("{why}, after a commit whose outcome was lost");
+            for done in take(&mut self.flight.batch) {
+                if self.is_current(&done) {
+                    self.lose(done.shard, &why);
+                }
+                self.finish(done.job, Outcome::Failed(Unknown(why.clone())));
+            }
+        } else if let StoreError::Fenced { shard } = why {
+            self.put_back();
+            self.fenced(*shard);
+        } else if let Some(done) = self.flight.batch.pop_if(|_| len == 1) {
+            self.flight.turns_max = BATCH_TURNS_MAX;
+            self.rejected(done, why);
+        } else {
+            self.flight.turns_max = len / 2;
+            self.put_back();
+        }
+    }
+
+    /// Fails the turn whose values the store has rejected. The later turns of its actor run again.
+    fn rejected(&mut self, done: Done, why: &StoreError) {
+        if !self.is_current(&done) {
+            return self.undone(done, MOVING);
+        }
+        let (key, why) = (done.job.key().clone(), Failed(reason(&why.to_string())));
+        let later = self.take_pending(|it| *it.job.key() == key);
+        let forgets = !self.omits(Safeguard::DropsFailedState);
+        let actor = self.activate(&key);
+        actor.state.take_if(|_| forgets);
+        actor.receipts.values_mut().for_each(|(_, receipt)| *receipt = None);
+        actor.uncommitted = 0;
+        // A tell does not block its actor, so a turn of the handler may follow it.
+        let running = actor.running.take();
+        let cancelled = running.as_ref().map(|(turn, _)| Output::Cancel(*turn));
+        self.running -= usize::from(cancelled.is_some());
+        self.outputs.extend(cancelled);
+        let jobs = later.into_iter().map(|it| it.job).chain(running.map(|(_, job)| job));
+        for job in jobs.rev() {
+            if let Job::Request(asked) = &job {
+                self.watch(asked.until);
+            }
+            self.activate(&key).line_of(&job).push_front(job);
+        }
+        match done.failure {
+            // Not even the failure can be stored, so the mail stays as it is.
+            Some(_) => self.lose_mail(done, &why.to_string()),
+            None => {
+                let turn = self.draw();
+                self.conclude(turn, done.job, Ending::Failed(why));
+            }
+        }
+        self.advance(&key);
+    }
+
+    /// Drops mail from the memory, without a read before the next poll.
+    fn lose_mail(&mut self, done: Done, why: &str) {
+        let shard = usize::from(done.shard);
+        let wants_mail = self.shards[shard].wants_mail;
+        if let Some(mut mail) = done.failure {
+            (mail.error, mail.due) = (Some(why.into()), self.now.wall);
+            self.note(Note::Failed(*mail));
+        }
+        self.settle(done.job, Outcome::Later(String::new()));
+        self.shards[shard].wants_mail = wants_mail;
+    }
+}

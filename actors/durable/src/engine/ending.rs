@@ -1,0 +1,223 @@
+//! The end of a turn, and the rows that follow from it.
+
+use std::sync::Arc;
+
+use super::Engine;
+use super::actor::Job;
+use super::batch::Done;
+use crate::DurableError::{self, IdReused};
+use crate::letter::plain;
+use crate::limits::millis;
+use crate::probe::{Safeguard, Step};
+use crate::request::{Outcome, Request};
+use crate::store::{Mail, NEVER, Posted, Receipt, State, shard_of};
+use crate::when::next_tick;
+
+/// The way in which a handler has ended.
+pub(crate) enum Ending {
+    Done {
+        answer: Arc<str>,
+        change: Change,
+        effects: Effects,
+    },
+    /// The turn is undone, but has an answer.
+    Refused {
+        answer: Arc<str>,
+        why: String,
+    },
+    Failed(DurableError),
+}
+
+/// The effect of a turn on the state.
+#[derive(Clone, Default)]
+pub(crate) enum Change {
+    #[default]
+    None,
+    Set(State),
+    Deleted,
+}
+
+/// The other effects of a turn. The reminders are forgotten before the mail is inserted.
+#[derive(Default)]
+pub(crate) struct Effects {
+    pub(crate) mail: Vec<Posted>,
+    /// The names of reminders, or `None` for all.
+    pub(crate) forgotten: Vec<Option<Arc<str>>>,
+    pub(crate) events: Vec<Arc<str>>,
+}
+
+impl Effects {
+    pub(super) fn forgets(&self, mail: &Mail) -> bool {
+        mail.name.is_some() && self.forgotten.iter().any(|it| it.is_none() || *it == mail.name)
+    }
+}
+
+impl Change {
+    /// Returns the new state, if there is a change.
+    fn state(&self) -> Option<Option<&State>> {
+        match self {
+            Self::None => None,
+            Self::Set(state) => Some(Some(state)),
+            Self::Deleted => Some(None),
+        }
+    }
+}
+
+impl Engine {
+    /// Takes the result of a turn. That of a cancelled one is ignored.
+    pub(crate) fn ended(&mut self, key: &Arc<str>, turn: u64, ending: Ending) {
+        let Some((_, job)) = self.actor(key).and_then(|it| it.running.take_if(|it| it.0 == turn))
+        else {
+            return;
+        };
+        self.running -= 1;
+        self.conclude(turn, job, ending);
+        self.advance(key);
+    }
+
+    pub(super) fn conclude(&mut self, turn: u64, job: Job, ending: Ending) {
+        let mut done = self.done(turn, job);
+        match (ending, &done.job) {
+            (Ending::Done { answer, change, effects }, _) => {
+                (done.change, done.effects) = (change, effects);
+                for posted in &mut done.effects.mail {
+                    (posted.mail.id, posted.mail.sent) = (self.draw().cast_signed(), self.now.wall);
+                }
+                if let Job::Mail(it) = &done.job
+                    && !done.effects.forgets(&it.mail)
+                {
+                    let next = self.following_tick(&it.mail, None);
+                    done.effects.mail.extend(next);
+                }
+                done.answer(answer);
+            }
+            (Ending::Refused { answer, .. }, Job::Request(_)) => done.answer(answer),
+            (Ending::Failed(why), Job::Request(_)) => {
+                return self.settle(done.job, Outcome::Failed(why));
+            }
+            (Ending::Refused { why, .. }, Job::Mail(it)) => {
+                let mail = it.mail.clone();
+                self.fail(&mut done, mail, (&why, true));
+            }
+            (Ending::Failed(why), Job::Mail(it)) => {
+                let why = if let DurableError::Failed(why) = why { why } else { why.to_string() };
+                let mail = it.mail.clone();
+                self.fail(&mut done, mail, (&why, false));
+            }
+        }
+        done.blocks = done.writes();
+        self.queue_up(done);
+    }
+
+    /// Stores a tell, or answers a repeated request from its receipt.
+    pub(super) fn end_without_turn(&mut self, job: Job) {
+        let (turn, receipt) =
+            (self.draw(), self.activate(job.key()).receipt(&job).flatten().cloned());
+        let mut done = self.done(turn, job);
+        let Job::Request(asked) = &done.job else { unreachable!("mail always needs a turn") };
+        let Request { key, message, once, .. } = &asked.request;
+        match receipt.zip(once.as_ref()) {
+            Some((receipt, (_, digest))) => {
+                done.is_handled = false;
+                done.outcome = match receipt.digest == *digest {
+                    true => Outcome::Answered(receipt.answer),
+                    false => Outcome::Failed(IdReused),
+                };
+            }
+            None => {
+                let (id, sent) = (self.draw().cast_signed(), self.now.wall);
+                let mail = Mail { id, sent, ..plain(key.clone(), message.clone()) };
+                done.effects.mail.push(Posted { kind: self.profile.kind, mail });
+                done.answer("null".into());
+            }
+        }
+        self.queue_up(done);
+    }
+
+    /// Replaces mail whose attempt has failed by its next attempt, its next tick, or a dead letter.
+    fn fail(&mut self, done: &mut Done, mail: Mail, (why, is_final): (&str, bool)) {
+        let (attempts, error) = (mail.attempts.saturating_add(1), Some(Arc::from(why)));
+        let tick = self.following_tick(&mail, error.clone());
+        let options = &self.profile.options;
+        let due = match &tick {
+            Some(tick) => tick.mail.due,
+            None if is_final || mail.repeat.is_some() || attempts >= options.attempts => NEVER,
+            None => {
+                let pause = millis(options.pauses.ceiling(attempts));
+                let jitter = (self.draw() % (pause.unsigned_abs() / 4 + 1)).cast_signed();
+                (self.now.wall + pause + jitter).max(1)
+            }
+        };
+        let failed = Mail { due, attempts, error, ..mail };
+        let again = || Posted { kind: self.profile.kind, mail: failed.clone() };
+        done.effects.mail.push(tick.unwrap_or_else(again));
+        (done.is_handled, done.failure) = (false, Some(Box::new(failed)));
+    }
+
+    /// Returns the next tick of a periodic reminder. One with an unknown schedule becomes a dead letter.
+    fn following_tick(&mut self, mail: &Mail, error: Option<Arc<str>>) -> Option<Posted> {
+        let (due, error) = match next_tick(mail.repeat.as_ref()?, mail.due, self.now.wall) {
+            Ok(due) => (due?, error),
+            Err(why) => (NEVER, Some(why.into())),
+        };
+        let (id, sent) = (self.draw().cast_signed(), self.now.wall);
+        Some(Posted {
+            kind: self.profile.kind,
+            mail: Mail { id, sent, due, attempts: 0, error, ..mail.clone() },
+        })
+    }
+
+    fn done(&self, turn: u64, job: Job) -> Done {
+        let shard = shard_of(job.key());
+        Done::new(turn, job, (shard, self.shards[usize::from(shard)].tenure), self.now.wall)
+    }
+
+    /// Lets the next turns of the actor see an ended turn, and adds that to the next commit.
+    fn queue_up(&mut self, mut done: Done) {
+        self.observe(Step::Ended {
+            turn: done.turn,
+            cause: done.job.cause(),
+            is_handled: done.is_handled,
+            writes: done.writes(),
+            change: done.change.state(),
+            mail: &done.effects.mail,
+            forgotten: &done.effects.forgotten,
+            events: &done.effects.events,
+        });
+        let sees_receipt = !self.omits(Safeguard::SeesOwnReceipt);
+        let drops = !done.effects.forgotten.is_empty() && !self.omits(Safeguard::DropsForgotten);
+        let actor = self.activate(done.job.key());
+        actor.uncommitted += usize::from(done.blocks);
+        if let Some(state) = done.change.state() {
+            actor.state = Some(state.cloned());
+        }
+        if let Some((id, receipt)) =
+            done.job.id().zip(done.receipt.as_ref()).filter(|_| sees_receipt)
+        {
+            actor.receipts.entry(id.clone()).or_default().1 = Some(Some(Receipt::clone(receipt)));
+        }
+        if drops {
+            for job in
+                actor.extract(|job| matches!(job, Job::Mail(it) if done.effects.forgets(&it.mail)))
+            {
+                self.settle(job, Outcome::Later(String::new()));
+            }
+        }
+        let safeguard =
+            if done.writes() { Safeguard::AnswerWaits } else { Safeguard::ReadChecksStamp };
+        if self.omits(safeguard) {
+            self.answer_early(&mut done);
+        }
+        self.pending_bytes += done.bytes();
+        self.pending.push_back(done);
+    }
+
+    /// Plants the bug of an answer that does not wait for the store.
+    fn answer_early(&mut self, done: &mut Done) {
+        if let Job::Request(asked) = &mut done.job {
+            let caller = std::mem::replace(&mut asked.caller, Box::new(drop));
+            self.observe(Step::Answered { turn: done.turn });
+            self.outputs.push(super::Output::Answer(caller, done.outcome.clone()));
+        }
+    }
+}

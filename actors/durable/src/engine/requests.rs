@@ -1,0 +1,72 @@
+//! Requests, from their arrival until they are answered or their turn begins.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::actor::{Asked, Job};
+use super::shard::MOVING;
+use super::{Caller, Engine, Output};
+use crate::request::{Outcome, Request};
+use crate::store::{shard_of, shards};
+
+/// Maximum number and length of the requests of one actor, so that a slow actor leaves room for the others.
+const ACTOR_REQUESTS_MAX: usize = 1024;
+const ACTOR_BYTES_MAX: usize = 8 << 20;
+
+/// Minimum time between two searches for expired requests.
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(20);
+
+impl Engine {
+    /// Takes a request. Unless its turn has begun by `until`, its caller then learns that it is not handled.
+    pub(crate) fn request(&mut self, request: Request, until: Instant, caller: Caller) {
+        if let Some(why) = self.refusal(&request.key) {
+            return self.outputs.push(Output::Answer(caller, Outcome::Later(why.into())));
+        }
+        let key = request.key.clone();
+        self.requests.add(&request.message);
+        self.watch(until);
+        self.activate(&key).push(Job::Request(Asked { request, until, caller }));
+        self.advance(&key);
+    }
+
+    fn refusal(&self, key: &str) -> Option<&'static str> {
+        let shard = &self.shards[usize::from(shard_of(key))];
+        let load = shard.actors.get(key).map(|actor| &actor.requests);
+        if !shard.is_open() {
+            Some(MOVING)
+        } else if load
+            .is_some_and(|it| it.count >= ACTOR_REQUESTS_MAX || it.bytes >= ACTOR_BYTES_MAX)
+        {
+            Some("too many requests wait for the actor")
+        } else {
+            self.requests.is_full().then_some("too many requests wait on the actor's node")
+        }
+    }
+
+    /// Notes the deadline of a request that waits.
+    pub(super) fn watch(&mut self, until: Instant) {
+        self.expiry = Some(self.expiry.map_or(until, |it| it.min(until)));
+    }
+
+    /// Ends the waiting requests whose time has passed.
+    pub(super) fn expire(&mut self) {
+        let (now, mut next) = (self.now.instant, None::<Instant>);
+        for number in shards() {
+            let why = match (&self.flight.outage, &self.shards[usize::from(number)].held) {
+                (Some(why), _) => why,
+                (None, None) => "the holder has not claimed the actor in time",
+                (None, Some(_)) => "the actor or its database was busy until the deadline",
+            };
+            let is_late = |job: &Job| {
+                let Job::Request(Asked { until, .. }) = job else { return false };
+                if *until > now {
+                    next = Some(next.map_or(*until, |it| it.min(*until)));
+                }
+                *until <= now
+            };
+            self.dismiss(number, is_late, &Outcome::Later(why.into()));
+        }
+        self.expiry = next.map(|it| it.max(now + EXPIRY_INTERVAL));
+    }
+}

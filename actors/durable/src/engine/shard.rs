@@ -1,0 +1,156 @@
+//! A shard on its holder, from its grant to its loss.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::actor::{Actor, Job};
+use super::{Engine, Note, Output};
+use crate::DurableError::Unavailable;
+use crate::probe::Safeguard;
+use crate::request::Outcome;
+use crate::store::{Claimed, Fence, shards};
+
+/// The shortest pause before a fenced holder claims again. The longest is twice as long.
+const CLAIM_PAUSE_MS: u64 = 250;
+
+pub(super) const MOVING: &str = "the actor changes its holder";
+
+#[derive(Default)]
+pub(super) struct Shard {
+    /// True if this node should hold the shard.
+    pub(super) is_granted: bool,
+    /// The time from which a granted shard is claimed, unless it is held.
+    pub(super) claims_at: Option<Instant>,
+    /// The row in the store, while this node holds the shard.
+    pub(super) held: Option<Fence>,
+    /// The time at which a shard that is being released drops its turns.
+    pub(super) leaves_at: Option<Instant>,
+    /// A number that grows whenever the memory of the shard is dropped.
+    pub(super) tenure: u64,
+    /// The last version that the store has confirmed to this node.
+    pub(super) version: i64,
+    pub(super) actors: BTreeMap<Arc<str>, Actor>,
+    pub(super) wants_mail: bool,
+    pub(super) next_due: Option<i64>,
+}
+
+impl Shard {
+    /// Returns whether the shard takes new work.
+    pub(super) fn is_open(&self) -> bool {
+        self.is_granted && self.leaves_at.is_none()
+    }
+}
+
+impl Engine {
+    /// Makes this node the holder of a shard.
+    pub(crate) fn grant(&mut self, number: u8) {
+        let shard = &mut self.shards[usize::from(number)];
+        (shard.is_granted, shard.leaves_at) = (true, None);
+        shard.claims_at = shard.held.is_none().then_some(self.now.instant);
+    }
+
+    /// Starts no further turn in a shard, and ends its grant when the running ones are committed.
+    pub(crate) fn release(&mut self, number: u8, within: Duration) {
+        let shard = &mut self.shards[usize::from(number)];
+        if !shard.is_open() {
+            return;
+        }
+        (shard.leaves_at, shard.claims_at) = (Some(self.now.instant + within), None);
+        self.dismiss(number, |_| true, &Outcome::Later(MOVING.into()));
+    }
+
+    /// Ends the grant of a shard at once.
+    pub(crate) fn revoke(&mut self, number: u8) {
+        let shard = &mut self.shards[usize::from(number)];
+        (shard.is_granted, shard.leaves_at) = (false, None);
+        self.lose(number, MOVING);
+    }
+
+    /// Returns whether a shard is granted, or is still being released.
+    pub(crate) fn has(&self, number: u8) -> bool {
+        self.shards[usize::from(number)].is_granted
+    }
+
+    /// Notes that a shard may have new mail.
+    pub(crate) fn hint(&mut self, number: u8) {
+        self.shards[usize::from(number)].wants_mail = true;
+    }
+
+    /// Ends the waiting jobs of a shard for which `leaves` is true.
+    pub(super) fn dismiss(
+        &mut self,
+        number: u8,
+        mut leaves: impl FnMut(&Job) -> bool,
+        why: &Outcome,
+    ) {
+        let actors = self.shards[usize::from(number)].actors.values_mut();
+        for job in actors.flat_map(|actor| actor.extract(&mut leaves)).collect::<Vec<_>>() {
+            let key = job.key().clone();
+            self.settle(job, why.clone());
+            self.advance(&key);
+        }
+    }
+
+    /// Drops a shard whose stamp is no longer known.
+    pub(super) fn fenced(&mut self, number: u8) {
+        if self.shards[usize::from(number)].is_open() {
+            self.note(Note::Fenced { shard: number });
+        }
+        self.lose(number, "another holder has claimed the actor, or the database went back");
+    }
+
+    /// Drops the memory of a shard. Its turns in the call in progress end with that call.
+    pub(super) fn lose(&mut self, number: u8, why: &str) {
+        let pause = Duration::from_millis(CLAIM_PAUSE_MS + self.draw() % CLAIM_PAUSE_MS);
+        let (claims, forgets) =
+            (!self.omits(Safeguard::ClaimsAgain), !self.omits(Safeguard::DropsMemory));
+        let shard = &mut self.shards[usize::from(number)];
+        (shard.held, shard.next_due) = (None, None);
+        shard.claims_at = (shard.is_open() && claims).then(|| self.now.instant + pause);
+        shard.tenure += u64::from(forgets);
+        for actor in take(&mut shard.actors).into_values() {
+            if let Some((turn, job)) = actor.running {
+                self.running -= 1;
+                self.outputs.push(Output::Cancel(turn));
+                self.finish(job, Outcome::Failed(Unavailable(why.into())));
+            }
+            for job in actor.queue.into_iter().chain(actor.tells) {
+                self.finish(job, Outcome::Later(why.into()));
+            }
+        }
+        for done in self.take_pending(|done| done.shard == number) {
+            self.undone(done, why);
+        }
+    }
+
+    /// Returns the shards whose time for a claim has come.
+    pub(super) fn unclaimed(&self) -> Vec<u8> {
+        let is_due = |it: &u8| {
+            self.shards[usize::from(*it)].claims_at.is_some_and(|at| at <= self.now.instant)
+        };
+        shards().filter(is_due).collect()
+    }
+
+    pub(super) fn claimed(
+        &mut self,
+        Claimed { shard: number, version, events }: Claimed,
+        stamp: i64,
+    ) {
+        let shard = &mut self.shards[usize::from(number)];
+        let known = std::mem::replace(&mut shard.version, version);
+        if shard.is_open() {
+            shard.held = Some(Fence { shard: number, stamp, version, events });
+            (shard.claims_at, shard.wants_mail) = (None, true);
+            for key in shard.actors.keys().cloned().collect::<Vec<_>>() {
+                self.advance(&key);
+            }
+        }
+        if version <= known {
+            self.note(Note::WentBack { shard: number, commits: known - version + 1 });
+        }
+    }
+}

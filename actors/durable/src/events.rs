@@ -1,0 +1,133 @@
+//! The events of a kind, and a reader's position in them.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use umbel_derive::DebugAsDisplay;
+
+use crate::actors::Actors;
+use crate::durable::Durable;
+use crate::limits::duration;
+use crate::store::{EventRow, SHARDS, Store, StoreError};
+
+/// Maximum number of events of one shard on a page.
+const SHARD_EVENTS_MAX: usize = 64;
+
+/// A reader's position in the events of a kind. The default is the start. Store it by serde.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Encoded", into = "Encoded")]
+pub struct Cursor(Box<[u64; SHARDS]>);
+
+/// A cursor as it is stored, after the version of its format.
+#[derive(Serialize, Deserialize)]
+struct Encoded(u32, Vec<u64>);
+
+/// An event that a turn has [recorded](crate::Turn::record).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Event {
+    /// The key of the actor.
+    pub key: Arc<str>,
+    /// The time of the turn, by its holder's clock.
+    pub at: SystemTime,
+    /// The event, as JSON.
+    pub json: Arc<str>,
+}
+
+/// Up to 4,096 events that follow a cursor. Those of each actor are in order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Page {
+    /// The events. The list is empty if the reader has seen all.
+    pub events: Vec<Event>,
+    /// The cursor after them.
+    pub next: Cursor,
+    /// The number of events between the two cursors that had [expired](crate::Options::keep_events).
+    pub missed: u64,
+}
+
+/// The reason why no events were read.
+#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum EventsError {
+    /// The store has failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The cursor has seen events that the store does not have.
+    #[error(
+        "the cursor is ahead of the events: it belongs to another kind, or the database was restored; \
+         begin again with a new cursor"
+    )]
+    Ahead,
+}
+
+impl<A: Durable> Actors<A> {
+    /// Returns the events after a cursor. A reader that goes on from each page's cursor gets each event once.
+    ///
+    /// # Errors
+    /// Returns an [`EventsError`].
+    pub async fn events(&self, after: &Cursor) -> Result<Page, EventsError> {
+        after.read(&*self.client.shared.store, A::KIND).await
+    }
+}
+
+impl Cursor {
+    /// Returns the events of a kind after this cursor, as [`Actors::events`] does.
+    ///
+    /// # Errors
+    /// Returns an [`EventsError`].
+    pub async fn read(&self, store: &dyn Store, kind: &str) -> Result<Page, EventsError> {
+        let rows = store.events(kind, &self.0, SHARD_EVENTS_MAX).await?;
+        if self.0.iter().zip(rows.heads).any(|(seen, head)| *seen > head) {
+            return Err(EventsError::Ahead);
+        }
+        let mut page = Page { events: Vec::new(), next: self.clone(), missed: 0 };
+        for EventRow { shard, number, key, at, json } in rows.events {
+            let seen = std::mem::replace(&mut page.next.0[usize::from(shard)], number);
+            page.missed += number.saturating_sub(seen + 1);
+            page.events.push(Event { key, at: UNIX_EPOCH + duration(at), json });
+        }
+        Ok(page)
+    }
+}
+
+impl Event {
+    /// Decodes the event.
+    ///
+    /// # Errors
+    /// Fails if it has another type.
+    pub fn decode<T: DeserializeOwned>(&self) -> Result<T, serde_json::Error> {
+        serde_json::from_str(&self.json)
+    }
+}
+
+impl Default for Cursor {
+    fn default() -> Self {
+        Self(Box::new([0; SHARDS]))
+    }
+}
+
+impl From<Cursor> for Encoded {
+    fn from(cursor: Cursor) -> Self {
+        Self(1, cursor.0.to_vec())
+    }
+}
+
+impl TryFrom<Encoded> for Cursor {
+    type Error = &'static str;
+
+    fn try_from(Encoded(version, numbers): Encoded) -> Result<Self, Self::Error> {
+        let numbers = numbers.try_into().ok().filter(|_| version == 1);
+        numbers.map(Self).ok_or("this is no cursor of version 1")
+    }
+}
+
+impl fmt::Debug for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Cursor(after {} events)", self.0.iter().copied().fold(0, u64::saturating_add))
+    }
+}

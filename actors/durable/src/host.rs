@@ -1,0 +1,91 @@
+//! The supervised actor that runs a kind on a node: its worker, and the deletion of expired rows.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use umbel_actors::Message;
+use umbel_actors::simple::{Actor, ActorResult, Context};
+
+use crate::inbox::Tenure;
+use crate::limits::millis;
+use crate::store::{Sweep, shards};
+use crate::worker::{Parts, work};
+
+/// The time that the running turns have when the system stops. A supervisor waits for 5 s.
+const STOP_WITHIN: Duration = Duration::from_secs(4);
+
+const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The pause between two deletions while rows are left.
+const SWEEP_PAUSE: Duration = Duration::from_millis(5);
+
+pub(crate) struct Host {
+    parts: Parts,
+    /// All shards, if there is no cluster.
+    tenures: Vec<Tenure>,
+    task: Option<tokio_util::task::AbortOnDropHandle<Infallible>>,
+}
+
+/// The end of the worker's task, which only a panic causes.
+#[derive(Message)]
+pub(crate) struct Crashed;
+
+impl Host {
+    pub(crate) fn new(parts: Parts) -> Self {
+        Self { parts, tenures: Vec::new(), task: None }
+    }
+}
+
+impl Actor for Host {
+    type Message = Crashed;
+
+    async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
+        let parts = self.parts.clone();
+        parts.inbox.open();
+        if parts.shared.cluster.is_none() {
+            self.tenures = shards().map(|shard| parts.inbox.grant(shard)).collect();
+        }
+        // The context cancels its own tasks before `stopped`, which still needs the worker.
+        let (alive, ended) = tokio::sync::oneshot::channel::<()>();
+        let task = tokio::spawn(async move {
+            let _alive = alive;
+            tokio::select! {
+                biased;
+                never = work(parts.clone()) => never,
+                never = sweep(&parts) => never,
+            }
+        });
+        self.task = Some(tokio_util::task::AbortOnDropHandle::new(task));
+        context.pipe_to_self(ended, |_| Crashed);
+        Ok(())
+    }
+
+    async fn handle(&mut self, Crashed: Crashed, _: &mut Context<Self>) -> ActorResult {
+        Err("the worker has panicked".into())
+    }
+
+    async fn stopped(&mut self, _: &mut Context<Self>) -> ActorResult {
+        self.parts.inbox.release(shards(), STOP_WITHIN).await;
+        Ok(())
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        self.parts.inbox.close();
+    }
+}
+
+/// Deletes the expired rows of the kind, while this node has its first shard.
+async fn sweep(Parts { shared, inbox, profile, .. }: &Parts) -> Infallible {
+    let mut has_more = false;
+    loop {
+        sleep(if has_more { SWEEP_PAUSE } else { SWEEP_INTERVAL }).await;
+        let now = millis(shared.system.clock().now());
+        let events_before = profile.options.keep_events.map(|time| now - millis(time));
+        let sweep = Sweep { kind: profile.kind, now, events_before };
+        // The worker reports an outage, and the next sweep catches up.
+        has_more = inbox.holds(0) && shared.store.sweep(&sweep).await.unwrap_or(false);
+    }
+}

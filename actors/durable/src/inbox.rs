@@ -1,0 +1,160 @@
+//! The way to the worker of a kind on this node. It outlasts the restarts of that worker.
+
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::Instant;
+
+use crate::engine::Caller;
+use crate::limits::FAR_OFF;
+use crate::request::{Outcome, Request, margin};
+use crate::store::{SHARDS, shard_of, shards};
+
+/// The time that the running turns of a shard have in a planned move.
+const RELEASE_WITHIN: Duration = Duration::from_secs(5);
+
+/// The inputs of a worker. Each request in it has a caller that waits, and the worker empties it between
+/// any two steps. So the bounds on requests are those of the engine.
+pub struct Inbox {
+    content: Mutex<Content>,
+    pub(crate) changed: Notify,
+}
+
+struct Content {
+    inputs: Vec<Input>,
+    /// A bit for each shard that may have new mail.
+    hints: u64,
+    /// The number of the current grant of each shard.
+    grants: [Option<u64>; SHARDS],
+    granted: u64,
+    has_worker: bool,
+}
+
+pub(crate) enum Input {
+    Request(Request, Instant, Caller),
+    Grant(u8),
+    /// The sender is dropped when the shard is released.
+    Release(u8, Duration, oneshot::Sender<()>),
+    Revoke(u8),
+}
+
+/// This node's right to hold a shard. Dropping it ends the turns of the shard at once.
+pub struct Tenure {
+    inbox: Arc<Inbox>,
+    shard: u8,
+    number: u64,
+}
+
+impl Inbox {
+    pub(crate) fn new() -> Self {
+        let (inputs, hints, granted, has_worker) = Default::default();
+        let content = Content { inputs, hints, grants: [None; SHARDS], granted, has_worker };
+        Self { content: Mutex::new(content), changed: Notify::new() }
+    }
+
+    /// Lets this node hold a shard.
+    pub fn grant(self: &Arc<Self>, shard: u8) -> Tenure {
+        let mut content = self.content.lock();
+        content.granted += 1;
+        let number = content.granted;
+        content.grants[usize::from(shard)] = Some(number);
+        self.push(&mut content, Input::Grant(shard));
+        Tenure { inbox: self.clone(), shard, number }
+    }
+
+    /// Returns whether this node should hold a shard.
+    pub fn holds(&self, shard: u8) -> bool {
+        self.content.lock().grants[usize::from(shard)].is_some()
+    }
+
+    /// Passes a request to the worker. Its caller waits for `within`. If `caller` is dropped without a
+    /// call, the outcome is unknown.
+    pub fn submit(
+        &self,
+        request: Request,
+        within: Duration,
+        caller: Box<dyn FnOnce(Outcome) + Send>,
+    ) {
+        let mut content = self.content.lock();
+        if !content.has_worker || content.grants[usize::from(shard_of(&request.key))].is_none() {
+            drop(content);
+            return caller(Outcome::Later("this node does not run the actor now".into()));
+        }
+        let until = Instant::now() + (within - margin(within)).min(FAR_OFF);
+        self.push(&mut content, Input::Request(request, until, caller));
+    }
+
+    /// Notes that a shard may have new mail.
+    pub fn hint(&self, shard: u8) {
+        self.content.lock().hints |= 1 << shard;
+        self.changed.notify_one();
+    }
+
+    /// Begins the inputs of a new worker with the current grants.
+    pub(crate) fn open(&self) {
+        let mut content = self.content.lock();
+        content.has_worker = true;
+        let granted = shards().filter(|it| content.grants[usize::from(*it)].is_some());
+        content.inputs = granted.map(Input::Grant).collect();
+    }
+
+    /// Refuses further requests, and those that no worker has taken.
+    pub(crate) fn close(&self) {
+        self.content.lock().has_worker = false;
+        for input in self.take().0 {
+            if let Input::Request(_, _, caller) = input {
+                caller(Outcome::Later("the worker of the actor has stopped".into()));
+            }
+        }
+    }
+
+    /// Returns the inputs and the hints.
+    pub(crate) fn take(&self) -> (Vec<Input>, u64) {
+        let content = &mut *self.content.lock();
+        (take(&mut content.inputs), take(&mut content.hints))
+    }
+
+    /// Waits until the worker has finished the turns of some shards, for at most `within`.
+    pub(crate) async fn release(&self, shards: impl Iterator<Item = u8>, within: Duration) {
+        let request = |shard| {
+            let (done, released) = oneshot::channel();
+            self.push(&mut self.content.lock(), Input::Release(shard, within, done));
+            released
+        };
+        for released in shards.map(request).collect::<Vec<_>>() {
+            let _ = released.await;
+        }
+    }
+
+    fn push(&self, content: &mut Content, input: Input) {
+        if content.has_worker {
+            content.inputs.push(input);
+            self.changed.notify_one();
+        }
+    }
+}
+
+impl Tenure {
+    /// Starts no further turn, and waits for up to 5 s until the running ones are committed.
+    pub async fn release(&self) {
+        self.inbox.release([self.shard].into_iter(), RELEASE_WITHIN).await;
+    }
+
+    /// Returns the shard.
+    #[must_use]
+    pub fn shard(&self) -> u8 {
+        self.shard
+    }
+}
+
+impl Drop for Tenure {
+    fn drop(&mut self) {
+        let mut content = self.inbox.content.lock();
+        if content.grants[usize::from(self.shard)].take_if(|it| *it == self.number).is_some() {
+            self.inbox.push(&mut content, Input::Revoke(self.shard));
+        }
+    }
+}

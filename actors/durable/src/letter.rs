@@ -1,0 +1,47 @@
+//! A message with its receiver, before it is stored.
+
+use std::sync::Arc;
+
+use crate::durable::Durable;
+use crate::store::{Mail, Posted};
+use crate::{DurableError, json, limits};
+
+/// A message for a durable actor, which [`Turn::send`](crate::Turn::send) and similar functions store.
+///
+/// A call through a handle converts to it: `turn.send(turn.to::<Stock>("tea").reserve(3))`.
+#[derive(Clone, Debug)]
+#[must_use = "a letter is not sent until you pass it to `Turn::send`"]
+pub struct Letter(pub(crate) Result<Posted, String>);
+
+impl Letter {
+    /// Creates a letter for an actor that implements [`Durable`] by hand.
+    pub fn to<A: Durable>(key: &str, message: &A::Message) -> Self {
+        Self(limits::name("key", key).and_then(|key| {
+            Ok(Posted { kind: A::KIND, mail: plain(key, json::encode("message", message)?) })
+        }))
+    }
+
+    /// Returns the row of the letter, for a store that inserts it outside a turn.
+    ///
+    /// # Errors
+    /// Returns [`DurableError::Invalid`] if the key or the message cannot be stored.
+    pub fn into_posted(self, id: i64, sent: i64) -> Result<Posted, DurableError> {
+        let Posted { kind, mail } = self.0.map_err(DurableError::Invalid)?;
+        Ok(Posted { kind, mail: Mail { id, sent, ..mail } })
+    }
+}
+
+/// Returns mail that is due at once, and has no id or time yet.
+pub(crate) fn plain(key: Arc<str>, message: Arc<str>) -> Mail {
+    Mail {
+        id: 0,
+        key,
+        message,
+        name: None,
+        repeat: None,
+        sent: 0,
+        due: 0,
+        attempts: 0,
+        error: None,
+    }
+}

@@ -1,0 +1,88 @@
+//! Durable actors: the state, messages, reminders, events and answer of each turn commit together.
+//!
+//! ```
+//! use std::time::Duration;
+//! use serde::{Deserialize, Serialize};
+//! use umbel::durable::{Turn, When};
+//!
+//! #[derive(Default, Serialize, Deserialize)]
+//! struct Account { cents: u64 }
+//!
+//! #[umbel::actor(durable)]
+//! impl Account {
+//!     pub fn deposit(&mut self, cents: u64, turn: &mut Turn<Self>) {
+//!         self.cents += cents;
+//!         turn.remind("interest", When::After(Duration::from_secs(3600)), turn.me().deposit(1));
+//!     }
+//!
+//!     pub fn transfer(&mut self, to: String, cents: u64, turn: &mut Turn<Self>) -> Result<(), String> {
+//!         self.cents = self.cents.checked_sub(cents).ok_or("too little is left")?;
+//!         turn.send(turn.to::<Account>(to).deposit(cents)); // commits with the withdrawal
+//!         Ok(())
+//!     }
+//! }
+//! ```
+//!
+//! | start here | for |
+//! |---|---|
+//! | [`Durables`] | running kinds of actors on a store |
+//! | [`Actors`] | calling them; their events and dead letters |
+//! | [`Turn`], [`When`] | messages, reminders and events in a handler |
+//! | [`Options`] | concurrency, attempts and resources |
+//! | [`Durable`] | an actor with a message type of its own, and changes of the stored state |
+//! | [`store`] | the interface of a database |
+
+mod actors;
+mod check;
+mod client;
+mod dead;
+mod durable;
+mod durables;
+mod engine;
+mod events;
+mod health;
+mod host;
+mod inbox;
+mod json;
+mod letter;
+mod limits;
+mod methods;
+mod options;
+mod probe;
+mod request;
+mod runner;
+mod shared;
+pub mod store;
+mod turn;
+mod when;
+mod worker;
+
+pub use serde_json;
+pub use umbel_actors::methods::DurableError;
+
+pub use self::actors::Actors;
+pub use self::check::Checked;
+pub use self::dead::DeadLetter;
+pub use self::durable::{Durable, Failure};
+pub use self::durables::{Durables, Home, StartError};
+pub use self::events::{Cursor, Event, EventsError, Page};
+pub use self::json::Json;
+pub use self::letter::Letter;
+pub use self::limits::{
+    KEY_BYTES_MAX, REQUEST_DEADLINE, TURN_BYTES_MAX, TURN_ITEMS_MAX, VALUE_BYTES_MAX,
+};
+pub use self::methods::{Answerer, DurableMethods, answer};
+pub use self::options::Options;
+#[doc(no_inline)]
+pub use self::store::{MemoryStore, Store, StoreError, Which};
+pub use self::turn::Turn;
+pub use self::when::When;
+
+/// Items for Umbel's own crates. They can change in any release.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::inbox::{Inbox, Tenure};
+    pub use crate::probe::{Cause, Probe, Safeguard, Step};
+    pub use crate::request::{Outcome, Request};
+    pub use crate::shared::Cluster;
+}

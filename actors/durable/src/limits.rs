@@ -1,0 +1,58 @@
+//! The bounds of all that is stored.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum length of a key, an id and the name of a reminder.
+pub const KEY_BYTES_MAX: usize = 256;
+
+/// Maximum length of a state, a message, an answer and an event, as JSON: 1 MiB.
+pub const VALUE_BYTES_MAX: usize = 1 << 20;
+
+/// Maximum number of the messages, reminders and events of one turn.
+pub const TURN_ITEMS_MAX: usize = 1000;
+
+/// Maximum length of the messages, reminders and events of one turn together: 16 MiB.
+pub const TURN_BYTES_MAX: usize = 16 << 20;
+
+/// The time in which a request must be answered, unless its caller sets another. It outlasts a failover.
+pub const REQUEST_DEADLINE: Duration = Duration::from_secs(30);
+
+pub(crate) const KIND_BYTES_MAX: usize = 100;
+
+/// Maximum length of the reason of a failure.
+const REASON_BYTES_MAX: usize = 2000;
+
+/// The last time that is stored: the end of the year 9999.
+const TIME_MAX: i64 = 253_402_300_799_000;
+
+/// The longest wait. It stands in for one beyond the range of tokio's clock.
+pub(crate) const FAR_OFF: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
+
+/// Checks a key, an id or a name.
+pub(crate) fn name(what: &str, text: &str) -> Result<Arc<str>, String> {
+    match text.len() {
+        0 => Err(format!("the {what} is empty")),
+        bytes if bytes > KEY_BYTES_MAX => {
+            Err(format!("the {what} has {bytes} bytes, and may have {KEY_BYTES_MAX}"))
+        }
+        _ if text.contains('\0') => Err(format!("the {what} contains the character NUL")),
+        _ => Ok(text.into()),
+    }
+}
+
+/// Returns the reason of a failure in a form that any database stores.
+pub(crate) fn reason(why: &str) -> String {
+    let kept = &why[..why.floor_char_boundary(REASON_BYTES_MAX)];
+    kept.replace('\0', "\\0") + if kept.len() < why.len() { "…" } else { "" }
+}
+
+/// Returns a duration, or a time since 1970, in whole milliseconds.
+pub(crate) fn millis(time: Duration) -> i64 {
+    i64::try_from(time.as_millis()).map_or(TIME_MAX, |it| it.min(TIME_MAX))
+}
+
+/// Returns a stored time as the time since 1970.
+pub(crate) fn duration(millis: i64) -> Duration {
+    Duration::from_millis(millis.clamp(0, TIME_MAX).unsigned_abs())
+}

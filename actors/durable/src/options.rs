@@ -1,0 +1,104 @@
+//! The options of a kind of durable actors.
+
+use std::any::{Any, TypeId};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use umbel_actors::Backoff;
+
+use crate::limits::FAR_OFF;
+
+/// The options of a kind of durable actors. Use the same ones on every node.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Options {
+    pub(crate) concurrency: usize,
+    pub(crate) turn_within: Duration,
+    pub(crate) attempts: u32,
+    pub(crate) pauses: Backoff,
+    pub(crate) keep_answers: Duration,
+    pub(crate) keep_events: Option<Duration>,
+    pub(crate) cache_bytes_max: usize,
+    pub(crate) resources: BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>,
+}
+
+impl Options {
+    /// Returns the defaults.
+    pub fn new() -> Self {
+        Self {
+            concurrency: 1024,
+            turn_within: Duration::from_secs(30),
+            attempts: 20,
+            pauses: Backoff::exponential(Duration::from_secs(1), Duration::from_secs(3600)),
+            keep_answers: Duration::from_secs(24 * 3600),
+            keep_events: None,
+            cache_bytes_max: 64 << 20,
+            resources: BTreeMap::new(),
+        }
+    }
+
+    /// Sets the number of turns that run at the same time on each node, each for another key. Default: 1,024.
+    pub fn concurrency(self, concurrency: usize) -> Self {
+        Self { concurrency, ..self }
+    }
+
+    /// Sets the time after which a turn is cancelled, and fails. Default: 30 s.
+    pub fn turn_within(self, turn_within: Duration) -> Self {
+        Self { turn_within: turn_within.min(FAR_OFF), ..self }
+    }
+
+    /// Sets the number of failed turns after which a stored message becomes a dead letter. Default: 20.
+    pub fn attempts(self, attempts: u32) -> Self {
+        Self { attempts, ..self }
+    }
+
+    /// Sets the pause after the first failed attempt, and the longest pause. Each pause is twice the previous
+    /// one, and up to a quarter more at random. Default: 1 s and 1 hour.
+    pub fn pauses(self, first: Duration, longest: Duration) -> Self {
+        Self { pauses: Backoff::exponential(first, longest), ..self }
+    }
+
+    /// Sets the time for which the answer to a request with an id is kept, so that a repetition gets it,
+    /// too. Default: 24 hours.
+    pub fn keep_answers(self, keep_answers: Duration) -> Self {
+        Self { keep_answers, ..self }
+    }
+
+    /// Deletes events after this time, whether or not all readers have seen them. Default: they are kept.
+    pub fn keep_events(self, keep_events: Duration) -> Self {
+        Self { keep_events: Some(keep_events), ..self }
+    }
+
+    /// Sets the memory for the states of idle actors on each node. Any other state is read when it is
+    /// needed. Default: 64 MiB.
+    pub fn cache_bytes_max(self, cache_bytes_max: usize) -> Self {
+        Self { cache_bytes_max, ..self }
+    }
+
+    /// Adds a value that turns get by its type from [`Turn::resource`](crate::Turn::resource), such as
+    /// the client of another system.
+    pub fn resource<T: Send + Sync + 'static>(mut self, resource: T) -> Self {
+        self.resources.insert(TypeId::of::<T>(), Arc::new(resource));
+        self
+    }
+
+    /// Returns the first option that cannot work.
+    pub(crate) fn check(&self) -> Result<(), &'static str> {
+        if self.concurrency == 0 {
+            Err("`concurrency` must be at least 1")
+        } else if self.attempts == 0 {
+            Err("`attempts` must be at least 1")
+        } else if self.turn_within.is_zero() {
+            Err("`turn_within` must be above zero")
+        } else {
+            Ok(())
+        }
+    }
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self::new()
+    }
+}

@@ -1,0 +1,102 @@
+//! The observations and the planted bugs of a simulation.
+
+use std::sync::Arc;
+
+use crate::DurableError;
+use crate::request::Request;
+use crate::store::{Mail, Posted, State};
+
+/// An observer of the durable actors of one process.
+pub trait Probe: Send + Sync {
+    /// Takes note of a step.
+    fn observe(&self, kind: &'static str, step: Step<'_>);
+
+    /// Returns whether a safeguard is left out, to show that the invariants notice it.
+    fn omits(&self, safeguard: Safeguard) -> bool;
+}
+
+/// The reason for a turn.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Cause<'a> {
+    /// A request.
+    Request(&'a Request),
+    /// Stored mail.
+    Mail(&'a Mail),
+}
+
+/// A step of a caller or of a holder. The number of a turn is unique in the cluster.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Step<'a> {
+    /// A caller begins a request.
+    Called(&'a Request),
+    /// A handler starts.
+    Began {
+        /// The number of the turn.
+        turn: u64,
+        /// The reason for it.
+        cause: Cause<'a>,
+        /// The state that the handler sees.
+        state: Option<&'a State>,
+        /// The holder's clock.
+        now: i64,
+        /// True if the kind is [pure](crate::Durable::PURE).
+        is_pure: bool,
+    },
+    /// A turn waits for its commit, or for a check of its stamp if it writes nothing. A tell and the
+    /// repetition of a request are turns that have not begun.
+    Ended {
+        /// The number of the turn.
+        turn: u64,
+        /// The reason for it.
+        cause: Cause<'a>,
+        /// False for a repetition, and for an attempt at mail that has failed.
+        is_handled: bool,
+        /// True if the turn needs a commit.
+        writes: bool,
+        /// The new state, if the turn changes or deletes it.
+        change: Option<Option<&'a State>>,
+        /// The mail that it inserts, in order.
+        mail: &'a [Posted],
+        /// The names of the reminders that it removes, or `None` for all.
+        forgotten: &'a [Option<Arc<str>>],
+        /// Its events, in order.
+        events: &'a [Arc<str>],
+    },
+    /// A holder sends the answer of a turn.
+    Answered {
+        /// The number of the turn.
+        turn: u64,
+    },
+    /// A request returns to its caller.
+    Returned(&'a Request, &'a Result<Arc<str>, DurableError>),
+}
+
+/// A safeguard of the runtime.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Safeguard {
+    /// An answer waits for its commit.
+    AnswerWaits,
+    /// An answer that changes nothing waits for a check of the stamp.
+    ReadChecksStamp,
+    /// A holder drops the states of a shard that it has lost.
+    DropsMemory,
+    /// The state of a turn that the database has rejected is dropped.
+    DropsFailedState,
+    /// A turn that is not pure waits for the commit of the previous one.
+    WaitsForCommit,
+    /// A request sees a receipt that is not committed yet.
+    SeesOwnReceipt,
+    /// A refusal that follows an unknown outcome is reported as unknown.
+    DoubtStays,
+    /// A reminder whose time has passed still fires.
+    FiresLate,
+    /// A reminder that was read is dropped when it is forgotten.
+    DropsForgotten,
+    /// A holder reads its mail each second.
+    Polls,
+    /// A holder that was fenced claims its shard again.
+    ClaimsAgain,
+}

@@ -1,0 +1,147 @@
+//! The database of durable actors, as the runtime sees it.
+//!
+//! A program needs this module only to implement another [`Store`].
+//!
+//! Each kind has [`SHARDS`] shards, and each shard a random *stamp*. A holder [claims](Store::claim) a
+//! shard by replacing its stamp, and each [commit](Store::commit) replaces it again by compare-and-set.
+//! That one comparison refuses a former holder, recognizes a repeated commit and detects a restored backup.
+//!
+//! Times are milliseconds since 1970. Keys, ids and names are compared as bytes.
+
+mod commit;
+mod memory;
+mod read;
+mod rows;
+
+use std::fmt;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use thiserror::Error;
+use umbel_actors::__private::rendezvous;
+use umbel_derive::DebugAsDisplay;
+
+pub use self::commit::{Commit, Committed, Fence, Forgotten, NewReceipt, Posted};
+pub use self::memory::{MemoryStore, Tables};
+pub use self::read::{Mailbox, Read, Snapshot};
+pub use self::rows::{
+    Backlog, Claimed, EventRow, EventRows, Listing, Mail, NEVER, Place, Receipt, State, Sweep,
+    Waiting, Which,
+};
+use crate::probe::Probe;
+
+/// The number of shards of each kind. It never changes.
+pub const SHARDS: usize = 64;
+
+/// The length of the values after which a [`Store`] adds no further row to a list that it returns: 16 MiB.
+pub const LIST_BYTES: usize = 16 << 20;
+
+/// The outcome of a call of a [`Store`].
+pub type Stored<'a, T> = BoxFuture<'a, Result<T, StoreError>>;
+
+/// A database for durable actors. Each call takes effect at one instant, or not at all.
+///
+/// A call may take effect after it has failed with [`StoreError::Unknown`], and after its future was dropped.
+pub trait Store: fmt::Debug + Send + Sync + 'static {
+    /// Checks that the store can serve a deployment, and takes the locks that it needs for that.
+    ///
+    /// # Errors
+    /// Returns the reason why it cannot.
+    fn attach(&self, _deployment: Deployment) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Gives shards a new stamp, and raises their versions by one. A new shard gets version 1. `shards`
+    /// and the result are in ascending order. A later read sees all commits under earlier stamps.
+    fn claim<'a>(&'a self, kind: &'a str, shards: &'a [u8], stamp: i64)
+    -> Stored<'a, Vec<Claimed>>;
+
+    /// Reads states, receipts and mail. The stamps are not older than any of them.
+    fn read<'a>(&'a self, read: &'a Read) -> Stored<'a, Snapshot>;
+
+    /// Writes all of a commit, or nothing. It is on disk when this returns, also if it was a repetition.
+    fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed>;
+
+    /// Returns up to `limit` events of each shard whose numbers are above the one in `after`. A
+    /// shard's events are in order, and only expired ones are left out before the last one returned.
+    fn events<'a>(
+        &'a self,
+        kind: &'a str,
+        after: &'a [u64; SHARDS],
+        limit: usize,
+    ) -> Stored<'a, EventRows>;
+
+    /// Deletes some expired receipts and events. Returns `true` if more may be left.
+    fn sweep<'a>(&'a self, sweep: &'a Sweep) -> Stored<'a, bool>;
+
+    /// Returns up to `limit` states that follow the key `after` in the store's own order of keys.
+    fn states<'a>(
+        &'a self,
+        kind: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> Stored<'a, Vec<(Arc<str>, State)>>;
+
+    /// Returns mail in the order of its places.
+    fn mail<'a>(&'a self, listing: &'a Listing) -> Stored<'a, Vec<Waiting>>;
+
+    /// Makes dead letters due: each gets a `due` of 0, no attempts, and `now` as `sent`. Returns their number.
+    fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64>;
+
+    /// Deletes dead letters, and returns their number.
+    fn discard<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64>;
+
+    /// Returns the backlog of each kind that has mail, in the order of the kinds' bytes.
+    fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>>;
+
+    /// Returns the observer of a simulation.
+    #[doc(hidden)]
+    fn probe(&self) -> Option<Arc<dyn Probe>> {
+        None
+    }
+}
+
+/// The processes that hold the shards of a store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Deployment {
+    /// One process holds all shards.
+    Alone,
+    /// Development nodes share the shards. They are on one machine.
+    Development,
+    /// Nodes on several machines share the shards.
+    Production,
+}
+
+/// The reason why a call of a [`Store`] has failed. It can have taken effect only after
+/// [`Unknown`](Self::Unknown).
+#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum StoreError {
+    /// The database is down, full or read-only, or refuses all calls for another reason.
+    #[error("the database is unavailable: {0}")]
+    Unavailable(String),
+    /// The call was sent, and no answer has arrived.
+    #[error("the database has not answered: {0}")]
+    Unknown(String),
+    /// A shard of the commit has another stamp, or a message that the commit takes from it is gone.
+    #[error("shard {shard} has another holder")]
+    Fenced {
+        /// The shard.
+        shard: u8,
+    },
+    /// The database refuses a value of the commit, for example because of a unique index.
+    #[error("the database has rejected a value: {0}")]
+    Rejected(String),
+}
+
+/// Returns the shard of a key. This never changes, because the database has mail and events by shard.
+#[must_use]
+pub fn shard_of(key: &str) -> u8 {
+    (rendezvous::mixed(rendezvous::place(key.as_bytes())) >> (u64::BITS - SHARDS.ilog2())) as u8
+}
+
+/// Returns all shards, in ascending order.
+pub fn shards() -> impl Iterator<Item = u8> + Clone {
+    0..SHARDS as u8
+}

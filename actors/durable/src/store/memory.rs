@@ -1,0 +1,95 @@
+//! A store in memory. It is the model to which the tests hold the databases.
+
+mod tables;
+
+use std::future::ready;
+use std::ops::DerefMut;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+pub use self::tables::Tables;
+use super::{
+    Backlog, Claimed, Commit, Committed, EventRows, Listing, Read, SHARDS, Snapshot, State, Store,
+    Stored, Sweep, Waiting, Which,
+};
+
+/// A store that keeps everything in memory, for tests. Clones share their data, so a test can start a
+/// second system on the data of the first.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryStore(Arc<Mutex<Tables>>);
+
+impl MemoryStore {
+    /// Creates an empty store.
+    #[must_use]
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Locks the data, for example to copy it as a backup, or to restore one.
+    pub fn tables(&self) -> impl DerefMut<Target = Tables> {
+        self.0.lock()
+    }
+}
+
+fn done<'a, T: Send + 'a>(value: T) -> Stored<'a, T> {
+    Box::pin(ready(Ok(value)))
+}
+
+impl Store for MemoryStore {
+    fn claim<'a>(
+        &'a self,
+        kind: &'a str,
+        shards: &'a [u8],
+        stamp: i64,
+    ) -> Stored<'a, Vec<Claimed>> {
+        done(self.tables().claim(kind, shards, stamp))
+    }
+
+    fn read<'a>(&'a self, read: &'a Read) -> Stored<'a, Snapshot> {
+        done(self.tables().read(read))
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
+        Box::pin(ready(self.tables().commit(commit)))
+    }
+
+    fn events<'a>(
+        &'a self,
+        kind: &'a str,
+        after: &'a [u64; SHARDS],
+        limit: usize,
+    ) -> Stored<'a, EventRows> {
+        done(self.tables().events(kind, after, limit))
+    }
+
+    fn sweep<'a>(&'a self, sweep: &'a Sweep) -> Stored<'a, bool> {
+        self.tables().sweep(sweep);
+        done(false)
+    }
+
+    fn states<'a>(
+        &'a self,
+        kind: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> Stored<'a, Vec<(Arc<str>, State)>> {
+        done(self.tables().states(kind, after, limit))
+    }
+
+    fn mail<'a>(&'a self, listing: &'a Listing) -> Stored<'a, Vec<Waiting>> {
+        done(self.tables().mail(listing))
+    }
+
+    fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {
+        done(self.tables().retry(kind, which, now))
+    }
+
+    fn discard<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        done(self.tables().discard(kind, which))
+    }
+
+    fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
+        done(self.tables().survey(now))
+    }
+}

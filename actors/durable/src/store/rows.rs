@@ -1,0 +1,163 @@
+//! The rows of a store.
+
+use std::sync::Arc;
+
+use super::{SHARDS, shard_of};
+
+/// The `due` of a dead letter.
+pub const NEVER: i64 = i64::MAX;
+
+/// The state of an actor.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct State {
+    /// The [format](crate::Durable::FORMAT) of the program that has written it.
+    pub format: u32,
+    /// The value. A store returns the text as it got it.
+    pub json: Arc<str>,
+}
+
+/// The stored answer to a request with an id.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Receipt {
+    /// A hash of the request's message.
+    pub digest: i64,
+    /// The answer, as JSON.
+    pub answer: Arc<str>,
+}
+
+/// A stored message, a reminder or a dead letter.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mail {
+    /// A random number, which stays the same in all attempts.
+    pub id: i64,
+    /// The key of the receiver.
+    pub key: Arc<str>,
+    /// The message, as JSON.
+    pub message: Arc<str>,
+    /// The name of a reminder. An actor has at most one of each name.
+    pub name: Option<Arc<str>>,
+    /// The schedule of a periodic reminder.
+    pub repeat: Option<Arc<str>>,
+    /// The time at which it was sent.
+    pub sent: i64,
+    /// The time from which it is handled: 0 for at once, and [`NEVER`] for a dead letter.
+    pub due: i64,
+    /// The number of attempts that have failed.
+    pub attempts: u32,
+    /// The reason of the last failure.
+    pub error: Option<Arc<str>>,
+}
+
+/// Mail in a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Waiting {
+    /// A number from the store, which is higher for later mail of the same commit or of a later one.
+    pub n: i64,
+    /// The mail.
+    pub mail: Mail,
+}
+
+/// The place of mail among that of its kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Place {
+    /// The shard of the receiver.
+    pub shard: u8,
+    /// The [time](Mail::due) of the mail.
+    pub due: i64,
+    /// The [number](Waiting::n) of the mail.
+    pub n: i64,
+}
+
+/// A shard that was claimed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Claimed {
+    /// The shard.
+    pub shard: u8,
+    /// The number of its claims and commits.
+    pub version: i64,
+    /// The number of its last event.
+    pub events: u64,
+}
+
+/// An event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EventRow {
+    /// The shard of the actor.
+    pub shard: u8,
+    /// The position among the events of the shard, from 1 and without gaps.
+    pub number: u64,
+    /// The key of the actor.
+    pub key: Arc<str>,
+    /// The time of the turn.
+    pub at: i64,
+    /// The event, as JSON.
+    pub json: Arc<str>,
+}
+
+/// The result of [`Store::events`](super::Store::events).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EventRows {
+    /// The number of the last event of each shard.
+    pub heads: [u64; SHARDS],
+    /// The events, by shard and number.
+    pub events: Vec<EventRow>,
+}
+
+/// The rows of a kind that have expired.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Sweep {
+    /// The kind.
+    pub kind: &'static str,
+    /// Receipts whose `until` is before this time have expired.
+    pub now: i64,
+    /// Events from before this time have expired. They are deleted from the start of each shard.
+    pub events_before: Option<i64>,
+}
+
+/// A page of the mail of a kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Listing {
+    /// The kind.
+    pub kind: String,
+    /// True to list only dead letters.
+    pub only_dead: bool,
+    /// The place of the last mail of the previous page.
+    pub after: Option<Place>,
+    /// Maximum number of rows.
+    pub limit: usize,
+}
+
+/// A choice among the dead letters of a kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Which {
+    /// The dead letter with this [id](Mail::id).
+    One(i64),
+    /// All dead letters.
+    All,
+}
+
+/// The mail of a kind that needs attention.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Backlog {
+    /// The kind.
+    pub kind: String,
+    /// The number of dead letters, up to [`Backlog::DEAD_MAX`].
+    pub dead: u64,
+    /// The earliest time since which mail is due. Of the mail whose `due` is 0, only the first one of
+    /// each shard counts, with its `sent`.
+    pub due_since: Option<i64>,
+}
+
+impl Backlog {
+    /// The number of dead letters at which a store stops counting.
+    pub const DEAD_MAX: u64 = 10_000;
+}
+
+impl Waiting {
+    /// Returns the place of the mail.
+    #[must_use]
+    pub fn place(&self) -> Place {
+        Place { shard: shard_of(&self.mail.key), due: self.mail.due, n: self.n }
+    }
+}

@@ -1,0 +1,201 @@
+//! A handler's access to its turn.
+
+use std::any::{TypeId, type_name};
+use std::fmt;
+use std::marker::PhantomData;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use serde::Serialize;
+use umbel_actors::System;
+
+use crate::durable::{Durable, Failure};
+use crate::engine::{Effects, Start};
+use crate::json;
+use crate::letter::Letter;
+use crate::limits::{self, TURN_BYTES_MAX, TURN_ITEMS_MAX};
+use crate::methods::{self, DurableMethods};
+use crate::options::Options;
+use crate::store::Posted;
+use crate::when::When;
+
+/// One turn of the durable actor `A`. All that a handler does through it commits with the state, or not at all.
+///
+/// A turn cannot ask another durable actor, so two of them never wait for each other. It sends a message,
+/// and gets the result as a message in a later turn.
+///
+/// If a value cannot be stored or a limit is exceeded, the turn fails when its handler has returned.
+pub struct Turn<A> {
+    setting: Arc<Setting>,
+    start: Start,
+    now: Duration,
+    pub(crate) effects: Effects,
+    pub(crate) is_deleted: bool,
+    pub(crate) refusal: Option<String>,
+    pub(crate) mistake: Option<String>,
+    /// The number and the length of the effects so far.
+    used: (usize, usize),
+    actor: PhantomData<fn(A)>,
+}
+
+/// The surroundings of all turns of a kind on a node.
+pub(crate) struct Setting {
+    pub(crate) system: System,
+    pub(crate) options: Options,
+}
+
+impl<A: Durable> Turn<A> {
+    pub(crate) fn new(setting: Arc<Setting>, start: Start) -> Self {
+        let (effects, is_deleted, refusal, mistake, used, actor) = Default::default();
+        let now = setting.system.clock().now();
+        Self { setting, start, now, effects, is_deleted, refusal, mistake, used, actor }
+    }
+
+    /// Returns the key of the actor.
+    #[must_use]
+    pub fn key(&self) -> &str {
+        &self.start.key
+    }
+
+    /// Returns an id of the message, which is the same in all of its attempts. Pass it to another system
+    /// as the key by which that recognizes a repetition.
+    #[must_use]
+    pub fn id(&self) -> String {
+        match &self.start.id {
+            // The caller's id is unique only for this actor.
+            Some(id) => format!("{}/{}/{id}", A::KIND, self.key()),
+            None => format!("{:016x}", self.start.token),
+        }
+    }
+
+    /// Returns the time at which the turn began, by the system's clock.
+    #[must_use]
+    pub fn now(&self) -> SystemTime {
+        UNIX_EPOCH + self.now
+    }
+
+    /// Returns whether the message is not tried again if this turn fails. That is always so for a request
+    /// whose caller waits, and for the tick of a periodic reminder.
+    #[must_use]
+    pub fn is_last_attempt(&self) -> bool {
+        self.start.is_last_attempt
+    }
+
+    /// Returns the system of the actor's node.
+    #[must_use]
+    pub fn system(&self) -> &System {
+        &self.setting.system
+    }
+
+    /// Returns the value of this type that was passed to [`Options::resource`].
+    ///
+    /// # Errors
+    /// Fails if there is none.
+    pub fn resource<T: Send + Sync + 'static>(&self) -> Result<Arc<T>, Failure> {
+        let found = self.setting.options.resources.get(&TypeId::of::<T>());
+        found.and_then(|it| it.clone().downcast().ok()).ok_or_else(|| {
+            let (kind, of) = (A::KIND, type_name::<T>());
+            Failure::new(format!(
+                "`{kind}` has no resource `{of}`: pass one to `Options::resource`"
+            ))
+        })
+    }
+
+    /// Returns the handle of a durable actor, whose calls you pass to [`Turn::send`].
+    #[must_use]
+    pub fn to<B: DurableMethods>(&self, key: impl AsRef<str>) -> B::Handle {
+        methods::addressee::<B>(self.system(), key.as_ref())
+    }
+
+    /// Returns the handle of this actor, whose calls you pass to [`Turn::remind`] or [`Turn::send`].
+    #[must_use]
+    pub fn me(&self) -> A::Handle
+    where
+        A: DurableMethods,
+    {
+        self.to::<A>(self.key())
+    }
+
+    /// Sends a message. It takes effect exactly once, or becomes a dead letter. The messages of one actor to
+    /// another keep their order, except those that fail.
+    pub fn send(&mut self, letter: impl Into<Letter>) {
+        let posted = self.accept(letter.into().0, |it| it.mail.message.len());
+        self.effects.mail.extend(posted);
+    }
+
+    /// Sends a message to this actor at a later time. Replaces its reminder of the same name.
+    pub fn remind(&mut self, name: &str, when: When, letter: impl Into<Letter>) {
+        let posted = self.reminder(name, &when, letter.into());
+        if let Some(posted) = self.accept(posted, |it| it.mail.message.len()) {
+            self.drop_reminder(posted.mail.name.clone());
+            self.effects.mail.push(posted);
+        }
+    }
+
+    /// Removes the reminder of this name, if there is one. It does not fire, even if it is already due.
+    pub fn forget(&mut self, name: &str) {
+        if let Some(name) = self.accept(limits::name("name of the reminder", name), |it| it.len()) {
+            self.drop_reminder(Some(name));
+        }
+    }
+
+    /// Records an event, for [`Actors::events`](crate::Actors::events) and for projections.
+    pub fn record(&mut self, event: &impl Serialize) {
+        let event = self.accept(json::encode("event", event), |it| it.len());
+        self.effects.events.extend(event);
+    }
+
+    /// Deletes the state and the reminders. The next message finds the actor as its `Default`.
+    pub fn delete(&mut self) {
+        self.is_deleted = true;
+        self.drop_reminder(None);
+    }
+
+    /// Undoes the turn, but still gives the handler's answer to the caller. A stored message has no
+    /// caller, and becomes a dead letter with this reason at once.
+    ///
+    /// A method of `#[umbel::actor(durable)]` does this when it returns any `Err` but a [`Failure`].
+    pub fn refuse(&mut self, why: impl fmt::Display) {
+        self.refusal = Some(why.to_string());
+    }
+
+    fn reminder(&self, name: &str, when: &When, letter: Letter) -> Result<Posted, String> {
+        let mut posted = letter.0?;
+        if (posted.kind, &*posted.mail.key) != (A::KIND, self.key()) {
+            return Err(format!("the reminder `{name}` is for another actor: use `turn.me()`"));
+        }
+        posted.mail.name = Some(limits::name("name of the reminder", name)?);
+        (posted.mail.due, posted.mail.repeat) = when.plan(self.now)?;
+        Ok(posted)
+    }
+
+    /// Forgets one reminder or all, also those that this turn has set.
+    fn drop_reminder(&mut self, name: Option<Arc<str>>) {
+        let Effects { mail, forgotten, .. } = &mut self.effects;
+        mail.retain(|it| it.mail.name.is_none() || name.is_some() && it.mail.name != name);
+        if !forgotten.contains(&name) {
+            forgotten.push(name);
+        }
+    }
+
+    /// Counts an effect, or notes the first reason why the turn fails.
+    fn accept<T>(&mut self, effect: Result<T, String>, bytes: impl Fn(&T) -> usize) -> Option<T> {
+        let counted = effect.and_then(|effect| {
+            self.used = (self.used.0 + 1, self.used.1 + bytes(&effect));
+            if self.used.0 > TURN_ITEMS_MAX || self.used.1 > TURN_BYTES_MAX {
+                return Err(format!(
+                    "a turn may have {TURN_ITEMS_MAX} messages, reminders and events, with \
+                     {TURN_BYTES_MAX} bytes in all: continue by a message to the actor itself"
+                ));
+            }
+            Ok(effect)
+        });
+        counted.map_err(|why| _ = self.mistake.get_or_insert(why)).ok()
+    }
+}
+
+impl<A: Durable> fmt::Debug for Turn<A> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Turn({}/{})", A::KIND, self.key())
+    }
+}

@@ -1,0 +1,186 @@
+//! The shell of the engine: it runs the turns and the calls of the store.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tokio::sync::oneshot;
+use tokio::task::{AbortHandle, JoinSet, yield_now};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::engine::{Call, Ending, Engine, Now, Output, Profile, Reply, Start};
+use crate::health::Reporter;
+use crate::inbox::{Inbox, Input};
+use crate::limits::millis;
+use crate::runner::Runner;
+use crate::shared::Shared;
+use crate::store::{Store, StoreError, shards};
+use crate::turn::Setting;
+
+/// Time after which a call of the store counts as unanswered. A store should give up earlier by itself.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The number of turns after which the worker lets other tasks run.
+const TURNS_AT_ONCE: usize = 1000;
+
+/// The parts from which each incarnation of a kind's worker starts.
+#[derive(Clone)]
+pub(crate) struct Parts {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) inbox: Arc<Inbox>,
+    pub(crate) profile: Profile,
+    pub(crate) runner: Runner,
+}
+
+struct Worker {
+    parts: Parts,
+    setting: Arc<Setting>,
+    engine: Engine,
+    reporter: Reporter,
+    turns: JoinSet<(Arc<str>, u64, Ending)>,
+    running: BTreeMap<u64, AbortHandle>,
+    call: Option<BoxFuture<'static, Result<Reply, StoreError>>>,
+    /// The waiters for the release of shards.
+    releases: Vec<(u8, oneshot::Sender<()>)>,
+}
+
+/// Runs the worker of a kind until the future is dropped.
+pub(crate) async fn work(parts: Parts) -> Infallible {
+    let Parts { shared, profile, .. } = &parts;
+    let setting =
+        Arc::new(Setting { system: shared.system.clone(), options: profile.options.clone() });
+    let engine = Engine::new(profile.clone(), now(shared), shared.random());
+    let reporter = Reporter::new(shared, profile.kind);
+    let (turns, running, call, releases) = Default::default();
+    let mut worker = Worker { parts, setting, engine, reporter, turns, running, call, releases };
+    loop {
+        let has_more = worker.step();
+        if has_more {
+            yield_now().await;
+        }
+        worker.wait(has_more).await;
+    }
+}
+
+impl Worker {
+    /// Does all that needs no waiting. Returns `true` if further turns may be ready.
+    fn step(&mut self) -> bool {
+        let (inputs, hints) = self.parts.inbox.take();
+        for input in inputs {
+            match input {
+                Input::Request(request, until, caller) => {
+                    self.engine.request(request, until, caller)
+                }
+                Input::Grant(shard) => self.engine.grant(shard),
+                Input::Revoke(shard) => self.engine.revoke(shard),
+                Input::Release(shard, within, done) => {
+                    self.engine.release(shard, within);
+                    self.releases.push((shard, done));
+                }
+            }
+        }
+        shards().filter(|it| hints & (1 << it) != 0).for_each(|it| self.engine.hint(it));
+        // A cancelled turn stops before the next one of its actor starts.
+        self.carry_out();
+        let mut started = 0;
+        while started < TURNS_AT_ONCE
+            && let Some(start) = self.engine.next_turn()
+        {
+            self.start(start);
+            started += 1;
+        }
+        if let Some(call) = self.engine.next_call() {
+            let (store, kind) = (self.parts.shared.store.clone(), self.parts.profile.kind);
+            self.call = Some(Box::pin(async move { perform(&*store, kind, call).await }));
+        }
+        self.carry_out();
+        self.releases.retain(|(shard, _)| self.engine.has(*shard));
+        started == TURNS_AT_ONCE
+    }
+
+    /// Waits for the next event, unless there is more to do, and passes it to the engine.
+    async fn wait(&mut self, has_more: bool) {
+        let wake_at = self.engine.wake_at();
+        let call = async {
+            let Some(call) = &mut self.call else { return pending().await };
+            call.await
+        };
+        let (mut result, mut turn) = (None, None);
+        tokio::select! {
+            biased;
+            called = call => result = Some(called),
+            Some(ended) = self.turns.join_next() => turn = Some(ended),
+            () = self.parts.inbox.changed.notified() => {}
+            () = async {}, if has_more => {}
+            () = sleep_until(wake_at) => {}
+        }
+        self.engine.tick(now(&self.parts.shared));
+        if let Some(result) = result {
+            self.call = None;
+            self.engine.called(result);
+        }
+        // A task fails only if it was cancelled, because a turn catches its panic.
+        while let Some(ended) = turn.take().or_else(|| self.turns.try_join_next()) {
+            if let Ok((key, turn, ending)) = ended {
+                self.running.remove(&turn);
+                self.engine.ended(&key, turn, ending);
+            }
+        }
+    }
+
+    /// Runs a turn. A pure one needs no task of its own.
+    fn start(&mut self, start: Start) {
+        let (key, turn, is_pure) = (start.key.clone(), start.turn, self.parts.profile.is_pure);
+        let run = |start| (self.parts.runner)(self.setting.clone(), start);
+        // A crash before the commit has the same effect, and shows a handler that cannot bear it.
+        let repeats =
+            start.is_mail && !is_pure && self.setting.system.buggify("durable.turn.twice");
+        let lost = repeats.then(|| run(start.clone()));
+        let mut running = run(start);
+        if is_pure && let Some(ending) = (&mut running).now_or_never() {
+            return self.engine.ended(&key, turn, ending);
+        }
+        let task = self.turns.spawn(async move {
+            if let Some(lost) = lost {
+                lost.await;
+            }
+            (key, turn, running.await)
+        });
+        self.running.insert(turn, task);
+    }
+
+    fn carry_out(&mut self) {
+        for output in self.engine.outputs() {
+            match output {
+                Output::Answer(caller, outcome) => caller(outcome),
+                Output::Cancel(turn) => {
+                    self.running.remove(&turn).iter().for_each(AbortHandle::abort)
+                }
+                Output::Hint(kind, shard) => self.parts.shared.hint(kind, shard),
+                Output::Note(note) => self.reporter.report(note),
+            }
+        }
+    }
+}
+
+async fn perform(store: &dyn Store, kind: &'static str, call: Call) -> Result<Reply, StoreError> {
+    let result = async {
+        match call {
+            Call::Claim { shards, stamp } => {
+                store.claim(kind, &shards, stamp).await.map(Reply::Claimed)
+            }
+            Call::Read(read) => store.read(&read).await.map(Reply::Read),
+            Call::Commit(commit) => store.commit(&commit).await.map(|_| Reply::Committed),
+        }
+    };
+    let late = |_| Err(StoreError::Unknown(format!("no answer within {CALL_TIMEOUT:?}")));
+    timeout(CALL_TIMEOUT, result).await.unwrap_or_else(late)
+}
+
+fn now(shared: &Shared) -> Now {
+    Now { instant: Instant::now(), wall: millis(shared.system.clock().now()) }
+}

@@ -1,0 +1,167 @@
+//! The system and the store on which the tests run.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use umbel::System;
+use umbel::actors::Clock;
+use umbel::durable::store::{
+    Backlog, Claimed, Commit, Committed, EventRows, Listing, Read, SHARDS, Snapshot, State, Stored,
+    Sweep, Waiting,
+};
+use umbel::durable::{Durables, MemoryStore, Store, StoreError, Which};
+
+/// The wall clock at the start of a test: Monday, 2026-01-05 00:00 UTC.
+pub(crate) const START: Duration = Duration::from_secs(1_767_571_200);
+
+/// The time that a call of the store takes.
+const LATENCY: Duration = Duration::from_millis(1);
+
+/// A store in memory whose calls take time and can fail, and the clock of its systems.
+#[derive(Clone, Debug)]
+pub(crate) struct Bench {
+    pub(crate) memory: MemoryStore,
+    pub(crate) faults: Arc<Mutex<Faults>>,
+    began: Instant,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Faults {
+    pub(crate) is_down: bool,
+    /// The number of further commits that take effect, and whose answers are lost.
+    pub(crate) lost_answers: usize,
+    /// A commit is rejected if one of its states contains this text.
+    pub(crate) poison: Option<&'static str>,
+    /// The number of turns in each successful commit.
+    pub(crate) commits: Vec<usize>,
+}
+
+impl Bench {
+    pub(crate) fn new() -> Self {
+        Self { memory: MemoryStore::new(), faults: Arc::default(), began: Instant::now() }
+    }
+
+    /// Starts a further process on this store.
+    pub(crate) async fn start(&self) -> (System, Durables) {
+        let system = System::builder("test").clock(self.clone()).start();
+        let durables = Durables::start(&system, self.clone()).await.unwrap();
+        (system, durables)
+    }
+
+    /// Returns the committed state of an actor.
+    pub(crate) fn state(&self, kind: &str, key: &str) -> Option<String> {
+        let states = self.memory.tables().states(kind, None, usize::MAX);
+        states.into_iter().find(|it| &*it.0 == key).map(|it| it.1.json.to_string())
+    }
+
+    /// Returns all stored mail of a kind.
+    pub(crate) fn mail(&self, kind: &str) -> Vec<Waiting> {
+        let all = Listing { kind: kind.into(), only_dead: false, after: None, limit: usize::MAX };
+        self.memory.tables().mail(&all)
+    }
+
+    fn call<'a, T: Send + 'a>(
+        &'a self,
+        call: impl FnOnce() -> Stored<'a, T> + Send + 'a,
+    ) -> Stored<'a, T> {
+        Box::pin(async move {
+            sleep(LATENCY).await;
+            if self.faults.lock().is_down {
+                return Err(StoreError::Unavailable("it is switched off".into()));
+            }
+            let result = call().await;
+            sleep(LATENCY).await;
+            result
+        })
+    }
+}
+
+/// Waits until a condition holds, for at most a day on the paused clock.
+pub(crate) async fn until(mut holds: impl FnMut() -> bool) {
+    let waiting = async {
+        let began = Instant::now();
+        while !holds() {
+            sleep(LATENCY + began.elapsed() / 100).await;
+        }
+    };
+    timeout(Duration::from_secs(24 * 3600), waiting).await.expect("the condition never holds");
+}
+
+impl Clock for Bench {
+    fn now(&self) -> Duration {
+        START + self.began.elapsed()
+    }
+}
+
+impl Store for Bench {
+    fn claim<'a>(
+        &'a self,
+        kind: &'a str,
+        shards: &'a [u8],
+        stamp: i64,
+    ) -> Stored<'a, Vec<Claimed>> {
+        self.call(move || self.memory.claim(kind, shards, stamp))
+    }
+
+    fn read<'a>(&'a self, read: &'a Read) -> Stored<'a, Snapshot> {
+        self.call(|| self.memory.read(read))
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
+        self.call(|| -> BoxFuture<'a, _> {
+            let mut faults = self.faults.lock();
+            let is_poisoned = |text| commit.states.iter().any(|it| it.1.json.contains(text));
+            let mut result = match faults.poison.filter(|text| is_poisoned(*text)) {
+                Some(text) => Err(StoreError::Rejected(format!("a state contains {text}"))),
+                None => self.memory.tables().commit(commit),
+            };
+            faults.commits.extend((result == Ok(Committed::Done)).then_some(commit.turns.len()));
+            if faults.lost_answers > 0 {
+                faults.lost_answers -= 1;
+                result = Err(StoreError::Unknown("the connection broke".into()));
+            }
+            Box::pin(async { result })
+        })
+    }
+
+    fn events<'a>(
+        &'a self,
+        kind: &'a str,
+        after: &'a [u64; SHARDS],
+        limit: usize,
+    ) -> Stored<'a, EventRows> {
+        self.memory.events(kind, after, limit)
+    }
+
+    fn sweep<'a>(&'a self, sweep: &'a Sweep) -> Stored<'a, bool> {
+        self.memory.sweep(sweep)
+    }
+
+    fn states<'a>(
+        &'a self,
+        kind: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> Stored<'a, Vec<(Arc<str>, State)>> {
+        self.memory.states(kind, after, limit)
+    }
+
+    fn mail<'a>(&'a self, listing: &'a Listing) -> Stored<'a, Vec<Waiting>> {
+        self.memory.mail(listing)
+    }
+
+    fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {
+        self.memory.retry(kind, which, now)
+    }
+
+    fn discard<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        self.memory.discard(kind, which)
+    }
+
+    fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
+        self.call(move || self.memory.survey(now))
+    }
+}

@@ -1,0 +1,119 @@
+//! The way from a node to the holders of durable actors.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+use umbel_actors::System;
+use umbel_durable::__private::{Cluster, Inbox, Outcome, Request};
+use umbel_durable::store::{Deployment, SHARDS, shard_of};
+use umbel_durable::{DurableError, Home};
+use umbel_ownership::{Entities, EntityOptions, Ownership};
+
+use crate::shard::{Keys, Shard, ToShard};
+
+/// Minimum time between two searches that hints cause for a kind that no node runs.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The form in which an `Ownership` is a [`Home`] of durable actors.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct OnCluster;
+
+#[derive(Clone)]
+struct Nodes {
+    owned: Ownership,
+    keys: Keys,
+    known: Arc<Mutex<Known>>,
+}
+
+#[derive(Default)]
+struct Known {
+    kinds: BTreeMap<&'static str, Entities<Shard>>,
+    searched: BTreeMap<&'static str, Instant>,
+}
+
+impl Home<OnCluster> for Ownership {
+    fn parts(&self) -> (System, Deployment, Option<Arc<dyn Cluster>>) {
+        let nodes = Nodes { owned: self.clone(), keys: Keys::new(), known: Arc::default() };
+        let deployment =
+            if self.is_dev() { Deployment::Development } else { Deployment::Production };
+        (self.node().system().clone(), deployment, Some(Arc::new(nodes)))
+    }
+}
+
+impl Nodes {
+    async fn find(&self, kind: &'static str) -> Result<Entities<Shard>, String> {
+        if let Some(shards) = self.known.lock().kinds.get(kind) {
+            return Ok(shards.clone());
+        }
+        let found = self.owned.find_entities(&name(kind)).await.map_err(|why| why.to_string())?;
+        let shards = found.ok_or_else(|| format!("no node runs the durable actors `{kind}`"))?;
+        self.known.lock().kinds.insert(kind, shards.clone());
+        Ok(shards)
+    }
+}
+
+impl Cluster for Nodes {
+    fn host(&self, kind: &'static str, inbox: Arc<Inbox>) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let options = EntityOptions::with_resources((inbox, self.keys.clone()));
+            let options = options.shards(SHARDS as u16).remember(self.keys.clone());
+            let shards = self.owned.entities_with(&name(kind), options).await;
+            self.known.lock().kinds.insert(kind, shards.map_err(|why| why.to_string())?);
+            Ok(())
+        })
+    }
+
+    fn send(
+        &self,
+        kind: &'static str,
+        request: Request,
+        within: Duration,
+    ) -> BoxFuture<'_, Outcome> {
+        Box::pin(async move {
+            let began = Instant::now();
+            let shards = match timeout(within, self.find(kind)).await {
+                Ok(Ok(shards)) => shards,
+                Ok(Err(why)) => return Outcome::Later(why),
+                Err(_) => return Outcome::Later("no majority of the voters has answered".into()),
+            };
+            let (key, left) =
+                (self.keys.of(shard_of(&request.key)), within.saturating_sub(began.elapsed()));
+            match shards.ask_within(left, key, |reply| ToShard::Request(request, left, reply)).await
+            {
+                Ok(outcome) => outcome,
+                Err(why) => {
+                    // The error of durable actors says itself whether the request has taken effect.
+                    let text = why.to_string();
+                    let cause = text.split("; ").next().unwrap_or_default().to_owned();
+                    match why.was_not_handled() {
+                        true => Outcome::Later(cause),
+                        false => Outcome::Failed(DurableError::Unknown(cause)),
+                    }
+                }
+            }
+        })
+    }
+
+    fn hint(&self, kind: &'static str, shard: u8) {
+        let mut known = self.known.lock();
+        if let Some(shards) = known.kinds.get(kind).cloned() {
+            drop(known);
+            // Without the hint, the holder finds the mail within a second.
+            let _ = shards.try_tell(self.keys.of(shard), ToShard::Hint);
+        } else if known.searched.get(kind).is_none_or(|last| last.elapsed() >= SEARCH_INTERVAL) {
+            known.searched.insert(kind, Instant::now());
+            let nodes = self.clone();
+            tokio::spawn(async move { nodes.find(kind).await.is_ok() });
+        }
+    }
+}
+
+/// Returns the name of the entities of a kind.
+fn name(kind: &str) -> String {
+    format!("durable/{kind}")
+}
