@@ -22,16 +22,17 @@ pub(crate) type Runner = fn(Arc<Setting>, Start) -> BoxFuture<'static, Ending>;
 pub(crate) fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> BoxFuture<'static, Ending> {
     Box::pin(async move {
         let within = setting.options.turn_within;
-        let turn = AssertUnwindSafe(attempt::<A>(setting, start)).catch_unwind();
-        Ending::Failed(match timeout(within, turn).await {
+        // A handler that misses its deadline is dropped in this block, which may panic, too.
+        let turn = async { timeout(within, attempt::<A>(setting, start)).await };
+        Ending::Failed(match AssertUnwindSafe(turn).catch_unwind().await {
             Ok(Ok(Ok(ending))) => return ending,
             Ok(Ok(Err(why))) => why,
-            Ok(Err(panic)) => {
+            Err(panic) => {
                 let text = panic.downcast_ref::<String>().map(String::as_str);
                 let text = text.or(panic.downcast_ref().copied()).unwrap_or("without a text");
                 failed(&format!("the handler has panicked: {text}"))
             }
-            Err(_) => failed(&format!("the handler has not finished within {within:?}")),
+            Ok(Err(_)) => failed(&format!("the handler has not finished within {within:?}")),
         })
     })
 }

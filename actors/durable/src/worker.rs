@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
+use tokio::task::coop::consume_budget;
 use tokio::task::{AbortHandle, JoinSet, yield_now};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -62,6 +63,8 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
         if has_more {
             yield_now().await;
         }
+        // A store in memory never waits, and a chain of messages would then keep the thread for ever.
+        consume_budget().await;
         worker.wait(has_more).await;
     }
 }
