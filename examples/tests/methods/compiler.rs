@@ -89,6 +89,11 @@ fn a_use_that_needs_another_option_names_that_option() {
 }
 
 #[test]
+fn a_mistake_in_a_durable_actor_gets_advice() {
+    check(&Rustc::new(), "mistakes/durable.rs", &UNUSED);
+}
+
+#[test]
 fn a_second_block_for_a_type_is_explained() {
     check(&Rustc::new(), "mistakes/twice.rs", &UNUSED);
 }

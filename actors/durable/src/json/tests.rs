@@ -1,1 +1,100 @@
+use serde_json::json;
 
+use super::*;
+use crate::Turn;
+
+/// A durable actor around any state.
+#[derive(Default, Serialize, Deserialize)]
+struct Holder<T>(T);
+
+impl<T: Default + Serialize + DeserializeOwned + Send + 'static> Durable for Holder<T> {
+    const KIND: &str = "holder";
+    type Message = ();
+    type Answer = ();
+
+    async fn handle(&mut self, (): (), _: &mut Turn<Self>) -> Result<(), Failure> {
+        Ok(())
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Order {
+    lines: Vec<Line>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Line {
+    count: u8,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+enum Phase {
+    #[default]
+    New,
+    Paid {
+        cents: u8,
+    },
+}
+
+/// Decodes a state and encodes it again.
+fn rewritten<T>(json: &str) -> Result<String, String>
+where
+    Holder<T>: Durable,
+{
+    let (actor, unknown) = decode_state::<Holder<T>>(&State { format: 1, json: json.into() })?;
+    Ok(encode_state(&actor, &unknown)?.json.to_string())
+}
+
+#[test]
+fn an_unknown_field_at_the_top_is_written_back_digit_for_digit() {
+    let json = r#"{"added":{"big":340282366920938463463374607431768211455},"lines":[{"count":1}]}"#;
+    assert_eq!(rewritten::<Order>(json).as_deref(), Ok(json));
+}
+
+#[test]
+fn an_unknown_field_below_the_top_makes_a_state_or_a_message_unreadable() {
+    let json = r#"{"lines":[{"count":1,"colour":"red"}]}"#;
+    assert!(rewritten::<Order>(json).unwrap_err().contains("lines.0.colour"));
+    assert!(decode_message::<Order>(json).err().unwrap().contains("lines.0.colour"));
+    assert!(rewritten::<Phase>(r#"{"Paid":{"cents":1,"by":"card"}}"#).unwrap_err().contains("by"));
+}
+
+#[test]
+fn a_value_that_would_come_back_as_another_is_refused() {
+    assert!(encode("value", &[Some(f32::INFINITY)]).unwrap_err().contains("no number inf"));
+    assert!(encode("value", &(1, Some(None::<u8>))).unwrap_err().contains("`Some` of nothing"));
+    assert!(
+        encode("value", &BTreeMap::from([((1, 2), 3)]))
+            .unwrap_err()
+            .contains("key must be a string")
+    );
+    assert_eq!(encode("value", &(Some([None::<u8>]), Some(0.5))).as_deref(), Ok("[[null],0.5]"));
+}
+
+#[test]
+fn nul_is_refused_but_not_the_text_of_its_escape() {
+    for text in ["\0", "\\\0", "\\u0000\0"] {
+        assert!(encode("value", &text).unwrap_err().contains("NUL"), "{text:?}");
+    }
+    for text in ["\\u0000", "\\\\u0000"] {
+        assert!(encode("value", &text).is_ok(), "{text:?}");
+    }
+}
+
+#[test]
+fn a_digest_ignores_the_order_of_fields_and_nothing_else() {
+    assert_eq!(digest(r#"{"a":1,"b":[{"c":2,"d":3}]}"#), digest(r#"{"b":[{"d":3,"c":2}],"a":1}"#));
+    let others =
+        json!([{"a": 1, "b": 2}, {"a": 2, "b": 1}, [1, 2], [2, 1], [[1], 2], "1", 1, [], {}, null]);
+    let digests: BTreeSet<_> =
+        others.as_array().unwrap().iter().map(|it| digest(&it.to_string())).collect();
+    assert_eq!(digests.len(), 10);
+}
+
+#[test]
+fn the_digest_of_a_message_and_the_shard_of_a_key_never_change() {
+    assert_eq!(
+        (digest(r#"{"pay":{"to":"ada","cents":[1,null]}}"#), crate::store::shard_of("ada")),
+        (5_030_640_432_278_526_048, 8)
+    );
+}

@@ -1,4 +1,12 @@
 //! Durable actors on one system, with a store in memory and a paused clock.
 
 mod bench;
+mod bounds;
+mod failures;
+mod mail;
 mod methods;
+mod reading;
+mod reminders;
+mod script;
+mod turns;
+mod versions;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use umbel::Reply;
-use umbel::durable::{DurableError, Failure, Turn, When};
+use umbel::durable::{DurableError, Durables, Failure, MemoryStore, Turn, When};
 use umbel::methods::Error;
+use umbel::{Reply, System};
 
 use crate::bench::{Bench, until};
 
@@ -40,6 +40,11 @@ impl Account {
 
     pub fn save(&mut self, turn: &mut Turn<Self>) {
         turn.remind("interest", When::After(Duration::from_secs(60)), turn.me().add_interest());
+    }
+
+    pub fn grow(&mut self, turn: &mut Turn<Self>) {
+        self.cents += 1;
+        turn.send(turn.me().grow());
     }
 
     #[local]
@@ -128,4 +133,12 @@ async fn a_turn_that_awaits_a_call_fails_with_advice() {
     let teller = durables.run::<Teller>().await.unwrap().get("1");
     let Err(Error::Durable(DurableError::Failed(why))) = teller.look_up().await else { panic!() };
     assert!(why.ends_with("cannot wait for Account/ada: pass the call to `turn.send`"), "{why}");
+}
+
+#[tokio::test]
+async fn an_endless_chain_of_messages_leaves_the_thread_to_other_tasks() {
+    let durables = Durables::start(&System::new("test"), MemoryStore::new()).await.unwrap();
+    let ada = durables.run::<Account>().await.unwrap().get("ada");
+    ada.grow().await.unwrap();
+    while ada.balance().await.unwrap() < 100 {}
 }

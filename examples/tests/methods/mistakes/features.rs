@@ -13,6 +13,12 @@ impl Catalog {
     pub fn get(&self) {}
 }
 
+struct Order;
+#[umbel::actor(durable)] //~ needs the feature `durable`
+impl Order {
+    pub fn get(&self) {}
+}
+
 struct Weather;
 #[umbel::actor(tools)] //~ needs the feature `agents`
 impl Weather {

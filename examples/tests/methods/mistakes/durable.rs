@@ -1,0 +1,41 @@
+//! Mistakes in durable actors.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use umbel::durable::Turn;
+use umbel::{Context, Reply};
+
+struct Plain;
+#[umbel::actor]
+impl Plain {
+    pub fn get(&self) {}
+    pub fn put(&self, turn: &mut Turn<Self>) {} //~ write `#[umbel::actor(durable)]`
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Order;
+#[umbel::actor(durable, remote)] //~ remove all other options but `name`
+impl Order {
+    fn started(&mut self) {} //~ a durable actor has no hooks
+    pub fn get(&self) {}
+    pub fn place(&mut self, context: &Context<Self>) {} //~ take `&mut Turn<Self>`
+    pub fn pay(&mut self, reply: Reply<u8>) {} //~ return the answer
+}
+
+#[umbel::actor(durable)] //~ above a plain `impl`
+trait Stock {
+    fn get(&self);
+}
+
+#[derive(Default)]
+struct Unstored;
+#[umbel::actor(durable)]
+impl Unstored { //~ Serialize
+    pub fn get(&self) {}
+}
+
+async fn calls(plain: PlainRef, order: OrderRef) {
+    let _ = plain.get().once("id"); //~ only an actor with `#[umbel::actor(durable)]` has `once`
+    order.get().after(Duration::ZERO); //~ set a reminder by `turn.remind`
+}
