@@ -12,7 +12,7 @@ use umbel_derive::DebugAsDisplay;
 use crate::actors::Actors;
 use crate::durable::Durable;
 use crate::limits::duration;
-use crate::store::{EventRow, SHARDS, Store, StoreError};
+use crate::store::{EventRow, LIST_BYTES, SHARDS, Store, StoreError};
 
 /// Maximum number of events of one shard on a page.
 const SHARD_EVENTS_MAX: usize = 64;
@@ -42,12 +42,14 @@ pub struct Event {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Page {
-    /// The events. The list is empty if the reader has seen all.
+    /// The events. The list is empty if the reader has seen all, or if the rest has expired.
     pub events: Vec<Event>,
     /// The cursor after them.
     pub next: Cursor,
     /// The number of events between the two cursors that had [expired](crate::Options::keep_events).
     pub missed: u64,
+    /// True if the store had further events when the page was read.
+    pub has_more: bool,
 }
 
 /// The reason why no events were read.
@@ -85,11 +87,19 @@ impl Cursor {
         if self.0.iter().zip(rows.heads).any(|(seen, head)| *seen > head) {
             return Err(EventsError::Ahead);
         }
-        let mut page = Page { events: Vec::new(), next: self.clone(), missed: 0 };
+        let is_cut = rows.events.iter().map(|it| it.json.len()).sum::<usize>() >= LIST_BYTES;
+        let mut page = Page { events: Vec::new(), next: self.clone(), missed: 0, has_more: false };
         for EventRow { shard, number, key, at, json } in rows.events {
             let seen = std::mem::replace(&mut page.next.0[usize::from(shard)], number);
             page.missed += number.saturating_sub(seen + 1);
             page.events.push(Event { key, at: UNIX_EPOCH + duration(at), json });
+        }
+        for ((next, seen), head) in page.next.0.iter_mut().zip(*self.0).zip(rows.heads) {
+            // A shard without a row in a whole list has lost all its new events.
+            if *next == seen && !is_cut {
+                page.missed += head - std::mem::replace(next, head);
+            }
+            page.has_more |= *next < head;
         }
         Ok(page)
     }
