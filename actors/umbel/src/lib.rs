@@ -312,6 +312,8 @@ pub mod durable {
     pub use umbel_cluster_durable::*;
     #[doc(inline)]
     pub use umbel_durable::*;
+    #[doc(inline)]
+    pub use umbel_durable_sql::*;
 }
 
 #[cfg(feature = "agents")]

@@ -1,1 +1,23 @@
-//! Durable actors.
+//! The store of durable actors on SQLite and PostgreSQL.
+//!
+//! | start here | for |
+//! |---|---|
+//! | [`SqlStore`] | opening a database for durable actors |
+//! | [`SqlStore::tell_in`] | a message that commits with your own SQL |
+//! | [`SqlStore::project`], [`SqlStore::follow`] | tables of your own that follow the events of a kind |
+//!
+//! Both databases get lists as JSON, so the number of statements does not depend on the number of rows.
+
+mod arguments;
+mod calls;
+mod error;
+mod lock;
+mod postgres;
+mod projection;
+mod rows;
+mod sqlite;
+mod statement;
+mod store;
+
+pub use self::projection::{ProjectError, Projected};
+pub use self::store::{OpenStoreError, SqlStore};

@@ -1,0 +1,157 @@
+//! The arguments of the calls that have long lists. Both databases take the same ones.
+//!
+//! A value is a string in its list, so that the database stores its text as it is.
+
+use serde::Serialize;
+use umbel_durable::store::{
+    Commit, LIST_BYTES, Listing, NEVER, Place, Posted, Read, shard_of, shards,
+};
+
+use crate::statement::Argument;
+
+#[derive(Serialize)]
+struct Shard {
+    shard: u8,
+    stamp: i64,
+    version: i64,
+    events: u64,
+}
+
+#[derive(Serialize)]
+struct Taken {
+    shard: u8,
+    due: i64,
+    n: i64,
+    id: i64,
+}
+
+#[derive(Serialize)]
+struct State<'a> {
+    key: &'a str,
+    format: u32,
+    state: &'a str,
+}
+
+#[derive(Serialize)]
+struct Mail<'a> {
+    kind: &'a str,
+    shard: u8,
+    due: i64,
+    id: i64,
+    sent: i64,
+    attempts: u32,
+    key: &'a str,
+    message: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    name: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    repeat: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<&'a str>,
+}
+
+#[derive(Serialize)]
+struct Receipt<'a> {
+    key: &'a str,
+    id: &'a str,
+    digest: i64,
+    until: i64,
+    answer: &'a str,
+}
+
+#[derive(Serialize)]
+struct Event<'a> {
+    shard: u8,
+    number: u64,
+    at: i64,
+    key: &'a str,
+    event: &'a str,
+}
+
+/// Returns the kind, the stamp, the shards, the taken mail, the forgotten reminders, the deleted actors,
+/// the states, the mail, the receipts and the events.
+pub(crate) fn of_commit(commit: &Commit) -> Vec<Argument> {
+    let forgotten = || commit.forgotten.iter().map(|it| (&*it.key, it.name.as_deref()));
+    vec![
+        commit.kind.into(),
+        commit.stamp.into(),
+        Argument::list(commit.shards.iter().map(|it| Shard {
+            shard: it.shard,
+            stamp: it.stamp,
+            version: it.version,
+            events: it.events,
+        })),
+        Argument::list(commit.taken.iter().map(|&(Place { shard, due, n }, id)| Taken {
+            shard,
+            due,
+            n,
+            id,
+        })),
+        Argument::list(forgotten().filter(|(_, name)| name.is_some())),
+        Argument::list(forgotten().filter_map(|(key, name)| name.is_none().then_some(key))),
+        Argument::list(commit.states.iter().map(|(key, it)| State {
+            key,
+            format: it.format,
+            state: &it.json,
+        })),
+        Argument::list(commit.mail.iter().map(|Posted { kind, mail }| Mail {
+            kind,
+            shard: shard_of(&mail.key),
+            due: mail.due,
+            id: mail.id,
+            sent: mail.sent,
+            attempts: mail.attempts,
+            key: &mail.key,
+            message: &mail.message,
+            name: mail.name.as_deref(),
+            repeat: mail.repeat.as_deref(),
+            error: mail.error.as_deref(),
+        })),
+        Argument::list(commit.receipts.iter().map(|it| Receipt {
+            key: &it.key,
+            id: &it.id,
+            digest: it.receipt.digest,
+            until: it.until,
+            answer: &it.receipt.answer,
+        })),
+        Argument::list(commit.events.iter().map(|it| Event {
+            shard: it.shard,
+            number: it.number,
+            at: it.at,
+            key: &it.key,
+            event: &it.json,
+        })),
+    ]
+}
+
+/// Returns the kind, the shards for stamps, the keys of states, the keys and ids of receipts, the shards
+/// for mail, the skipped keys, the time, and the bounds of a list of mail and of all bytes.
+pub(crate) fn of_read(read: &Read) -> Vec<Argument> {
+    vec![
+        read.kind.into(),
+        Argument::list(&read.stamps),
+        Argument::list(read.states.iter().map(|key| &**key)),
+        Argument::list(read.receipts.iter().map(|(key, id)| [&**key, &**id])),
+        Argument::list(&read.mail),
+        Argument::list(read.skipped.iter().map(|key| &**key)),
+        read.now.into(),
+        read.mail_max.into(),
+        LIST_BYTES.into(),
+    ]
+}
+
+/// Returns the kind, the place in each shard after which the page goes on, and its bounds.
+pub(crate) fn of_listing(listing: &Listing) -> Vec<Argument> {
+    let due = if listing.only_dead { NEVER } else { i64::MIN };
+    let starts = shards().filter_map(|shard| {
+        let start = Place { shard, due, n: i64::MIN };
+        let start = listing.after.map_or(start, |after| after.max(start));
+        (start.shard == shard).then_some((shard, start.due, start.n))
+    });
+    vec![
+        listing.kind.as_str().into(),
+        Argument::list(starts),
+        listing.limit.into(),
+        LIST_BYTES.into(),
+    ]
+}

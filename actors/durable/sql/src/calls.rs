@@ -1,0 +1,168 @@
+//! The calls of the runtime.
+
+use std::sync::Arc;
+
+use umbel_durable::store::{
+    Backlog, Claimed, Commit, Committed, Deployment, EventRows, LIST_BYTES, Listing, Read, SHARDS,
+    Snapshot, State, Stored, Sweep, Waiting,
+};
+use umbel_durable::{Store, StoreError, Which};
+
+use crate::rows::{self, Row};
+use crate::sqlite::{self, statements};
+use crate::statement::Argument;
+use crate::store::SqlStore;
+use crate::{arguments, error};
+
+/// Maximum number of receipts that one sweep deletes.
+const SWEEP_RECEIPTS: usize = 2000;
+
+/// Maximum number of events of each shard that one sweep deletes.
+const SWEEP_EVENTS: usize = 64;
+
+/// The statements of a call for PostgreSQL and for SQLite.
+pub(crate) enum Sql {
+    Query(&'static str, &'static str),
+    Change(&'static str, &'static str),
+}
+
+const CLAIM: Sql = Sql::Change("SELECT * FROM umbel_claim_1($1, $2, $3)", statements::CLAIM);
+const EVENTS: Sql = Sql::Query("SELECT * FROM umbel_events_1($1, $2, $3, $4)", statements::EVENTS);
+const STATES: Sql = Sql::Query("SELECT * FROM umbel_states_1($1, $2, $3, $4)", statements::STATES);
+const MAIL: Sql = Sql::Query("SELECT * FROM umbel_mail_1($1, $2, $3, $4)", statements::MAIL);
+const SWEEP: Sql = Sql::Change("SELECT umbel_sweep_1($1, $2, $3, $4, $5)::text", statements::SWEEP);
+const RETRY: Sql = Sql::Change("SELECT umbel_retry_1($1, $2, $3, $4)::text", statements::RETRY);
+const DISCARD: Sql = Sql::Change("SELECT umbel_discard_1($1, $2, $3)::text", statements::DISCARD);
+const SURVEY: Sql = Sql::Query("SELECT * FROM umbel_survey_1($1, $2)", statements::SURVEY);
+
+impl SqlStore {
+    pub(crate) async fn call(
+        &self,
+        sql: Sql,
+        arguments: Vec<Argument>,
+    ) -> Result<Vec<Row>, StoreError> {
+        let database = self.database();
+        let rows = match (self.postgres(), sql) {
+            (Some(postgres), Sql::Query(sql, _) | Sql::Change(sql, _)) => {
+                postgres.call(database, sql, arguments).await
+            }
+            (None, Sql::Query(_, sql)) => sqlite::query(database, sql, arguments).await,
+            (None, Sql::Change(_, sql)) => sqlite::change(database, sql, arguments).await,
+        };
+        rows.map_err(error::without_values)
+    }
+
+    /// Makes a call, and decodes each of its rows.
+    fn list<T: Send + 'static>(
+        &self,
+        sql: Sql,
+        arguments: Vec<Argument>,
+        decode: fn(&Row) -> Result<T, StoreError>,
+    ) -> Stored<'_, Vec<T>> {
+        Box::pin(async move { self.call(sql, arguments).await?.iter().map(decode).collect() })
+    }
+
+    /// Makes a call whose rows are numbers of changed rows, and returns their sum.
+    fn count(&self, sql: Sql, arguments: Vec<Argument>) -> Stored<'_, u64> {
+        Box::pin(async move { self.call(sql, arguments).await?.iter().map(Row::head::<u64>).sum() })
+    }
+}
+
+impl Store for SqlStore {
+    fn attach(&self, deployment: Deployment) -> Result<(), String> {
+        self.lock(deployment)
+    }
+
+    fn claim<'a>(
+        &'a self,
+        kind: &'a str,
+        shards: &'a [u8],
+        stamp: i64,
+    ) -> Stored<'a, Vec<Claimed>> {
+        self.list(CLAIM, vec![kind.into(), Argument::list(shards), stamp.into()], |row| {
+            row.head().map(|(shard, version, events)| Claimed { shard, version, events })
+        })
+    }
+
+    fn read<'a>(&'a self, read: &'a Read) -> Stored<'a, Snapshot> {
+        Box::pin(async move {
+            let lists = match self.postgres() {
+                Some(postgres) => postgres.read(self.database(), read).await,
+                None => sqlite::read(self.database(), read).await,
+            };
+            rows::snapshot(read, lists.map_err(error::without_values)?)
+        })
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
+        match self.postgres() {
+            Some(postgres) => Box::pin(postgres.commit(self.database(), commit)),
+            None => Box::pin(sqlite::commit(self.database(), commit)),
+        }
+    }
+
+    fn events<'a>(
+        &'a self,
+        kind: &'a str,
+        after: &'a [u64; SHARDS],
+        limit: usize,
+    ) -> Stored<'a, EventRows> {
+        let after = Argument::list(after.map(|it| i64::try_from(it).unwrap_or(i64::MAX)));
+        let arguments = vec![kind.into(), after, limit.into(), LIST_BYTES.into()];
+        Box::pin(async move { rows::events(&self.call(EVENTS, arguments).await?) })
+    }
+
+    fn sweep<'a>(&'a self, sweep: &'a Sweep) -> Stored<'a, bool> {
+        let before = sweep.events_before.unwrap_or(0);
+        let arguments = vec![
+            sweep.kind.into(),
+            sweep.now.into(),
+            before.into(),
+            SWEEP_RECEIPTS.into(),
+            SWEEP_EVENTS.into(),
+        ];
+        Box::pin(async move { Ok(self.count(SWEEP, arguments).await? >= SWEEP_EVENTS as u64) })
+    }
+
+    fn states<'a>(
+        &'a self,
+        kind: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> Stored<'a, Vec<(Arc<str>, State)>> {
+        // No key is empty.
+        let arguments =
+            vec![kind.into(), after.unwrap_or("").into(), limit.into(), LIST_BYTES.into()];
+        self.list(STATES, arguments, |row| row.state::<String>().map(|(key, it)| (key.into(), it)))
+    }
+
+    fn mail<'a>(&'a self, listing: &'a Listing) -> Stored<'a, Vec<Waiting>> {
+        self.list(MAIL, arguments::of_listing(listing), |row| row.mail().map(|(_, it)| it))
+    }
+
+    fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {
+        let [first, last] = ids(which);
+        self.count(RETRY, vec![kind.into(), first, last, now.into()])
+    }
+
+    fn discard<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        let [first, last] = ids(which);
+        self.count(DISCARD, vec![kind.into(), first, last])
+    }
+
+    fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
+        self.list(SURVEY, vec![now.into(), Backlog::DEAD_MAX.into()], |row| {
+            row.head().map(|(kind, dead, due_since)| Backlog { kind, dead, due_since })
+        })
+    }
+}
+
+/// Returns the lowest and the highest id of the chosen dead letters.
+fn ids(which: Which) -> [Argument; 2] {
+    let ids = match which {
+        Which::One(id) => [id, id],
+        Which::All => [i64::MIN, i64::MAX],
+        _ => unreachable!("this crate is released with the one that defines the choices"),
+    };
+    ids.map(Argument::Number)
+}

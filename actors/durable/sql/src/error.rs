@@ -1,0 +1,72 @@
+//! The meaning of a database's errors for the runtime.
+
+use umbel_database::OperationError;
+use umbel_database::sqlx::Error;
+use umbel_database::sqlx::postgres::{PgDatabaseError, PgSeverity};
+use umbel_durable::StoreError;
+
+/// The state with which `umbel_commit_1` refuses a former holder. The detail is the shard.
+const FENCED: &str = "UM001";
+
+/// The beginnings of the states that can also follow a commit: a pooler's loss of its server, a shutdown,
+/// a failure of the system, an internal error, and `statement_completion_unknown`.
+const UNSURE: [&str; 5] = ["08", "57P", "58", "XX", "40003"];
+
+/// The classes of PostgreSQL's states that do not depend on the data. They include read-only servers (25),
+/// deadlocks (40), privileges (42), full disks (53) and timeouts (55, 57). A trigger can raise any other class.
+const OF_THE_SERVER: [&str; 21] = [
+    "03", "0A", "0B", "0L", "0P", "24", "25", "26", "28", "2B", "2D", "34", "3B", "3D", "3F", "40",
+    "42", "53", "55", "57", "72",
+];
+
+/// Classifies the error of a statement that was sent to PostgreSQL, and that commits by itself.
+pub(crate) fn of_postgres(why: &Error) -> StoreError {
+    let error = why.as_database_error().and_then(|it| it.try_downcast_ref::<PgDatabaseError>());
+    let Some(error) = error else { return StoreError::Unknown(why.to_string()) };
+    let is_in = |states: &[&str]| states.iter().any(|it| error.code().starts_with(it));
+    let text = error.message().to_owned();
+    match error.detail().and_then(|it| it.parse().ok()) {
+        _ if error.severity() != PgSeverity::Error || is_in(&UNSURE) => StoreError::Unknown(text),
+        Some(shard) if error.code() == FENCED => StoreError::Fenced { shard },
+        _ if is_in(&OF_THE_SERVER) => StoreError::Unavailable(text),
+        _ => StoreError::Rejected(text),
+    }
+}
+
+/// Classifies the error of a transaction on SQLite.
+pub(crate) fn of_sqlite(why: OperationError) -> StoreError {
+    match why {
+        OperationError::Failed(Error::Database(why)) => {
+            let code = why.code().and_then(|it| it.parse::<u32>().ok()).map(|it| it & 0xff);
+            // SQLite has no codes for the failures of an expression in an index or a trigger.
+            let is_of_value =
+                ["malformed JSON", "integer overflow"].iter().any(|it| why.message().contains(it));
+            // `SQLITE_TOOBIG`, `SQLITE_CONSTRAINT` and `SQLITE_MISMATCH`.
+            if matches!(code, Some(18..=20)) || is_of_value {
+                StoreError::Rejected(why.message().into())
+            } else {
+                StoreError::Unavailable(why.message().into())
+            }
+        }
+        why => of_operation(why),
+    }
+}
+
+/// Classifies an error without regard to its cause.
+pub(crate) fn of_operation(why: OperationError) -> StoreError {
+    match why {
+        OperationError::Acquire(why) => StoreError::Unavailable(why.to_string()),
+        OperationError::Failed(why) => StoreError::Unavailable(why.to_string()),
+        OperationError::NoAnswer { .. } => StoreError::Unavailable(why.to_string()),
+        OperationError::Unknown(why) => StoreError::Unknown(why.to_string()),
+        why => StoreError::Unknown(why.to_string()),
+    }
+}
+
+/// Adapts an error to a call that is no commit, and so has no values that could be rejected.
+pub(crate) fn without_values(why: StoreError) -> StoreError {
+    match why {
+        StoreError::Rejected(why) => StoreError::Unavailable(why),
+        why => why,
+    }
+}

@@ -1,0 +1,226 @@
+//! Projections: tables of the program that follow the events of a kind.
+
+use std::time::Duration;
+
+use thiserror::Error;
+use tokio::time::sleep;
+use umbel_actors::Backoff;
+use umbel_database::OperationError;
+use umbel_database::sqlx::{AnyConnection, Executor};
+use umbel_derive::DebugAsDisplay;
+use umbel_durable::{Cursor, Durable, EventsError, Failure, KEY_BYTES_MAX, Page, StoreError};
+
+use crate::calls::Sql;
+use crate::error;
+use crate::statement::Statement;
+use crate::store::SqlStore;
+
+/// The pause of a projection that has seen all events.
+const POLL: Duration = Duration::from_millis(250);
+
+/// The pauses after failures.
+const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(50), Duration::from_secs(4));
+
+/// The number of failures in a row after which a projection stops.
+const ATTEMPTS: u32 = 8;
+
+const LOAD: &str = "SELECT '', cursor FROM umbel_cursor WHERE kind = $1 AND name = $2";
+
+const BEGIN: &str = "INSERT INTO umbel_cursor (kind, name, cursor, missed) VALUES ($1, $2, $3, $4)
+    ON CONFLICT DO NOTHING";
+
+const ADVANCE: &str = "UPDATE umbel_cursor SET cursor = $3, missed = missed + $4
+    WHERE kind = $1 AND name = $2 AND cursor = $5";
+
+/// The work of a call of [`SqlStore::project`], without that of other nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Projected {
+    /// The number of events that were applied.
+    pub events: u64,
+    /// The number of events that had [expired](umbel_durable::Options::keep_events) before they were read.
+    pub missed: u64,
+}
+
+/// The reason why a projection has stopped. Each page was applied together with its cursor, or not at all.
+#[derive(DebugAsDisplay, Error)]
+#[non_exhaustive]
+pub enum ProjectError {
+    /// The name is empty, is longer than 256 bytes, or contains NUL.
+    #[error("the name of a projection has 1 to {KEY_BYTES_MAX} bytes, and no NUL")]
+    Name,
+    /// The database has failed. Call again.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The closure has failed, or the database has refused its work. The page was rolled back.
+    #[error("a page of events was not applied: {0}")]
+    Failed(Failure),
+    /// The stored cursor is malformed, or ahead of the events.
+    #[error("the stored cursor cannot be used: {0}")]
+    Cursor(String),
+}
+
+/// A page that waits to be applied.
+struct Step {
+    page: Page,
+    /// The statement that moves the cursor, unless another node has done so.
+    advance: Statement,
+}
+
+/// The reason why the transaction of a page has failed.
+enum Undone {
+    Closure(Failure),
+    Database(OperationError),
+}
+
+impl From<OperationError> for Undone {
+    fn from(why: OperationError) -> Self {
+        Self::Database(why)
+    }
+}
+
+impl SqlStore {
+    /// Applies all events of `A` that the projection `name` has not seen, and returns when it has caught up.
+    ///
+    /// `apply` runs the program's SQL for a page of up to 4,096 events, in a
+    /// [transaction](umbel_database::Database::transact) that also moves the stored cursor. So each event
+    /// takes effect once, even if every node makes this call. A new name begins with the first event.
+    ///
+    /// ```
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Order;
+    /// # #[umbel::actor(durable)]
+    /// # impl Order { pub fn pay(&mut self) {} }
+    /// use umbel::database::sqlx::{self, AnyConnection};
+    /// use umbel::durable::{Failure, Page, SqlStore};
+    ///
+    /// async fn add_sales(connection: &mut AnyConnection, page: &Page) -> Result<(), Failure> {
+    ///     for event in &page.events {
+    ///         let add = sqlx::query("UPDATE sales SET cents = cents + $1").bind(event.decode::<i64>()?);
+    ///         add.execute(&mut *connection).await?;
+    ///     }
+    ///     Ok(())
+    /// }
+    ///
+    /// async fn report(store: &SqlStore) -> Result<(), Failure> {
+    ///     println!("{} new sales", store.project::<Order>("sales", add_sales).await?.events);
+    ///     Ok(())
+    /// }
+    /// ```
+    ///
+    /// If events have expired, [`Page::missed`] has their number, and `apply` can refuse the page. Otherwise
+    /// the projection goes on, logs a warning, and adds the number to the column `umbel_cursor.missed`.
+    ///
+    /// # Errors
+    /// Returns a [`ProjectError`] at the first failure. Earlier pages stay applied.
+    pub async fn project<A: Durable>(
+        &self,
+        name: &str,
+        mut apply: impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
+    ) -> Result<Projected, ProjectError> {
+        let mut projected = Projected::default();
+        while self.advance((A::KIND, name), &mut apply, &mut projected).await? {}
+        Ok(projected)
+    }
+
+    /// Runs a projection as [`project`](Self::project) does, and looks for new events four times a second.
+    ///
+    /// It outlasts any outage of the database. It logs an error and returns only if a page has failed eight
+    /// times in a row, which takes about six seconds, if the name or the cursor is unusable, or if the
+    /// database was closed.
+    pub async fn follow<A: Durable>(
+        &self,
+        name: &str,
+        mut apply: impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
+    ) -> ProjectError {
+        let (kind, mut failures, mut outages) = (A::KIND, 0, 0_u32);
+        loop {
+            match self.advance((kind, name), &mut apply, &mut Projected::default()).await {
+                Ok(has_more) => {
+                    (failures, outages) = (0, 0);
+                    if !has_more {
+                        sleep(POLL).await;
+                    }
+                }
+                Err(why) if self.database().is_closed() => return why,
+                Err(ProjectError::Store(why)) => {
+                    if outages == 0 {
+                        tracing::warn!(kind, name, %why, "a projection waits for the database");
+                    }
+                    // An outage may also have caused the earlier failures.
+                    (failures, outages) = (0, outages.saturating_add(1));
+                    sleep(PAUSES.ceiling(outages)).await;
+                }
+                Err(ProjectError::Failed(why)) if failures + 1 < ATTEMPTS => {
+                    tracing::warn!(kind, name, %why, "a projection has failed, and tries again");
+                    failures += 1;
+                    sleep(PAUSES.ceiling(failures)).await;
+                }
+                Err(why) => {
+                    tracing::error!(kind, name, %why, "a projection has stopped");
+                    return why;
+                }
+            }
+        }
+    }
+
+    /// Applies the next page. Returns `true` if more events may follow.
+    async fn advance(
+        &self,
+        (kind, name): (&str, &str),
+        apply: &mut impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
+        projected: &mut Projected,
+    ) -> Result<bool, ProjectError> {
+        let Some(Step { page, advance }) = self.next_step(kind, name).await? else {
+            return Ok(false);
+        };
+        let mut has_page = false;
+        let applied = self.database().transact(async |connection| {
+            // The cursor moves first, so a competing node waits here and never runs its closure.
+            let moved = connection.execute(advance).await.map_err(OperationError::Failed)?;
+            has_page = moved.rows_affected() == 1;
+            if has_page { apply(connection, &page).await.map_err(Undone::Closure) } else { Ok(()) }
+        });
+        match applied.await {
+            Ok(()) => {}
+            Err(Undone::Closure(why)) => return Err(ProjectError::Failed(why)),
+            // The closure was too slow, or the commit has refused its work.
+            Err(Undone::Database(why))
+                if has_page && !matches!(why, OperationError::Unknown(_)) =>
+            {
+                return Err(ProjectError::Failed(why.into()));
+            }
+            Err(Undone::Database(why)) => return Err(error::of_operation(why).into()),
+        }
+        if has_page {
+            if page.missed > 0 {
+                let missed = page.missed;
+                tracing::warn!(kind, name, missed, "events expired before a projection read them");
+            }
+            projected.events += page.events.len() as u64;
+            projected.missed += page.missed;
+        }
+        Ok(page.has_more || !has_page)
+    }
+
+    async fn next_step(&self, kind: &str, name: &str) -> Result<Option<Step>, ProjectError> {
+        if !(1..=KEY_BYTES_MAX).contains(&name.len()) || name.contains('\0') {
+            return Err(ProjectError::Name);
+        }
+        let rows = self.call(Sql::Query(LOAD, LOAD), vec![kind.into(), name.into()]).await?;
+        let stored = rows.first().map(|row| row.value());
+        let cursor = stored.map_or_else(|| Ok(Cursor::default()), serde_json::from_str);
+        let cursor = cursor.map_err(|why| ProjectError::Cursor(why.to_string()))?;
+        let page = cursor.read(self, kind).await.map_err(|why| match why {
+            EventsError::Store(why) => ProjectError::Store(why),
+            why => ProjectError::Cursor(why.to_string()),
+        })?;
+        let next = serde_json::to_string(&page.next).expect("a cursor consists of numbers");
+        let mut arguments = vec![kind.into(), name.into(), (*next).into(), page.missed.into()];
+        arguments.extend(stored.map(Into::into));
+        let advance =
+            self.route().statement(if stored.is_some() { ADVANCE } else { BEGIN }, arguments);
+        Ok((page.next != cursor).then_some(Step { page, advance }))
+    }
+}

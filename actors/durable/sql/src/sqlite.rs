@@ -1,0 +1,118 @@
+//! The calls of SQLite. The driver runs a request on a thread of its own, so a call makes few requests.
+
+pub(crate) mod statements;
+
+use futures_util::TryStreamExt;
+use umbel_database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor, SqlSafeStr};
+use umbel_database::{Database, OperationError};
+use umbel_durable::StoreError;
+use umbel_durable::store::{Commit, Committed, LIST_BYTES, Read};
+
+use self::statements as sql;
+use crate::rows::{Lists, Row};
+use crate::statement::{Argument, Route};
+use crate::{arguments, error};
+
+pub(crate) const SCHEMA: &str = include_str!("sqlite/1.sql");
+
+/// The reason why the transaction of a commit is rolled back.
+enum Undone {
+    /// A check has found a shard or mail that is not as the commit expects.
+    Checked(Row),
+    Failed(OperationError),
+}
+
+impl From<OperationError> for Undone {
+    fn from(why: OperationError) -> Self {
+        Self::Failed(why)
+    }
+}
+
+pub(crate) async fn query(
+    database: &Database,
+    sql: &'static str,
+    arguments: Vec<Argument>,
+) -> Result<Vec<Row>, StoreError> {
+    let rows = database.run(async |connection| list(connection, sql, arguments).await);
+    rows.await.map_err(error::of_sqlite)
+}
+
+pub(crate) async fn change(
+    database: &Database,
+    sql: &'static str,
+    arguments: Vec<Argument>,
+) -> Result<Vec<Row>, StoreError> {
+    let rows = database.transact(async |connection| Ok(list(connection, sql, arguments).await?));
+    rows.await.map_err(error::of_sqlite)
+}
+
+pub(crate) async fn commit(database: &Database, commit: &Commit) -> Result<Committed, StoreError> {
+    let forgets = |by_name| commit.forgotten.iter().any(|it| it.name.is_some() == by_name);
+    let parts = [
+        (sql::CHECK_SHARDS, true),
+        (sql::TAKE, !commit.taken.is_empty()),
+        (sql::STAMP, true),
+        (sql::FORGET, forgets(true)),
+        (sql::DELETE, forgets(false)),
+        (sql::WRITE_STATES, !commit.states.is_empty()),
+        (sql::POST, !commit.mail.is_empty()),
+        (sql::WRITE_RECEIPTS, !commit.receipts.is_empty()),
+        (sql::WRITE_EVENTS, !commit.events.is_empty()),
+    ];
+    let script: String =
+        parts.into_iter().filter_map(|(sql, is_used)| is_used.then_some(sql)).collect();
+    let script = Route::Direct.statement(AssertSqlSafe(script), arguments::of_commit(commit));
+    let written = database.transact(async |connection| {
+        // Only the checks return rows. The driver may run later statements meanwhile, which are undone.
+        let objection =
+            connection.fetch(script).try_next().await.map_err(OperationError::Failed)?;
+        objection.map_or(Ok(()), |row| Err(Undone::Checked(Row(row))))
+    });
+    match written.await {
+        Ok(()) => Ok(Committed::Done),
+        // SQLite shows a transaction only after it has synced it, so a repetition need not write.
+        Err(Undone::Checked(row)) => match row.head::<(u8, u8)>()? {
+            (shard, 0) => Err(StoreError::Fenced { shard }),
+            _ => Ok(Committed::Again),
+        },
+        Err(Undone::Failed(why)) => Err(error::of_sqlite(why)),
+    }
+}
+
+/// Reads each list on its own. The stamps come last, so they are not older than any row.
+pub(crate) async fn read(database: &Database, read: &Read) -> Result<Lists, StoreError> {
+    let parts = [
+        (sql::READ_STATES, !read.states.is_empty()),
+        (sql::READ_RECEIPTS, !read.receipts.is_empty()),
+        (sql::READ_MAIL, !read.mail.is_empty()),
+        (sql::READ_SHARDS, true),
+    ];
+    let arguments = arguments::of_read(read);
+    let lists = database.run(async move |connection| {
+        let mut lists = Lists::default();
+        for (at, (sql, is_wanted)) in parts.into_iter().enumerate() {
+            if is_wanted {
+                lists[at] = list(connection, sql, arguments.clone()).await?;
+            }
+        }
+        Ok(lists)
+    });
+    lists.await.map_err(error::of_sqlite)
+}
+
+/// Returns the rows up to the one with which their values reach [`LIST_BYTES`].
+async fn list(
+    connection: &mut AnyConnection,
+    sql: impl SqlSafeStr,
+    arguments: Vec<Argument>,
+) -> Result<Vec<Row>, sqlx::Error> {
+    let mut stream = connection.fetch(Route::Direct.statement(sql, arguments));
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    while bytes < LIST_BYTES
+        && let Some(row) = stream.try_next().await?.map(Row)
+    {
+        bytes += row.value().len();
+        rows.push(row);
+    }
+    Ok(rows)
+}

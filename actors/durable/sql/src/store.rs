@@ -1,0 +1,205 @@
+//! The handle to a database of durable actors.
+
+use std::fmt;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use thiserror::Error;
+use umbel_database::sqlx::{self, AnyConnection, Executor};
+use umbel_database::{Database, DatabaseKind, MigrateError, Migration, OpenError, OperationError};
+use umbel_derive::DebugAsDisplay;
+use umbel_durable::Letter;
+use umbel_durable::store::{Deployment, Posted, shard_of};
+
+use crate::lock::Lock;
+use crate::postgres::{self, Postgres};
+use crate::sqlite;
+use crate::statement::Route;
+
+/// The name of the store in the table `umbel_migrations`.
+const MODULE: &str = "umbel-durable";
+
+const MIGRATIONS: &[Migration] =
+    &[Migration::new(1, "durable actors", sqlite::SCHEMA).on_postgres(postgres::SCHEMA)];
+
+/// The store has no system, so the database supplies the time and the random id.
+const TELL_ON_SQLITE: &str = "
+    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
+    VALUES ($1, $2, 0, random(), CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $3, $4)";
+
+const TELL_ON_POSTGRES: &str = "
+    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
+    VALUES ($1, $2, 0, uuid_hash_extended(gen_random_uuid(), 0),
+        extract(epoch FROM clock_timestamp()) * 1000, 0, $3, $4::json)";
+
+/// The store of durable actors in SQLite or PostgreSQL. Cheap to clone.
+///
+/// ```
+/// use serde::{Deserialize, Serialize};
+/// use umbel::durable::{Durables, Failure, SqlStore};
+/// use umbel::{System, tokio};
+///
+/// #[derive(Default, Serialize, Deserialize)]
+/// struct Counter(u64);
+///
+/// #[umbel::actor(durable)]
+/// impl Counter {
+///     pub fn add(&mut self, step: u64) -> u64 {
+///         self.0 += step;
+///         self.0
+///     }
+/// }
+///
+/// #[tokio::main]
+/// async fn main() -> Result<(), Failure> {
+///     let store = SqlStore::open("sqlite::memory:").await?; // or sqlite:site.db, or postgres://...
+///     let durables = Durables::start(&System::new("site"), store).await?;
+///     assert_eq!(durables.run::<Counter>().await?.get("visits").add(1).await?, 1);
+///     Ok(())
+/// }
+/// ```
+///
+/// A SQLite file serves one process, or the development nodes of one machine. The store locks the file
+/// `DATABASE-lock` for that, until its last clone is dropped. A production cluster needs PostgreSQL.
+///
+/// The store works behind PgBouncer in transaction mode, also if that has no prepared statements.
+#[derive(Clone)]
+pub struct SqlStore(Arc<Inner>);
+
+struct Inner {
+    database: Database,
+    /// `None` on SQLite.
+    postgres: Option<Postgres>,
+    lock: Mutex<Option<Lock>>,
+}
+
+/// The reason why a store was not opened. Its text never contains the password.
+#[derive(DebugAsDisplay, Error)]
+#[non_exhaustive]
+pub enum OpenStoreError {
+    /// The database was not opened.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The server has not reported its settings.
+    #[error("cannot read the server's settings: {0}")]
+    Settings(#[from] OperationError),
+    /// The database has this encoding, in which some keys and values cannot be stored.
+    #[error("the database has the encoding {0}; create it with UTF8")]
+    Encoding(String),
+    /// The tables were not created.
+    #[error(transparent)]
+    Migrate(#[from] MigrateError),
+    /// A later release has changed the tables to this version. Nothing was written.
+    #[error(
+        "the tables of durable actors have version {0}, which this program does not know; upgrade Umbel"
+    )]
+    Newer(u32),
+}
+
+impl SqlStore {
+    /// Opens the database at a [URL](umbel_database::DatabaseUrl), and creates the store's tables if they
+    /// are missing. Several nodes may do so at the same time.
+    ///
+    /// # Errors
+    /// Returns an [`OpenStoreError`].
+    pub async fn open(url: &str) -> Result<Self, OpenStoreError> {
+        Self::opening(url).await
+    }
+
+    /// Creates a store in an open database, which it shares with the program's own tables.
+    ///
+    /// # Errors
+    /// Returns an [`OpenStoreError`].
+    pub async fn new(database: Database) -> Result<Self, OpenStoreError> {
+        Self::preparing(database).await
+    }
+
+    fn opening(url: &str) -> BoxFuture<'_, Result<Self, OpenStoreError>> {
+        Box::pin(async move { Self::preparing(Database::open(url).await?).await })
+    }
+
+    fn preparing(database: Database) -> BoxFuture<'static, Result<Self, OpenStoreError>> {
+        Box::pin(async move {
+            let postgres = match database.kind() {
+                DatabaseKind::Postgres => Some(Postgres::new(&database).await?),
+                _ => None,
+            };
+            if let Some(&version) = database.migrate(MODULE, MIGRATIONS).await?.ahead.last() {
+                return Err(OpenStoreError::Newer(version));
+            }
+            Ok(Self(Arc::new(Inner { database, postgres, lock: Mutex::default() })))
+        })
+    }
+
+    /// Returns the database, for the program's own SQL.
+    #[must_use]
+    pub fn database(&self) -> &Database {
+        &self.0.database
+    }
+
+    /// Stores a message on a connection to the store's database, so that it commits with the caller's
+    /// transaction. The holder of the actor finds it within a second after that.
+    ///
+    /// ```
+    /// # use serde::{Deserialize, Serialize};
+    /// # use umbel::database::sqlx;
+    /// # use umbel::durable::{Actors, Failure, SqlStore};
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Mailer;
+    /// # #[umbel::actor(durable)]
+    /// # impl Mailer { pub fn welcome(&mut self) {} }
+    /// async fn sign_up(store: &SqlStore, mailers: &Actors<Mailer>, name: &str) -> Result<(), Failure> {
+    ///     let mut transaction = store.database().begin().await?;
+    ///     sqlx::query("INSERT INTO member VALUES ($1)").bind(name).execute(&mut *transaction).await?;
+    ///     store.tell_in(&mut transaction, mailers.get(name).welcome()).await?;
+    ///     Ok(transaction.commit().await?)
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns the error of the statement, or [`sqlx::Error::Encode`] if the key or the message cannot be
+    /// stored.
+    pub fn tell_in<'a>(
+        &self,
+        connection: &'a mut AnyConnection,
+        letter: impl Into<Letter>,
+    ) -> BoxFuture<'a, Result<(), sqlx::Error>> {
+        let sql = if self.postgres().is_some() { TELL_ON_POSTGRES } else { TELL_ON_SQLITE };
+        let (route, posted) = (self.route(), letter.into().into_posted(0, 0));
+        Box::pin(async move {
+            let Posted { kind, mail } = posted.map_err(|why| sqlx::Error::Encode(why.into()))?;
+            let (key, shard) = (&*mail.key, i64::from(shard_of(&mail.key)));
+            let arguments = vec![kind.into(), shard.into(), key.into(), (*mail.message).into()];
+            connection.execute(route.statement(sql, arguments)).await.map(drop)
+        })
+    }
+
+    pub(crate) fn postgres(&self) -> Option<&Postgres> {
+        self.0.postgres.as_ref()
+    }
+
+    pub(crate) fn route(&self) -> Route {
+        self.postgres().map_or(Route::Direct, |it| it.route)
+    }
+
+    /// Checks that SQLite can serve a deployment, and locks its file.
+    pub(crate) fn lock(&self, deployment: Deployment) -> Result<(), String> {
+        if self.postgres().is_none() && deployment == Deployment::Production {
+            return Err(
+                "the nodes of a production cluster cannot share SQLite; use PostgreSQL".into()
+            );
+        }
+        let mut lock = self.0.lock.lock();
+        if let (Some(path), None) = (self.database().url().path(), &*lock) {
+            *lock = Some(Lock::take(path, deployment)?);
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Debug for SqlStore {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SqlStore").field(self.database().url()).finish()
+    }
+}
