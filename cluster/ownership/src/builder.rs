@@ -17,7 +17,9 @@ use crate::links::Links;
 use crate::ownership::Ownership;
 use crate::probe::Probe;
 use crate::root;
+use crate::roster::Outage;
 use crate::shared::Shared;
+use crate::shared_log::{Client, SharedLog};
 use crate::voter::Voter;
 
 /// The default lease. It outlasts 4.3 s without the voters, and TCP turns a cut of 2 s into up to 4 s.
@@ -39,6 +41,7 @@ pub struct OwnershipBuilder {
     node: Node,
     voters: Vec<String>,
     storage: Option<Arc<dyn Storage>>,
+    log: Option<Box<dyn SharedLog>>,
     lease: Duration,
     move_within: Duration,
     start_within: Duration,
@@ -53,6 +56,7 @@ impl OwnershipBuilder {
             node: node.clone(),
             voters: Vec::new(),
             storage: None,
+            log: None,
             lease,
             move_within: Duration::from_secs(5),
             start_within,
@@ -81,6 +85,15 @@ impl OwnershipBuilder {
     /// needs one, and any other node that has one can become a voter.
     pub fn storage(self, storage: Arc<dyn Storage>) -> Self {
         Self { storage: Some(storage), ..self }
+    }
+
+    /// Keeps the cluster's table in a database that all nodes share, so that no node needs a disk or a
+    /// fixed name. This replaces [`voters`](Self::voters) and [`storage`](Self::storage), on every node.
+    ///
+    /// The database then decides who leads. If it is away for three quarters of the [lease](Self::lease),
+    /// all owned actors stop until it returns.
+    pub fn shared_log(self, log: impl SharedLog) -> Self {
+        Self { log: Some(Box::new(log)), ..self }
     }
 
     /// Sets the time after the death of this node in which its actors start elsewhere, from 1 s to
@@ -125,6 +138,7 @@ impl OwnershipBuilder {
         if let Some(machine) = self.node.simulation()
             && self.voters.is_empty()
             && self.storage.is_none()
+            && self.log.is_none()
         {
             (self.voters, self.storage) = (machine.voters(), machine.storage());
         }
@@ -136,8 +150,9 @@ impl OwnershipBuilder {
         Box::pin(async move {
             let first_voters = self.check()?;
             let forms_after = self.may_form.then(|| self.listening(first_voters.len()));
-            let Self { node, storage, lease, move_within, start_within, may_form, probe, .. } =
-                self;
+            let Self {
+                node, storage, log, lease, move_within, start_within, may_form, probe, ..
+            } = self;
             let links = Links::new(node.id().name, node.system().random());
             let handle = node.extend(links.clone()).await.map_err(|why| match why {
                 ExtendError::NameTaken(_) => StartError::AlreadyStarted,
@@ -149,6 +164,7 @@ impl OwnershipBuilder {
                 lease,
                 move_within,
                 first_voters,
+                log: log.map(|log| Client::new(log, lease)),
                 runtime,
                 links,
                 state,
@@ -200,11 +216,17 @@ impl OwnershipBuilder {
         if !(Duration::from_secs(1)..=Duration::from_secs(60)).contains(&self.lease) {
             return Err(StartError::Lease(self.lease));
         }
+        if let Some(log) = &self.log {
+            let attached = if self.voters.is_empty() && self.storage.is_none() {
+                log.attach(has_dev_name(&self.node))
+            } else {
+                Err("it replaces `voters` and `storage`, so set neither".to_owned())
+            };
+            return attached.map(|()| BTreeSet::new()).map_err(StartError::SharedLog);
+        }
         let voters = self.voters.iter().map(NodeName::new).collect::<Result<BTreeSet<_>, _>>()?;
         match voters.len() {
-            0 if self.node.cluster().as_str() != "dev" || self.storage.is_some() => {
-                Err(StartError::NoVoters)
-            }
+            0 if !has_dev_name(&self.node) || self.storage.is_some() => Err(StartError::NoVoters),
             count @ (2 | 4 | 6..) => Err(StartError::VoterCount(count)),
             _ if voters.contains(&self.node.id().name) && self.storage.is_none() => {
                 Err(StartError::NoStorage)
@@ -214,6 +236,10 @@ impl OwnershipBuilder {
     }
 }
 
+pub(crate) fn has_dev_name(node: &Node) -> bool {
+    node.cluster().as_str() == "dev"
+}
+
 async fn wait_for_lease(shared: &Shared, may_form: bool) {
     loop {
         tokio::select! {
@@ -221,12 +247,16 @@ async fn wait_for_lease(shared: &Shared, may_form: bool) {
             _ = shared.until(|state| state.session()) => return,
             () = sleep(PROGRESS_INTERVAL) => {}
         }
-        tracing::warn!(target: "umbel", "waiting for the voters: {}", missing_voters(shared, may_form));
+        let awaited = if shared.log.is_some() { "a leader" } else { "the voters" };
+        tracing::warn!(target: "umbel", "waiting for {awaited}: {}", missing_voters(shared, may_form));
     }
 }
 
 /// Explains why there is no quorum.
 fn missing_voters(shared: &Shared, may_form: bool) -> String {
+    if let Some(log) = &shared.log {
+        return format!("this node has {}", Outage::SharedLog(log.failure()));
+    }
     let (linked, present) = (shared.node.linked(), shared.links.present());
     let is_formed = present.values().any(|status| status.has_log || status.group.is_some());
     let trouble = |voter: &NodeName| {

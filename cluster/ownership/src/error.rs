@@ -29,6 +29,9 @@ pub enum StartError {
         "this node is a voter: give it a disk with `.storage(Arc::new(DirStorage::open(path).await?))`"
     )]
     NoStorage,
+    /// The shared log cannot serve this node.
+    #[error("cannot use the shared log: {0}")]
+    SharedLog(String),
     /// The lease is out of range.
     #[error("the lease is {0:?}: it must be from 1s to 60s")]
     Lease(Duration),

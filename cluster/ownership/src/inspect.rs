@@ -82,7 +82,7 @@ impl View for Owned {
                 next: "Free space on that disk, or replace it. The node's log has the error.",
             });
         }
-        if let Some(outage) = links.outage(&self.shared.first_voters)
+        if let Some(outage) = self.shared.outage()
             && self.shared.state.lock().session().is_none()
             && !self.shared.is_dev()
         {
@@ -110,10 +110,19 @@ fn no_quorum(me: &NodeName, outage: &Outage) -> Trouble {
              leads, and the voters are too old to relay.",
             "Check the links and disks of the voters: run `umbel status` on one of them.",
         ),
+        Outage::SharedLog(Some(_)) => (
+            "The database of the shared log is down, read-only or too slow, or this node is cut from it.",
+            "Repair the database, or the path to it. The nodes then go on by themselves.",
+        ),
+        Outage::SharedLog(None) => (
+            "This node is cut off from the leader, or the database has just gone back.",
+            "Check the links of this node: `umbel links`. After a restore, wait for one lease.",
+        ),
     };
+    let of = if let Outage::SharedLog(_) = outage { "" } else { " of the voters" };
     Trouble {
         rule: "no_quorum",
-        title: format!("{me} reaches no leader of the voters."),
+        title: format!("{me} reaches no leader{of}."),
         cause,
         evidence: format!("{me} has no lease, and {outage}."),
         consequence: "It runs no singletons and no entities.",

@@ -1,9 +1,11 @@
 //! The work of the leader: it answers requests, expires sessions, places actors and keeps the voters.
 
 mod clients;
+mod log;
 mod seats;
 
 use std::collections::BTreeSet;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,12 +21,14 @@ use umbel_grants::{Command, Leases, Plan, Refusal, SessionId, Verdict};
 use umbel_protocol::NodeName;
 
 use self::clients::Clients;
+pub(crate) use self::log::Log;
+use self::seats::Seats;
 use crate::clean_up::on_drop;
 use crate::links::{Call, Links};
 use crate::packet::{Answer, Packet, Path, Reign, Request};
 use crate::probe::Probe;
+use crate::quorum::Undecided;
 use crate::quorum::format::{decode, encode};
-use crate::quorum::{Quorum, Undecided};
 use crate::replicated::Replicated;
 use crate::shared::Shared;
 
@@ -42,7 +46,7 @@ const RELAY_PAUSE: Duration = Duration::from_millis(10);
 
 struct Leader<'a> {
     links: &'a Arc<Links>,
-    quorum: &'a Arc<Quorum<Replicated>>,
+    log: &'a Log,
     reign: Reign,
     since: Instant,
     leases: Mutex<Leases>,
@@ -52,12 +56,13 @@ struct Leader<'a> {
 }
 
 /// Leads the group until another reign begins.
-pub(crate) async fn run(shared: &Shared, quorum: &Arc<Quorum<Replicated>>) {
+pub(crate) async fn run(shared: &Shared, log: &Log) {
     let links = &shared.links;
     let group = shared.node.system().clock().now().as_micros() as u64;
-    let Ok((number, _)) = quorum.propose(encode(&Command::Lead { group })).await else { return };
-    let group = quorum.read(|table| table.grants.group()).unwrap_or(group);
-    tracing::info!(target: "umbel", node = %links.me, "this node leads the voters");
+    let Ok((number, _)) = log.propose(encode(&Command::Lead { group })).await else { return };
+    let group = log.read(|table| table.grants.group()).unwrap_or(group);
+    let led = if let Log::Voters(_) = log { "the voters" } else { "by the shared log" };
+    tracing::info!(target: "umbel", node = %links.me, "this node leads {led}");
     let (calls, called) = mpsc::channel(REQUESTS_MAX);
     links.receivers.write().leader = Some((group, calls));
     links.update(|status| status.group = status.group.or(Some(group)));
@@ -66,10 +71,14 @@ pub(crate) async fn run(shared: &Shared, quorum: &Arc<Quorum<Replicated>>) {
     });
     let (reign, leases) = (Reign { group, number }, Mutex::new(Leases::new(number)));
     let (since, (clients, dismissed)) = (Instant::now(), Default::default());
-    let leader = Leader { links, quorum, reign, since, leases, clients, dismissed };
+    let leader = Leader { links, log, reign, since, leases, clients, dismissed };
+    let keep_voters = async {
+        let Some(seats) = Seats::of(&leader) else { return pending().await };
+        seats.keep(shared).await;
+    };
     tokio::select! {
         biased;
-        () = leader.keep_voters(shared) => {}
+        () = keep_voters => {}
         () = leader.announce() => {}
         () = leader.place(shared.probe.as_deref()) => {}
         () = leader.serve(called) => {}
@@ -77,12 +86,10 @@ pub(crate) async fn run(shared: &Shared, quorum: &Arc<Quorum<Replicated>>) {
 }
 
 impl Leader<'_> {
-    /// Announces the reign while a majority is linked. Returns when it has ended.
+    /// Announces the reign while its log can be written. Returns when it has ended.
     async fn announce(&self) {
-        while self.quorum.read(|table| table.grants.reign()) == self.reign.number {
-            let voters = self.quorum.voters();
-            let linked = voters.iter().filter(|voter| self.links.reaches(&voter.node)).count();
-            let leads = 2 * linked > voters.len() || self.quorum.is_changing();
+        while self.log.read(|table| table.grants.reign()) == self.reign.number {
+            let leads = self.log.is_writable(self.links);
             self.links.update(|status| status.leads = leads.then_some(self.reign));
             self.tick().await;
         }
@@ -123,14 +130,23 @@ impl Leader<'_> {
         match request {
             Request::Propose(command) => self.execute(command).await,
             Request::Dismiss => self.dismiss(node),
-            Request::Abdicate(to) => self.abdicate(to).await,
+            Request::Abdicate(to) => match Seats::of(self) {
+                Some(seats) => seats.abdicate(to).await,
+                None => Answer::Refused(Refusal::Invalid),
+            },
             Request::Renew(session) => self.confirm(Some(session)).await,
             Request::Index | Request::Follow(_) => self.confirm(None).await,
         }
     }
 
+    /// Answers whether a leaving node may go: the voters do not need it, and no change will.
+    fn dismiss(&self, node: &NodeName) -> Answer {
+        let may_go = self.dismissed.lock().contains(node) || self.links.status(node).is_none();
+        if may_go { Answer::Done(0) } else { Answer::NotExecuted }
+    }
+
     async fn execute(&self, command: Vec<u8>) -> Answer {
-        match self.quorum.propose(command).await {
+        match self.log.propose(command).await {
             Ok((index, refusal)) => match decode(&refusal) {
                 Ok(None) => Answer::Done(index),
                 Ok(Some(why)) => Answer::Refused(why),
@@ -142,12 +158,12 @@ impl Leader<'_> {
         }
     }
 
-    /// Returns the newest index, after a majority has confirmed the reign. Renews a session at it.
+    /// Returns the newest index, after the reign has been confirmed. Renews a session at it.
     async fn confirm(&self, session: Option<SessionId>) -> Answer {
-        if self.quorum.confirm().await.is_err() {
+        if !self.log.confirm().await {
             return Answer::NotExecuted;
         }
-        self.quorum.read(|Replicated { grants, .. }| {
+        self.log.read(|Replicated { grants, .. }| {
             let Some(session) = session else { return Answer::Done(grants.index()) };
             match self.leases.lock().renew(self.since.elapsed(), grants, session) {
                 Verdict::Confirmed => Answer::Done(grants.index()),
@@ -159,12 +175,12 @@ impl Leader<'_> {
 
     /// Sends a node all updates of the table after an index, for as long as the path is linked.
     fn feed(&self, to: Path, mut after: u64) -> AbortOnDropHandle<()> {
-        let (links, quorum, group) = (self.links.clone(), self.quorum.clone(), self.reign.group);
+        let (links, log, group) = (self.links.clone(), self.log.clone(), self.reign.group);
         AbortOnDropHandle::new(tokio::spawn(async move {
-            let mut applied = quorum.read(|table| table.applied.subscribe());
+            let mut applied = log.read(|table| table.applied.subscribe());
             loop {
                 let updates;
-                (updates, after) = quorum.read(|table| table.updates(after));
+                (updates, after) = log.read(|table| table.updates(after));
                 if updates.is_empty() && applied.changed().await.is_err() {
                     return;
                 }
@@ -187,11 +203,11 @@ impl Leader<'_> {
 
     /// Expires sessions and carries out the plan.
     async fn place(&self, probe: Option<&dyn Probe>) {
-        let mut replan = self.quorum.read(|table| table.replan.subscribe());
+        let mut replan = self.log.read(|table| table.replan.subscribe());
         let (mut plan, mut planned_for, mut due) = (Plan::default(), None, Duration::ZERO);
         loop {
             let now = self.since.elapsed();
-            let commands = self.quorum.read(|Replicated { grants, .. }| {
+            let commands = self.log.read(|Replicated { grants, .. }| {
                 let mut leases = self.leases.lock();
                 let mut commands = leases.expire(now, grants);
                 let mut responsive = leases.responsive(now, grants);
@@ -214,7 +230,7 @@ impl Leader<'_> {
             });
             // The next round repeats a command that has failed.
             let proposals: Vec<_> =
-                commands.iter().map(|it| self.quorum.propose(encode(it))).collect();
+                commands.iter().map(|it| self.log.propose(encode(it))).collect();
             join_all(proposals).await;
             tokio::select! {
                 biased;

@@ -10,6 +10,7 @@ use crate::packet::{Request, Status};
 use crate::quorum::patience;
 use crate::routes::Stage;
 use crate::shared::Shared;
+use crate::shared_log::has_successor;
 
 /// Minimum time for which a leaving node waits for the end of an election.
 const ELECTION: Duration = Duration::from_secs(2);
@@ -42,6 +43,9 @@ async fn give_up_vote(shared: &Shared) {
             () = shared.until(|_| has_old_leader(shared).then_some(())) => {}
             _ = links.insist(|| Request::Dismiss) => {}
         }
+    } else if shared.log.is_some() {
+        let may_go = || links.own().leads.is_none() || !has_successor(shared);
+        let _ = timeout(ELECTION, shared.until(|_| may_go().then_some(()))).await;
     }
 }
 

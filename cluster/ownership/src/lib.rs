@@ -30,7 +30,7 @@
 //! | [`Ownership::claim`] | an actor on this node, under a name that no other one has |
 //! | [`Ownership::spawn`] | an actor on any node that has room, with a restart policy |
 //! | [`Ownership::entities`] | millions of [actors with a key](entities), each started by its first message |
-//! | [`Ownership::builder`] | voters and disks in production |
+//! | [`Ownership::builder`] | voters and disks in production, or a database instead |
 //! | [`Ownership::voter_states`], [`Survivor`] | the care for the voters, and the recovery from one disk |
 //!
 //! A few voters decide by Raft which node holds what. Every node has a copy of their table, so messages
@@ -66,6 +66,7 @@ mod routes;
 mod seeker;
 mod session;
 mod shared;
+mod shared_log;
 mod signature;
 mod supervised;
 mod voter;
@@ -79,6 +80,7 @@ pub use entities::root::{
 pub use error::{OwnershipError, StartError};
 pub use ownership::{Holder, Ownership};
 pub use placed::{Kind, Ownable, Placed};
+pub use shared_log::SharedLog;
 pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, VoterState};
 
 /// Items for Umbel's own crates. They can change in any release.
@@ -86,6 +88,7 @@ pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, Vot
 pub mod __private {
     pub use crate::entities::root::locate;
     pub use crate::entities::shard_of;
+    pub use crate::shared_log::{Found, LogError, Write};
 
     pub mod probe {
         pub use crate::probe::*;

@@ -16,7 +16,7 @@ use umbel_grants::{
 };
 use umbel_protocol::NodeId;
 
-use crate::builder::OwnershipBuilder;
+use crate::builder::{OwnershipBuilder, has_dev_name};
 use crate::clean_up::on_drop;
 use crate::entities::{AnyEntities, AsyncEntity, Entities, EntityOptions, ShardRunner};
 use crate::error::{OwnershipError, StartError};
@@ -302,11 +302,11 @@ impl Ownership {
         &self.shared.node
     }
 
-    /// Returns whether the cluster has no named voters, and so is one for development.
+    /// Returns whether the cluster is one for development, which has no named voters.
     #[doc(hidden)]
     #[must_use]
     pub fn is_dev(&self) -> bool {
-        self.shared.is_dev()
+        self.shared.first_voters.is_empty() && has_dev_name(&self.shared.node)
     }
 
     /// Returns whether this node has a lease. Without one it neither runs nor reaches owned actors.

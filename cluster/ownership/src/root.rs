@@ -15,7 +15,7 @@ use crate::probe::Safeguard;
 use crate::shared::Shared;
 use crate::voter::Voter;
 use crate::voters::{SECOND_QUORUM_ADVICE, SecondQuorum, second_quorum};
-use crate::{follower, inbox, seeker, session, supervised};
+use crate::{follower, inbox, seeker, session, shared_log, supervised};
 
 /// Interval at which a node looks for the leader of another group.
 const RIVAL_INTERVAL: Duration = Duration::from_millis(500);
@@ -49,8 +49,11 @@ pub(crate) async fn run(
     });
     loop {
         let vote = async {
-            let Some(voter) = &mut voter else { return pending().await };
-            voter.run(&shared).await;
+            match (&mut voter, &shared.log) {
+                (Some(voter), _) => voter.run(&shared).await,
+                (None, Some(client)) => shared_log::run(&shared, client).await,
+                (None, None) => pending().await,
+            }
         };
         // In random order: a busy part could use up the task's budget before each later one.
         let yields = tokio::select! {

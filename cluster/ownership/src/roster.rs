@@ -55,6 +55,8 @@ pub(crate) enum Outage {
     LeaderAbsent(NodeName),
     /// A majority of the voters is present, and none of them leads.
     NoLeader,
+    /// The cluster has no voters. Contains the failure of this node's calls of the database.
+    SharedLog(Option<String>),
 }
 
 impl Roster {
@@ -229,6 +231,10 @@ impl fmt::Display for Outage {
             }
             Self::LeaderAbsent(leader) => write!(f, "no link with the leader {leader}"),
             Self::NoLeader => f.write_str("no leader among the voters that it reaches"),
+            Self::SharedLog(Some(why)) => write!(f, "no use of the shared log ({why})"),
+            Self::SharedLog(None) => {
+                f.write_str("no link with a node that leads by the shared log")
+            }
         }
     }
 }

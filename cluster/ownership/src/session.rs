@@ -59,7 +59,7 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: &NodeId) {
         () = serve => {}
     }
     if !shared.links.own().is_leaving {
-        let why = shared.links.outage(&shared.first_voters).map(tracing::field::display);
+        let why = shared.outage().map(tracing::field::display);
         tracing::warn!(target: "umbel", %node, why, "this node has lost its lease: it kills its owned actors");
         shared.node.simulation().inspect(|machine| machine.lease_lost());
     }

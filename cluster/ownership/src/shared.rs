@@ -23,7 +23,9 @@ use crate::holdings::Holdings;
 use crate::leave;
 use crate::links::Links;
 use crate::probe::{Probe, Safeguard};
+use crate::roster::Outage;
 use crate::routes::{self, Routes, Stage, Target, View};
+use crate::shared_log::Client;
 
 /// Interval at which a condition is checked again although the state has not changed. It may depend
 /// on the links.
@@ -35,8 +37,10 @@ pub(crate) struct Shared {
     pub(crate) lease: Duration,
     /// The time for which an actor or a shard that moves may keep its senders waiting.
     pub(crate) move_within: Duration,
-    /// The nodes that form the quorum. Empty on a development node.
+    /// The nodes that form the quorum. Empty on a development node, and with a shared log.
     pub(crate) first_voters: BTreeSet<NodeName>,
+    /// The database that takes the place of voters.
+    pub(crate) log: Option<Client>,
     pub(crate) runtime: Handle,
     pub(crate) links: Arc<Links>,
     pub(crate) state: Mutex<State>,
@@ -78,8 +82,15 @@ impl State {
 }
 
 impl Shared {
+    /// Returns whether the voters are temporary.
     pub(crate) fn is_dev(&self) -> bool {
-        self.first_voters.is_empty()
+        self.first_voters.is_empty() && self.log.is_none()
+    }
+
+    /// Returns the reason why this node reaches no leader, or `None` if it reaches one.
+    pub(crate) fn outage(&self) -> Option<Outage> {
+        let outage = self.links.outage(&self.first_voters)?;
+        Some(self.log.as_ref().map_or(outage, |log| Outage::SharedLog(log.failure())))
     }
 
     /// Returns the time for which a caller waits. It is enough for an election and an expiry.

@@ -10,7 +10,7 @@ use umbel_actors::storage::{DirStorage, JournalError, Storage, StorageError, Sto
 use umbel_protocol::NodeName;
 
 use crate::error::StartError;
-use crate::leader;
+use crate::leader::{self, Log};
 use crate::packet::Reign;
 use crate::probe::Safeguard;
 use crate::quorum::{self, Quorum, VoterOptions};
@@ -152,13 +152,13 @@ impl Voter {
 
     async fn serve(&self, shared: &Shared) {
         self.form(shared).await;
-        let mut leadership = self.quorum.leadership();
+        let (mut leadership, log) = (self.quorum.leadership(), Log::Voters(self.quorum.clone()));
         while let Ok(term) = leadership.wait_for(|it| it.is_here).await.map(|it| it.term) {
             shared.probe_voter();
             tokio::select! {
                 biased;
                 _ = leadership.wait_for(|it| !it.is_here || it.term != term) => {}
-                () = leader::run(shared, &self.quorum) => {}
+                () = leader::run(shared, &log) => {}
             }
             sleep(FORM_INTERVAL).await;
         }

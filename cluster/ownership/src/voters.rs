@@ -11,6 +11,7 @@ use umbel_protocol::NodeName;
 
 pub use self::commands::VoterError;
 pub(crate) use self::commands::{admit, remove, replace, transfer_lead};
+pub(crate) use self::survivor::floor_above;
 pub use self::survivor::{RecoverError, Survivor};
 use crate::ownership::Ownership;
 use crate::packet::Status;

@@ -1,25 +1,40 @@
 //! The leader's care for the voters: it changes them, hands over the lead, and lets leaving nodes go.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
 use umbel_grants::{Electorate, Poll, Refusal, Step, Voters};
 use umbel_protocol::NodeName;
 
-use super::Leader;
+use super::{Leader, Log};
+use crate::links::Links;
 use crate::packet::{Answer, Status};
 use crate::probe::Safeguard;
-use crate::quorum::Voter;
+use crate::quorum::{Quorum, Voter};
+use crate::replicated::Replicated;
 use crate::shared::Shared;
 use crate::voters::notes;
 
 /// Time for a new voter to get the table. A repeated change goes on where the last one has stopped.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Leader<'_> {
+/// A leader that has voters.
+pub(super) struct Seats<'a> {
+    leader: &'a Leader<'a>,
+    links: &'a Links,
+    quorum: &'a Arc<Quorum<Replicated>>,
+}
+
+impl<'a> Seats<'a> {
+    pub(super) fn of(leader: &'a Leader<'a>) -> Option<Self> {
+        let Log::Voters(quorum) = leader.log else { return None };
+        Some(Self { leader, links: leader.links, quorum })
+    }
+
     /// Carries out the steps of the electorate, for ever.
-    pub(super) async fn keep_voters(&self, shared: &Shared) {
+    pub(super) async fn keep(&self, shared: &Shared) {
         let me = self.links.me.clone();
         let mut electorate = match shared.first_voters.len() {
             0 => Electorate::temporary(me),
@@ -28,7 +43,7 @@ impl Leader<'_> {
         let mut attempts = BTreeMap::new();
         loop {
             let poll = self.poll();
-            let step = match electorate.step(self.since.elapsed(), &poll) {
+            let step = match electorate.step(self.leader.since.elapsed(), &poll) {
                 Step::Resign(_) if shared.omits(Safeguard::Succession) => Step::Keep,
                 Step::Change(_)
                     if !poll.leaving.is_empty() && shared.omits(Safeguard::Resignation) =>
@@ -44,7 +59,7 @@ impl Leader<'_> {
                 status.standing.away_seconds = away.collect();
             });
             match step {
-                Step::Keep => *self.dismissed.lock() = poll.leaving,
+                Step::Keep => *self.leader.dismissed.lock() = poll.leaving,
                 Step::Change(voters) => self.change(&poll, &voters).await,
                 Step::Resign(successors) => {
                     if let Some(next) = self.best_of(successors, &attempts) {
@@ -54,14 +69,8 @@ impl Leader<'_> {
                 }
                 step => unreachable!("the leader knows every step of its electorate: {step:?}"),
             }
-            self.tick().await;
+            self.leader.tick().await;
         }
-    }
-
-    /// Answers whether a leaving node may go: the voters do not need it, and no change will.
-    pub(super) fn dismiss(&self, node: &NodeName) -> Answer {
-        let may_go = self.dismissed.lock().contains(node) || self.links.status(node).is_none();
-        if may_go { Answer::Done(0) } else { Answer::NotExecuted }
     }
 
     /// Hands the lead to this voter, or to the best one. The reign may end before the answer.
@@ -96,7 +105,7 @@ impl Leader<'_> {
                 || (!status.has_log && !self.links.is_current(node))
         };
         for (node, status) in self.links.present() {
-            if status.group == Some(self.reign.group) && is_clean(&node, &status) {
+            if status.group == Some(self.leader.reign.group) && is_clean(&node, &status) {
                 poll.present.extend(status.disk.map(|disk| (node.clone(), disk)));
             }
             if status.leaves() {
@@ -120,7 +129,7 @@ impl Leader<'_> {
         };
         let newcomer_is_lost = async {
             while newcomers.iter().all(is_here) {
-                self.tick().await;
+                self.leader.tick().await;
             }
         };
         let is_done = tokio::select! {

@@ -124,8 +124,7 @@ impl Survivor {
     /// # Errors
     /// Returns a [`RecoverError`].
     pub async fn recover(mut self, system: &System) -> Result<u64, RecoverError> {
-        let now = u64::try_from(system.clock().now().as_micros()).unwrap_or(u64::MAX);
-        let floor = self.last_epoch().saturating_add(MARGIN).max(now).max(self.epochs_above);
+        let floor = floor_above(self.last_epoch(), system).max(self.epochs_above);
         if floor > FLOOR_MAX {
             return Err(RecoverError::Floor);
         }
@@ -153,6 +152,12 @@ impl Survivor {
     fn table(&self) -> &Grants {
         &self.recovery.table().grants
     }
+}
+
+/// Returns an index above `known`, and above all that a lost part of the table can have had.
+pub(crate) fn floor_above(known: u64, system: &System) -> u64 {
+    let now = u64::try_from(system.clock().now().as_micros()).unwrap_or(u64::MAX);
+    known.saturating_add(MARGIN).max(now)
 }
 
 impl RecoverError {

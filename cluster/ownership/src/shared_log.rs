@@ -1,0 +1,170 @@
+//! The table of grants in a database that all nodes share, instead of on the disks of voters.
+//!
+//! The log has a random *stamp*. A node takes the lead by replacing it, and each of the leader's writes
+//! replaces it again by compare-and-set. So a write that succeeds proves the reign, as a majority of
+//! voters would. The other nodes watch the stamp, and claim it when it stands still.
+
+mod client;
+mod records;
+mod recovery;
+mod watch;
+mod writer;
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use tokio::time::{Instant, sleep, timeout};
+
+pub(crate) use self::client::Client;
+use self::records::{Head, Pen};
+use self::watch::{Candidate, Watch};
+pub(crate) use self::writer::Writer;
+use crate::leader::{self, Log};
+use crate::shared::Shared;
+
+/// The longest time between two writes of the leader. The other nodes read as often.
+const HEARTBEAT: Duration = Duration::from_millis(250);
+
+/// Pause of a node that cannot lead, so that the others get their chance.
+const ABSTENTION: Duration = Duration::from_secs(5);
+
+/// A database that keeps the table of a cluster, for
+/// [`OwnershipBuilder::shared_log`](crate::OwnershipBuilder::shared_log).
+///
+/// `umbel::durable::StoreLog` implements this trait. Its methods can change in any release.
+pub trait SharedLog: fmt::Debug + Send + Sync + 'static {
+    /// Checks that the database can serve a cluster for development, or one for production.
+    #[doc(hidden)]
+    fn attach(&self, is_dev: bool) -> Result<(), String>;
+
+    /// Replaces the stamp. A later read sees all writes under earlier stamps.
+    #[doc(hidden)]
+    fn claim(&self, stamp: i64) -> BoxFuture<'_, Result<(), LogError>>;
+
+    /// Returns the first records that have these keys, and at least one.
+    #[doc(hidden)]
+    fn read<'a>(&'a self, keys: &'a [Arc<str>]) -> BoxFuture<'a, Result<Found, LogError>>;
+
+    /// Writes all records and the new stamp, if the log has the old one. A repetition also succeeds.
+    #[doc(hidden)]
+    fn write<'a>(&'a self, write: &'a Write) -> BoxFuture<'a, Result<(), LogError>>;
+}
+
+/// The result of a read.
+#[derive(Debug)]
+pub struct Found {
+    /// The stamp, which is not older than any record. `None` before the first claim.
+    pub stamp: Option<i64>,
+    /// The records as JSON, in the order of their keys.
+    pub records: Vec<Option<Arc<str>>>,
+}
+
+/// The argument of a write.
+#[derive(Debug)]
+pub struct Write {
+    /// The stamp that the log must have.
+    pub old: i64,
+    /// Its next stamp.
+    pub new: i64,
+    /// The keys, and their records as JSON.
+    pub records: Vec<(Arc<str>, Arc<str>)>,
+}
+
+/// The reason why a call of a log has failed.
+#[derive(Debug)]
+pub enum LogError {
+    /// The log has another stamp.
+    Fenced,
+    /// The call may have taken effect, or may still do so.
+    Failed(String),
+}
+
+/// Watches the leader, and leads when it is this node's turn, for ever.
+pub(crate) async fn run(shared: &Shared, client: &Client) {
+    // A node that leaves gives the lead away once. It keeps the lead if no other node takes it.
+    let mut has_resigned = false;
+    loop {
+        wait_for_turn(shared, client).await;
+        match lead(shared, client, &mut has_resigned).await {
+            Ok(()) | Err(LogError::Fenced) => {}
+            Err(LogError::Failed(why)) => {
+                client.fails(why);
+                sleep(ABSTENTION).await;
+            }
+        }
+    }
+}
+
+/// Returns the time for which the stamp may stand still. The other nodes keep their leases after it.
+fn patience(shared: &Shared) -> Duration {
+    (shared.lease / 3).max(3 * HEARTBEAT)
+}
+
+async fn wait_for_turn(shared: &Shared, client: &Client) {
+    let (mut watch, mut pause) = (Watch::new(patience(shared)), Duration::ZERO);
+    let mut leaders = shared.links.leader.subscribe();
+    loop {
+        // The index comes first, so that a log that has not gone back is at least as long.
+        let index = shared.index();
+        match Head::read(shared, client).await {
+            Ok((stamp, head)) => {
+                if watch.has_moved(stamp) {
+                    client.works();
+                }
+                let candidate = candidate(shared, index, head.as_ref());
+                if watch.observe(pause, stamp, head.as_ref(), &candidate) {
+                    let Some(voter) = voter(shared) else { return };
+                    client.fails(format!("node {voter} uses voters, so no node leads by the log"));
+                }
+            }
+            Err(why) => {
+                client.fails(why);
+                // The leader needs its chance when the database returns.
+                watch = Watch::new(patience(shared));
+            }
+        }
+        let since = Instant::now();
+        let _ = timeout(HEARTBEAT, leaders.changed()).await;
+        pause = since.elapsed();
+    }
+}
+
+fn candidate(shared: &Shared, index: u64, head: Option<&Head>) -> Candidate {
+    let (links, present) = (&shared.links, shared.links.present());
+    let has_leader = links.leader.borrow().is_some();
+    let precedes = present.range(..&links.me).filter(|(node, status)| {
+        !status.leaves() && head.is_none_or(|head| head.leader != node.as_str())
+    });
+    let rank = if links.own().leaves() { usize::MAX } else { precedes.count() };
+    Candidate { index, reach: present.len(), has_leader, rank }
+}
+
+/// Returns a node that was started with voters. Two leaders would grant the same names.
+fn voter(shared: &Shared) -> Option<impl fmt::Display> {
+    let mut present = shared.links.present().into_iter();
+    present.find(|(_, status)| status.disk.is_some() || status.has_log).map(|(node, _)| node)
+}
+
+/// Claims the log, and leads until this node resigns or another one claims it.
+async fn lead(shared: &Shared, client: &Client, has_resigned: &mut bool) -> Result<(), LogError> {
+    let (mut pen, mut table) = Pen::claim(shared, client).await?;
+    recovery::run(shared, &mut pen, &mut table).await?;
+    let (writer, jobs) = Writer::new(table, patience(shared));
+    let resigns = || {
+        let is_due = shared.links.own().leaves() && has_successor(shared);
+        is_due && !std::mem::replace(has_resigned, true)
+    };
+    let log = Log::Shared(writer.clone());
+    tokio::select! {
+        biased;
+        ended = writer.run(pen, jobs, resigns) => ended,
+        () = leader::run(shared, &log) => Ok(()),
+    }
+}
+
+/// Returns whether a node is present that stays.
+pub(crate) fn has_successor(shared: &Shared) -> bool {
+    shared.links.present().values().any(|status| !status.leaves())
+}

@@ -1,0 +1,80 @@
+//! The decision to claim the shared log. A wrong one costs time, and is never unsafe.
+
+use std::time::Duration;
+
+use super::records::Head;
+
+/// Time for which a candidate waits for each one before it.
+const STAGGER: Duration = Duration::from_millis(500);
+
+/// Number of candidates that have a time of their own.
+const RANKS: usize = 4;
+
+/// The things that a node has seen of the leader's writes.
+pub(super) struct Watch {
+    patience: Duration,
+    stamp: Option<i64>,
+    /// The time for which the stamp has stood still.
+    still: Duration,
+    /// The time for which the head has given a reason for a claim.
+    invited: Option<Duration>,
+    /// The number of claims in a row that no write has followed.
+    claims: u32,
+}
+
+/// The node that watches.
+pub(super) struct Candidate {
+    /// The index of its copy of the table, before the read.
+    pub(super) index: u64,
+    /// The number of nodes that it hears, with itself.
+    pub(super) reach: usize,
+    pub(super) has_leader: bool,
+    /// The number of candidates before it.
+    pub(super) rank: usize,
+}
+
+impl Watch {
+    pub(super) fn new(patience: Duration) -> Self {
+        Self { patience, stamp: None, still: Duration::ZERO, invited: None, claims: 0 }
+    }
+
+    /// Returns whether a node has written since the last observation.
+    pub(super) fn has_moved(&self, stamp: Option<i64>) -> bool {
+        self.stamp.is_some() && self.stamp != stamp
+    }
+
+    /// Takes the result of a read, and returns whether the candidate should claim the log. `pause` is the
+    /// time between two reads: that of a slow read counts against no leader.
+    pub(super) fn observe(
+        &mut self,
+        pause: Duration,
+        stamp: Option<i64>,
+        head: Option<&Head>,
+        candidate: &Candidate,
+    ) -> bool {
+        let head = head.filter(|head| Some(head.stamp) == stamp);
+        if std::mem::replace(&mut self.stamp, stamp) == stamp {
+            self.still += pause;
+        } else {
+            self.still = Duration::ZERO;
+            self.claims = if head.is_some() { 0 } else { self.claims.saturating_add(1) };
+        }
+        let grace = match head {
+            None => stamp.is_none().then_some(Duration::ZERO),
+            Some(head) if head.is_vacant || head.index < candidate.index => Some(Duration::ZERO),
+            // The larger side of a partition gets the lead. Nodes notice a death at different times.
+            Some(head) if head.reach < candidate.reach => {
+                Some(if candidate.has_leader { self.patience } else { Duration::ZERO })
+            }
+            Some(_) => None,
+        };
+        self.invited = grace.map(|_| self.invited.map_or(Duration::ZERO, |time| time + pause));
+        let turn = STAGGER * candidate.rank.min(RANKS) as u32;
+        // Each claimer gets more time than the last one, in case the log is slow to read.
+        self.still >= self.patience * self.claims.clamp(1, 8) + turn
+            || self.invited.zip(grace).is_some_and(|(invited, grace)| invited >= grace + turn)
+    }
+}
+
+#[cfg(test)]
+mod tests;

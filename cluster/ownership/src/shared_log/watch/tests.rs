@@ -1,0 +1,53 @@
+use super::*;
+
+const PAUSE: Duration = Duration::from_millis(250);
+const FIRST: Candidate = Candidate { index: 7, reach: 3, has_leader: true, rank: 0 };
+
+fn head(stamp: i64) -> Head {
+    Head { stamp, index: 7, reach: 3, ..Head::default() }
+}
+
+/// Returns the number of pauses after which a candidate with a patience of eight claims the log.
+fn claims_after(candidate: &Candidate, seen: impl Fn(i64) -> (i64, Head)) -> Option<i64> {
+    let mut watch = Watch::new(8 * PAUSE);
+    (0..100).find(|read| {
+        let (stamp, head) = seen(*read);
+        watch.observe(PAUSE, Some(stamp), Some(&head), candidate)
+    })
+}
+
+#[test]
+fn a_leader_that_writes_keeps_the_log_even_from_a_node_that_does_not_hear_it() {
+    let candidate = Candidate { has_leader: false, ..FIRST };
+    assert_eq!(claims_after(&candidate, |read| (read, head(read))), None);
+}
+
+#[test]
+fn when_the_stamp_stands_still_the_candidates_claim_one_after_the_other() {
+    let after = |rank| claims_after(&Candidate { rank, ..FIRST }, |_| (1, head(1)));
+    assert_eq!([0, 1, usize::MAX].map(after), [Some(8), Some(10), Some(16)]);
+}
+
+#[test]
+fn a_log_that_is_new_vacant_or_behind_is_claimed_at_once() {
+    assert!(Watch::new(8 * PAUSE).observe(Duration::ZERO, None, None, &FIRST));
+    assert_eq!(claims_after(&FIRST, |_| (1, Head { is_vacant: true, ..head(1) })), Some(0));
+    assert_eq!(claims_after(&FIRST, |read| (read, Head { index: 6, ..head(read) })), Some(0));
+}
+
+#[test]
+fn a_vacant_head_invites_no_second_claim() {
+    assert_eq!(claims_after(&FIRST, |_| (2, Head { is_vacant: true, ..head(1) })), Some(8));
+}
+
+#[test]
+fn a_node_that_hears_more_nodes_takes_the_lead_and_sooner_if_it_has_no_leader() {
+    let seen = |read| (read, Head { reach: 2, ..head(read) });
+    let after = |has_leader| claims_after(&Candidate { has_leader, ..FIRST }, seen);
+    assert_eq!([false, true].map(after), [Some(0), Some(8)]);
+}
+
+#[test]
+fn a_second_claimer_that_does_not_write_gets_twice_the_time() {
+    assert_eq!(claims_after(&FIRST, |read| (2 + read.min(1), head(1))), Some(17));
+}
