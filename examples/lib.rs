@@ -104,4 +104,6 @@ pub mod pages {
     pub mod placement {}
     #[doc = include_str!("../docs/operations/voters.md")]
     pub mod voters {}
+    #[doc = include_str!("../docs/operations/without-disks.md")]
+    pub mod without_disks {}
 }

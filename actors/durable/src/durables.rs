@@ -154,6 +154,9 @@ impl Durables {
         if !(1..=KIND_BYTES_MAX).contains(&kind.len()) || kind.contains(char::is_control) {
             return Err(invalid("the name of a kind has 1 to 100 bytes, and no control character"));
         }
+        if kind.starts_with("$umbel/") {
+            return Err(invalid("names that begin with `$umbel/` are reserved"));
+        }
         parts.profile.options.check().map_err(invalid)?;
         let mut running = self.running.lock().await;
         match running.get(kind) {

@@ -11,10 +11,14 @@
 //!
 //! Each shard of a kind is one entity. So durable actors are placed, reached and moved as all entities
 //! are. The entity only passes requests to the worker of its node, which commits for all its shards at once.
+//!
+//! [`StoreLog`] keeps the ownership itself in the same database, so that no node needs a disk.
 
 #![cfg(feature = "durable")]
 
+mod log;
 mod nodes;
 mod shard;
 
+pub use self::log::StoreLog;
 pub use self::nodes::OnCluster;

@@ -79,7 +79,9 @@ impl Cluster for Nodes {
             let shards = match timeout(within, self.find(kind)).await {
                 Ok(Ok(shards)) => shards,
                 Ok(Err(why)) => return Outcome::Later(why),
-                Err(_) => return Outcome::Later("no majority of the voters has answered".into()),
+                Err(_) => {
+                    return Outcome::Later("the leader of the cluster has not answered".into());
+                }
             };
             let (key, left) =
                 (self.keys.of(shard_of(&request.key)), within.saturating_sub(began.elapsed()));

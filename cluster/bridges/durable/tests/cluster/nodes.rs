@@ -1,4 +1,4 @@
-//! Durable actors on nodes of one process, with a paused clock.
+//! Durable actors while nodes come and go.
 
 use std::time::Duration;
 

@@ -1,0 +1,216 @@
+//! An ownership without voters.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use serde_json::Value;
+use tokio::time::{Instant, sleep};
+use umbel::cluster::{Identity, MemoryNetwork};
+use umbel::durable::store::{Commit, Fence, State, Tables};
+use umbel::durable::{MemoryStore, StoreLog};
+use umbel::ownership::{Ownership, OwnershipBuilder, StartError};
+use umbel::{Context, Node};
+
+const SECOND: Duration = Duration::from_secs(1);
+const KIND: &str = "$umbel/ownership";
+
+/// The records of version 1, after one node has declared the singleton `where`. Never change this file.
+const FIXTURE: &str = include_str!("log-1.json");
+
+struct Where;
+
+#[umbel::actor(remote)]
+impl Where {
+    pub fn get(&self, context: &Context<Self>) -> (String, u64) {
+        (context.system().name().to_owned(), context.epoch().unwrap())
+    }
+}
+
+#[derive(Default)]
+struct Cluster {
+    network: MemoryNetwork,
+    store: MemoryStore,
+}
+
+struct Member {
+    node: Node,
+    owned: Ownership,
+    singleton: WhereRef,
+}
+
+impl Cluster {
+    /// Returns a cluster whose database has these records.
+    fn with(records: BTreeMap<Arc<str>, Value>) -> Self {
+        let state = |json: Value| State { format: 1, json: json.to_string().into() };
+        let commit = Commit {
+            kind: KIND,
+            stamp: 2,
+            shards: vec![Fence { shard: 0, stamp: 1, version: 1, events: 0 }],
+            states: records.into_iter().map(|(key, json)| (key, state(json))).collect(),
+            ..Commit::default()
+        };
+        let cluster = Self::default();
+        cluster.store.tables().claim(KIND, &[0], 1);
+        cluster.store.tables().commit(&commit).unwrap();
+        cluster
+    }
+
+    fn records(&self) -> BTreeMap<Arc<str>, Value> {
+        let states = self.store.tables().states(KIND, None, usize::MAX).into_iter();
+        states.map(|(key, state)| (key, serde_json::from_str(&state.json).unwrap())).collect()
+    }
+
+    fn leader(&self) -> Value {
+        self.records()["head"]["leader"].clone()
+    }
+
+    async fn node(&self, name: &str, seed: Option<&str>) -> Node {
+        let identity = Identity::new("shop".parse().unwrap(), name.parse().unwrap());
+        let node = Node::builder().transport(self.network.transport(identity));
+        node.listen(name).join(seed).start().await.unwrap()
+    }
+
+    fn builder(&self, node: &Node) -> OwnershipBuilder {
+        Ownership::builder(node).shared_log(StoreLog::new(self.store.clone()))
+    }
+
+    async fn member(&self, name: &str, seed: Option<&str>) -> Member {
+        let node = self.node(name, seed).await;
+        let owned = self.builder(&node).start().await.unwrap();
+        let singleton = WhereRef::of(owned.singleton("where", || Where).await.unwrap());
+        Member { node, owned, singleton }
+    }
+
+    /// Starts `a`, which leads and holds the singleton, and then `b` and `c`.
+    async fn of_three() -> (Self, [Member; 3]) {
+        let cluster = Self::default();
+        let first = cluster.member("a", None).await;
+        assert_eq!(first.ask().await.0, "a");
+        let (b, c) = tokio::join!(cluster.member("b", Some("a")), cluster.member("c", Some("a")));
+        sleep(3 * SECOND).await;
+        (cluster, [first, b, c])
+    }
+
+    async fn refusal(&self) -> String {
+        let builder = self.builder(&self.node("z", None).await);
+        builder.start_within(10 * SECOND).start().await.unwrap_err().to_string()
+    }
+}
+
+impl Member {
+    /// Asks the singleton until it answers.
+    async fn ask(&self) -> (String, u64) {
+        let since = Instant::now();
+        loop {
+            match self.singleton.get().await {
+                Ok(answer) => return answer,
+                Err(why) => assert!(since.elapsed() < 60 * SECOND, "{why}"),
+            }
+            sleep(SECOND / 10).await;
+        }
+    }
+
+    async fn crash(&self) {
+        self.node.system().shutdown(Duration::ZERO).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_last_of_three_nodes_keeps_its_lease_and_takes_everything_over() {
+    let (cluster, [a, b, c]) = Cluster::of_three().await;
+    let (lock, (_, epoch)) = (c.owned.claim("lock", Where).await.unwrap(), a.ask().await);
+    tokio::join!(a.crash(), b.crash());
+    let since = Instant::now();
+    let (holder, next_epoch) = c.ask().await;
+    assert!(holder == "c" && next_epoch > epoch && cluster.leader() == "c");
+    assert!(since.elapsed() < 9 * SECOND, "{:?}", since.elapsed());
+    assert_eq!(WhereRef::of(lock).get().await.unwrap().0, "c");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_leaves_hands_over_within_a_second_and_fails_no_ask() {
+    let (cluster, [a, b, _c]) = Cluster::of_three().await;
+    let since = Instant::now();
+    let asks = async {
+        while b.singleton.get().await.unwrap().0 == "a" {
+            sleep(SECOND / 100).await
+        }
+    };
+    let (report, ()) = tokio::join!(a.node.leave(30 * SECOND), asks);
+    assert!(since.elapsed() < SECOND, "{:?}, {report}", since.elapsed());
+    assert_eq!(cluster.leader(), "b");
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_many_commands_the_log_is_short_and_nodes_of_other_names_continue_it() {
+    let cluster = Cluster::default();
+    let first = cluster.member("a", None).await;
+    for _ in 0..600 {
+        first.owned.claim("lock", Where).await.unwrap();
+        first.owned.stop("lock").await.unwrap();
+    }
+    first.crash().await;
+    let index = cluster.records()["head"]["index"].as_u64().unwrap();
+    assert!(index > 2000 && cluster.records().len() == 1024 + 2, "{index}");
+    let (_, epoch) = cluster.member("x", None).await.ask().await;
+    assert!((index..index + 20).contains(&epoch), "{epoch} after {index}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn when_the_database_is_restored_or_emptied_the_old_holder_stops_first_and_epochs_still_grow()
+{
+    let (cluster, members) = Cluster::of_three().await;
+    let backup = cluster.store.tables().clone();
+    for restored in [backup, Tables::default()] {
+        let lock = members[1].owned.claim("lock", Where).await.unwrap();
+        let (_, epoch) = WhereRef::of(lock.clone()).get().await.unwrap();
+        *cluster.store.tables() = restored;
+        let second = loop {
+            match members[2].owned.claim("lock", Where).await {
+                Ok(second) => break WhereRef::of(second),
+                Err(_) => sleep(SECOND / 10).await,
+            }
+        };
+        assert!(WhereRef::of(lock).get().await.is_err());
+        assert!(second.get().await.unwrap().1 > epoch);
+        let answers = join_all(members.iter().map(Member::ask)).await;
+        assert!(answers.iter().all(|it| *it == answers[0] && it.1 > epoch), "{answers:?}");
+        members[2].owned.stop("lock").await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_of_version_1_opens_with_its_rows_and_its_epochs() {
+    let cluster = Cluster::with(serde_json::from_str(FIXTURE).unwrap());
+    let index = cluster.records()["head"]["index"].as_u64().unwrap();
+    let owned = cluster.builder(&cluster.node("x", None).await).start().await.unwrap();
+    assert_eq!(owned.holder("where").await.unwrap().unwrap().node.name.as_str(), "a");
+    let lock = WhereRef::of(owned.claim("lock", Where).await.unwrap());
+    assert!((index..index + 20).contains(&lock.get().await.unwrap().1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_that_is_newer_foreign_or_damaged_is_refused_with_that_reason_and_not_changed() {
+    for (field, value, reason) in [
+        ("format", Value::from(2), "the log has format 2"),
+        ("cluster", Value::from("bank"), "the log belongs to cluster bank"),
+        ("batches", Value::from(1000), "a batch is missing"),
+        ("batches", Value::from(u32::MAX), "too many batches"),
+    ] {
+        let mut records: BTreeMap<Arc<str>, Value> = serde_json::from_str(FIXTURE).unwrap();
+        records.get_mut("head").unwrap()[field] = value;
+        let cluster = Cluster::with(records.clone());
+        let why = cluster.refusal().await;
+        assert!(why.contains(reason), "{why}");
+        assert_eq!(cluster.records(), records);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_cannot_have_both_voters_and_a_log() {
+    let cluster = Cluster::default();
+    let builder = cluster.builder(&cluster.node("a", None).await).voters(["a"]);
+    assert!(matches!(builder.start().await, Err(StartError::SharedLog(_))));
+}
