@@ -8,6 +8,7 @@ use crate::fault::Fault;
 use crate::network_fault::NetworkFault;
 use crate::operation::Operation;
 use crate::plan::{AnyFault, Plan};
+use crate::store_fault::StoreFault;
 
 /// Maximum error of a clock's rate: 1 %. The limits of the invariants allow for it.
 pub(crate) const DRIFT_MILLIONTHS_MAX: u64 = 10_000;
@@ -98,6 +99,19 @@ pub enum NotAdmitted {
         /// The number of the last machine that operations can affect.
         last: usize,
     },
+    /// A [`StoreFault`] names a machine that does not exist, or a time of more than a day.
+    #[error(
+        "fault {number}, Store{fault:?}, cannot occur: the machines are 0 to {last}, and a fault lasts \
+         {LONGEST_MS_MAX} ms at most"
+    )]
+    Store {
+        /// The number of the fault in the list, from 1.
+        number: usize,
+        /// The fault.
+        fault: StoreFault,
+        /// The number of the last machine that faults can affect.
+        last: usize,
+    },
 }
 
 /// Checks whether these faults can occur in a world with this many nodes, whose faults end at
@@ -119,6 +133,14 @@ pub(crate) fn admit(plan: &Plan, nodes: usize, lasts: Duration) -> Result<(), No
                     in_time
                 } else {
                     Err(NotAdmitted::Network { number, fault, last })
+                };
+            }
+            AnyFault::Store(fault) => {
+                let fits = fault.machine() <= Some(last) && fault.longest_ms() <= LONGEST_MS_MAX;
+                return if fits {
+                    in_time
+                } else {
+                    Err(NotAdmitted::Store { number, fault, last })
                 };
             }
             AnyFault::Operation(operation) => {
@@ -196,6 +218,17 @@ mod tests {
         for fault in [cut(3, 1), cut(2, LONGEST_MS_MAX + 1)] {
             let refused = admitted(1, fault.clone());
             assert_eq!(refused, Err(NotAdmitted::Network { number: 1, fault, last: 2 }));
+        }
+    }
+
+    #[test]
+    fn faults_of_the_store_have_the_same_limits() {
+        let cut = |node, ms| StoreFault::Cut { node, ms };
+        assert_eq!(admitted(9_999, cut(2, LONGEST_MS_MAX)), Ok(()));
+        assert!(matches!(admitted(10_000, cut(2, 1)), Err(NotAdmitted::TooLate { .. })));
+        for fault in [cut(3, 1), StoreFault::Delays { by_ms: LONGEST_MS_MAX + 1, ms: 1 }] {
+            let refused = admitted(1, fault.clone());
+            assert_eq!(refused, Err(NotAdmitted::Store { number: 1, fault, last: 2 }));
         }
     }
 

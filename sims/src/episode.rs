@@ -48,6 +48,10 @@ impl Episode {
 
     /// Records a fault.
     pub(crate) fn befell(&mut self, fault: &AnyFault) {
+        // The store is no part of the cluster.
+        if matches!(fault, AnyFault::Store(_)) {
+            return;
+        }
         if self.faults == 0 {
             self.began_short = cut_ms(fault).is_some_and(|ms| ms <= SHORT_CUT_MS);
         }
@@ -56,7 +60,7 @@ impl Episode {
             AnyFault::Basic(fault) => fault,
             AnyFault::Network(fault) => return self.affect(fault.machines()),
             // An operation affects its machines when it begins.
-            AnyFault::Operation(_) => return,
+            AnyFault::Operation(_) | AnyFault::Store(_) => return,
         };
         match *fault {
             Fault::Kill { node, .. }

@@ -18,6 +18,7 @@ use crate::mutant::Mutant;
 use crate::network::{Place, SimTransport};
 use crate::record::Record;
 use crate::shared::Shared;
+use crate::store::SimStore;
 
 /// Interval of the check whether the faults have ended.
 const LOOK: Duration = Duration::from_millis(50);
@@ -106,6 +107,13 @@ impl Host {
     #[must_use]
     pub fn storage(&self) -> Arc<dyn Storage> {
         Arc::new(self.storage.clone())
+    }
+
+    /// Returns the database for durable actors. All machines share it, and it outlives them. It has the
+    /// faults of [`World::store_faults`](crate::World::store_faults).
+    #[must_use]
+    pub fn store(&self) -> SimStore {
+        SimStore::new(self.shared.clone(), self.place)
     }
 
     /// Returns an object that the whole world shares and no fault affects, for knowledge of the

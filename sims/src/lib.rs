@@ -24,6 +24,7 @@
 //! | [`Host`] | a program's access to its machine |
 //! | [`Fault`], [`Faults`] | faults of machines, disks and the network, drawn or listed |
 //! | [`NetworkFault`] | faults of one connection, direction or path, with the retransmissions of TCP |
+//! | [`SimStore`], [`StoreFault`], [`Committed`] | the database of durable actors, its faults and its content |
 //! | [`Operation`] | planned changes: rolling restarts, new disks, more and fewer nodes |
 //! | [`Plan`] | a list of faults and operations, which can be replayed and edited |
 //! | [`Snapshot`], [`Standing`] | the state of all nodes, for invariants |
@@ -76,6 +77,8 @@ mod shared;
 mod shrink;
 mod snapshot;
 mod standing;
+mod store;
+mod store_fault;
 mod tap;
 mod trace;
 mod twice;
@@ -97,6 +100,8 @@ pub use record::{Conclusion, Record, Step};
 pub use scenarios::{Options, Scenario, scenarios};
 pub use snapshot::Snapshot;
 pub use standing::Standing;
+pub use store::{Committed, SimStore, StoredMail};
+pub use store_fault::StoreFault;
 pub use world::{MACHINES_MAX, World};
 
 /// Items for Umbel's own crates. They can change in any release.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::fault::{Fault, NotFaults, Planned};
 use crate::network_fault::NetworkFault;
 use crate::operation::Operation;
+use crate::store_fault::StoreFault;
 
 /// A list of faults of all kinds, with their times. [`World::plan`](crate::World::plan) takes it.
 ///
@@ -47,6 +48,8 @@ pub enum AnyFault {
     Network(NetworkFault),
     /// A planned change of the cluster.
     Operation(Operation),
+    /// A fault of the database of durable actors.
+    Store(StoreFault),
 }
 
 impl Plan {
@@ -56,7 +59,8 @@ impl Plan {
         Self::default()
     }
 
-    /// Adds a [`Fault`], a [`NetworkFault`] or an [`Operation`], `at_ms` milliseconds after the start.
+    /// Adds a [`Fault`], a [`NetworkFault`], a [`StoreFault`] or an [`Operation`], `at_ms` milliseconds
+    /// after the start.
     #[must_use]
     pub fn at(mut self, at_ms: u64, fault: impl Into<AnyFault>) -> Self {
         self.0.push(Entry { at_ms, fault: fault.into() });
@@ -72,7 +76,7 @@ impl Plan {
     pub(crate) fn basic(&self) -> Vec<Planned> {
         let basic = |(at_ms, fault): (u64, &AnyFault)| match fault {
             AnyFault::Basic(fault) => Some(Planned { at_ms, fault: fault.clone() }),
-            AnyFault::Network(_) | AnyFault::Operation(_) => None,
+            AnyFault::Network(_) | AnyFault::Operation(_) | AnyFault::Store(_) => None,
         };
         self.faults().filter_map(basic).collect()
     }
@@ -113,6 +117,7 @@ impl AnyFault {
             Self::Basic(fault) => fault.milder().into_iter().map(Self::Basic).collect(),
             Self::Network(fault) => fault.milder().into_iter().map(Self::Network).collect(),
             Self::Operation(it) => it.milder().into_iter().map(Self::Operation).collect(),
+            Self::Store(fault) => fault.milder().into_iter().map(Self::Store).collect(),
         }
     }
 }
@@ -135,13 +140,20 @@ impl From<Operation> for AnyFault {
     }
 }
 
-/// Writes the fault without the name of its kind.
+impl From<StoreFault> for AnyFault {
+    fn from(fault: StoreFault) -> Self {
+        Self::Store(fault)
+    }
+}
+
+/// Writes the fault under the name that it has in JSON.
 impl fmt::Debug for AnyFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Basic(fault) => fault.fmt(f),
             Self::Network(fault) => fault.fmt(f),
             Self::Operation(operation) => operation.fmt(f),
+            Self::Store(fault) => f.write_str("Store").and_then(|()| fault.fmt(f)),
         }
     }
 }
@@ -170,6 +182,8 @@ impl<'de> Visitor<'de> for ByName {
             NetworkFault::deserialize(fault).map(AnyFault::Network)
         } else if Operation::NAMES.contains(&name.as_str()) {
             Operation::deserialize(fault).map(AnyFault::Operation)
+        } else if StoreFault::NAMES.contains(&name.as_str()) {
+            StoreFault::deserialize(fault).map(AnyFault::Store)
         } else {
             Fault::deserialize(fault).map(AnyFault::Basic)
         }
@@ -190,7 +204,7 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Named<'_, A> {
         seed: K,
     ) -> Result<Option<K::Value>, A::Error> {
         let unknown = |why: de::value::Error| {
-            let others = [&NetworkFault::NAMES[..], &Operation::NAMES].concat();
+            let others = [&NetworkFault::NAMES[..], &Operation::NAMES, &StoreFault::NAMES].concat();
             de::Error::custom(format_args!("{why}, `{}`", others.join("`, `")))
         };
         let name = self.name.take().map(|name| seed.deserialize(name.into_deserializer()));
@@ -220,6 +234,20 @@ mod tests {
             names.insert(text.split('"').nth(5).unwrap().to_owned());
         }
         assert_eq!(names, NetworkFault::NAMES.map(str::to_owned).into());
+    }
+
+    #[test]
+    fn every_fault_of_the_store_but_a_restore_is_drawn_and_all_can_be_parsed_again() {
+        let (mut chance, mut names) = (Chance::new(1), BTreeSet::new());
+        let drawn: Vec<_> = (0..200).map(|_| StoreFault::draw(&mut chance, 3)).collect();
+        assert!(!drawn.iter().any(|it| matches!(it, StoreFault::Restored { .. })));
+        for fault in drawn.into_iter().chain([StoreFault::Restored { back_ms: 1 }]) {
+            let plan = Plan::new().at(1, fault);
+            let text = plan.to_string();
+            assert_eq!(text.parse::<Plan>().unwrap(), plan);
+            names.insert(text.split('"').nth(5).unwrap().to_owned());
+        }
+        assert_eq!(names, StoreFault::NAMES.map(str::to_owned).into());
     }
 
     #[test]

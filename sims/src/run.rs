@@ -26,6 +26,7 @@ use crate::plan::{AnyFault, Plan};
 use crate::progress::Progress;
 use crate::shared::Shared;
 use crate::standing::Standing;
+use crate::store::Server;
 use crate::world::{Workload, World};
 
 /// Interval between two checks of the invariants.
@@ -66,7 +67,7 @@ impl<'a> Run<'a> {
         let plan = world.all_planned();
         let machines = world.programs.len() + world.clients.len();
         let network = Network::new(machines, world.seed, world.keep_lines).mutant(world.mutant);
-        let shared = Shared::new(network, world.mutant);
+        let shared = Shared::new(network, Server::new(world.seed, &plan), world.mutant);
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
         let seed = |machine: usize| Chance::of(world.seed, &[machine as u64]).next();
         let done = Arc::default();
@@ -188,6 +189,7 @@ impl<'a> Run<'a> {
             self.restarts.pop_first();
             self.start(machine);
         }
+        self.shared.store().advance(self.now, &mut self.shared.network());
         let end = self.now + self.world.step;
         for number in 0..self.machines.len() {
             self.progress.begins(self.now, number);
@@ -283,6 +285,7 @@ impl<'a> Run<'a> {
             AnyFault::Operation(it) => return self.operator.add(self.now, it.clone()),
             AnyFault::Basic(fault) => fault,
             AnyFault::Network(fault) => return self.shared.network().befall(fault),
+            AnyFault::Store(fault) => return self.shared.store().befall(self.now, fault),
         };
         let until = |ms: &u64| self.now + Duration::from_millis(*ms);
         match fault {
@@ -385,6 +388,7 @@ impl<'a> Run<'a> {
         if self.world.mutant == Some(Mutant::NeverMends) {
             self.shared.network().spoil(0, 1, Condition::Cut { until: Duration::MAX });
         }
+        self.shared.store().heal();
         self.machines.iter_mut().for_each(Machine::heal);
         let down = (0..self.machines.len()).filter(|machine| !self.machines[*machine].is_up());
         self.restarts = down.map(|machine| (self.now, machine)).collect();

@@ -13,12 +13,14 @@ use crate::invariants::Audits;
 use crate::mutant::Mutant;
 use crate::network::{Network, Place};
 use crate::record::{Record, Recorded};
+use crate::store::Server;
 
 /// The state that a world shares with its processes. Only one thread uses it, so no lock is ever
 /// contended.
 pub(crate) struct Shared {
     mutant: Option<Mutant>,
     network: Mutex<Network>,
+    store: Mutex<Server>,
     records: Mutex<Vec<Recorded>>,
     oracles: Mutex<BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>>,
     faults_over: AtomicBool,
@@ -27,10 +29,11 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(network: Network, mutant: Option<Mutant>) -> Arc<Self> {
+    pub(crate) fn new(network: Network, store: Server, mutant: Option<Mutant>) -> Arc<Self> {
         Arc::new(Self {
             mutant,
             network: Mutex::new(network),
+            store: Mutex::new(store),
             records: Mutex::default(),
             oracles: Mutex::default(),
             faults_over: AtomicBool::new(false),
@@ -45,6 +48,10 @@ impl Shared {
 
     pub(crate) fn network(&self) -> MutexGuard<'_, Network> {
         self.network.lock()
+    }
+
+    pub(crate) fn store(&self) -> MutexGuard<'_, Server> {
+        self.store.lock()
     }
 
     pub(crate) fn fleet(&self) -> MutexGuard<'_, Fleet> {

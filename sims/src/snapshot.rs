@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use umbel_durable::Durable;
 use umbel_protocol::NodeId;
 
 use crate::shared::Shared;
 use crate::standing::Standing;
+use crate::store::Committed;
 
 /// The state of a whole world at one moment.
 pub struct Snapshot<'a> {
@@ -25,6 +27,16 @@ impl Snapshot<'_> {
     /// Returns the longest silence after which one of the nodes declares a peer down.
     pub(crate) fn silence_max(&self) -> Duration {
         self.nodes.iter().map(|node| node.silence_max).max().unwrap_or_default()
+    }
+
+    /// Returns the committed states and the stored mail of a kind of durable actors, from
+    /// [`Host::store`](crate::Host::store).
+    ///
+    /// # Panics
+    /// Panics for a history of real processes, which have no simulated store.
+    #[must_use]
+    pub fn durable<A: Durable>(&self) -> Committed<A> {
+        self.shared.expect("only a simulated world has a store").store().committed()
     }
 
     /// Returns the object that [`Host::oracle`](crate::Host::oracle) gave to the programs of this

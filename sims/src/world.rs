@@ -26,6 +26,7 @@ use crate::progress::Progress;
 use crate::run::Run;
 use crate::shrink;
 use crate::snapshot::Snapshot;
+use crate::store_fault::StoreFault;
 use crate::twice::{self, Take};
 
 /// Maximum number of machines in a world, including those of clients.
@@ -54,6 +55,7 @@ pub struct World {
     pub(crate) clients: Vec<Workload>,
     faults: Faults,
     network_faults: usize,
+    store_faults: usize,
     /// The faults that replace all others.
     plan: Option<Plan>,
     /// The step of the world's clock, a divisor of 100 ms. A packet arrives in a later step than it was
@@ -87,6 +89,7 @@ impl World {
             clients: Vec::new(),
             faults: Faults::Random(4),
             network_faults: 0,
+            store_faults: 0,
             plan: None,
             step: Duration::from_millis(1),
             lasts: Duration::from_secs(10),
@@ -187,8 +190,15 @@ impl World {
         self
     }
 
-    /// Sets a list of faults of all kinds. It replaces [`World::faults`] and
-    /// [`World::network_faults`], until one of them is called again.
+    /// Sets the number of [`StoreFault`]s that are drawn from the seed, in addition to
+    /// [`World::faults`]. They affect [`Host::store`]. Default: none.
+    pub fn store_faults(mut self, count: usize) -> Self {
+        (self.store_faults, self.plan) = (count, None);
+        self
+    }
+
+    /// Sets a list of faults of all kinds. It replaces [`World::faults`], [`World::network_faults`]
+    /// and [`World::store_faults`], until one of them is called again.
     ///
     /// ```
     /// use umbel_sims::{NetworkFault, Plan, World};
@@ -288,7 +298,7 @@ impl World {
 
     /// Sets the command that replays a seed, for reports of failures. The seed and, in single
     /// quotes, the faults as JSON are appended. [`Plan`] parses them, and so does [`Faults`] if
-    /// the world has no [`NetworkFault`].
+    /// the world has no [`NetworkFault`] and no [`StoreFault`].
     pub fn replayed_by(mut self, command: impl Into<String>) -> Self {
         self.replay = Some(command.into());
         self
@@ -434,6 +444,11 @@ impl World {
         plan.0.extend((0..self.network_faults).take_while(|_| nodes > 1).map(|_| Entry {
             at_ms: chance.below(self.lasts.as_millis() as usize) as u64,
             fault: NetworkFault::draw(&mut chance, nodes).into(),
+        }));
+        let mut chance = Chance::of(self.seed, &[u64::MAX - 2]);
+        plan.0.extend((0..self.store_faults).take_while(|_| nodes > 0).map(|_| Entry {
+            at_ms: chance.below(self.lasts.as_millis() as usize) as u64,
+            fault: StoreFault::draw(&mut chance, nodes).into(),
         }));
         plan
     }

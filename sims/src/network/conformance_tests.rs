@@ -11,7 +11,9 @@ use umbel_cluster::{Connection, Listener, Transport, TransportError};
 use umbel_protocol::Identity;
 
 use super::{Network, Place, SimTransport};
+use crate::plan::Plan;
 use crate::shared::Shared;
+use crate::store::Server;
 
 /// Two machines: one for diallers, one for listeners.
 const MACHINES: usize = 2;
@@ -31,7 +33,8 @@ impl Simulated {
         for machine in 0..MACHINES {
             network.process_started(Place { machine, life: 1 });
         }
-        Self { shared: Shared::new(network, None), ports: Arc::new(AtomicU16::new(1)) }
+        let store = Server::new(0, &Plan::new());
+        Self { shared: Shared::new(network, store, None), ports: Arc::new(AtomicU16::new(1)) }
     }
 
     /// Advances the network's time with the runtime's, as a world does for its machines.

@@ -18,5 +18,6 @@ mod network;
 mod operations;
 mod quorum;
 mod regressions;
+mod store;
 mod voters;
 mod world;

@@ -1,0 +1,214 @@
+//! The time that the calls of the store take, and the faults that they meet.
+
+use std::any::Any;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+use umbel_durable::StoreError::{self, Unavailable, Unknown};
+
+use super::data::{Backup, Data};
+use crate::chance::Chance;
+use crate::network::{Network, Place};
+use crate::plan::{AnyFault, Plan};
+use crate::store_fault::StoreFault;
+
+/// The purpose of the random numbers of the store.
+const STORE: u64 = u64::MAX - 2;
+
+/// The longest usual time of a call in each direction.
+const WAY: Duration = Duration::from_millis(2);
+
+/// The same for one call in sixteen.
+const LONG_WAY: Duration = Duration::from_millis(25);
+
+/// Time after which a call fails if its machine is cut from the store.
+const GIVES_UP: Duration = Duration::from_secs(2);
+
+type Value = Box<dyn Any + Send>;
+type Answer = Result<Value, StoreError>;
+
+/// The store of a world.
+pub(crate) struct Server {
+    seed: u64,
+    now: Duration,
+    pub(super) data: Data,
+    /// The calls and answers in transit, by the time of their arrival and then in order.
+    transit: BTreeMap<(Duration, u64), Packet>,
+    sent: u64,
+    /// The random numbers of each machine.
+    chances: BTreeMap<usize, Chance>,
+    /// The faults, each with its end.
+    faults: Vec<(StoreFault, Duration)>,
+    /// The backup for each planned restore, with the time at which it is taken.
+    backups: VecDeque<(Duration, Option<Backup>)>,
+}
+
+/// A call of the store.
+pub(super) struct Call {
+    pub(super) place: Place,
+    pub(super) name: &'static str,
+    pub(super) access: Access,
+    pub(super) effect: Box<dyn FnOnce(&mut Data) -> Answer + Send>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Access {
+    Read,
+    Write,
+}
+
+enum Packet {
+    /// A call, with its caller unless that has given up.
+    Call(Call, Option<oneshot::Sender<Answer>>),
+    Answer(usize, oneshot::Sender<Answer>, Answer),
+}
+
+impl Server {
+    pub(crate) fn new(seed: u64, plan: &Plan) -> Self {
+        let backup = |(at_ms, fault): (u64, &AnyFault)| match fault {
+            AnyFault::Store(StoreFault::Restored { back_ms }) => {
+                Some((Duration::from_millis(at_ms.saturating_sub(*back_ms)), None))
+            }
+            _ => None,
+        };
+        let backups = plan.faults().filter_map(backup).collect();
+        let (now, data, transit, sent, chances, faults) = Default::default();
+        Self { seed, now, data, transit, sent, chances, faults, backups }
+    }
+
+    pub(crate) fn befall(&mut self, now: Duration, fault: &StoreFault) {
+        match *fault {
+            StoreFault::Down { ms }
+            | StoreFault::ReadOnly { ms }
+            | StoreFault::Slow { ms, .. }
+            | StoreFault::Cut { ms, .. }
+            | StoreFault::LosesAnswers { ms }
+            | StoreFault::Delays { ms, .. } => {
+                self.faults.push((fault.clone(), now + Duration::from_millis(ms)));
+            }
+            StoreFault::Restored { .. } => {
+                if let Some((_, Some(backup))) = self.backups.pop_front() {
+                    self.data.restore(backup);
+                }
+            }
+        }
+    }
+
+    /// Ends all faults. The calls and answers that they have held up arrive now.
+    pub(crate) fn heal(&mut self) {
+        self.faults.clear();
+        for packet in std::mem::take(&mut self.transit).into_values() {
+            self.post(self.now, packet);
+        }
+    }
+
+    /// Carries out the calls that have arrived by `now`, and passes on the answers that have.
+    pub(crate) fn advance(&mut self, now: Duration, network: &mut Network) {
+        self.now = now;
+        self.faults.retain(|(_, until)| *until > now);
+        for (_, backup) in self.backups.iter_mut().filter(|(at, _)| *at <= now) {
+            backup.get_or_insert_with(|| self.data.backup());
+        }
+        while let Some(next) = self.transit.first_entry().filter(|it| it.key().0 <= now) {
+            match next.remove_entry() {
+                ((at, _), Packet::Call(call, caller)) => self.serve(at, call, caller, network),
+                (_, Packet::Answer(machine, caller, answer)) => {
+                    let is_lost = answer.is_ok() && (self.is_down() || self.is_cut(machine));
+                    // The caller may have died or given up.
+                    let _ = caller.send(if is_lost { Err(broken()) } else { answer });
+                }
+            }
+        }
+    }
+
+    pub(super) fn send(&mut self, call: Call, caller: oneshot::Sender<Answer>) {
+        let machine = call.place.machine;
+        let at = self.now + self.way(machine);
+        let delay = self.faults.iter().find_map(|(fault, _)| match fault {
+            StoreFault::Delays { by_ms, .. } => Some(Duration::from_millis(*by_ms)),
+            _ => None,
+        });
+        match delay.filter(|_| self.chance(machine).one_in(3)) {
+            Some(most) => {
+                self.post(at, Packet::Answer(machine, caller, Err(broken())));
+                let delay = self.chance(machine).between(Duration::ZERO, most);
+                self.post(at + delay, Packet::Call(call, None));
+            }
+            None => self.post(at, Packet::Call(call, Some(caller))),
+        }
+    }
+
+    fn serve(
+        &mut self,
+        at: Duration,
+        Call { place: Place { machine, .. }, name, access, effect }: Call,
+        caller: Option<oneshot::Sender<Answer>>,
+        network: &mut Network,
+    ) {
+        let mut way = self.way(machine);
+        let mut answer = if self.is_cut(machine) {
+            way = GIVES_UP;
+            Err(Unknown("the call has timed out".into()))
+        } else if self.is_down() {
+            Err(Unavailable("the connection was refused".into()))
+        } else if access == Access::Write
+            && self.has(|it| matches!(it, StoreFault::ReadOnly { .. }))
+        {
+            Err(Unavailable("it is read-only".into()))
+        } else {
+            effect(&mut self.data)
+        };
+        let late = if caller.is_none() { " after its caller has given up" } else { "" };
+        match &answer {
+            Ok(_) if access == Access::Read => {}
+            Ok(_) => network.note(format_args!("m{machine} store: {name}{late}")),
+            Err(why) => network.note(format_args!("m{machine} store: {name}{late}: {why}")),
+        }
+        let loses = self.has(|it| matches!(it, StoreFault::LosesAnswers { .. }));
+        if loses && self.chance(machine).one_in(2) {
+            network.note(format_args!("m{machine} store: the answer to {name} is lost"));
+            answer = Err(broken());
+        }
+        if let Some(caller) = caller {
+            self.post(at + way, Packet::Answer(machine, caller, answer));
+        }
+    }
+
+    fn post(&mut self, at: Duration, packet: Packet) {
+        self.sent += 1;
+        self.transit.insert((at, self.sent), packet);
+    }
+
+    /// Draws the time of a call or of an answer. On average, each has half of a slow store's extra time.
+    fn way(&mut self, machine: usize) -> Duration {
+        let extra = self.faults.iter().map(|(fault, _)| match fault {
+            StoreFault::Slow { extra_ms, .. } => Duration::from_millis(*extra_ms),
+            _ => Duration::ZERO,
+        });
+        let (extra, chance) = (extra.max().unwrap_or_default(), self.chance(machine));
+        let most = if chance.one_in(16) { LONG_WAY } else { WAY };
+        chance.between(Duration::from_micros(100), most + extra)
+    }
+
+    fn chance(&mut self, machine: usize) -> &mut Chance {
+        let seed = self.seed;
+        self.chances.entry(machine).or_insert_with(|| Chance::of(seed, &[STORE, machine as u64]))
+    }
+
+    fn has(&self, is_it: impl Fn(&StoreFault) -> bool) -> bool {
+        self.faults.iter().any(|(fault, _)| is_it(fault))
+    }
+
+    fn is_down(&self) -> bool {
+        self.has(|it| matches!(it, StoreFault::Down { .. }))
+    }
+
+    fn is_cut(&self, machine: usize) -> bool {
+        self.has(|it| it.machine() == Some(machine))
+    }
+}
+
+fn broken() -> StoreError {
+    Unknown("the connection was lost".into())
+}
