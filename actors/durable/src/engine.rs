@@ -209,6 +209,13 @@ impl Engine {
         self.finish(job, outcome);
     }
 
+    /// Stops a turn whose handler runs.
+    fn cancel(&mut self, turn: u64) {
+        self.running -= 1;
+        self.observe(Step::Dropped { turn });
+        self.outputs.push(Output::Cancel(turn));
+    }
+
     /// Returns the next number of a SplitMix generator.
     fn draw(&mut self) -> u64 {
         self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);

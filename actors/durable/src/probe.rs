@@ -64,6 +64,11 @@ pub enum Step<'a> {
         /// Its events, in order.
         events: &'a [Arc<str>],
     },
+    /// A turn that has begun is cancelled, or has failed for a request. It will be in no commit.
+    Dropped {
+        /// The number of the turn.
+        turn: u64,
+    },
     /// A holder sends the answer of a turn.
     Answered {
         /// The number of the turn.

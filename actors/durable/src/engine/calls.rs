@@ -258,9 +258,9 @@ impl Engine {
         actor.uncommitted = 0;
         // A tell does not block its actor, so a turn of the handler may follow it.
         let running = actor.running.take();
-        let cancelled = running.as_ref().map(|(turn, _)| Output::Cancel(*turn));
-        self.running -= usize::from(cancelled.is_some());
-        self.outputs.extend(cancelled);
+        if let Some((turn, _)) = &running {
+            self.cancel(*turn);
+        }
         let jobs = later.into_iter().map(|it| it.job).chain(running.map(|(_, job)| job));
         for job in jobs.rev() {
             if let Job::Request(asked) = &job {

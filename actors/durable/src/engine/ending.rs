@@ -93,6 +93,7 @@ impl Engine {
             }
             (Ending::Refused { answer, .. }, Job::Request(_)) => done.answer(answer),
             (Ending::Failed(why), Job::Request(_)) => {
+                self.observe(Step::Dropped { turn });
                 return self.settle(done.job, Outcome::Failed(why));
             }
             (Ending::Refused { why, .. }, Job::Mail(it)) => {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::actor::{Actor, Job};
-use super::{Engine, Note, Output};
+use super::{Engine, Note};
 use crate::DurableError::Unavailable;
 use crate::probe::Safeguard;
 use crate::request::Outcome;
@@ -114,8 +114,7 @@ impl Engine {
         shard.tenure += u64::from(forgets);
         for actor in take(&mut shard.actors).into_values() {
             if let Some((turn, job)) = actor.running {
-                self.running -= 1;
-                self.outputs.push(Output::Cancel(turn));
+                self.cancel(turn);
                 self.finish(job, Outcome::Failed(Unavailable(why.into())));
             }
             for job in actor.queue.into_iter().chain(actor.tells) {
