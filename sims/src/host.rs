@@ -113,7 +113,7 @@ impl Host {
     /// faults of [`World::store_faults`](crate::World::store_faults).
     #[must_use]
     pub fn store(&self) -> SimStore {
-        SimStore::new(self.shared.clone(), self.place)
+        SimStore::new(self.shared.clone(), self.place, self.clock.clone())
     }
 
     /// Returns an object that the whole world shares and no fault affects, for knowledge of the

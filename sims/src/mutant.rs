@@ -125,6 +125,42 @@ pub enum Mutant {
     LeavesBusy,
     /// The full queue of one entity stops all entities of its worker.
     BlockedWorker,
+    /// A durable actor answers before its commit.
+    AnswersEarly,
+    /// An answer that changes nothing does not wait for a check of the stamp.
+    ReadSkipsStamp,
+    /// The store does not compare the stamps of a commit.
+    NoStamp,
+    /// A read after a claim misses the last commit of the former holder.
+    ReadsBeforeClaim,
+    /// A holder keeps the states of a shard that it has lost.
+    KeepsMemory,
+    /// A holder keeps the state of a turn that the store has rejected.
+    KeepsFailedState,
+    /// A turn that is not pure starts before the previous one is committed.
+    RunsAhead,
+    /// The store deletes mail only after the commit of its turn.
+    TakesLater,
+    /// The store accepts a commit whose mail it no longer has.
+    IgnoresGoneMail,
+    /// The store returns mail in the order of its random ids.
+    SortsById,
+    /// The store writes a receipt only after the commit of its turn.
+    ReceiptLater,
+    /// A holder overlooks the receipts that it has not committed yet.
+    MissesOwnReceipt,
+    /// A refusal that follows an unknown outcome is reported as a refusal.
+    UnknownAsRefused,
+    /// A reminder that is more than two seconds late never fires.
+    SkipsMissed,
+    /// A reminder that was read fires although it was forgotten since then.
+    FiresForgotten,
+    /// The store uses one position for the events of all shards.
+    OneCursor,
+    /// A holder reads its mail only after a hint.
+    OnlyHints,
+    /// A holder that was fenced never claims its shard again.
+    NeverClaimsAgain,
 }
 
 impl Mutant {
@@ -218,6 +254,28 @@ impl Mutant {
         Self::BlockedWorker,
     ];
 
+    /// The mutants of durable actors and of their store.
+    pub const OF_DURABLE: [Self; 18] = [
+        Self::AnswersEarly,
+        Self::ReadSkipsStamp,
+        Self::NoStamp,
+        Self::ReadsBeforeClaim,
+        Self::KeepsMemory,
+        Self::KeepsFailedState,
+        Self::RunsAhead,
+        Self::TakesLater,
+        Self::IgnoresGoneMail,
+        Self::SortsById,
+        Self::ReceiptLater,
+        Self::MissesOwnReceipt,
+        Self::UnknownAsRefused,
+        Self::SkipsMissed,
+        Self::FiresForgotten,
+        Self::OneCursor,
+        Self::OnlyHints,
+        Self::NeverClaimsAgain,
+    ];
+
     /// Returns the name of the invariant that must catch this mutant.
     #[must_use]
     pub fn caught_by(self) -> &'static str {
@@ -265,6 +323,18 @@ impl Mutant {
             Self::HastyFounder => "one-group",
             Self::DropsQueue => "leaves-clean",
             Self::BlockedWorker => "keys-apart",
+            Self::AnswersEarly | Self::ReadSkipsStamp => "answered-kept",
+            Self::NoStamp | Self::ReadsBeforeClaim | Self::KeepsMemory | Self::KeepsFailedState => {
+                "one-history"
+            }
+            Self::RunsAhead => "sees-committed",
+            Self::TakesLater | Self::IgnoresGoneMail => "mail-once",
+            Self::SortsById => "mail-in-order",
+            Self::ReceiptLater | Self::MissesOwnReceipt => "once-per-id",
+            Self::UnknownAsRefused => "errors-true",
+            Self::SkipsMissed | Self::FiresForgotten => "reminders-fire",
+            Self::OneCursor => "events-complete",
+            Self::OnlyHints | Self::NeverClaimsAgain => "drains",
         }
     }
 }

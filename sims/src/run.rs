@@ -1,5 +1,6 @@
 //! A running world.
 
+mod durable;
 mod operator;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,7 +68,8 @@ impl<'a> Run<'a> {
         let plan = world.all_planned();
         let machines = world.programs.len() + world.clients.len();
         let network = Network::new(machines, world.seed, world.keep_lines).mutant(world.mutant);
-        let shared = Shared::new(network, Server::new(world.seed, &plan), world.mutant);
+        let store = Server::new(world.seed, &plan, world.mutant);
+        let shared = Shared::new(network, store, world.mutant);
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
         let seed = |machine: usize| Chance::of(world.seed, &[machine as u64]).next();
         let done = Arc::default();
@@ -130,6 +132,7 @@ impl<'a> Run<'a> {
                 Some(_) => well_since = None,
             }
             if well_since.is_some_and(|since| self.now >= since + STAYS) {
+                self.outlast_mail();
                 self.judge.settle(self.now, &self.standings(), Some(&self.shared));
                 self.outlast_waits();
                 break;
@@ -220,11 +223,14 @@ impl<'a> Run<'a> {
         }
         let records = self.shared.take_records();
         self.judge.hear(self.now, &records);
+        self.hear_ledger();
         if self.now.as_millis().is_multiple_of(LOOK.as_millis()) {
             let nodes = self.standings();
             if self.world.checks_network {
                 self.update_episode(&nodes);
             }
+            self.look_at_mail(&nodes);
+            self.hear_ledger();
             self.judge.look(self.now, &nodes, Some(&self.shared));
         }
     }

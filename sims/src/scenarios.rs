@@ -5,6 +5,8 @@ pub(crate) mod actors;
 mod agents;
 mod attention;
 #[cfg(feature = "command")]
+mod durable;
+#[cfg(feature = "command")]
 mod leases;
 #[cfg(feature = "command")]
 mod network;
@@ -131,6 +133,12 @@ pub fn scenarios() -> Vec<Scenario> {
             name: operations::NAME,
             about: "busy entities and slow disks while nodes restart, get new disks, are added and removed",
             kind: Kind::of(operations::world, &Mutant::OF_OPERATIONS),
+        },
+        #[cfg(feature = "command")]
+        Scenario {
+            name: durable::NAME,
+            about: "a bank of durable actors for ten seconds; three faults of nodes, and three of the store",
+            kind: Kind::of(durable::world, &Mutant::OF_DURABLE),
         },
     ]
 }

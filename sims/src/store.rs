@@ -1,5 +1,6 @@
 //! The database of durable actors in a world.
 
+mod bugs;
 mod committed;
 mod data;
 mod server;
@@ -8,6 +9,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
+use umbel_actors::Clock;
+use umbel_durable::__private::{Probe, Safeguard, Step};
 use umbel_durable::store::{
     self, Backlog, Claimed, Commit, EventRows, Listing, Read, SHARDS, State, Stored, Sweep, Waiting,
 };
@@ -17,6 +20,7 @@ pub use self::committed::{Committed, StoredMail};
 use self::data::Data;
 pub(crate) use self::server::Server;
 use self::server::{Access, Call};
+use crate::machine::MachineClock;
 use crate::network::Place;
 use crate::shared::Shared;
 
@@ -24,15 +28,33 @@ use crate::shared::Shared;
 ///
 /// A call takes a few milliseconds, and takes effect at one instant in between. It does so even if its
 /// caller has died or given up by then. [`StoreFault`](crate::StoreFault) has the faults.
+///
+/// A world checks the guarantees of the durable actors that use it. The page `docs/internals/invariants.md` in
+/// the repository lists these invariants.
 #[derive(Clone)]
 pub struct SimStore {
     shared: Arc<Shared>,
     place: Place,
+    clock: MachineClock,
 }
 
+/// The way from the durable actors of a process to the invariants.
+struct Observer(SimStore);
+
 impl SimStore {
-    pub(crate) fn new(shared: Arc<Shared>, place: Place) -> Self {
-        Self { shared, place }
+    pub(crate) fn new(shared: Arc<Shared>, place: Place, clock: MachineClock) -> Self {
+        Self { shared, place, clock }
+    }
+
+    /// Lets the store reject each commit with this event.
+    #[cfg(feature = "command")]
+    pub(crate) fn forbid_event(&self, json: &'static str) {
+        self.shared.store().data.forbidden_event = Some(json);
+    }
+
+    #[cfg(feature = "command")]
+    pub(crate) fn was_restored(&self) -> bool {
+        self.shared.store().data.restores > 0
     }
 
     fn call<T: Send + 'static>(
@@ -58,11 +80,13 @@ impl Store for SimStore {
         stamp: i64,
     ) -> Stored<'a, Vec<Claimed>> {
         let (kind, shards) = (kind.to_owned(), shards.to_vec());
+        self.shared.store().claimants.entry(kind.clone()).or_default().insert(self.place.machine);
         self.call(("claim", Access::Write), move |it| Ok(it.claim(&kind, &shards, stamp)))
     }
 
     fn read<'a>(&'a self, read: &'a Read) -> Stored<'a, store::Snapshot> {
         let read = read.clone();
+        self.shared.store().data.ledger.sees_time(self.place.machine, wall_ms(&self.clock));
         self.call(("read", Access::Read), move |it| Ok(it.read(&read)))
     }
 
@@ -119,10 +143,30 @@ impl Store for SimStore {
     fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
         self.call(("survey", Access::Read), move |it| Ok(it.tables().survey(now)))
     }
+
+    fn probe(&self) -> Option<Arc<dyn Probe>> {
+        Some(Arc::new(Observer(self.clone())))
+    }
+}
+
+impl Probe for Observer {
+    fn observe(&self, kind: &'static str, step: Step<'_>) {
+        let SimStore { shared, place, clock } = &self.0;
+        shared.store().data.ledger.observe((*place, wall_ms(clock)), kind, step);
+    }
+
+    fn omits(&self, safeguard: Safeguard) -> bool {
+        self.0.shared.mutant().and_then(bugs::omitted) == Some(safeguard)
+    }
 }
 
 impl fmt::Debug for SimStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SimStore").field("machine", &self.place.machine).finish_non_exhaustive()
     }
+}
+
+/// Returns the time of a wall clock as the store has it.
+pub(crate) fn wall_ms(clock: &MachineClock) -> i64 {
+    clock.now().as_millis() as i64
 }

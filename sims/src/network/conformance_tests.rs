@@ -33,7 +33,7 @@ impl Simulated {
         for machine in 0..MACHINES {
             network.process_started(Place { machine, life: 1 });
         }
-        let store = Server::new(0, &Plan::new());
+        let store = Server::new(0, &Plan::new(), None);
         Self { shared: Shared::new(network, store, None), ports: Arc::new(AtomicU16::new(1)) }
     }
 

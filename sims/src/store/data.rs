@@ -5,53 +5,89 @@ use umbel_durable::store::{
 };
 use umbel_durable::{StoreError, Which};
 
-/// The content of the store.
+use super::bugs::Bugs;
+use super::committed::all_mail;
+use crate::invariants::{Content, Ledger};
+use crate::mutant::Mutant;
+
+/// The content of the store, with the account that the invariants keep of it.
 #[derive(Default)]
-pub(super) struct Data {
+pub(crate) struct Data {
     tables: Tables,
+    pub(crate) ledger: Ledger,
+    bugs: Bugs,
+    /// An event that the store rejects, as a constraint of a user's database would.
+    pub(crate) forbidden_event: Option<&'static str>,
+    pub(crate) restores: usize,
 }
 
 /// The content of the store at an earlier moment.
-pub(super) struct Backup(Tables);
+pub(super) struct Backup(Tables, Content);
 
 impl Data {
+    pub(super) fn new(mutant: Option<Mutant>) -> Self {
+        Self { bugs: Bugs::new(mutant), ..Self::default() }
+    }
+
     pub(super) fn tables(&self) -> &Tables {
         &self.tables
     }
 
     pub(super) fn backup(&self) -> Backup {
-        Backup(self.tables.clone())
+        Backup(self.tables.clone(), self.ledger.backup())
     }
 
-    pub(super) fn restore(&mut self, Backup(tables): Backup) {
-        self.tables = tables;
+    pub(super) fn restore(&mut self, Backup(tables, content): Backup) {
+        self.ledger.restore(content, &tables);
+        (self.tables, self.restores) = (tables, self.restores + 1);
+    }
+
+    /// Compares the stored mail with the ledger.
+    pub(crate) fn compare_mail(&mut self) {
+        self.ledger.compare_mail(|kind| all_mail(&self.tables, kind));
     }
 
     pub(super) fn claim(&mut self, kind: &str, shards: &[u8], stamp: i64) -> Vec<Claimed> {
         self.tables.claim(kind, shards, stamp)
     }
 
-    pub(super) fn read(&mut self, read: &Read) -> Snapshot {
-        self.tables.read(read)
+    pub(super) fn read(&self, read: &Read) -> Snapshot {
+        self.bugs.read(&self.tables, read)
     }
 
     pub(super) fn commit(&mut self, commit: &Commit) -> Result<Committed, StoreError> {
-        self.tables.commit(commit)
+        if commit.events.iter().any(|it| Some(&*it.json) == self.forbidden_event) {
+            return Err(StoreError::Rejected("a constraint forbids the event".into()));
+        }
+        let result = self.bugs.commit(&mut self.tables, commit);
+        match result {
+            Ok(Committed::Done) => self.ledger.committed(commit, &self.tables),
+            Err(StoreError::Rejected(_)) => self.ledger.check_ids(commit),
+            _ => {}
+        }
+        result
     }
 
     pub(super) fn events(&mut self, kind: &str, after: &[u64; SHARDS], limit: usize) -> EventRows {
-        self.tables.events(kind, after, limit)
+        let page = self.tables.events(kind, &self.bugs.cursor(after), limit);
+        if limit > 0 {
+            self.ledger.paged(kind, after, &page);
+        }
+        page
     }
 
     pub(super) fn sweep(&mut self, sweep: &Sweep) {
+        self.ledger.swept(sweep);
         self.tables.sweep(sweep);
     }
 
     pub(super) fn retry(&mut self, kind: &str, which: Which, now: i64) -> u64 {
+        self.ledger.end_dead(kind, which, true);
         self.tables.retry(kind, which, now)
     }
 
     pub(super) fn discard(&mut self, kind: &str, which: Which) -> u64 {
+        self.ledger.end_dead(kind, which, false);
         self.tables.discard(kind, which)
     }
 }

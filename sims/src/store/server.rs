@@ -1,7 +1,7 @@
 //! The time that the calls of the store take, and the faults that they meet.
 
 use std::any::Any;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -9,6 +9,7 @@ use umbel_durable::StoreError::{self, Unavailable, Unknown};
 
 use super::data::{Backup, Data};
 use crate::chance::Chance;
+use crate::mutant::Mutant;
 use crate::network::{Network, Place};
 use crate::plan::{AnyFault, Plan};
 use crate::store_fault::StoreFault;
@@ -32,7 +33,9 @@ type Answer = Result<Value, StoreError>;
 pub(crate) struct Server {
     seed: u64,
     now: Duration,
-    pub(super) data: Data,
+    pub(crate) data: Data,
+    /// The machines that have ever claimed a shard of each kind.
+    pub(crate) claimants: BTreeMap<String, BTreeSet<usize>>,
     /// The calls and answers in transit, by the time of their arrival and then in order.
     transit: BTreeMap<(Duration, u64), Packet>,
     sent: u64,
@@ -65,7 +68,7 @@ enum Packet {
 }
 
 impl Server {
-    pub(crate) fn new(seed: u64, plan: &Plan) -> Self {
+    pub(crate) fn new(seed: u64, plan: &Plan, mutant: Option<Mutant>) -> Self {
         let backup = |(at_ms, fault): (u64, &AnyFault)| match fault {
             AnyFault::Store(StoreFault::Restored { back_ms }) => {
                 Some((Duration::from_millis(at_ms.saturating_sub(*back_ms)), None))
@@ -73,8 +76,18 @@ impl Server {
             _ => None,
         };
         let backups = plan.faults().filter_map(backup).collect();
-        let (now, data, transit, sent, chances, faults) = Default::default();
-        Self { seed, now, data, transit, sent, chances, faults, backups }
+        let (now, claimants, transit, sent, chances, faults) = Default::default();
+        Self {
+            seed,
+            now,
+            data: Data::new(mutant),
+            claimants,
+            transit,
+            sent,
+            chances,
+            faults,
+            backups,
+        }
     }
 
     pub(crate) fn befall(&mut self, now: Duration, fault: &StoreFault) {

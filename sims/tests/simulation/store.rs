@@ -1,12 +1,15 @@
 //! The simulated store of durable actors, and its faults.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, sleep_until};
 use umbel::Node;
-use umbel::durable::store::Read;
-use umbel::durable::{Durables, Failure, Store, StoreError, Turn};
+use umbel::durable::store::{Commit, Fence, Read, State, shard_of};
+use umbel::durable::{Durables, Failure, Options, Store, StoreError, Turn};
+use umbel_sims::__private::Mutant;
 use umbel_sims::{Fault, Faults, Host, Plan, StoreFault, World};
 
 const CENTS: u64 = 1000;
@@ -27,6 +30,39 @@ impl Account {
         turn.send(turn.to::<Account>(to).deposit(1));
         Ok(())
     }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Job;
+
+#[umbel::actor(durable)]
+impl Job {
+    /// Counts its executions in another system.
+    pub async fn work(&self, time: Duration, turn: &mut Turn<Self>) -> Result<(), Failure> {
+        sleep(time).await;
+        *turn.resource::<Arc<Mutex<usize>>>()?.lock() += 1;
+        turn.send(turn.to::<Account>("that no node runs").deposit(1));
+        Ok(())
+    }
+}
+
+/// Returns a world without faults in which jobs of this duration run one by one, and their executions.
+fn jobs(seed: u64, count: usize, time: Duration) -> (World, Arc<Mutex<usize>>) {
+    let executions = Arc::new(Mutex::new(0));
+    let options = Options::new().concurrency(1).resource(executions.clone());
+    let world = World::new(seed).nodes(1, move |host| {
+        let options = options.clone();
+        async move {
+            let node = host.node().start().await?;
+            let durables = Durables::start(node.system(), host.store()).await?;
+            let jobs = durables.run_with::<Job>(options).await?;
+            for key in 0..count {
+                jobs.get(key.to_string()).work(time).tell().await?;
+            }
+            Ok::<_, Failure>(node)
+        }
+    });
+    (world.faults(Faults::none()).lasts(Duration::from_millis(500)), executions)
 }
 
 async fn bank(host: Host) -> Result<Node, Failure> {
@@ -124,6 +160,55 @@ fn a_failure_is_reduced_to_the_fault_of_the_store_that_causes_it() {
     let replay = world.run().replay.expect("the fault is not among the basic ones");
     assert!(replay.contains(r#"[{"at_ms":0,"fault":{"store_down":{"ms":"#), "{replay}");
     assert!(!replay.contains("800") && !replay.contains("loses"), "{replay}");
+}
+
+#[test]
+fn some_seeds_run_the_turn_of_a_stored_message_twice() {
+    let executions = |seed| {
+        let (world, executions) = jobs(seed, 20, Duration::ZERO);
+        let outcome = world.run_once();
+        assert!(outcome.ok, "{outcome}");
+        *executions.lock()
+    };
+    assert!((0..30).any(|seed| executions(seed) > 20));
+    assert!((0..30).any(|seed| executions(seed) == 20));
+}
+
+#[test]
+fn the_guarantees_are_checked_in_a_world_that_does_not_ask_for_it() {
+    let outcome = world(0).faults(Faults::none()).mutant(Mutant::AnswersEarly).run_once();
+    assert_eq!(outcome.violations[0].invariant, "answered-kept", "{outcome}");
+}
+
+#[test]
+fn a_world_outlasts_mail_that_waits_for_a_free_turn_and_ignores_mail_that_no_node_handles() {
+    let (world, executions) = jobs(0, 2, Duration::from_secs(11));
+    let outcome = world.run_once();
+    assert!(outcome.ok && *executions.lock() >= 2, "{outcome}");
+    assert!(outcome.sim_seconds < 40.0, "{outcome}");
+}
+
+#[test]
+fn a_state_that_a_program_has_written_itself_violates_nothing() {
+    let program = |host: Host| async move {
+        let (kind, shard) = ("Account", shard_of("b"));
+        host.store().claim(kind, &[shard], 1).await?;
+        let shards = vec![Fence { shard, stamp: 1, version: 2, events: 0 }];
+        let states = vec![("b".into(), State { format: 1, json: r#"{"cents":7}"#.into() })];
+        host.store()
+            .commit(&Commit { kind, stamp: 2, shards, states, ..Commit::default() })
+            .await?;
+        bank(host).await
+    };
+    let world = World::new(0).nodes(1, program).faults(Faults::none());
+    let world = world.finally("sum", |snapshot| {
+        match snapshot.durable::<Account>().states.values().map(|it| it.cents).sum::<u64>() {
+            sum if sum == CENTS + 7 => Ok(()),
+            sum => Err(sum.to_string()),
+        }
+    });
+    let outcome = world.lasts(Duration::from_millis(300)).run_once();
+    assert!(outcome.ok, "{outcome}");
 }
 
 #[test]

@@ -1,0 +1,51 @@
+//! The part of a run that judges durable actors.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{LOOK, Run};
+use crate::invariants::disagreement;
+use crate::standing::Standing;
+use crate::store::wall_ms;
+
+impl Run<'_> {
+    /// Checks the stored mail, once in each [`LOOK`].
+    pub(super) fn look_at_mail(&self, nodes: &[Standing]) {
+        self.shared.store().data.compare_mail();
+        let clocks = self.slowest_clocks();
+        if !clocks.is_empty()
+            && self.shared.faults_over()
+            && nodes.len() >= self.shared.fleet().in_service.len()
+            && disagreement(nodes).is_none()
+        {
+            let runs = |place| self.shared.network().runs(place);
+            self.shared.store().data.ledger.wait(LOOK, &clocks, runs);
+        }
+    }
+
+    /// Reports the violations that the ledger has found.
+    pub(super) fn hear_ledger(&mut self) {
+        let violations = self.shared.store().data.ledger.take_violations();
+        violations.into_iter().for_each(|(invariant, what)| self.report(invariant, what));
+    }
+
+    /// Runs on until the mail that is now due has had its turn. A long backlog is no violation.
+    pub(super) fn outlast_mail(&mut self) {
+        let (clocks, deadline) = (self.slowest_clocks(), self.now + self.world.settles_within);
+        let mut due = self.shared.store().data.ledger.due(&clocks);
+        while !due.is_empty() && self.now < deadline && self.judge.violations().is_empty() {
+            self.step();
+            if self.now.as_millis().is_multiple_of(LOOK.as_millis()) {
+                due = &due & &self.shared.store().data.ledger.due(&clocks);
+            }
+        }
+    }
+
+    /// Returns the time of each kind: that of the slowest running machine that has ever claimed it.
+    fn slowest_clocks(&self) -> BTreeMap<String, i64> {
+        let slowest = |(kind, machines): (&String, &BTreeSet<usize>)| {
+            let machines = machines.iter().map(|it| &self.machines[*it]).filter(|it| it.is_up());
+            Some((kind.clone(), machines.map(|it| wall_ms(it.clock())).min()?))
+        };
+        self.shared.store().claimants.iter().filter_map(slowest).collect()
+    }
+}

@@ -1,0 +1,101 @@
+//! The scenario `durable`: a bank of durable actors, under faults of its nodes and of its store.
+
+mod bank;
+mod staff;
+
+use std::time::Duration;
+
+use tokio::time::sleep;
+use umbel_cluster::{Node, StartError};
+use umbel_cluster_durable::OnCluster;
+use umbel_durable::{Durables, Failure, Options};
+use umbel_ownership::Ownership;
+
+use self::bank::{Account, Courier, FORBIDDEN};
+use self::staff::{Branch, Statements};
+use crate::chance::Chance;
+use crate::fault::Faults;
+use crate::host::Host;
+use crate::store_fault::StoreFault;
+use crate::world::World;
+
+pub(super) const NAME: &str = "durable";
+
+/// Returns a cluster of three nodes. In every fourth seed, two nodes each run all actors by themselves, and
+/// so fight for the shards. In every third seed, the store is restored twice.
+pub(super) fn world(seed: u64) -> World {
+    let are_rivals = seed % 4 == 3;
+    let mut world = World::new(seed)
+        .named(NAME)
+        .nodes(if are_rivals { 2 } else { 3 }, move |host| start(host, seed, are_rivals))
+        .faults(Faults::Random(3))
+        .store_faults(3)
+        .invariant("sum-stays", bank::sum_stays)
+        .invariant("events-complete", |it| it.oracle::<Statements>().lock().hold());
+    world.step = Duration::from_millis(if seed % 16 < 2 { 2 } else { 10 });
+    if seed % 3 != 2 {
+        return world;
+    }
+    let (mut chance, mut plan) = (Chance::new(seed), world.all_planned());
+    for most_ms in [300, 3_000] {
+        let back_ms = 1 + chance.below(most_ms) as u64;
+        plan = plan.at(2_000 + chance.below(8_000) as u64, StoreFault::Restored { back_ms });
+    }
+    world.plan(plan)
+}
+
+async fn start(host: Host, seed: u64, is_alone: bool) -> Result<Node, StartError> {
+    host.store().forbid_event(FORBIDDEN);
+    let node = host.node().start().await?;
+    let started = node.clone();
+    tokio::spawn(async move {
+        let work = async {
+            let durables = persist(&host, || open(&host, &node, is_alone)).await;
+            persist(&host, || run(&host, &durables, seed)).await.work().await;
+        };
+        tokio::select! {
+            biased;
+            () = node.system().stopped() => {}
+            () = work => {}
+        }
+    });
+    Ok(started)
+}
+
+async fn open(host: &Host, node: &Node, is_alone: bool) -> Result<Durables, Failure> {
+    if is_alone {
+        return Ok(Durables::start(node.system(), host.store()).await?);
+    }
+    Ok(Durables::start::<OnCluster>(&Ownership::start(node).await?, host.store()).await?)
+}
+
+/// Runs both kinds, with limits that are small enough to be reached.
+async fn run(host: &Host, durables: &Durables, seed: u64) -> Result<Branch, Failure> {
+    let (mut chance, ms) = (Chance::of(seed, &[]), Duration::from_millis);
+    let options = Options::new()
+        .attempts(3)
+        .pauses(ms(50), ms(500))
+        .turn_within(ms(400))
+        .keep_answers(ms(2_000))
+        .concurrency([1, 2, 1024][chance.below(3)])
+        .cache_bytes_max([0, 1_000, 1 << 20][chance.below(3)]);
+    let (accounts, couriers) = tokio::try_join!(
+        durables.run_with::<Account>(options.clone()),
+        durables.run_with::<Courier>(options),
+    )?;
+    Ok(Branch::new(host, accounts, couriers))
+}
+
+/// Repeats a step until it succeeds.
+async fn persist<T, F: Future<Output = Result<T, Failure>>>(
+    host: &Host,
+    step: impl Fn() -> F,
+) -> T {
+    loop {
+        match step().await {
+            Ok(value) => return value,
+            Err(why) => host.note(why),
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+}

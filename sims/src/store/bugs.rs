@@ -1,0 +1,126 @@
+//! The mutants of durable actors: bugs of the store, and safeguards that the runtime leaves out.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::Arc;
+
+use umbel_durable::__private::Safeguard;
+use umbel_durable::StoreError;
+use umbel_durable::store::{Commit, Committed, Read, SHARDS, Snapshot, State, Tables, shard_of};
+
+use super::committed::all_mail;
+use crate::mutant::Mutant;
+
+/// The calls of the tables in which a bug can be planted.
+#[derive(Default)]
+pub(super) struct Bugs {
+    mutant: Option<Mutant>,
+    /// The part of the last commit that is written only before the next one.
+    rest: Option<Commit>,
+    /// The stamp of the last commit that has changed each state, and the state before it.
+    replaced: BTreeMap<(&'static str, Arc<str>), (i64, Option<State>)>,
+}
+
+impl Bugs {
+    pub(super) fn new(mutant: Option<Mutant>) -> Self {
+        Self { mutant, ..Self::default() }
+    }
+
+    pub(super) fn read(&self, tables: &Tables, read: &Read) -> Snapshot {
+        let mut snapshot = tables.read(read);
+        match self.mutant {
+            Some(Mutant::SortsById) => {
+                snapshot.mail.iter_mut().for_each(|it| it.plain.sort_by_key(|it| it.mail.id));
+            }
+            Some(Mutant::ReadsBeforeClaim) => {
+                for (key, state) in read.states.iter().zip(&mut snapshot.states) {
+                    if let Some((written, before)) = self.replaced.get(&(read.kind, key.clone()))
+                        && stamp(tables, read.kind, shard_of(key)) != Some(*written)
+                    {
+                        state.clone_from(before);
+                    }
+                }
+            }
+            _ => {}
+        }
+        snapshot
+    }
+
+    pub(super) fn commit(
+        &mut self,
+        tables: &mut Tables,
+        commit: &Commit,
+    ) -> Result<Committed, StoreError> {
+        // A commit without turns belongs to no durable actor.
+        let Some(mutant) = self.mutant.filter(|_| !commit.turns.is_empty()) else {
+            return tables.commit(commit);
+        };
+        if let Some(rest) = self.rest.take() {
+            let _ = tables.commit(&rest);
+        }
+        let (kind, mut commit) = (commit.kind, commit.clone());
+        let (mut rest, mut before) = (Commit { kind, ..Commit::default() }, Vec::new());
+        let keys: Vec<_> = commit.states.iter().map(|(key, _)| key.clone()).collect();
+        match mutant {
+            Mutant::NoStamp => {
+                for fence in &mut commit.shards {
+                    fence.stamp = stamp(tables, kind, fence.shard).unwrap_or_default();
+                }
+            }
+            Mutant::ReadsBeforeClaim => {
+                before =
+                    tables.read(&Read { kind, states: keys.clone(), ..Read::default() }).states;
+            }
+            Mutant::TakesLater => {
+                rest.taken = commit.taken.extract_if(.., |(place, _)| place.due == 0).collect();
+            }
+            Mutant::IgnoresGoneMail => {
+                let stored = all_mail(tables, kind);
+                commit
+                    .taken
+                    .retain(|taken| stored.iter().any(|it| (it.place(), it.mail.id) == *taken));
+            }
+            Mutant::ReceiptLater => rest.receipts = take(&mut commit.receipts),
+            _ => {}
+        }
+        let committed = tables.commit(&commit)?;
+        if committed == Committed::Done {
+            self.rest = Some(rest);
+            let is_touched = |key: &str| commit.shards.iter().any(|it| it.shard == shard_of(key));
+            self.replaced.retain(|(of, key), _| *of != kind || !is_touched(key));
+            for (key, state) in keys.into_iter().zip(before) {
+                self.replaced.insert((kind, key), (commit.stamp, state));
+            }
+        }
+        Ok(committed)
+    }
+
+    pub(super) fn cursor(&self, after: &[u64; SHARDS]) -> [u64; SHARDS] {
+        match self.mutant {
+            Some(Mutant::OneCursor) => [after.iter().copied().fold(0, u64::max); SHARDS],
+            _ => *after,
+        }
+    }
+}
+
+/// Returns the safeguard that a mutant leaves out.
+pub(super) fn omitted(mutant: Mutant) -> Option<Safeguard> {
+    Some(match mutant {
+        Mutant::AnswersEarly => Safeguard::AnswerWaits,
+        Mutant::ReadSkipsStamp => Safeguard::ReadChecksStamp,
+        Mutant::KeepsMemory => Safeguard::DropsMemory,
+        Mutant::KeepsFailedState => Safeguard::DropsFailedState,
+        Mutant::RunsAhead => Safeguard::WaitsForCommit,
+        Mutant::MissesOwnReceipt => Safeguard::SeesOwnReceipt,
+        Mutant::UnknownAsRefused => Safeguard::DoubtStays,
+        Mutant::SkipsMissed => Safeguard::FiresLate,
+        Mutant::FiresForgotten => Safeguard::DropsForgotten,
+        Mutant::OnlyHints => Safeguard::Polls,
+        Mutant::NeverClaimsAgain => Safeguard::ClaimsAgain,
+        _ => return None,
+    })
+}
+
+fn stamp(tables: &Tables, kind: &'static str, shard: u8) -> Option<i64> {
+    tables.read(&Read { kind, stamps: vec![shard], ..Read::default() }).stamps.pop()?
+}
