@@ -2,6 +2,8 @@
 //!
 //! `CROSS JOIN` and `INDEXED BY` fix each plan, so statistics of a small table cannot change it. The outer
 //! loop is always the list of the request, which gives the rows their order without a sort.
+//!
+//! SQLite would compile a statement with `LIMIT $1` again for each call. `LIMIT +$1` avoids that.
 
 /// Expands to the columns of a row of mail `m`.
 macro_rules! mail {
@@ -95,11 +97,11 @@ pub(super) const READ_MAIL: &str = concat!(
     " FROM json_each($5) w CROSS JOIN json_each((SELECT json_group_array(n) FROM (
         SELECT * FROM (SELECT n FROM umbel_mail INDEXED BY umbel_mail_due
             WHERE kind = $1 AND shard = w.value AND due BETWEEN 1 AND $7
-            AND key NOT IN (SELECT value FROM json_each($6)) ORDER BY due, n LIMIT $8)
+            AND key NOT IN (SELECT value FROM json_each($6)) ORDER BY due, n LIMIT +$8)
         UNION ALL
         SELECT * FROM (SELECT n FROM umbel_mail INDEXED BY umbel_mail_due
             WHERE kind = $1 AND shard = w.value AND due = 0
-            AND key NOT IN (SELECT value FROM json_each($6)) ORDER BY n LIMIT $8)
+            AND key NOT IN (SELECT value FROM json_each($6)) ORDER BY n LIMIT +$8)
     ))) found CROSS JOIN umbel_mail m WHERE m.n = found.value"
 );
 
@@ -118,12 +120,12 @@ pub(crate) const EVENTS: &str = "
     SELECT json_array(e.shard, e.number, e.at, e.key), e.event
     FROM json_each($2) w CROSS JOIN json_each((SELECT json_group_array(place) FROM (
         SELECT rowid AS place FROM umbel_event INDEXED BY umbel_event_number
-        WHERE kind = $1 AND shard = w.key AND number > w.value ORDER BY number LIMIT $3
+        WHERE kind = $1 AND shard = w.key AND number > w.value ORDER BY number LIMIT +$3
     ))) found CROSS JOIN umbel_event e WHERE e.rowid = found.value";
 
 pub(crate) const STATES: &str = "
     SELECT json_array(key, format), state FROM umbel_state INDEXED BY umbel_state_key
-    WHERE kind = $1 AND key > $2 ORDER BY key LIMIT $3";
+    WHERE kind = $1 AND key > $2 ORDER BY key LIMIT +$3";
 
 /// A comparison of `(due, n)` would seek by `due` alone, so each shard has two ranges.
 pub(crate) const MAIL: &str = concat!(
@@ -132,17 +134,17 @@ pub(crate) const MAIL: &str = concat!(
     " FROM json_each($2) w CROSS JOIN json_each((SELECT json_group_array(n) FROM (
         SELECT * FROM (SELECT n FROM umbel_mail INDEXED BY umbel_mail_due
             WHERE kind = $1 AND shard = w.value->>0 AND due = w.value->>1 AND n > w.value->>2
-            ORDER BY n LIMIT $3)
+            ORDER BY n LIMIT +$3)
         UNION ALL
         SELECT * FROM (SELECT n FROM umbel_mail INDEXED BY umbel_mail_due
-            WHERE kind = $1 AND shard = w.value->>0 AND due > w.value->>1 ORDER BY due, n LIMIT $3)
-    ))) found CROSS JOIN umbel_mail m WHERE m.n = found.value LIMIT $3"
+            WHERE kind = $1 AND shard = w.value->>0 AND due > w.value->>1 ORDER BY due, n LIMIT +$3)
+    ))) found CROSS JOIN umbel_mail m WHERE m.n = found.value LIMIT +$3"
 );
 
 /// Returns the numbers of deleted receipts and events.
 pub(crate) const SWEEP: &str = concat!(
     "DELETE FROM umbel_receipt WHERE rowid IN (
-        SELECT rowid FROM umbel_receipt INDEXED BY umbel_receipt_until WHERE kind = $1 AND until < $2 LIMIT $4);
+        SELECT rowid FROM umbel_receipt INDEXED BY umbel_receipt_until WHERE kind = $1 AND until < $2 LIMIT +$4);
     SELECT CAST(changes() AS TEXT);",
     shards!(),
     "DELETE FROM umbel_event WHERE rowid IN (
@@ -150,7 +152,7 @@ pub(crate) const SWEEP: &str = concat!(
         WHERE $3 > 0 AND e.kind = $1 AND e.shard = s.shard AND e.number < (
             SELECT coalesce(min(number) FILTER (WHERE at >= $3), max(number) + 1) FROM (
                 SELECT number, at FROM umbel_event INDEXED BY umbel_event_number
-                WHERE kind = $1 AND shard = s.shard ORDER BY number LIMIT $5)));
+                WHERE kind = $1 AND shard = s.shard ORDER BY number LIMIT +$5)));
     SELECT CAST(changes() AS TEXT)"
 );
 
@@ -175,7 +177,7 @@ pub(crate) const SURVEY: &str = concat!(
         FROM k WHERE k.name IS NOT NULL)
     SELECT json_array(k.name,
         (SELECT count(*) FROM (SELECT 1 FROM s CROSS JOIN umbel_mail m INDEXED BY umbel_mail_due
-            WHERE m.kind = k.name AND m.shard = s.shard AND m.due = 9223372036854775807 LIMIT $2)),
+            WHERE m.kind = k.name AND m.shard = s.shard AND m.due = 9223372036854775807 LIMIT +$2)),
         (SELECT min(since) FROM (
             SELECT (SELECT sent FROM umbel_mail INDEXED BY umbel_mail_due
                 WHERE kind = k.name AND shard = s.shard AND due = 0 ORDER BY n LIMIT 1) AS since FROM s
