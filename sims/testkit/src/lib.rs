@@ -15,6 +15,8 @@ pub mod harness;
 pub mod http;
 #[cfg(feature = "modules")]
 pub mod modules;
+#[cfg(all(feature = "postgres", unix))]
+pub mod postgres;
 #[cfg(feature = "publications")]
 pub mod publications;
 #[cfg(feature = "receiver")]

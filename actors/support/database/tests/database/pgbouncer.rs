@@ -3,21 +3,20 @@
 
 use std::time::Duration;
 
-use crate::support::bouncer::{IGNORED, PgBouncer};
-use crate::support::server::Server;
 use umbel_database::sqlx;
 use umbel_database::{Database, DatabaseOptions, Migration};
+use umbel_testkit::postgres::{IGNORED, PgBouncer, Server};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_by_pgbouncer_names_the_setting_that_it_needs() {
     let Some(server) = Server::start() else { return };
     Database::open(server.url("postgres").as_str()).await.unwrap().close().await.unwrap();
     {
-        let Some(bouncer) = PgBouncer::start(&server, "") else { return };
+        let Some(bouncer) = PgBouncer::start(&server.url("postgres"), "") else { return };
         let why = Database::open(&bouncer.url).await.map(drop).unwrap_err().to_string();
         assert!(why.contains("ignore_startup_parameters = extra_float_digits"), "{why}");
     }
-    let Some(bouncer) = PgBouncer::start(&server, IGNORED) else { return };
+    let Some(bouncer) = PgBouncer::start(&server.url("postgres"), IGNORED) else { return };
     let mut options = DatabaseOptions::new(bouncer.url.parse().unwrap());
     options.statement_within = Some(Duration::from_secs(1));
     let why = Database::open_with(options).await.map(drop).unwrap_err().to_string();
@@ -35,7 +34,7 @@ const ITEM: &[Migration] = &[
 async fn migrations_and_unnamed_statements_in_transactions_work_on_shared_connections() {
     let Some(server) = Server::start() else { return };
     Database::open(server.url("postgres").as_str()).await.unwrap().close().await.unwrap();
-    let Some(bouncer) = PgBouncer::start(&server, IGNORED) else { return };
+    let Some(bouncer) = PgBouncer::start(&server.url("postgres"), IGNORED) else { return };
     let mut clients = tokio::task::JoinSet::new();
     for client in 0..6_i64 {
         let url = bouncer.url.clone();

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use crate::support::server::{PASSWORD, Server};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 use tempfile::TempDir;
 use umbel_database::sqlx::{self, Executor};
 use umbel_database::{
     AcquireError, Database, DatabaseOptions, HealthError, MigrateError, Migration, OpenError,
 };
+use umbel_testkit::postgres::{PASSWORD, Server};
 use url::Url;
 
 fn options(url: &Url) -> DatabaseOptions {

@@ -1,19 +1,16 @@
 //! Databases for tests: a SQLite file, or a separate database on a PostgreSQL server.
 
-pub(crate) mod bouncer;
 pub(crate) mod routes;
-pub(crate) mod server;
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use tempfile::TempDir;
 use umbel_database::sqlx::{AssertSqlSafe, Executor};
 use umbel_database::{Database, DatabaseOptions};
+use umbel_testkit::postgres::Server;
 use url::Url;
-
-use self::server::Server;
 
 /// The source of databases for a test.
 pub(crate) enum Fixture {
@@ -81,12 +78,6 @@ impl Fixture {
         database.pool().execute(AssertSqlSafe(sql.to_owned())).await.unwrap();
         database.close().await.unwrap();
     }
-}
-
-/// Prints which tests are skipped. Writes to standard error directly, because the test harness
-/// captures the output of macros.
-pub(crate) fn notice(text: &str) {
-    let _ = writeln!(std::io::stderr(), "NOTICE: {text}");
 }
 
 /// This test program in a separate process that only runs the test `processes::child`.

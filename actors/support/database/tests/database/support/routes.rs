@@ -11,10 +11,8 @@ use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 use umbel_database::sqlx::{AssertSqlSafe, Executor, Row};
 use umbel_database::{Database, DatabaseOptions};
+use umbel_testkit::postgres::{IGNORED, PgBouncer, Server};
 use url::Url;
-
-use super::bouncer::{IGNORED, PgBouncer};
-use super::server::Server;
 
 /// A time that no step of a passing test reaches.
 const LONG: Duration = Duration::from_secs(180);
@@ -38,7 +36,7 @@ impl Routes {
         ] {
             admin.pool().execute(setting).await.unwrap();
         }
-        let bouncer = PgBouncer::start(&server, IGNORED);
+        let bouncer = PgBouncer::start(&server.url("postgres"), IGNORED);
         Some(Self { admin, bouncer, server, made: 0, cases: Vec::new() })
     }
 

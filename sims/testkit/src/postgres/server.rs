@@ -17,9 +17,9 @@ use super::notice;
 
 /// The name of the server's superuser.
 const USER: &str = "umbel";
-pub(crate) const PASSWORD: &str = "p@ss/word";
+pub const PASSWORD: &str = "p@ss/word";
 
-pub(crate) struct Server {
+pub struct Server {
     binaries: PathBuf,
     /// The user and group that the server runs as. Set if the test runs as root, because PostgreSQL
     /// refuses to run as root.
@@ -34,7 +34,7 @@ impl Server {
     /// Starts a server that only listens on a socket in its directory. Returns `None`, with a
     /// notice, if PostgreSQL is not installed. If `TEST_POSTGRES_BIN` is set, it must name an
     /// installation.
-    pub(crate) fn start() -> Option<Self> {
+    pub fn start() -> Option<Self> {
         let mut server = Self::prepare()?;
         server.start_process();
         Some(server)
@@ -42,7 +42,7 @@ impl Server {
 
     /// Starts a server that also listens on a loopback port, with password authentication and TLS.
     /// `certificate` and `key` are in PEM.
-    pub(crate) fn start_with_tls(certificate: &str, key: &str) -> Option<Self> {
+    pub fn start_with_tls(certificate: &str, key: &str) -> Option<Self> {
         let mut server = Self::prepare()?;
         for (name, text) in [("server.crt", certificate), ("server.key", key)] {
             let path = server.data().join(name);
@@ -69,7 +69,7 @@ impl Server {
             notice("no PostgreSQL on this machine (initdb, postgres): its tests are SKIPPED");
             return None;
         };
-        let user = rustix::process::geteuid().is_root().then(|| (id("-u"), id("-g")));
+        let user = unprivileged();
         let directory = TempDir::new().unwrap();
         let server = Self { binaries, user, directory, port: None, process: None };
         server.chown(server.directory.path());
@@ -90,7 +90,7 @@ impl Server {
     }
 
     /// Starts the server process.
-    pub(crate) fn start_process(&mut self) {
+    pub fn start_process(&mut self) {
         let log = fs::File::create(self.directory.path().join("log")).unwrap();
         let mut command = self.command("postgres");
         command.arg("-D").arg(self.data()).arg("-k").arg(self.directory.path());
@@ -107,7 +107,7 @@ impl Server {
 
     /// Stops the server and closes its connections (a fast shutdown). A server that has only just
     /// started may miss the signal, so it is sent until the process has ended.
-    pub(crate) fn stop(&mut self) {
+    pub fn stop(&mut self) {
         if let Some(mut process) = self.process.take() {
             while process.try_wait().unwrap().is_none() {
                 let _ = kill_process(Pid::from_child(&process), Signal::INT);
@@ -117,7 +117,7 @@ impl Server {
     }
 
     /// Restarts the server as a replica of a primary that does not exist.
-    pub(crate) fn become_a_replica(&mut self) {
+    pub fn become_a_replica(&mut self) {
         self.stop();
         let signal = self.data().join("standby.signal");
         fs::write(&signal, "").unwrap();
@@ -126,11 +126,11 @@ impl Server {
     }
 
     /// Makes the server hang: it accepts no connections and does not respond.
-    pub(crate) fn freeze(&self) {
+    pub fn freeze(&self) {
         self.signal(Signal::STOP);
     }
 
-    pub(crate) fn thaw(&self) {
+    pub fn thaw(&self) {
         self.signal(Signal::CONT);
     }
 
@@ -140,14 +140,14 @@ impl Server {
     }
 
     /// Returns the URL of a database through the server's socket.
-    pub(crate) fn url(&self, database: &str) -> Url {
+    pub fn url(&self, database: &str) -> Url {
         let host = self.directory.path().display();
         let port = self.port.map(|port| format!("&port={port}")).unwrap_or_default();
         format!("postgres:///{database}?user={USER}&host={host}{port}").parse().unwrap()
     }
 
     /// Returns the URL of a database through TCP, with a host name and the password.
-    pub(crate) fn url_by_tcp(&self, host: &str) -> Url {
+    pub fn url_by_tcp(&self, host: &str) -> Url {
         let port = self.port.expect("the server has a port");
         let mut url: Url = format!("postgres://{USER}@{host}:{port}/postgres").parse().unwrap();
         url.set_password(Some(PASSWORD)).unwrap();
@@ -169,10 +169,6 @@ impl Server {
         }
     }
 
-    pub(crate) fn directory(&self) -> &Path {
-        self.directory.path()
-    }
-
     fn data(&self) -> PathBuf {
         self.directory.path().join("data")
     }
@@ -183,9 +179,9 @@ impl Server {
         }
     }
 
-    /// Returns a command for one of the server's programs, or for any other one by its full path.
-    /// It runs as the server's user, in the server's directory.
-    pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
+    /// Returns a command for one of the server's programs. It runs as the server's user, in the
+    /// server's directory.
+    fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(self.binaries.join(program.as_ref()));
         command.stdin(Stdio::null()).current_dir(self.directory.path());
         if let Some((user, group)) = self.user {
@@ -206,7 +202,7 @@ impl Drop for Server {
 
 /// Returns the directory of the server's programs: the one in `TEST_POSTGRES_BIN`, or else one on
 /// the search path or in Debian's location.
-fn binaries() -> Option<PathBuf> {
+pub fn binaries() -> Option<PathBuf> {
     let is_complete = |it: &PathBuf| it.join("initdb").exists() && it.join("postgres").exists();
     if let Some(configured) = std::env::var_os("TEST_POSTGRES_BIN").map(PathBuf::from) {
         assert!(
@@ -224,6 +220,11 @@ fn binaries() -> Option<PathBuf> {
     // location.
     let found = directories.into_iter().find(is_complete)?;
     Some(found.join("postgres").canonicalize().ok()?.parent()?.to_owned())
+}
+
+/// Returns the user and group for a program that refuses to run as root, if the test runs as root.
+pub(super) fn unprivileged() -> Option<(u32, u32)> {
+    rustix::process::geteuid().is_root().then(|| (id("-u"), id("-g")))
 }
 
 /// Returns the numeric id of the user `postgres`, or of its group, which Debian's package creates.
