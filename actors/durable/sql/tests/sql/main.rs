@@ -1,0 +1,31 @@
+//! Tests of the store. Most of them run on SQLite, on PostgreSQL and behind PgBouncer.
+
+#![cfg(unix)]
+
+/// Makes a test of a case for each of some constructors of `Site`.
+macro_rules! on {
+    ($($site:ident),+: $case:ident) => {
+        mod $case {$(
+            #[tokio::test]
+            async fn $site() {
+                let Some(site) = crate::site::Site::$site().await else { return };
+                let case = tokio::time::timeout(crate::site::LONG, super::$case(&site));
+                case.await.expect("the case hangs");
+                site.end().await;
+            }
+        )+}
+    };
+}
+
+mod account;
+mod calls;
+mod dice;
+mod formats;
+mod model;
+mod opening;
+mod outages;
+mod own_sql;
+mod processes;
+mod races;
+mod restores;
+mod site;

@@ -1,0 +1,78 @@
+//! The opening of a store, and the deployments that it serves.
+
+use futures_util::future::join_all;
+use umbel::durable::store::Deployment::{Alone, Development, Production};
+use umbel::durable::{OpenStoreError, SqlStore, Store};
+
+use crate::account::Bank;
+use crate::site::{Site, database};
+
+on!(sqlite, postgres, pgbouncer: a_state_and_a_receipt_outlive_their_system);
+async fn a_state_and_a_receipt_outlive_their_system(site: &Site) {
+    let store = site.open().await;
+    for expected in [5, 10] {
+        let bank = Bank::start(&store).await;
+        assert_eq!(bank.accounts.get("ada").deposit(5).await, Ok(expected));
+        assert_eq!(bank.accounts.get("bob").deposit(1).once("first").await, Ok(1));
+        bank.stop().await;
+    }
+}
+
+on!(sqlite, postgres, pgbouncer, unfit_postgres: six_nodes_open_an_empty_database_at_once);
+async fn six_nodes_open_an_empty_database_at_once(site: &Site) {
+    let stores = join_all((0..6).map(|_| site.open())).await;
+    for (store, version) in stores.iter().zip(1..) {
+        assert_eq!(store.claim("order", &[0], version).await.unwrap()[0].version, version);
+    }
+}
+
+on!(sqlite, postgres: tables_of_a_later_release_are_refused);
+async fn tables_of_a_later_release_are_refused(site: &Site) {
+    site.open().await;
+    let later = "INSERT INTO umbel_migrations (module, version, name, checksum)
+        VALUES ('umbel-durable', 2, 'later', '')";
+    site.execute(later).await;
+    let opened = SqlStore::new(database(&site.url).await).await;
+    assert!(matches!(opened, Err(OpenStoreError::Newer(2))), "{opened:?}");
+}
+
+on!(postgres: a_database_in_another_encoding_is_refused);
+async fn a_database_in_another_encoding_is_refused(site: &Site) {
+    let (mut url, name) =
+        (url::Url::parse(&site.url).unwrap(), format!("latin_{}", std::process::id()));
+    site.execute(&format!("CREATE DATABASE {name} TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'"))
+        .await;
+    url.set_path(&name);
+    let opened = SqlStore::new(database(url.as_str()).await).await;
+    site.execute(&format!("DROP DATABASE {name} WITH (FORCE)")).await;
+    assert!(matches!(&opened, Err(OpenStoreError::Encoding(it)) if it == "LATIN1"), "{opened:?}");
+}
+
+on!(sqlite: a_file_serves_one_process_or_development_nodes);
+async fn a_file_serves_one_process_or_development_nodes(site: &Site) {
+    let [first, second, third] = [site.open().await, site.open().await, site.open().await];
+    assert!(first.attach(Production).unwrap_err().ends_with("use PostgreSQL"));
+    assert_eq!(first.attach(Alone), Ok(()));
+    for deployment in [Alone, Development] {
+        assert!(second.attach(deployment).unwrap_err().starts_with("another process"));
+    }
+    drop(first);
+    assert_eq!((second.attach(Development), third.attach(Development)), (Ok(()), Ok(())));
+    assert!(site.open().await.attach(Alone).is_err());
+}
+
+on!(postgres: a_server_serves_every_deployment);
+async fn a_server_serves_every_deployment(site: &Site) {
+    for deployment in [Alone, Development, Production] {
+        assert_eq!(site.open().await.attach(deployment), Ok(()));
+    }
+}
+
+on!(postgres: statements_are_prepared_if_no_pooler_shares_the_connection);
+async fn statements_are_prepared_if_no_pooler_shares_the_connection(site: &Site) {
+    let store = site.open().await;
+    store.claim("order", &[0], 1).await.unwrap();
+    let prepared = "SELECT count(*) FROM pg_stat_activity
+        WHERE datname = current_database() AND query LIKE 'SELECT * FROM umbel_claim_1($1,%'";
+    assert_eq!(site.number(prepared).await, 1);
+}

@@ -1,0 +1,141 @@
+//! A program's own SQL beside the store: indexes, messages in its transactions, and projections.
+
+use futures_util::future::join_all;
+use tokio::task::JoinSet;
+use umbel::database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor};
+use umbel::durable::store::Sweep;
+use umbel::durable::{DurableError, Failure, Page, ProjectError, Store};
+use umbel::methods::Error;
+
+use crate::account::{Account, Bank, MAIL};
+use crate::site::Site;
+
+const TOTALS: &str = "CREATE TABLE total (cents BIGINT NOT NULL); INSERT INTO total VALUES (0)";
+const TOTAL: &str = "SELECT cents FROM total";
+
+/// Adds the deposits to the total. The statement is not prepared, which an old PgBouncer needs.
+async fn add(connection: &mut AnyConnection, page: &Page) -> Result<(), Failure> {
+    let cents = page.events.iter().map(|it| it.decode::<i64>()).sum::<Result<i64, _>>()?;
+    connection.execute(AssertSqlSafe(format!("UPDATE total SET cents = cents + {cents}"))).await?;
+    Ok(())
+}
+
+on!(sqlite, postgres, pgbouncer: a_unique_index_fails_only_the_turn_that_violates_it);
+async fn a_unique_index_fails_only_the_turn_that_violates_it(site: &Site) {
+    let store = site.open().await;
+    site.execute(
+        "CREATE UNIQUE INDEX email ON umbel_state ((state->>'email')) WHERE kind = 'Account'",
+    )
+    .await;
+    let bank = Bank::start(&store).await;
+    bank.accounts.get("ada").register("7@example.org".into()).await.unwrap();
+    let registrations = (0..20).map(async |it| {
+        bank.accounts.get(it.to_string()).register(format!("{it}@example.org")).await
+    });
+    let mut results = join_all(registrations).await;
+    let Err(Error::Durable(DurableError::Failed(why))) = results.remove(7) else {
+        panic!("{results:?}")
+    };
+    assert!(why.contains("email"), "{why}");
+    assert_eq!(results, vec![Ok(()); 19]);
+    assert_eq!(bank.accounts.get("7").deposit(1).await, Ok(1));
+    assert_eq!(site.number("SELECT count(state->>'email') FROM umbel_state").await, 20);
+}
+
+on!(sqlite, postgres, pgbouncer: a_message_is_sent_only_if_its_transaction_commits);
+async fn a_message_is_sent_only_if_its_transaction_commits(site: &Site) {
+    let store = site.open().await;
+    let bank = Bank::start(&store).await;
+    let (account, nameless) = (bank.accounts.get("O'Hara \\ $1"), bank.accounts.get(""));
+    for (cents, commits) in [(1, true), (10, false), (100, true)] {
+        let mut transaction = store.database().begin().await.unwrap();
+        store.tell_in(&mut transaction, account.deposit(cents)).await.unwrap();
+        let refused = store.tell_in(&mut transaction, nameless.deposit(cents)).await;
+        assert!(matches!(refused, Err(sqlx::Error::Encode(_))), "{refused:?}");
+        if commits { transaction.commit().await } else { transaction.rollback().await }.unwrap();
+    }
+    site.until(MAIL, 0).await;
+    assert_eq!(account.balance().await, Ok(101));
+}
+
+on!(sqlite, postgres, pgbouncer, unfit_postgres: competing_projectors_apply_each_event_once);
+async fn competing_projectors_apply_each_event_once(site: &Site) {
+    site.execute(TOTALS).await;
+    let (bank, mut followers) = (Bank::start(&site.open().await).await, JoinSet::new());
+    let (first, second, third) = (site.open().await, site.open().await, site.open().await);
+    followers.spawn(async move { third.follow::<Account>("total", add).await });
+    for round in 1..=10 {
+        let deposits =
+            (0..100).map(async |it| bank.accounts.get((it % 7).to_string()).deposit(1).await);
+        assert!(join_all(deposits).await.iter().all(Result::is_ok));
+        let projectors = [&first, &second].map(async |it| {
+            // A stricter isolation level can refuse a read.
+            while let Err(why) = it.project::<Account>("total", add).await {
+                assert!(matches!(why, ProjectError::Store(_)), "{why}");
+            }
+        });
+        join_all(projectors).await;
+        assert_eq!(site.number(TOTAL).await, round * 100);
+    }
+    bank.accounts.get("ada").deposit(5).await.unwrap();
+    site.until(TOTAL, 1005).await;
+}
+
+on!(sqlite, postgres, pgbouncer: a_page_that_fails_is_undone_and_a_new_name_begins_anew);
+async fn a_page_that_fails_is_undone_and_a_new_name_begins_anew(site: &Site) {
+    site.execute(TOTALS).await;
+    let store = site.open().await;
+    let bank = Bank::start(&store).await;
+    let ada = bank.accounts.get("ada");
+    // One shard has more events than a page.
+    join_all((0..100).map(|_| ada.deposit(2).into_future())).await;
+    let failed = store.project::<Account>("total", async |connection, page| {
+        add(connection, page).await?;
+        Err("the report is full".into())
+    });
+    assert!(matches!(failed.await, Err(ProjectError::Failed(_))));
+    assert_eq!(site.number(TOTAL).await, 0);
+    for (name, events, total) in [("total", 100, 200), ("total", 0, 200), ("anew", 100, 400)] {
+        assert_eq!(store.project::<Account>(name, add).await.unwrap().events, events);
+        assert_eq!(site.number(TOTAL).await, total);
+    }
+    assert!(matches!(store.follow::<Account>("", add).await, ProjectError::Name));
+    site.execute("UPDATE umbel_cursor SET cursor = '[2,[]]'").await;
+    assert!(matches!(store.follow::<Account>("total", add).await, ProjectError::Cursor(_)));
+}
+
+on!(sqlite, postgres: a_projection_counts_the_events_that_have_expired);
+async fn a_projection_counts_the_events_that_have_expired(site: &Site) {
+    site.execute(TOTALS).await;
+    let store = site.open().await;
+    let bank = Bank::start(&store).await;
+    for key in ["ada", "bob", "bob"] {
+        bank.accounts.get(key).deposit(1).await.unwrap();
+    }
+    store.sweep(&Sweep { kind: "Account", now: 0, events_before: Some(i64::MAX) }).await.unwrap();
+    bank.accounts.get("ada").deposit(10).await.unwrap();
+    let projected = store.project::<Account>("total", add).await.unwrap();
+    assert_eq!((projected.events, projected.missed, site.number(TOTAL).await), (1, 3, 10));
+    assert_eq!(site.number("SELECT missed FROM umbel_cursor").await, 3);
+}
+
+on!(postgres: a_follower_outlasts_an_outage_and_ends_with_its_database);
+async fn a_follower_outlasts_an_outage_and_ends_with_its_database(site: &Site) {
+    site.execute(TOTALS).await;
+    let (bank, store) = (Bank::start(&site.open().await).await, site.open().await);
+    bank.accounts.get("ada").deposit(5).await.unwrap();
+    // Each read of the cursor fails, and counts itself in a sequence.
+    site.execute(
+        "CREATE SEQUENCE reads; ALTER TABLE umbel_cursor RENAME TO hidden;
+        CREATE VIEW umbel_cursor AS SELECT 'Account' AS kind, 'total' AS name,
+            (nextval('reads') / 0)::text AS cursor",
+    )
+    .await;
+    let (ended, ()) = tokio::join!(store.follow::<Account>("total", add), async {
+        site.until("SELECT least(last_value, 2) FROM reads", 2).await;
+        site.execute("DROP VIEW umbel_cursor; ALTER TABLE hidden RENAME TO umbel_cursor").await;
+        site.until(TOTAL, 5).await;
+        drop(store.database().close().await);
+    });
+    assert!(matches!(ended, ProjectError::Store(_)), "{ended}");
+}
