@@ -14,6 +14,7 @@ use crate::actors::Actors;
 use crate::client::Client;
 use crate::durable::Durable;
 use crate::engine::Profile;
+use crate::health;
 use crate::host::Host;
 use crate::limits::KIND_BYTES_MAX;
 use crate::options::Options;
@@ -114,6 +115,7 @@ impl Durables {
         let (system, deployment, cluster) = home.parts();
         store.attach(deployment).map_err(StartError::Store)?;
         let shared = Arc::new(Shared::new(system, Arc::new(store), cluster));
+        health::start(&shared);
         Ok(Self { shared, running: Arc::default() })
     }
 
@@ -163,6 +165,7 @@ impl Durables {
             Some(known) if *known != of => return Err(invalid("another type has the same name")),
             Some(_) => {}
             None => {
+                self.shared.health.declare(kind, parts.profile.options.turn_within);
                 let name = format!("durable/{kind}");
                 let host =
                     system.supervised(format!("{name}/worker"), move || Host::new(parts.clone()));

@@ -1,4 +1,11 @@
-//! The condition of the kinds on a node, as logs and metrics report it.
+//! The condition of the durable actors of a node, as logs, metrics and operators see it.
+//!
+//! Each worker reports its own kind here. `survey` adds the facts about the store, and `view` passes both to
+//! the observer of the node.
+
+mod condition;
+mod survey;
+mod view;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,8 +13,10 @@ use std::time::Duration;
 
 use metrics::{Counter, counter};
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use self::condition::{Conditions, Kind, Outage};
 use crate::engine::Note;
 use crate::shared::Shared;
 use crate::store::NEVER;
@@ -15,36 +24,57 @@ use crate::store::NEVER;
 /// Minimum time between two log lines of the same sort for one kind. The metrics count all.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The condition of each kind that runs on this node.
-pub(crate) type Conditions = Arc<Mutex<BTreeMap<&'static str, Condition>>>;
-
-/// The condition of a kind on this node.
-#[derive(Clone, Default)]
-pub(crate) struct Condition {
-    /// The start and the cause of the current outage.
-    pub(crate) outage: Option<(Instant, String)>,
-    /// The last time at which a shard had a lower version than before.
-    pub(crate) went_back: Option<Instant>,
+/// The condition of the durable actors of a node.
+#[derive(Default)]
+pub(crate) struct Health {
+    conditions: Mutex<Conditions>,
+    /// Starts the next survey early.
+    changed: Notify,
 }
 
-/// The receiver of the notes of one worker.
+/// The receiver of the notes of one worker. The kind counts as running while this exists.
 pub(crate) struct Reporter {
     kind: &'static str,
-    conditions: Conditions,
+    health: Arc<Health>,
     turns: Counter,
     commits: Counter,
+    failed_attempts: Counter,
+    fenced: Counter,
+    lost_commits: Counter,
     /// The time of the last log line of each sort.
     logged: BTreeMap<&'static str, Instant>,
 }
 
+/// Shows the durable actors to the observer of their node, and starts the surveys of their store.
+pub(crate) fn start(shared: &Arc<Shared>) {
+    let weak = Arc::downgrade(shared);
+    shared.system.publish_view("durable", weak.clone());
+    tokio::spawn(survey::run(shared.system.clone(), shared.health.clone(), weak));
+}
+
+impl Health {
+    /// Records the time for a turn of a kind, in which its message is not yet late.
+    pub(crate) fn declare(&self, kind: &'static str, turn_within: Duration) {
+        self.update(kind, |it| it.turn_within = turn_within);
+    }
+
+    fn update(&self, kind: &'static str, change: impl FnOnce(&mut Kind)) {
+        change(self.conditions.lock().kinds.entry(kind).or_default());
+    }
+}
+
 impl Reporter {
+    /// Records all counters at once, because an alert on an increase misses the first value.
     pub(crate) fn new(shared: &Shared, kind: &'static str) -> Self {
-        shared.conditions.lock().insert(kind, Condition::default());
+        shared.health.update(kind, |it| it.workers += 1);
         Self {
             kind,
-            conditions: shared.conditions.clone(),
+            health: shared.health.clone(),
             turns: counter!("umbel_durable_turns_total", "kind" => kind),
             commits: counter!("umbel_durable_commits_total", "kind" => kind),
+            failed_attempts: counter!("umbel_durable_failed_attempts_total", "kind" => kind),
+            fenced: counter!("umbel_durable_fenced_total", "kind" => kind),
+            lost_commits: counter!("umbel_durable_lost_commits_total", "kind" => kind),
             logged: BTreeMap::new(),
         }
     }
@@ -60,16 +90,18 @@ impl Reporter {
                 if self.logs("outage") {
                     tracing::warn!(target: "umbel", kind, why, "durable actors wait for their database");
                 }
-                self.update(|it| it.outage = Some((Instant::now(), why)));
+                let outage = Outage { since: Instant::now(), cause: why };
+                self.health.update(kind, |it| it.outage = Some(outage));
             }
             Note::Recovered => {
-                self.update(|it| it.outage = None);
+                self.health.update(kind, |it| it.outage = None);
                 if self.logs("recovered") {
                     tracing::info!(target: "umbel", kind, "the database of durable actors answers again");
                 }
             }
             Note::Fenced { shard } => {
-                counter!("umbel_durable_fenced_total", "kind" => kind).increment(1);
+                self.fenced.increment(1);
+                self.health.update(kind, |it| it.fenced(shard, Instant::now()));
                 if self.logs("fenced") {
                     tracing::warn!(
                         target: "umbel", kind, shard,
@@ -79,7 +111,8 @@ impl Reporter {
                 }
             }
             Note::WentBack { shard, commits } => {
-                self.update(|it| it.went_back = Some(Instant::now()));
+                self.lost_commits.increment(commits.unsigned_abs());
+                self.health.update(kind, |it| it.went_back(commits.unsigned_abs(), Instant::now()));
                 if self.logs("went back") {
                     tracing::error!(
                         target: "umbel", kind, shard, commits,
@@ -89,7 +122,7 @@ impl Reporter {
                 }
             }
             Note::Failed(mail) => {
-                counter!("umbel_durable_failed_attempts_total", "kind" => kind).increment(1);
+                self.failed_attempts.increment(1);
                 let (key, attempts, why) = (&*mail.key, mail.attempts, mail.error.as_deref());
                 if mail.due == NEVER && self.logs("dead") {
                     tracing::error!(target: "umbel", kind, key, attempts, why, "a stored message has become a dead letter");
@@ -100,10 +133,6 @@ impl Reporter {
         }
     }
 
-    fn update(&self, change: impl FnOnce(&mut Condition)) {
-        change(self.conditions.lock().entry(self.kind).or_default());
-    }
-
     /// Returns whether a line of this sort is due.
     fn logs(&mut self, sort: &'static str) -> bool {
         let is_due = self.logged.get(sort).is_none_or(|last| last.elapsed() >= LOG_INTERVAL);
@@ -111,5 +140,11 @@ impl Reporter {
             self.logged.insert(sort, Instant::now());
         }
         is_due
+    }
+}
+
+impl Drop for Reporter {
+    fn drop(&mut self) {
+        self.health.update(self.kind, |it| (it.workers, it.outage) = (it.workers - 1, None));
     }
 }

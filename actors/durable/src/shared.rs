@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use umbel_actors::__private::rendezvous::mixed;
 use umbel_actors::System;
 
-use crate::health::Conditions;
+use crate::health::Health;
 use crate::inbox::Inbox;
 use crate::probe::Probe;
 use crate::request::{Outcome, Request};
@@ -38,7 +38,7 @@ pub(crate) struct Shared {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) cluster: Option<Arc<dyn Cluster>>,
     pub(crate) probe: Option<Arc<dyn Probe>>,
-    pub(crate) conditions: Conditions,
+    pub(crate) health: Arc<Health>,
     inboxes: Mutex<BTreeMap<&'static str, Arc<Inbox>>>,
     /// The time of the start. It keeps a system with a fixed seed from repeating its stamps and ids.
     salt: u64,
@@ -51,8 +51,8 @@ impl Shared {
         cluster: Option<Arc<dyn Cluster>>,
     ) -> Self {
         let (probe, salt) = (store.probe(), mixed(system.clock().now().as_nanos() as u64));
-        let (conditions, inboxes) = Default::default();
-        Self { system, store, cluster, probe, conditions, inboxes, salt }
+        let (health, inboxes) = Default::default();
+        Self { system, store, cluster, probe, health, inboxes, salt }
     }
 
     /// Returns the inbox of a kind. It has no shard unless this node runs the kind.

@@ -1,0 +1,157 @@
+//! The facts that a node keeps about its kinds and its store, and their reading at one moment.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::Serialize;
+use tokio::time::Instant;
+
+use crate::limits::millis;
+use crate::store::Backlog;
+
+/// The number of times in a row that another process claims a shard before the shard counts as contested.
+/// A failover or a restore causes one such claim.
+const CLAIMS_MIN: u32 = 3;
+
+/// The time after which such a row ends.
+const CLAIMS_GAP: Duration = Duration::from_secs(60);
+
+/// The time for which a loss of commits is shown.
+const LOSS_SHOWN: Duration = Duration::from_secs(15 * 60);
+
+/// Maximum number of kinds that are kept of a survey.
+const KINDS_MAX: usize = 1000;
+
+#[derive(Default)]
+pub(super) struct Conditions {
+    /// The kinds that were started on this node.
+    pub(super) kinds: BTreeMap<&'static str, Kind>,
+    /// The time and the result of the last survey that has succeeded.
+    survey: Option<(Instant, BTreeMap<String, Mail>)>,
+    /// The failure of the surveys since then.
+    outage: Option<Outage>,
+}
+
+/// The condition of a kind on this node.
+#[derive(Default)]
+pub(super) struct Kind {
+    /// The number of workers. A cancelled one can briefly outlive the start of the next.
+    pub(super) workers: usize,
+    pub(super) turn_within: Duration,
+    pub(super) outage: Option<Outage>,
+    /// The last time at which another process claimed each shard, and how often it did so in a row.
+    claims: BTreeMap<u8, (Instant, u32)>,
+    /// The last time at which the database went back, and the commits that it lost.
+    loss: Option<(Instant, u64)>,
+}
+
+#[derive(Clone)]
+pub(super) struct Outage {
+    pub(super) since: Instant,
+    pub(super) cause: String,
+}
+
+/// The stored mail of a kind that needs attention.
+#[derive(Clone, Copy, Default)]
+struct Mail {
+    dead: u64,
+    late_ms: u64,
+}
+
+/// The conditions at one moment. `umbel-observe` reads it by the names of its fields.
+#[derive(Serialize)]
+pub(super) struct Reading {
+    /// The cause of the oldest outage.
+    outage: Option<String>,
+    pub(super) outage_ms: u64,
+    surveyed_ms_ago: Option<u64>,
+    pub(super) kinds: Vec<KindReading>,
+}
+
+#[derive(Default, Serialize)]
+pub(super) struct KindReading {
+    pub(super) name: String,
+    pub(super) dead: u64,
+    pub(super) late_ms: u64,
+    runs: bool,
+    turn_within_ms: u64,
+    pub(super) shards: u64,
+    contested: u64,
+    lost_commits: u64,
+}
+
+impl Kind {
+    pub(super) fn fenced(&mut self, shard: u8, now: Instant) {
+        let before = self.claims.get(&shard).filter(|(last, _)| now - *last < CLAIMS_GAP);
+        self.claims.insert(shard, (now, before.map_or(1, |(_, times)| times.saturating_add(1))));
+    }
+
+    pub(super) fn went_back(&mut self, commits: u64, now: Instant) {
+        self.loss = Some((now, self.lost_commits(now).saturating_add(commits)));
+    }
+
+    fn lost_commits(&self, now: Instant) -> u64 {
+        self.loss.filter(|(at, _)| now - *at < LOSS_SHOWN).map_or(0, |(_, commits)| commits)
+    }
+
+    fn contested(&self, now: Instant) -> u64 {
+        let recent = self.claims.values().filter(|(last, _)| now - *last < CLAIMS_GAP);
+        recent.filter(|(_, times)| *times >= CLAIMS_MIN).count() as u64
+    }
+}
+
+impl Conditions {
+    /// Records the result of a survey that began at an instant, and at that time of the wall clock.
+    pub(super) fn surveyed(
+        &mut self,
+        (began, wall): (Instant, i64),
+        result: Result<Vec<Backlog>, String>,
+    ) {
+        let mail = |Backlog { kind, dead, due_since }| {
+            let late_ms = due_since.map_or(0, |since| wall.saturating_sub(since).max(0));
+            (kind, Mail { dead, late_ms: late_ms.unsigned_abs() })
+        };
+        match result {
+            Ok(backlogs) => {
+                let kinds = backlogs.into_iter().take(KINDS_MAX).map(mail).collect();
+                (self.survey, self.outage) = (Some((began, kinds)), None);
+            }
+            Err(cause) => {
+                let since = self.outage.as_ref().map_or(began, |it| it.since);
+                self.outage = Some(Outage { since, cause });
+            }
+        }
+    }
+
+    /// Returns the reading at `now`. `shards` returns how many shards of a kind this node should hold.
+    pub(super) fn read(&self, now: Instant, shards: impl Fn(&'static str) -> u64) -> Reading {
+        let ago = |at: Instant| millis(now - at).unsigned_abs();
+        let mut kinds = BTreeMap::<&str, KindReading>::new();
+        let mut outages = Vec::from_iter(&self.outage);
+        for (name, kind) in &self.kinds {
+            let reading = KindReading {
+                runs: kind.workers > 0,
+                turn_within_ms: millis(kind.turn_within).unsigned_abs(),
+                shards: shards(name),
+                contested: kind.contested(now),
+                lost_commits: kind.lost_commits(now),
+                ..KindReading::default()
+            };
+            // A worker without shards makes no call, so it does not learn that its outage has ended.
+            outages.extend(kind.outage.iter().filter(|_| reading.shards > 0));
+            kinds.insert(name, reading);
+        }
+        for (name, mail) in self.survey.iter().flat_map(|(_, kinds)| kinds) {
+            let kind = kinds.entry(name).or_default();
+            (kind.dead, kind.late_ms) = (mail.dead, mail.late_ms);
+        }
+        let outage = outages.into_iter().min_by_key(|it| it.since);
+        let named = |(name, kind): (&str, _)| KindReading { name: name.to_owned(), ..kind };
+        Reading {
+            outage: outage.map(|it| it.cause.clone()),
+            outage_ms: outage.map_or(0, |it| ago(it.since)),
+            surveyed_ms_ago: self.survey.as_ref().map(|(at, _)| ago(*at)),
+            kinds: kinds.into_iter().map(named).collect(),
+        }
+    }
+}
