@@ -107,6 +107,32 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} keeps getting dead letters", command: umbel why dead_letters }
+  - name: umbel-durable
+    rules:
+      - alert: UmbelDatabaseOutage
+        expr: max by (job) (umbel_durable_outage_seconds) > 60
+        labels: { severity: critical }
+        annotations: { summary: "Durable actors of {{ $labels.job }} wait for their database", command: umbel why database_outage }
+      - alert: UmbelDatabaseWentBack
+        expr: sum by (job) (increase(umbel_durable_lost_commits_total[15m])) > 0
+        labels: { severity: critical }
+        annotations: { summary: "The database of {{ $labels.job }} has lost confirmed commits", command: umbel why database_went_back }
+      - alert: UmbelShardsContested
+        expr: max by (job) (umbel_attention{rule="shards_contested"}) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations: { summary: "Another program claims the durable actors of {{ $labels.job }}", command: umbel why shards_contested }
+      # All nodes survey the same database. A node that is cut off from it keeps its last figures, so it is left out.
+      - alert: UmbelStoredDeadLetters
+        expr: max by (job, kind) (umbel_durable_dead_letters and on (job, instance) umbel_durable_outage_seconds == 0) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "The durable actors {{ $labels.kind }} of {{ $labels.job }} have dead letters", command: umbel why stored_dead_letters }
+      - alert: UmbelLateMail
+        expr: max by (job, kind) (umbel_durable_mail_late_seconds and on (job, instance) umbel_durable_outage_seconds == 0) > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "Mail to the durable actors {{ $labels.kind }} of {{ $labels.job }} is late", command: umbel durable }
   - name: umbel-ownership
     rules:
       - alert: UmbelVoterDisk

@@ -78,11 +78,16 @@ def alerts():
         "UmbelMoveLost": {'umbel_move_lost_states_total{entities="carts"}': "0+0x9 1+0"},
         "UmbelEntityMessagesRefused": {'umbel_entity_messages_refused_total{entities="carts"}': "0+1"},
         "UmbelEntitiesFail": {'umbel_entities_failed_total{entities="carts"}': "0+1"},
+        "UmbelDatabaseOutage": {"umbel_durable_outage_seconds": 61, 'umbel_durable_dead_letters{kind="order"}': 1},
+        "UmbelDatabaseWentBack": {'umbel_durable_lost_commits_total{kind="order"}': "0+0x9 3+0"},
+        "UmbelStoredDeadLetters": {'umbel_durable_dead_letters{kind="order"}': 1},
+        "UmbelLateMail": {'umbel_durable_mail_late_seconds{kind="order"}': 301},
     }
     healthy |= {
         "umbel_voter_syncs_total": "0+10",
         "umbel_voter_sync_micros_total": "0+1000000",
         'umbel_move_lost_messages_total{entities="carts"}': 3,
+        'umbel_durable_mail_late_seconds{kind="order"}': 30,
     }
     groups = yaml.safe_load((DEPLOY / "alerts.yaml").read_text())["groups"]
     for rule in [rule for group in groups for rule in group["rules"]]:
