@@ -234,8 +234,9 @@ impl NodeBuilder {
     /// Sets what operators can see and change with the command `umbel`.
     ///
     /// By default a node answers on a local socket and allows no changes. A development node allows
-    /// [`Permission::Leave`] and [`Permission::Restart`]. A node with a [transport](Self::transport)
-    /// of its own, such as a simulated one, has no observer by default.
+    /// [`Permission::Leave`], [`Permission::Restart`], [`Permission::DeadLetters`] and
+    /// [`Permission::Messages`]. A node with a [transport](Self::transport) of its own, such as a
+    /// simulated one, has no observer by default.
     pub fn observe(mut self, observe: Observe) -> Self {
         self.observe = Some(observe);
         self
@@ -262,7 +263,9 @@ impl NodeBuilder {
             let observe = self.observe.or_else(|| match (&self.transport, &self.dev) {
                 (Some(_), _) => None,
                 (None, Some(_)) => {
-                    Some(Observe::new().allow(Permission::Leave).allow(Permission::Restart))
+                    use Permission::{DeadLetters, Leave, Messages, Restart};
+                    let allowed = [Leave, Restart, DeadLetters, Messages];
+                    Some(allowed.into_iter().fold(Observe::new(), Observe::allow))
                 }
                 (None, None) => Some(Observe::new()),
             });

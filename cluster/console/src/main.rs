@@ -109,6 +109,16 @@ Examples:
 The leader of the voters makes each change, if its program allows `Permission::Voters`. A recovery needs
 no running node, and refuses a directory that one uses.";
 
+const DURABLE_HELP: &str = "\
+Examples:
+  umbel durable                             the kinds, their dead letters and their oldest due mail
+  umbel durable dead order                  the dead letters of the kind order, with their errors
+  umbel durable retry order --all           after the cause of their failure is removed
+  umbel durable discard order 7301          this one must never run
+
+A node that has the database makes each change, if its program allows `Permission::DeadLetters`. Messages
+can hold the data of users, so a node shows them only if it allows `Permission::Messages`.";
+
 /// Actors on many machines, over mutual TLS
 #[derive(Debug, Parser)]
 #[command(name = "umbel", version, after_help = EXAMPLES, arg_required_else_help = true)]
@@ -129,6 +139,9 @@ enum Command {
     /// List the voters; remove or replace one, hand over the lead, or recover from one disk
     #[command(after_help = VOTERS_HELP)]
     Voters(voters::VotersArgs),
+    /// List the kinds of durable actors; list, retry or discard their dead letters
+    #[command(after_help = DURABLE_HELP)]
+    Durable(umbel_screens::DurableTool),
     /// Run one node until it is told to end
     #[command(override_usage = NODE_USAGE, after_help = NODE_HELP)]
     Node(node::NodeArgs),
@@ -163,6 +176,7 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Node(_) => {}
         Command::Tool(_)
         | Command::EntityTool(_)
+        | Command::Durable(_)
         | Command::Completions { .. }
         | Command::Man { .. } => {}
         // The demo breaks links on purpose and reports that itself, so warnings would only
@@ -180,6 +194,9 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
                 Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
             }
             Command::EntityTool(tool) => {
+                Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
+            }
+            Command::Durable(tool) => {
                 Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
             }
             Command::Voters(args) => voters::run(args).await.map(done),

@@ -1,4 +1,4 @@
-// Uses the dashboard of tests/cli/shop.rs in Chromium. TEST_SCREENSHOTS names a directory for pictures.
+// Uses the dashboard of tests/cli/shop.rs, or of durable actors, in Chromium. TEST_SCREENSHOTS names a directory for pictures.
 const assert = require("node:assert/strict");
 const { execSync } = require("node:child_process");
 const { connect } = require("node:net");
@@ -6,7 +6,7 @@ const axe = require("axe-core");
 const { chromium } = require("playwright-core");
 
 const [url, part, socket] = process.argv.slice(2);
-const VIEWS = { t: "tree", a: "actors", r: "registry", p: "topics", d: "letters", m: "modules", o: "owned", e: "events", c: "cluster" };
+const VIEWS = { t: "tree", a: "actors", r: "registry", p: "topics", d: "letters", m: "modules", o: "owned", e: "events", u: "durable", c: "cluster" };
 
 async function inspect(page, view) {
   await page.goto(new URL(view, url).href);
@@ -77,6 +77,15 @@ async function followEvents(page) {
   console.log(`from an event to its text, p95: ${delays[Math.ceil(delays.length * 0.95) - 1]} ms`);
 }
 
+async function discardOne(page) {
+  await page.getByText("Next page").click();
+  await page.waitForURL(/page=/);
+  await page.locator("summary:text-is('Discard…')").first().click();
+  await page.locator("details[open] [name=confirm]").fill("order");
+  await page.keyboard.press("Enter");
+  await page.getByText("order was asked to discard its dead letter").waitFor();
+}
+
 (async () => {
   const browser = await chromium.launch({ executablePath: process.env.TEST_CHROMIUM ?? execSync("command -v chromium").toString().trim() });
   try {
@@ -88,10 +97,13 @@ async function followEvents(page) {
     page.on("console", (message) => message.text().includes("Content Security Policy") && faults.push(message.text()));
     await page.goto(url);
     const others = ["why?name=b", "why?name=%3Cimg", "status", "members", "links", "history"];
-    for (const view of part === "small" ? [...Object.values(VIEWS), ...others] : ["cluster"]) await inspect(page, view);
+    const views = { small: [...Object.values(VIEWS), ...others], large: ["cluster"], durable: ["durable", "dead?name=order"] };
+    for (const view of views[part]) await inspect(page, view);
     if (part === "small") {
       await useKeys(page);
       await followEvents(page);
+    } else if (part === "durable") {
+      await discardOne(page);
     } else {
       await page.locator(".matrix").waitFor();
     }

@@ -7,7 +7,10 @@ use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use umbel_actors::Restart;
 
+use crate::durable::Remedy;
+use crate::observed::Peering;
 use crate::observer::Observer;
+use crate::options::Permission;
 use crate::ownership::Steering;
 use crate::schema::{Data, Request, Severity};
 use crate::text::{clean, list};
@@ -91,23 +94,20 @@ impl Observer {
                 Ok(leader) => leader,
                 Err(why) => return Data::refusal(why),
             },
+            ("retry" | "discard", _) => {
+                match self.find_durable(request, &peering, Permission::DeadLetters).await {
+                    Ok(node) => node,
+                    Err(why) => return Data::refusal(format!("nothing was changed: {why}")),
+                }
+            }
             _ => {
                 return Data::refusal(
-                    "`change` must be leave, restart or reload, or a change of the voters or of balancing",
+                    "`change` must be leave, restart, reload, retry or discard, or a change of the voters or of balancing",
                 );
             }
         };
-        let link = peering.links.iter().find(|link| link.peer.name.as_str() == node);
-        let answer = match link {
-            _ if node == self.me => self.change_here(request).await,
-            Some(link) => {
-                self.ask_peer(&link.peer, request, CHANGE_WITHIN + Duration::from_secs(1)).await
-            }
-            None => Data::refusal(format!(
-                "{} is not linked with a node {node:?}; see `umbel members`",
-                self.me
-            )),
-        };
+        let within = CHANGE_WITHIN + Duration::from_secs(1);
+        let answer = self.ask_node((&node, &peering), request, within).await;
         if change == "leave" && answer.refused.is_none() {
             // The event is recorded here, because a node that leaves takes its events with it.
             self.record_change(request);
@@ -115,9 +115,27 @@ impl Observer {
         answer
     }
 
+    /// Returns the answer of one node, which may be this one.
+    pub(crate) async fn ask_node(
+        &self,
+        (node, peering): (&str, &Peering),
+        request: &Request,
+        within: Duration,
+    ) -> Data {
+        match peering.links.iter().find(|link| link.peer.name.as_str() == node) {
+            _ if node == self.me => Box::pin(self.local(request)).await,
+            Some(link) => self.ask_peer(&link.peer, request, within).await,
+            None => Data::refusal(format!(
+                "{} is not linked with a node {node:?}; see `umbel members`",
+                self.me
+            )),
+        }
+    }
+
     fn record_change(&self, request: &Request) {
         let Request { change, name, operator, .. } = request;
-        let change = Steering::of(request).map_or_else(|| change.clone(), |it| it.verb());
+        let verb = Steering::of(request).map(|it| it.verb());
+        let change = verb.or(Remedy::of(request).map(|it| it.verb())).unwrap_or(change.clone());
         self.record(
             ("operator", Severity::Normal),
             [name, &format!("was asked to {change} by {operator}"), ""],
@@ -126,14 +144,18 @@ impl Observer {
 
     pub(crate) async fn change_here(&self, request: &Request) -> Data {
         let (me, Request { change, name, .. }) = (&self.me, request);
-        let steering = Steering::of(request);
-        let needed = steering.as_ref().map_or(change.as_str(), |it| it.permission().name());
+        let (steering, remedy) = (Steering::of(request), Remedy::of(request));
+        let needed = match (&steering, &remedy) {
+            (Some(steering), _) => steering.permission().name(),
+            (_, Some(_)) => Permission::DeadLetters.name(),
+            _ => change,
+        };
         if !self.options.allowed.iter().any(|allowed| allowed.name() == needed) {
             return Data::refusal(format!(
                 "{me} does not allow {needed:?}; add it to `observe.allow` in that node's configuration, or call `Observe::allow`"
             ));
         }
-        tracing::warn!(target: "umbel", change, name = clean(name), operator = clean(&request.operator), "change by an operator");
+        tracing::warn!(target: "umbel", change, name = clean(name), letter = remedy.as_ref().map(|_| &request.letter), operator = clean(&request.operator), "change by an operator");
         if change == "leave" {
             if std::mem::replace(&mut self.state.lock().is_asked_to_leave, true) {
                 return Data::refusal(format!(
@@ -148,12 +170,13 @@ impl Observer {
             let summary = format!("{} on {me} was {verb}.", clean(name));
             |()| summary
         };
-        let work: BoxFuture<'static, _> = match (steering, change.as_str()) {
-            (Some(steering), _) => self.steer(steering),
-            (None, "restart") => Box::pin(
+        let work: BoxFuture<'static, _> = match (steering, remedy, change.as_str()) {
+            (Some(steering), ..) => self.steer(steering),
+            (_, Some(remedy), _) => self.remedy(name, remedy),
+            (.., "restart") => Box::pin(
                 restart(self.system.trees(TREES_MAX).0, name.clone()).map_ok(done("restarted")),
             ),
-            (None, "reload") => {
+            (.., "reload") => {
                 match self.system.views().into_iter().find_map(|(_, view)| view.reload(name)) {
                     Some(reloading) => Box::pin(reloading.map_ok(done("reloaded"))),
                     None => {
@@ -163,7 +186,7 @@ impl Observer {
                     }
                 }
             }
-            (None, _) => return Data::refusal(format!("{change:?} is a permission, not a change")),
+            _ => return Data::refusal(format!("{change:?} is a permission, not a change")),
         };
         // A task of its own, so that a child is never left stopped because the operator went away.
         let (finished, result) = tokio::sync::oneshot::channel();

@@ -15,7 +15,7 @@ use crate::observer::Observer;
 use crate::schema::{Answer, Data, Missing, Request, SMALL_CLUSTER, Time};
 use crate::sorted::SortedMap;
 use crate::text::{clean, clean_within, count, millis, span};
-use crate::{actors, members, ownership, rules};
+use crate::{actors, durable, members, ownership, rules};
 
 /// Time for which answers are reused. It is a little less than the interval of a viewer.
 const ROUND: Duration = Duration::from_millis(950);
@@ -82,6 +82,7 @@ pub(crate) fn arrange(data: &mut Data, request: &Request) {
     data.items.dedup_by(|one, other| one.name == other.name && one.holder == other.holder);
     ownership::merge_voters(&mut data.voters);
     sort(&mut data.entities, |it| ([0; 3], &it.name));
+    durable::merge(&mut data.durable);
     sort(&mut data.events, |it| ([it.at.0, it.number, 0], ""));
     sort(&mut data.history, |it| {
         ([if request.at.is_none() { it.at.0 } else { 0 }, 0, 0], &it.node)
@@ -225,6 +226,8 @@ impl Observer {
         data.rates = self.cluster_rates(&data);
         rules::merge(&mut data.attention);
         rules::ownership::merge(&mut data.attention);
+        rules::durable::merge(&mut data);
+        data.durable.clear();
         data.attention.extend(rules::cluster(&data, &missing, self.now(), self.quiet_after));
         sort(&mut data.attention, |it| {
             (
@@ -269,9 +272,13 @@ impl Observer {
             return refuse("the node is stopping".to_owned());
         };
         let kind = request.get.as_str();
-        let is_overview = ["status", "cluster", "members"].contains(&kind);
-        let rows =
-            async { if is_overview { None } else { Some(self.gather(request, &peering).await) } };
+        let rows = async {
+            match kind {
+                "status" | "cluster" | "members" => None,
+                "dead" => Some((Box::pin(self.dead(request, &peering)).await, Vec::new())),
+                _ => Some(self.gather(request, &peering).await),
+            }
+        };
         let ((all, absent), rows) =
             join(round.overview.get_or_init(|| self.overview_of_all(&peering)), rows).await;
         let node = &request.node;
@@ -329,6 +336,7 @@ fn explain(data: &mut Data, request: &Request) {
         data.items.len(),
         data.voters.len(),
         data.entities.len(),
+        data.durable.len(),
         data.events.len(),
     ];
     let findings = data.findings_on(name);
@@ -342,7 +350,7 @@ fn explain(data: &mut Data, request: &Request) {
         (None, None) if rules::NAMES.contains(&name.as_str()) => {
             format!("The rule {name} holds nowhere now.")
         }
-        (None, None) if rows == [0; 10] => {
+        (None, None) if rows == [0; 11] => {
             *data = Data::refusal(match shown.split_once("..") {
                 Some((from, to)) => format!("{from} has no link with {to:?}; see `umbel links`"),
                 None => format!(

@@ -5,12 +5,14 @@
 //! short history, and answers [`Request`](schema::Request)s on a local socket, one JSON object a
 //! line. For each request it asks the observers of the linked nodes, and merges their answers.
 //!
-//! No message of an application passes through this crate.
+//! No message of an application passes through this crate, except the dead letters of durable actors on
+//! a node that allows [`Permission::Messages`].
 
 mod actors;
 mod change;
 mod collect;
 mod conduct;
+mod durable;
 mod events;
 mod exchange;
 mod history;

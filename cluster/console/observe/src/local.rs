@@ -52,6 +52,8 @@ impl Observer {
             "history" => self.history(request),
             "voters" => self.voters(),
             "entities" => self.entities(request),
+            "durable" => self.durable(&request.name),
+            "dead" => self.dead_here(request).await,
             _ => self.items(request),
         };
         crate::collect::arrange(&mut data, request);
@@ -105,7 +107,7 @@ impl Observer {
             links,
             actors: pass.top(&self.me, request, rows),
             events,
-            ..Data::default()
+            ..self.durable("")
         }
     }
 
@@ -136,6 +138,8 @@ impl Observer {
                 self.topics(request),
                 self.letters(request),
                 self.items(request),
+                // The findings on the database concern all kinds.
+                self.durable(if name == "database" { "" } else { name }),
             ] {
                 data.merge(part);
             }

@@ -14,7 +14,7 @@ pub struct Observe {
     pub(crate) allowed: Vec<Permission>,
 }
 
-/// A change that operators may make to a node.
+/// A change that operators may make to a node, or data that they may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -30,6 +30,11 @@ pub enum Permission {
     Voters,
     /// `umbel balancing`: while the node leads the voters, it pauses and resumes the moves for balance.
     Balancing,
+    /// `umbel durable retry` and `discard`: the node retries and deletes dead letters of durable actors.
+    DeadLetters,
+    /// `umbel durable dead`: the node also shows the messages of those dead letters. They can hold the
+    /// data of users.
+    Messages,
 }
 
 impl Observe {
@@ -69,6 +74,8 @@ impl Permission {
             Self::Reload => "reload",
             Self::Voters => "voters",
             Self::Balancing => "balancing",
+            Self::DeadLetters => "dead_letters",
+            Self::Messages => "messages",
         }
     }
 }

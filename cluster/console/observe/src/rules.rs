@@ -1,9 +1,10 @@
 //! The rules that explain. Each is a pure function from observations to a [`Finding`].
 //!
-//! A node applies the rules in `node` and `ownership` to itself, and those in `link` to its links. The node that an
+//! A node applies the rules in `node`, `ownership` and `durable` to itself, and those in `link` to its links. The node that an
 //! operator asks applies those in `cluster` to the accounts of all.
 
 mod cluster;
+pub(crate) mod durable;
 mod link;
 mod node;
 pub(crate) mod ownership;
@@ -24,8 +25,11 @@ pub(crate) const PER_RULE_MAX: usize = 8;
 /// Number of findings of one rule that are made in a sample, in order to count them.
 pub(crate) const COUNTED_MAX: usize = 100;
 
+/// The beginning of the note on the findings that a node leaves out.
+const UNLISTED: &str = " This node has at least";
+
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 34] = [
+pub(crate) const NAMES: [&str; 39] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -60,6 +64,11 @@ pub(crate) const NAMES: [&str; 34] = [
     "entity_queue",
     "move_lost",
     "entities_evicted",
+    "database_outage",
+    "database_went_back",
+    "shards_contested",
+    "stored_dead_letters",
+    "late_mail",
 ];
 
 /// Keeps the oldest findings of each rule, and notes in them how many others there are.
@@ -75,7 +84,7 @@ pub(crate) fn limit(findings: &mut Vec<Finding>) {
         if let Some(more @ 1..) =
             counts.get(&it.rule).map(|all| all.saturating_sub(PER_RULE_MAX as u64))
         {
-            it.cause += &format!(" This node has at least {more} more such cases, not listed.");
+            it.cause += &format!("{UNLISTED} {more} more such cases, not listed.");
         }
     }
 }

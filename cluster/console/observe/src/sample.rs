@@ -86,6 +86,7 @@ impl Sampler {
         conditions.extend(observer.state.lock().contacts.findings(me));
         conditions.extend(self.sample_views());
         conditions.extend(observer.sample_ownership());
+        conditions.extend(observer.sample_durable());
         let mut unhealthy: Vec<_> = observer
             .state
             .lock()

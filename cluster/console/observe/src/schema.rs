@@ -4,6 +4,7 @@
 //! and has `#[serde(default)]` for missing ones.
 
 mod data;
+mod durable;
 mod ownership;
 mod request;
 mod rows;
@@ -12,6 +13,7 @@ mod time;
 use serde::{Deserialize, Serialize};
 
 pub use self::data::Data;
+pub use self::durable::{DeadPage, DurableKind, DurableNode, StoredLetter};
 pub use self::ownership::{Entities, HotKey, Voter};
 pub use self::request::Request;
 pub use self::rows::{
@@ -69,6 +71,8 @@ enum Content<'a> {
     Letters(&'a Vec<Letter>),
     Items(&'a Vec<Item>),
     Entities(&'a Vec<Entities>),
+    Durable(&'a Vec<DurableKind>),
+    Dead(&'a Option<DeadPage>),
     History(&'a Vec<Figures>),
 }
 
@@ -109,6 +113,8 @@ impl Answer {
                 "letters" => Content::Letters(&data.letters),
                 "modules" | "owned" => Content::Items(&data.items),
                 "entities" => Content::Entities(&data.entities),
+                "durable" => Content::Durable(&data.durable),
+                "dead" => Content::Dead(&data.dead),
                 "history" => Content::History(&data.history),
                 _ => Content::Whole(data),
             };
@@ -164,7 +170,7 @@ mod tests {
         assert_keeps(&written.parse().unwrap(), &golden.parse().unwrap());
     }
 
-    const TABLES: [&str; 14] = [
+    const TABLES: [&str; 15] = [
         "attention",
         "members",
         "links",
@@ -177,6 +183,7 @@ mod tests {
         "items",
         "voters",
         "entities",
+        "durable",
         "events",
         "history",
     ];

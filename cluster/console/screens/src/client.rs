@@ -208,7 +208,9 @@ fn is_of_a_node(path: &Path) -> bool {
 }
 
 async fn exchange(socket: &Path, request: &Request) -> io::Result<String> {
-    let within = if request.change.is_empty() { ANSWER_WITHIN } else { CHANGE_WITHIN };
+    // A list of dead letters waits for the database.
+    let is_quick = request.change.is_empty() && request.get != "dead";
+    let within = if is_quick { ANSWER_WITHIN } else { CHANGE_WITHIN };
     timeout(within, converse(socket, request.to_line() + "\n")).await?
 }
 

@@ -293,7 +293,7 @@ impl Site {
     async fn change(&self, form: &str) -> Response {
         let mut change =
             Request::change(&field(form, "change"), &field(form, "name")).on(&field(form, "node"));
-        change.confirm = field(form, "confirm");
+        (change.confirm, change.letter) = (field(form, "confirm"), field(form, "letter"));
         match self.client.ask(&change).await {
             Ok(_) => redirect("./cluster"),
             Err(stop) => response(

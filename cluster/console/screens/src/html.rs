@@ -165,6 +165,7 @@ fn action((label, change): &(String, Request)) -> String {
         hidden("change", &change.change),
         hidden("name", &change.name),
         hidden("node", &change.node),
+        hidden("letter", &change.letter),
         hidden("confirm", &change.confirm),
     ]
     .concat();

@@ -7,6 +7,7 @@
 
 mod client;
 mod dashboard;
+mod durable;
 mod html;
 mod place;
 mod screen;
@@ -20,6 +21,7 @@ mod views;
 
 pub use client::{Client, Stop};
 pub use dashboard::Dashboard;
+pub use durable::DurableTool;
 pub use steering::{EntityTool, VoterChange, VoterList};
 pub use tool::Tool;
 pub use top::{has_terminal, top};

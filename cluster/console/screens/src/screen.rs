@@ -4,7 +4,7 @@ use umbel_observe::schema::{Event, Link, Member, Request, Severity, Time};
 use umbel_observe::text::number;
 
 /// The views of the navigation: the request, the title, and the key after `g`.
-pub(crate) const VIEWS: [(&str, &str, char); 9] = [
+pub(crate) const VIEWS: [(&str, &str, char); 10] = [
     ("cluster", "Cluster", 'c'),
     ("tree", "Trees", 't'),
     ("actors", "Actors", 'a'),
@@ -14,6 +14,7 @@ pub(crate) const VIEWS: [(&str, &str, char); 9] = [
     ("modules", "Modules", 'm'),
     ("owned", "Owned", 'o'),
     ("events", "Events", 'e'),
+    ("durable", "Durable", 'u'),
 ];
 
 /// Maximum size of one text on a screen. A list of all nodes may be that long.
@@ -21,7 +22,11 @@ pub(crate) const TEXT_BYTES_MAX: usize = 8 << 10;
 
 /// Returns the view of the navigation to which a kind of request belongs.
 pub(crate) fn view_of(kind: &str) -> &str {
-    if ["entities", "voters"].contains(&kind) { "owned" } else { kind }
+    match kind {
+        "entities" | "voters" => "owned",
+        "dead" => "durable",
+        _ => kind,
+    }
 }
 
 #[derive(Default)]

@@ -87,7 +87,7 @@ pub struct Consent {
     target: Target,
 }
 
-type Running = LocalBoxFuture<'static, Result<(), Stop>>;
+pub(crate) type Running = LocalBoxFuture<'static, Result<(), Stop>>;
 
 impl EntityTool {
     /// Runs the command, as [`Tool::run`](crate::Tool::run) does.
@@ -140,7 +140,12 @@ impl VoterChange {
 }
 
 impl Consent {
-    fn change(self, request: Request, aim: String, directories: Vec<PathBuf>) -> Running {
+    pub(crate) fn change(
+        self,
+        request: Request,
+        aim: String,
+        directories: Vec<PathBuf>,
+    ) -> Running {
         let prompt = format!("{}, type {}", clean(&aim), clean(&request.name));
         let prompt = move |cluster: &str| format!("In the cluster {cluster}, to {prompt}");
         Box::pin(self.target.session(request, directories, async move |session| {
@@ -159,7 +164,7 @@ fn explain(stop: Stop) -> Stop {
     }
 }
 
-fn show(request: Request, target: Target, directories: Vec<PathBuf>) -> Running {
+pub(crate) fn show(request: Request, target: Target, directories: Vec<PathBuf>) -> Running {
     Box::pin(target.session(request, directories, async |session| {
         session.print().await.map(drop).map_err(explain)
     }))

@@ -155,8 +155,8 @@ impl Top {
         match key {
             Key::Char('?') | Key::Escape if showed_keys => {}
             Key::Char('?') => (self.shows_keys, self.scrolled) = (true, 0),
-            Key::Char(digit @ '1'..='9') => {
-                self.open(Request::get(VIEWS[digit as usize - '1' as usize].0))
+            Key::Char(digit @ '0'..='9') => {
+                self.open(Request::get(VIEWS[(digit as usize - '0' as usize + 9) % 10].0))
             }
             Key::Down | Key::Char('j') if self.links.is_empty() => self.scrolled += 1,
             Key::Down | Key::Char('j') => {
@@ -213,7 +213,7 @@ impl Top {
 
     fn footer(&self, width: usize) -> Vec<Line> {
         let views = if width < 110 {
-            "1-9 views"
+            "0-9 views"
         } else {
             "1 cluster  2 trees  3 actors  4 registry  9 events  "
         };
@@ -247,7 +247,7 @@ impl Top {
             body = VIEWS
                 .iter()
                 .zip(1..)
-                .map(|((_, title, _), digit): (_, u8)| line(&digit.to_string(), title))
+                .map(|((_, title, _), digit): (_, u8)| line(&(digit % 10).to_string(), title))
                 .collect();
             body.extend(KEYS.map(|(key, effect)| line(key, effect)));
             if self.screen.is_demo {

@@ -1,6 +1,7 @@
 //! The screen for each kind of answer.
 
 mod cluster;
+mod durable;
 mod ownership;
 mod tables;
 mod tree;
@@ -22,6 +23,8 @@ pub(crate) fn screen(request: &Request, answer: &Answer) -> Screen {
         "status" | "why" => why::status(data),
         "tree" => tree::trees(request, data),
         "owned" | "entities" | "voters" => ownership::screen(request, answer),
+        "durable" => durable::screen(request, answer),
+        "dead" => durable::dead(request, answer),
         _ => tables::screen(request, answer),
     };
     // A view with findings opens with the most severe one.

@@ -6,6 +6,7 @@ mod certs;
 mod configuration;
 mod dashboard;
 mod demo;
+mod durable;
 mod node;
 mod ownership;
 mod production;

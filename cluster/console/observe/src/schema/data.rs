@@ -3,8 +3,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{
-    ANSWER_BYTES_MAX, Actor, Child, Entities, Event, Figures, Finding, Instance, Item, Kind,
-    Letter, Link, Member, SMALL_CLUSTER, Topic, Voter, json,
+    ANSWER_BYTES_MAX, Actor, Child, DeadPage, DurableKind, Entities, Event, Figures, Finding,
+    Instance, Item, Kind, Letter, Link, Member, SMALL_CLUSTER, Topic, Voter, json,
 };
 use crate::rules::SETTLED_MS;
 
@@ -56,6 +56,12 @@ pub struct Data {
     /// Whether the moves for balance are paused. Answers on voters, entities and owned names have it.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_balancing_paused: bool,
+    /// The kinds of durable actors.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub durable: Vec<DurableKind>,
+    /// A page of the dead letters of one such kind. Its rows are never cut, because it names the next page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dead: Option<DeadPage>,
     /// The events, the newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<Event>,
@@ -117,6 +123,7 @@ impl Data {
         self.voters.append(&mut other.voters);
         self.entities.append(&mut other.entities);
         self.is_balancing_paused |= other.is_balancing_paused;
+        self.durable.append(&mut other.durable);
         self.events.append(&mut other.events);
         self.history.append(&mut other.history);
         self.cursors.extend(other.cursors);
@@ -124,7 +131,7 @@ impl Data {
     }
 
     /// Returns the tables: first those that a request limits, and `attention` last.
-    fn tables(&mut self) -> [&mut dyn Table; 14] {
+    fn tables(&mut self) -> [&mut dyn Table; 15] {
         let Self {
             actors,
             kinds,
@@ -134,6 +141,7 @@ impl Data {
             items,
             voters,
             entities,
+            durable,
             events,
             links,
             tree,
@@ -143,15 +151,15 @@ impl Data {
             ..
         } = self;
         [
-            actors, kinds, registry, topics, letters, items, voters, entities, events, history,
-            links, tree, members, attention,
+            actors, kinds, registry, topics, letters, items, voters, entities, durable, events,
+            history, links, tree, members, attention,
         ]
     }
 
     /// Cuts the tables of selected rows.
     pub(crate) fn limit(&mut self, rows_max: usize) {
         let mut cut = 0;
-        for table in self.tables().into_iter().take(10) {
+        for table in self.tables().into_iter().take(11) {
             cut += table.rows().saturating_sub(rows_max);
             table.keep(rows_max);
         }

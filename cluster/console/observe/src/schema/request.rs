@@ -4,6 +4,7 @@ use serde::de::{Error, Unexpected};
 use serde::{Deserialize, Serialize};
 
 use super::{Time, VERSION, json};
+use crate::durable::Remedy;
 
 /// A request to an observer. Empty fields select nothing in particular.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -15,7 +16,7 @@ pub struct Request {
     /// One of [`Request::kinds`].
     pub get: String,
     /// Instead of `get`: `leave`, `restart`, `reload`, `remove_voter`, `admit_voter`, `replace_voter`,
-    /// `lead`, `pause_balancing` or `resume_balancing`.
+    /// `lead`, `pause_balancing`, `resume_balancing`, `retry` or `discard`.
     pub change: String,
     /// The beginning of a name or path, a part of an event's text, or a change's target.
     pub name: String,
@@ -24,6 +25,12 @@ pub struct Request {
     /// The node that gets the vote in `replace_voter`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub successor: String,
+    /// The id of the dead letter in `retry` and `discard`, or `all`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub letter: String,
+    /// The [page](super::DeadPage::next_page) of `dead`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub page: String,
     /// The only node whose rows are wanted, or on which a change is made.
     pub node: String,
     /// The order of actors: `waiting`, `rate` or `stuck`.
@@ -74,7 +81,7 @@ impl Request {
     /// Returns the subjects that can be requested.
     #[must_use]
     pub fn kinds() -> Vec<&'static str> {
-        [&Self::KINDS[..], &["voters", "entities"]].concat()
+        [&Self::KINDS[..], &["voters", "entities", "durable", "dead"]].concat()
     }
 
     /// Returns a request for the whole answer on a subject.
@@ -126,6 +133,11 @@ impl Request {
             format!("the kinds of events are {}", Self::EVENT_KINDS.join(", "))
         } else if request.name.len() + request.node.len() + request.successor.len() > 1024 {
             "the name has more than 1,024 bytes; its beginning is enough".to_owned()
+        } else if ["retry", "discard"].contains(&&*request.change) && Remedy::of(&request).is_none()
+        {
+            "`letter` must be the id of a dead letter, or all".to_owned()
+        } else if request.letter.len() + request.page.len() > 64 {
+            "the page or the id has more than 64 bytes".to_owned()
         } else {
             return Ok(request);
         })

@@ -3,7 +3,7 @@
 use umbel_observe::schema::{Answer, Data, Request, SMALL_CLUSTER};
 use umbel_observe::text::{count, quoted, span};
 
-use super::{action, attention, cluster, ownership, tables, titled, tree};
+use super::{action, attention, cluster, durable, ownership, tables, titled, tree};
 use crate::screen::{Body, Chart, Medium, Row, Screen, Section, Tone, chart, maybe, text};
 
 pub(super) fn status(data: &Data) -> Screen {
@@ -62,6 +62,7 @@ pub(super) fn why(request: &Request, answer: &Answer) -> Screen {
         tables::registry(data),
         tables::topics(data),
         tables::letters(data),
+        durable::kinds(data),
         ownership::voters(data),
         ownership::entities(data),
         ownership::hottest(data),

@@ -1,0 +1,243 @@
+//! Durable actors: the readings of this node, and the requests for dead letters.
+//!
+//! `umbel-durable` has the other end of the JSON here. Both ends are in one process, so it has no version.
+
+mod remedy;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+use umbel_actors::__private::inspect::View;
+
+pub(crate) use self::remedy::Remedy;
+use crate::collect::sort;
+use crate::observed::Peering;
+use crate::observer::Observer;
+use crate::options::Permission;
+use crate::rules;
+use crate::schema::{
+    Data, DeadPage, DurableKind, DurableNode, Finding, Request, StoredLetter, Time,
+};
+use crate::text::{clean, clean_within};
+
+/// Maximum size of the message and of the error of a dead letter, without the mark for a cut.
+const LETTER_TEXT_BYTES_MAX: usize = 1024;
+
+/// Time in which a peer lists dead letters. It waits for its database for 10 s.
+const LIST_WITHIN: Duration = Duration::from_secs(11);
+
+/// The condition of one `Durables` of this node.
+#[derive(Deserialize)]
+struct Reading {
+    outage: Option<String>,
+    outage_ms: u64,
+    surveyed_ms_ago: Option<u64>,
+    kinds: Vec<KindReading>,
+}
+
+#[derive(Deserialize)]
+struct KindReading {
+    name: String,
+    dead: u64,
+    late_ms: u64,
+    runs: bool,
+    turn_within_ms: u64,
+    shards: u64,
+    contested: u64,
+    lost_commits: u64,
+}
+
+#[derive(Deserialize)]
+struct Page {
+    letters: Vec<Letter>,
+    next_page: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Letter {
+    id: i64,
+    key: String,
+    reminder: Option<String>,
+    sent: u64,
+    attempts: u64,
+    error: String,
+    message: String,
+    message_bytes: u64,
+}
+
+/// Makes one row of the rows of all nodes on a kind. Kinds that need attention come first.
+pub(crate) fn merge(kinds: &mut Vec<DurableKind>) {
+    sort(kinds, |it| ([0; 3], &it.name));
+    kinds.dedup_by(|next, sum| {
+        if next.name == sum.name {
+            sum.absorb(next);
+        }
+        next.name == sum.name
+    });
+    sort(kinds, |it| ([u64::from(it.dead > 0 || it.is_late()), 0, 0], &it.name));
+}
+
+/// Returns the best node for a request: one that allows it, and among those one that reaches its database.
+fn choose<'a>(kind: &'a DurableKind, allows: &dyn Fn(&str) -> bool) -> Option<&'a str> {
+    let best = kind.nodes.iter().min_by_key(|it| (!allows(&it.node), it.outage_ms.is_some()));
+    best.map(|it| it.node.as_str())
+}
+
+fn ask<T: DeserializeOwned>(
+    view: Arc<dyn View>,
+    request: &Value,
+) -> BoxFuture<'static, Result<T, String>> {
+    let answer = view.request(&request.to_string());
+    Box::pin(async move {
+        let answer = answer.ok_or("the durable actors do not know this request")?.await?;
+        serde_json::from_str(&answer).map_err(|why| format!("their answer is unreadable: {why}"))
+    })
+}
+
+impl Reading {
+    fn rows(&self, me: &str) -> impl Iterator<Item = DurableKind> {
+        self.kinds.iter().map(move |it| DurableKind {
+            name: clean(&it.name),
+            dead: it.dead,
+            late_ms: it.late_ms,
+            surveyed_ms_ago: self.surveyed_ms_ago,
+            turn_within_ms: it.turn_within_ms,
+            nodes: vec![DurableNode {
+                node: me.to_owned(),
+                runs: it.runs,
+                shards: it.shards,
+                contested: it.contested,
+                lost_commits: it.lost_commits,
+                outage_ms: self.outage.as_ref().map(|_| self.outage_ms),
+            }],
+        })
+    }
+}
+
+impl Letter {
+    fn shown(self, has_message: bool) -> StoredLetter {
+        StoredLetter {
+            id: self.id.to_string(),
+            key: clean_within(&self.key, LETTER_TEXT_BYTES_MAX / 2),
+            reminder: self.reminder.as_deref().map(clean),
+            sent: Time(self.sent),
+            attempts: self.attempts,
+            error: clean_within(&self.error, LETTER_TEXT_BYTES_MAX),
+            message: has_message.then(|| clean_within(&self.message, LETTER_TEXT_BYTES_MAX)),
+            message_bytes: self.message_bytes,
+        }
+    }
+}
+
+impl Observer {
+    fn durable_readings(&self) -> impl Iterator<Item = (Arc<dyn View>, Reading)> + use<> {
+        let views = self.system.views().into_iter().filter(|(name, _)| *name == "durable");
+        views.filter_map(|(_, view)| {
+            let reading = ask(view.clone(), &json!("read")).now_or_never()?.ok()?;
+            Some((view, reading))
+        })
+    }
+
+    /// Returns the view that knows a kind, and the kind's name in the database.
+    fn durable_view(&self, shown: &str) -> Result<(Arc<dyn View>, String), String> {
+        let found = self.durable_readings().find_map(|(view, reading)| {
+            Some((view, reading.kinds.into_iter().find(|it| clean(&it.name) == shown)?.name))
+        });
+        found.ok_or_else(|| unknown(&self.me, shown))
+    }
+
+    pub(crate) fn sample_durable(&self) -> Vec<Finding> {
+        let (me, mut findings) = (self.me.as_str(), Vec::new());
+        for (_, reading) in self.durable_readings() {
+            let cause = reading.outage.as_deref().map(clean);
+            findings.extend(cause.map(|it| rules::durable::outage(me, &it, reading.outage_ms)));
+            let of_kinds = reading.rows(me).flat_map(|kind| rules::durable::of_node(&kind));
+            findings.extend(of_kinds.take(rules::COUNTED_MAX));
+        }
+        findings
+    }
+
+    /// Returns this node's rows of the kinds whose names begin with `name`.
+    pub(crate) fn durable(&self, name: &str) -> Data {
+        let mut data = Data::default();
+        for (_, reading) in self.durable_readings() {
+            data.durable.extend(reading.rows(&self.me).filter(|it| it.name.starts_with(name)));
+        }
+        data
+    }
+
+    /// Returns the node that should carry out a request for the dead letters of a kind.
+    pub(crate) async fn find_durable(
+        &self,
+        request: &Request,
+        peering: &Peering,
+        permission: Permission,
+    ) -> Result<String, String> {
+        let Request { name, node, .. } = request;
+        let (rows, status) = (Request::get("durable").named(name).on(node), Request::get("status"));
+        let ((found, missing), (all, _)) =
+            join(self.gather(&rows, peering), self.gather(&status, peering)).await;
+        if !node.is_empty() && missing.is_empty() && all.members.iter().all(|it| it.node != *node) {
+            return Err(format!(
+                "{} has no node {node:?}; `umbel members` lists them",
+                self.cluster
+            ));
+        }
+        let allows = |node: &str| {
+            let member = all.members.iter().find(|it| it.node == node);
+            member.is_some_and(|it| it.allows.iter().any(|it| it == permission.name()))
+        };
+        let kind = found.durable.iter().find(|it| it.name == *name);
+        match (kind.and_then(|kind| choose(kind, &allows)), missing.first()) {
+            (Some(node), _) => Ok(node.to_owned()),
+            (None, Some(absent)) => Err(format!(
+                "no node that answers knows durable actors {name:?}, and {} does not answer ({}); see `umbel durable`",
+                absent.node, absent.why
+            )),
+            (None, None) => Err(unknown(if node.is_empty() { &self.cluster } else { node }, name)),
+        }
+    }
+
+    /// Has one node read a page of dead letters.
+    pub(crate) async fn dead(&self, request: &Request, peering: &Peering) -> Data {
+        let node = match self.find_durable(request, peering, Permission::Messages).await {
+            Ok(node) => node,
+            Err(why) => return Data::refusal(why),
+        };
+        let mut data = self.ask_node((&node, peering), request, LIST_WITHIN).await;
+        data.refused =
+            data.refused.map(|why| format!("{node} cannot list the dead letters: {why}"));
+        data
+    }
+
+    /// Reads a page of dead letters. This node decides whether their messages leave it.
+    pub(crate) async fn dead_here(&self, request: &Request) -> Data {
+        let has_messages = self.options.allowed.contains(&Permission::Messages);
+        let list = async {
+            let (view, kind) = self.durable_view(&request.name)?;
+            // The further bytes make `clean_within` mark a cut.
+            let bytes = if has_messages { LETTER_TEXT_BYTES_MAX + 8 } else { 0 };
+            let list = json!({ "kind": kind, "page": request.page, "message_bytes_max": bytes });
+            ask(view, &json!({ "list": list })).await
+        };
+        match list.await {
+            Ok(Page { letters, next_page }) => {
+                let letters = letters.into_iter().map(|it| it.shown(has_messages)).collect();
+                let page = DeadPage { node: self.me.clone(), letters, next_page };
+                Data { dead: Some(page), ..Data::default() }
+            }
+            Err(why) => Data::refusal(clean_within(&why, LETTER_TEXT_BYTES_MAX)),
+        }
+    }
+}
+
+fn unknown(place: &str, kind: &str) -> String {
+    format!("{place} knows no durable actors {kind:?}; `umbel durable` lists the kinds")
+}

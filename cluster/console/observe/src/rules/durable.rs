@@ -1,0 +1,137 @@
+//! The rules on durable actors. All nodes see the same database, so their findings are merged.
+
+use crate::collect::sort;
+use crate::schema::{Data, DurableKind, DurableNode, Finding};
+use crate::text::{count, quoted, some, span};
+
+/// The view that shows all these findings.
+const VIEW: &str = "durable";
+
+/// Number of facts that a merged finding keeps.
+const EVIDENCE_MAX: usize = 12;
+
+pub(crate) fn outage(node: &str, cause: &str, for_ms: u64) -> Finding {
+    let title = format!("Durable actors have waited for their database for {}.", span(for_ms));
+    Finding::critical("database_outage", VIEW, title)
+        .about("database", &[node])
+        .cause(&format!("{node} reports that {}.", cause.trim_end_matches('.')))
+        .evidence(format!("The calls of {node} have failed for {}: {cause}", span(for_ms)))
+        .consequence("Requests wait, and fail at their deadlines. Stored messages and reminders are late, but not lost.")
+        .next("Check that the database runs, has room and accepts writes, and that the nodes reach it.")
+        .next("Restart no node. The actors go on when the database answers.")
+}
+
+/// Applies the rules to a node's own row of a kind.
+pub(crate) fn of_node(kind: &DurableKind) -> Vec<Finding> {
+    let on = |node| [went_back(&kind.name, node), contested(&kind.name, node)];
+    let findings = kind.nodes.iter().flat_map(on).chain([dead_letters(kind), late_mail(kind)]);
+    findings.flatten().collect()
+}
+
+/// Makes one finding of the reports of all nodes. The latest survey decides on the facts of the database.
+pub(crate) fn merge(data: &mut Data) {
+    let mut reports: Vec<_> = data.attention.extract_if(.., |it| it.view == VIEW).collect();
+    sort(&mut reports, |it| ([!it.since.0, 0, 0], ""));
+    let mut merged = Vec::<Finding>::new();
+    for mut report in reports {
+        let Some(first) = merged.iter_mut().find(|it| it.is_same(&report)) else {
+            merged.push(report);
+            continue;
+        };
+        if !report.nodes.iter().all(|node| first.nodes.contains(node)) {
+            first.nodes.append(&mut report.nodes);
+        }
+        first.evidence.append(&mut report.evidence);
+        first.evidence.truncate(EVIDENCE_MAX);
+    }
+    data.attention.extend(merged.into_iter().filter_map(|finding| {
+        let kind = data.durable.iter().find(|it| it.name == finding.subject);
+        let current = match (finding.rule.as_str(), kind) {
+            ("stored_dead_letters", Some(kind)) => dead_letters(kind)?,
+            ("late_mail", Some(kind)) if kind.runners().is_empty() => not_run(kind)?,
+            ("late_mail", Some(kind)) => late_mail(kind)?,
+            _ => return Some(finding),
+        };
+        let note = finding.cause.find(super::UNLISTED).map_or("", |at| &finding.cause[at..]);
+        let cause = format!("{}{note}", current.cause);
+        Some(Finding { since: finding.since, nodes: finding.nodes, cause, ..current })
+    }));
+}
+
+fn went_back(kind: &str, DurableNode { node, lost_commits, .. }: &DurableNode) -> Option<Finding> {
+    (*lost_commits > 0).then(|| {
+        let title = "The database of the durable actors has gone back.".to_owned();
+        Finding::critical("database_went_back", VIEW, title)
+            .about("database", &[node])
+            .cause("It was restored from a backup, or has failed over to an asynchronous standby.")
+            .evidence(format!("{node} misses {} of {kind}.", count(*lost_commits, "confirmed commit")))
+            .consequence("States and mail are those of an earlier moment. Later answers no longer hold, and effects on other systems can happen again.")
+            .next("Compare the states with the systems on which the lost turns have acted.")
+            .next("If this was a failover, use a synchronous standby.")
+    })
+}
+
+fn contested(kind: &str, DurableNode { node, contested, .. }: &DurableNode) -> Option<Finding> {
+    (*contested > 0).then(|| {
+        let title = format!("Two programs fight for the shards of {kind}.");
+        Finding::critical("shards_contested", VIEW, title)
+            .about(kind, &[node])
+            .cause("Another program runs this kind on the same database, and does not share this cluster's ownership.")
+            .evidence(format!("{node} has lost {} again and again in the last minutes.", count(*contested, "shard")))
+            .consequence("Requests are slow or fail, and turns run again. No commit is lost.")
+            .next("Find the other program among the clients of the database.")
+            .next("Stop it, give it a database of its own, or start its `Durables` on the ownership of this cluster.")
+    })
+}
+
+fn dead_letters(kind: &DurableKind) -> Option<Finding> {
+    let (name, word) = (&kind.name, quoted(&kind.name));
+    (kind.dead > 0).then(|| {
+        let title = format!("The durable actors {name} have {}.", kind.dead_letters());
+        Finding::warning("stored_dead_letters", VIEW, title)
+            .about(name, &witnesses(kind))
+            .cause("Their handler has refused a stored message, or has failed in all its attempts.")
+            .evidence(format!("The database holds {} of {name}.", kind.dead_letters()))
+            .consequence("A dead letter takes no effect until it is retried. Later messages go on.")
+            .next(&format!("Read their errors: `umbel durable dead {word}`"))
+            .next(&format!("When the cause is removed: `umbel durable retry {word} --all`"))
+            .next(&format!("If one must never run: `umbel durable discard {word} ID`"))
+    })
+}
+
+fn late_mail(kind: &DurableKind) -> Option<Finding> {
+    let title = format!("Mail to the durable actors {} is {} late.", kind.name, span(kind.late_ms));
+    let finding = waiting(kind, title)?
+        .cause(
+            "More mail arrives than they handle, their turns are slow, or a shard has no holder.",
+        )
+        .next("Check that all 64 shards are held: `umbel durable`")
+        .next("Look for slow calls in the handler, raise `Options::concurrency`, or add nodes.");
+    Some(match &kind.runners()[..] {
+        [] => finding,
+        runners => finding.evidence(format!("The kind runs on {}.", some(runners))),
+    })
+}
+
+/// Only the rows of all nodes show that none runs a kind.
+fn not_run(kind: &DurableKind) -> Option<Finding> {
+    let title = format!("The durable actors {} have mail, and no node runs them.", kind.name);
+    let finding = waiting(kind, title)?
+        .cause("No node that answers has called `Durables::run` for this kind, or the kind was renamed.")
+        .next("Call `Durables::run` for the kind on at least one node.")
+        .next("If its type was renamed, keep the former name with `#[umbel::actor(durable, name = \"..\")]`.");
+    Some(finding)
+}
+
+fn waiting(kind: &DurableKind, title: String) -> Option<Finding> {
+    kind.is_late().then(|| {
+        Finding::warning("late_mail", VIEW, title)
+            .about(&kind.name, &witnesses(kind))
+            .evidence(format!("The oldest message has been due for {}.", span(kind.late_ms)))
+            .consequence("Stored messages and reminders wait in the database. None is lost.")
+    })
+}
+
+fn witnesses(kind: &DurableKind) -> Vec<&str> {
+    kind.nodes.iter().map(|it| it.node.as_str()).collect()
+}

@@ -1,0 +1,117 @@
+use serde::{Deserialize, Serialize};
+
+use super::Time;
+
+/// A kind of durable actors that a node runs, or that has mail in the database.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
+#[non_exhaustive]
+pub struct DurableKind {
+    /// The name in the database.
+    pub name: String,
+    /// Number of dead letters, up to [`DurableKind::DEAD_MAX`].
+    pub dead: u64,
+    /// The time for which the oldest due message had waited.
+    pub late_ms: u64,
+    /// The age of these two figures. They are unknown until a node has surveyed the database.
+    pub surveyed_ms_ago: Option<u64>,
+    /// The longest time that a node allows for a turn.
+    pub turn_within_ms: u64,
+    /// The nodes that know the kind.
+    pub nodes: Vec<DurableNode>,
+}
+
+/// A kind of durable actors on one node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
+#[non_exhaustive]
+pub struct DurableNode {
+    /// The node.
+    pub node: String,
+    /// Whether it runs the kind.
+    pub runs: bool,
+    /// Number of the shards that it should hold.
+    pub shards: u64,
+    /// Number of those that another process keeps claiming.
+    pub contested: u64,
+    /// Number of confirmed commits that the database has recently lost.
+    pub lost_commits: u64,
+    /// The time for which its calls of the database have failed, if they do.
+    pub outage_ms: Option<u64>,
+}
+
+/// A stored message to a durable actor that has failed for good.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
+#[non_exhaustive]
+pub struct StoredLetter {
+    /// The id. It is a number of 64 bits as text, because many readers of JSON would round it.
+    pub id: String,
+    /// The key of the receiver.
+    pub key: String,
+    /// The name, if the message is a reminder.
+    pub reminder: Option<String>,
+    /// The time at which it was sent, or last retried.
+    pub sent: Time,
+    /// Number of its attempts.
+    pub attempts: u64,
+    /// The reason of the last failure.
+    pub error: String,
+    /// The beginning of the message's JSON, if the node allows `messages`.
+    pub message: Option<String>,
+    /// The size of the whole message.
+    pub message_bytes: u64,
+}
+
+/// A page of the dead letters of a kind of durable actors.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
+#[non_exhaustive]
+pub struct DeadPage {
+    /// The node that has read the page.
+    pub node: String,
+    /// The dead letters.
+    pub letters: Vec<StoredLetter>,
+    /// The [page](super::Request::page) that follows, unless this is the last.
+    pub next_page: Option<String>,
+}
+
+impl DurableKind {
+    /// The number of dead letters at which a database stops counting.
+    pub const DEAD_MAX: u64 = 10_000;
+
+    /// Time that a message may wait beyond the time for a turn.
+    const GRACE_MS: u64 = 30_000;
+
+    /// Time for which no message is late.
+    const LATE_MIN_MS: u64 = 60_000;
+
+    /// Returns the nodes that run the kind.
+    #[must_use]
+    pub fn runners(&self) -> Vec<&str> {
+        self.nodes.iter().filter(|it| it.runs).map(|it| it.node.as_str()).collect()
+    }
+
+    /// Returns whether a message has waited too long. It stays due during its own turn.
+    #[must_use]
+    pub fn is_late(&self) -> bool {
+        self.late_ms >= self.turn_within_ms.saturating_add(Self::GRACE_MS).max(Self::LATE_MIN_MS)
+    }
+
+    /// Returns the number of dead letters in words.
+    #[must_use]
+    pub fn dead_letters(&self) -> String {
+        let more = if self.dead >= Self::DEAD_MAX { "at least " } else { "" };
+        format!("{more}{}", crate::text::count(self.dead, "dead letter"))
+    }
+
+    /// Adds the row of another node. The later survey counts.
+    pub(crate) fn absorb(&mut self, other: &mut Self) {
+        if other.surveyed_ms_ago.unwrap_or(u64::MAX) < self.surveyed_ms_ago.unwrap_or(u64::MAX) {
+            (self.dead, self.late_ms) = (other.dead, other.late_ms);
+            self.surveyed_ms_ago = other.surveyed_ms_ago;
+        }
+        self.turn_within_ms = self.turn_within_ms.max(other.turn_within_ms);
+        self.nodes.append(&mut other.nodes);
+    }
+}

@@ -1,0 +1,124 @@
+//! The views of durable actors and of their dead letters.
+
+use umbel_observe::schema::{Answer, Data, DeadPage, DurableKind, Request, StoredLetter};
+use umbel_observe::text::{count, list, number, quoted, size, span};
+
+use super::tables::scope;
+use super::{allows, sum, titled};
+use crate::screen::{Body, Cell, Medium, Row, Screen, Section, Tone, figure, soft, text};
+
+/// Number of nodes that are named in a row.
+const NAMED_MAX: usize = 4;
+
+pub(super) fn screen(request: &Request, answer: &Answer) -> Screen {
+    let data = &answer.data;
+    let amount = match (data.durable.len() as u64).saturating_add(answer.left_out) {
+        0 => "No".to_owned(),
+        kinds => format!("{} of", count(kinds, "kind")),
+    };
+    let headline = format!("{amount} durable actors{}.", scope(request, answer));
+    let detail = "A kind is listed if a node runs it, or if it has mail in the database.";
+    titled(&headline, detail, vec![vec![kinds(data)]])
+}
+
+pub(super) fn kinds(data: &Data) -> Section {
+    let columns = "Kind|State|>Shards|>Dead letters|>Oldest due|Runs on";
+    Section::table("Durable actors", columns, &mut data.durable.iter().map(row))
+}
+
+fn row(kind: &DurableKind) -> Row {
+    let surveyed = |is_fault: bool, value: &str| match kind.surveyed_ms_ago {
+        None => soft("–"),
+        Some(_) if is_fault => Tone::Warning.text(value),
+        Some(_) => soft(value),
+    };
+    let more = if kind.dead >= DurableKind::DEAD_MAX { "+" } else { "" };
+    let cells = vec![
+        text(&kind.name),
+        state(kind),
+        figure(sum(&mut kind.nodes.iter().map(|it| it.shards))),
+        surveyed(kind.dead > 0, &format!("{}{more}", number(kind.dead))),
+        surveyed(kind.is_late(), &if kind.late_ms == 0 { "–".into() } else { span(kind.late_ms) }),
+        text(&match kind.runners() {
+            runners if runners.len() > NAMED_MAX => count(runners.len() as u64, "node"),
+            runners => list(&runners),
+        }),
+    ];
+    let link = Request::get(if kind.dead > 0 { "dead" } else { "why" }).named(&kind.name);
+    Row { cells, link: Some(link), ..Row::default() }
+}
+
+fn state(kind: &DurableKind) -> Cell {
+    if kind.nodes.iter().any(|it| it.outage_ms.is_some()) {
+        Tone::Critical.text("no database")
+    } else if kind.nodes.iter().any(|it| it.contested > 0) {
+        Tone::Critical.text("contested")
+    } else if kind.runners().is_empty() {
+        Tone::Warning.text("not run")
+    } else if kind.is_late() {
+        Tone::Warning.text("late")
+    } else {
+        text("running")
+    }
+}
+
+pub(super) fn dead(request: &Request, answer: &Answer) -> Screen {
+    let (kind, none) = (&request.name, DeadPage::default());
+    let page = answer.data.dead.as_ref().unwrap_or(&none);
+    let actions = |letter: &str, labels: [&str; 2]| {
+        let action = |(label, change): (&str, &str)| {
+            let mut change = Request::change(change, kind).on(&request.node);
+            (change.confirm, change.letter) = (String::new(), letter.to_owned());
+            (label.to_owned(), change)
+        };
+        let data = &answer.data;
+        let is_allowed = data.members.iter().any(|it| allows(data, &it.node, "dead_letters"));
+        labels.into_iter().zip(["retry", "discard"]).filter(|_| is_allowed).map(action).collect()
+    };
+    let letters = page.letters.iter().map(|it| Section {
+        actions: actions(&it.id, ["Retry", "Discard"]),
+        ..Section::new(&format!("Dead letter {}", it.id), Body::Facts(facts(it)))
+    });
+    let scope = format!("These also change the dead letters of {kind} on other pages.");
+    let all = Section {
+        actions: actions("all", ["Retry all", "Discard all"]),
+        ..Section::new("All dead letters", Body::Lines(vec![scope])).only(Medium::Browser)
+    };
+    let all = Vec::from_iter((!page.letters.is_empty() && !all.actions.is_empty()).then_some(all));
+    let amount = match page.letters.len() as u64 {
+        0 => "No dead letters".to_owned(),
+        letters => count(letters, "dead letter"),
+    };
+    let is_paged = page.next_page.is_some() || !request.page.is_empty();
+    let headline = format!("{amount} of {kind}{}.", if is_paged { " on this page" } else { "" });
+    let detail = match page.letters.iter().any(|it| it.message.is_none()) {
+        true => "Their messages are hidden, because the node does not allow `messages`.",
+        false => "A dead letter stays in the database until it is retried or discarded.",
+    };
+    let mut screen = titled(&headline, detail, vec![letters.collect(), all]);
+    if let Some(next) = &page.next_page {
+        let (word, mut following) = (quoted(kind), request.clone());
+        following.page.clone_from(next);
+        screen.choices.push(("Next page".to_owned(), following));
+        screen.gaps.push(format!("More follow: umbel durable dead {word} --page {}", quoted(next)));
+    }
+    screen
+}
+
+fn facts(letter: &StoredLetter) -> Vec<(String, Cell)> {
+    let bytes = size(letter.message_bytes);
+    let message = match &letter.message {
+        Some(message) if message.ends_with('…') => text(&format!("{message} ({bytes} in all)")),
+        Some(message) => text(message),
+        None => soft(&format!("hidden ({bytes})")),
+    };
+    let facts = [
+        ("Key", Some(text(&letter.key))),
+        ("Reminder", letter.reminder.as_deref().map(text)),
+        ("Sent", Some(text(&letter.sent.to_string()))),
+        ("Attempts", Some(figure(letter.attempts))),
+        ("Error", Some(Tone::Warning.text(&letter.error))),
+        ("Message", Some(message)),
+    ];
+    facts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+}

@@ -1,0 +1,147 @@
+//! Durable actors as operators see them: `umbel durable`, the findings, the dashboard and the metrics.
+
+mod commands;
+mod findings;
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use umbel::durable::store::{
+    Backlog, Claimed, Commit, Committed, EventRows, Listing, Read, SHARDS, Snapshot, State, Stored,
+    Sweep, Waiting,
+};
+use umbel::durable::{MemoryStore, Store, StoreError, Turn, Which};
+
+#[derive(Default, Serialize, Deserialize)]
+struct Order {
+    is_open: bool,
+    payments: u64,
+}
+
+#[umbel::actor(durable, name = "order")]
+impl Order {
+    pub fn open(&mut self) {
+        self.is_open = true;
+    }
+
+    pub fn pay(&mut self, card: String) -> Result<(), String> {
+        self.payments += 1;
+        if self.is_open { Ok(()) } else { Err(format!("it is closed to {} bytes", card.len())) }
+    }
+
+    pub fn payments(&self) -> u64 {
+        self.payments
+    }
+
+    pub fn bill(&mut self, turn: &mut Turn<Self>) {
+        turn.send(turn.to::<Invoice>("first").print());
+    }
+}
+
+/// A kind that the programs forget to run.
+#[derive(Default, Serialize, Deserialize)]
+struct Invoice;
+
+#[umbel::actor(durable, name = "invoice")]
+impl Invoice {
+    pub fn print(&mut self) {}
+}
+
+/// A store in memory that can fail. Clones share their data and their fault.
+#[derive(Clone, Debug, Default)]
+struct Database {
+    memory: MemoryStore,
+    fault: Arc<Mutex<Option<Fault>>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Fault {
+    Down,
+    Silent,
+    ReadOnly,
+}
+
+impl Database {
+    fn set(&self, fault: Option<Fault>) {
+        *self.fault.lock() = fault;
+    }
+
+    fn reading<'a, T: Send + 'a>(&self, call: impl FnOnce() -> Stored<'a, T>) -> Stored<'a, T> {
+        match *self.fault.lock() {
+            Some(Fault::Down) => refusal("connection refused"),
+            Some(Fault::Silent) => Box::pin(pending()),
+            Some(Fault::ReadOnly) | None => call(),
+        }
+    }
+
+    fn writing<'a, T: Send + 'a>(&self, call: impl FnOnce() -> Stored<'a, T>) -> Stored<'a, T> {
+        let is_read_only = matches!(*self.fault.lock(), Some(Fault::ReadOnly));
+        if is_read_only { refusal("it is read-only") } else { self.reading(call) }
+    }
+}
+
+fn refusal<'a, T: Send + 'a>(why: &str) -> Stored<'a, T> {
+    Box::pin(std::future::ready(Err(StoreError::Unavailable(why.into()))))
+}
+
+impl Store for Database {
+    fn claim<'a>(
+        &'a self,
+        kind: &'a str,
+        shards: &'a [u8],
+        stamp: i64,
+    ) -> Stored<'a, Vec<Claimed>> {
+        self.writing(|| self.memory.claim(kind, shards, stamp))
+    }
+
+    fn read<'a>(&'a self, read: &'a Read) -> Stored<'a, Snapshot> {
+        self.reading(|| self.memory.read(read))
+    }
+
+    fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
+        self.writing(|| self.memory.commit(commit))
+    }
+
+    fn events<'a>(
+        &'a self,
+        kind: &'a str,
+        after: &'a [u64; SHARDS],
+        limit: usize,
+    ) -> Stored<'a, EventRows> {
+        self.reading(|| self.memory.events(kind, after, limit))
+    }
+
+    fn sweep<'a>(&'a self, sweep: &'a Sweep) -> Stored<'a, bool> {
+        self.writing(|| self.memory.sweep(sweep))
+    }
+
+    fn states<'a>(
+        &'a self,
+        kind: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> Stored<'a, Vec<(Arc<str>, State)>> {
+        self.reading(|| self.memory.states(kind, after, limit))
+    }
+
+    fn mail<'a>(&'a self, listing: &'a Listing) -> Stored<'a, Vec<Waiting>> {
+        self.reading(|| self.memory.mail(listing))
+    }
+
+    fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {
+        self.writing(|| self.memory.retry(kind, which, now))
+    }
+
+    fn discard<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        self.writing(|| self.memory.discard(kind, which))
+    }
+
+    fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
+        self.reading(|| self.memory.survey(now))
+    }
+}
+
+const HOUR: Duration = Duration::from_secs(3600);
