@@ -55,6 +55,16 @@ pub mod pages {
     #[cfg(target_os = "linux")]
     #[doc = include_str!("../docs/guides/code.md")]
     pub mod code {}
+    #[doc = include_str!("../docs/guides/durable.md")]
+    pub mod durable {}
+    #[doc = include_str!("../docs/guides/durable-changes.md")]
+    pub mod durable_changes {}
+    #[doc = include_str!("../docs/guides/durable-clusters.md")]
+    pub mod durable_clusters {}
+    #[doc = include_str!("../docs/guides/durable-events.md")]
+    pub mod durable_events {}
+    #[doc = include_str!("../docs/guides/durable-messages.md")]
+    pub mod durable_messages {}
     #[doc = include_str!("../docs/guides/ending-actors.md")]
     pub mod ending_actors {}
     #[doc = include_str!("../docs/guides/from-ractor.md")]
