@@ -69,7 +69,7 @@ async fn open(host: &Host, node: &Node, is_alone: bool) -> Result<Durables, Fail
     Ok(Durables::start::<OnCluster>(&Ownership::start(node).await?, host.store()).await?)
 }
 
-/// Runs both kinds, with limits that are small enough to be reached.
+/// Runs both kinds, with limits that are small enough to be reached. In some seeds the third node only calls.
 async fn run(host: &Host, durables: &Durables, seed: u64) -> Result<Branch, Failure> {
     let (mut chance, ms) = (Chance::of(seed, &[]), Duration::from_millis);
     let options = Options::new()
@@ -79,6 +79,9 @@ async fn run(host: &Host, durables: &Durables, seed: u64) -> Result<Branch, Fail
         .keep_answers(ms(2_000))
         .concurrency([1, 2, 1024][chance.below(3)])
         .cache_bytes_max([0, 1_000, 1 << 20][chance.below(3)]);
+    if host.number() == 2 && chance.one_in(4) {
+        return Ok(Branch::new(host, durables.actors(), durables.actors()));
+    }
     let (accounts, couriers) = tokio::try_join!(
         durables.run_with::<Account>(options.clone()),
         durables.run_with::<Courier>(options),

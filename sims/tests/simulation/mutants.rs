@@ -110,6 +110,24 @@ fn every_mutant_of_operations_is_caught_by_its_invariant() {
     }
 }
 
+/// Prefers the seeds with two rivals, which need no cluster and so are much faster.
+#[cfg(feature = "command")]
+#[test]
+fn every_mutant_of_durable_actors_is_caught_by_its_invariant() {
+    use umbel_sims::__private::Mutant;
+
+    for mutant in Mutant::OF_DURABLE {
+        let (first, step) = match mutant {
+            // Only a restore takes mail from under a holder.
+            Mutant::IgnoresGoneMail => (11, 12),
+            // Only a cluster loses hints.
+            Mutant::OnlyHints => (4, 2),
+            _ => (3, 4),
+        };
+        is_caught("durable", mutant, (first..500).step_by(step));
+    }
+}
+
 #[cfg(feature = "command")]
 #[test]
 fn every_mutant_of_leases_is_caught_by_its_invariant() {

@@ -48,6 +48,12 @@ impl Ledger {
         let Cause::Request(request) = &turn.cause else { return };
         let call = self.requests.calls.entry(request.token).or_default();
         call.is_answered = true;
+        if let Some((id, _)) = request.once.as_ref().filter(|_| !turn.is_handled)
+            && !self.requests.receipts.contains_key(&(actor.clone(), id.clone()))
+        {
+            let what = format_args!("has answered {message} from a receipt that is not committed");
+            self.verdicts.report(ANSWERED_KEPT, actor, what);
+        }
         if let Some(saw) = turn.saw.as_ref().filter(|_| !turn.writes)
             && !self.histories.had(actor, saw, call.version)
         {

@@ -52,8 +52,12 @@ impl Branch {
             // Half of the calls go to two accounts, so that they meet there.
             let among = if chance.one_in(2) { 2 } else { ACCOUNTS };
             let (key, courier) = (self.key(chance, among), self.key(chance, COURIERS));
-            let (to, cents) = (self.key(chance, ACCOUNTS).to_owned(), 1 + chance.below(40) as i64);
-            let payment = Payment { to, cents };
+            // Some payments go to a quiet shard, where no later message makes up for a lost hint.
+            let to = match chance.one_in(6) {
+                true => chance.below(200).to_string(),
+                false => self.key(chance, ACCOUNTS).to_owned(),
+            };
+            let payment = Payment { to, cents: 1 + chance.below(40) as i64 };
             match chance.below(8) {
                 0 => call(&self.couriers, courier, ToCourier::Trips, chance).await,
                 1 => {
@@ -121,7 +125,7 @@ impl Statements {
 fn order(payment: Payment, courier: &str, chance: &mut Chance) -> ToAccount {
     match chance.below(24) {
         0..4 => ToAccount::Balance,
-        4..9 => ToAccount::Transfer(payment),
+        4..9 | 22 => ToAccount::Transfer(payment),
         9..13 => ToAccount::Wire(payment, courier.to_owned()),
         13..17 => ToAccount::Plan(payment, chance.below(300) as u64),
         17 => ToAccount::Repeat(payment, 200 + chance.below(1_500) as u64),
