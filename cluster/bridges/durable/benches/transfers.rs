@@ -1,0 +1,266 @@
+//! A trial with real processes: transfers between accounts, while a node or PostgreSQL is killed every 10 s.
+//!
+//! `cargo bench -p umbel-cluster-durable --bench transfers -- TRANSFERS MINUTES [voters]`
+//!
+//! Four nodes hold the accounts, over TLS. Three are killed in turn. The fourth is this process, which makes
+//! all transfers under ids, and so knows what each account must have in the end. The ownership has a shared
+//! log in the same database, or the three nodes as its voters.
+
+mod postgres;
+
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tempfile::TempDir;
+use tokio::task::{JoinSet, block_in_place};
+use tokio::time::{Instant, interval_at, sleep, sleep_until};
+use umbel::Node;
+use umbel::actors::storage::DirStorage;
+use umbel::cluster::{Authority, IssueOptions};
+use umbel::database::{Database, sqlx};
+use umbel::durable::{Actors, Durables, Failure, Options, SqlStore, StoreLog, Turn};
+use umbel::ownership::Ownership;
+
+use self::postgres::Server;
+
+const VOTERS: [&str; 3] = ["a", "b", "c"];
+const ACCOUNTS: usize = 10_000;
+const KILL_INTERVAL: Duration = Duration::from_secs(10);
+const REPORT_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Maximum number of transfers that wait for their answers.
+const CALLERS_MAX: usize = 8192;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+struct Account {
+    cents: i64,
+    /// The sum of the squares of the numbers of its transfers. A lost one and a doubled one do not cancel.
+    proof: u64,
+}
+
+#[umbel::actor(durable)]
+impl Account {
+    pub fn transfer(&mut self, number: u64, to: usize, cents: i64, turn: &mut Turn<Self>) {
+        self.book(number, -cents);
+        turn.send(turn.to::<Account>(to.to_string()).book(number, cents));
+    }
+
+    pub fn book(&mut self, number: u64, cents: i64) {
+        self.cents += cents;
+        self.proof = self.proof.wrapping_add(number.wrapping_mul(number));
+    }
+}
+
+/// The place of the cluster.
+struct Site {
+    folder: PathBuf,
+    url: String,
+    has_voters: bool,
+}
+
+/// A node in a process of its own, which ends when this is dropped or the trial dies.
+struct Process(Child);
+
+#[tokio::main]
+async fn main() -> Result<(), Failure> {
+    let logs = tracing_subscriber::fmt().with_ansi(false).with_writer(std::io::stderr);
+    logs.with_env_filter(tracing_subscriber::EnvFilter::from_default_env()).init();
+    let mut arguments: Vec<_> = std::env::args().skip(1).filter(|it| it != "--bench").collect();
+    let has_voters = arguments.pop_if(|it| it == "voters").is_some();
+    match &arguments[..] {
+        [] => trial(20_000, Duration::from_secs(60), has_voters).await,
+        [transfers, minutes] => {
+            trial(transfers.parse()?, Duration::from_mins(minutes.parse()?), has_voters).await
+        }
+        [name, folder, url, seed] => {
+            std::thread::spawn(|| std::process::exit(std::io::stdin().lines().count() as i32));
+            let site = Site { folder: folder.into(), url: url.clone(), has_voters };
+            let node = site.node(name, Some(seed)).await?;
+            let _accounts = site.accounts(&node).await?;
+            std::future::pending().await
+        }
+        _ => Err("expected the number of transfers, and the minutes for them".into()),
+    }
+}
+
+async fn trial(transfers: u64, time: Duration, has_voters: bool) -> Result<(), Failure> {
+    let (mut server, folder) = (Server::start(), TempDir::new()?);
+    let site = Site { folder: folder.path().into(), url: server.url(), has_voters };
+    Authority::load_or_create(site.folder.join("authority"), "bank".parse()?)?;
+    let node = site.node("trial", None).await?;
+    let seed = node.address().ok_or("the node does not listen")?;
+    let mut voters = VOTERS.map(|name| site.spawn(name, &seed));
+    let (accounts, database) = (site.accounts(&node).await?, Database::open(&site.url).await?);
+
+    let (began, mut kills) = (Instant::now(), 0);
+    let mut load = tokio::spawn(load(accounts, transfers, time));
+    let every = |period| interval_at(began + period, period);
+    let (mut faults, mut reports) = (every(KILL_INTERVAL), every(REPORT_INTERVAL));
+    let (expected, repeated) = loop {
+        tokio::select! {
+            biased;
+            ended = &mut load => break ended?,
+            _ = reports.tick() => report(&database, began).await?,
+            _ = faults.tick() => {
+                check_sum(&database).await?;
+                if let Some(voter) = voters.get_mut(kills % 4) {
+                    voter.end()?;
+                    *voter = site.spawn(VOTERS[kills % 4], &seed);
+                } else {
+                    server.kill();
+                    block_in_place(|| server.restart());
+                }
+                kills += 1;
+            }
+        }
+    };
+    let ended = Instant::now();
+    while number(&database, "SELECT count(*) FROM umbel_mail").await? > 0 {
+        if ended.elapsed() > Duration::from_secs(60) {
+            return Err("mail is left a minute after the last transfer".into());
+        }
+        sleep(Duration::from_millis(100)).await;
+    }
+    report(&database, began).await?;
+    let wrong = wrong_accounts(&database, expected).await?;
+    println!(
+        "{transfers} transfers acknowledged, {kills} kills, {repeated} calls repeated by the trial, \
+         {wrong} wrong accounts"
+    );
+    if wrong > 0 { Err("a transfer was lost or doubled".into()) } else { Ok(()) }
+}
+
+/// Makes the transfers at an even rate. Returns the accounts that follow, and the number of failed calls.
+async fn load(accounts: Actors<Account>, transfers: u64, time: Duration) -> (Vec<Account>, u64) {
+    let (began, mut expected) = (Instant::now(), vec![Account::default(); ACCOUNTS]);
+    let (mut callers, mut repeated) = (JoinSet::new(), 0);
+    for number in 1..=transfers {
+        sleep_until(began + time.mul_f64(number as f64 / transfers as f64)).await;
+        while let Some(failures) = match callers.len() {
+            CALLERS_MAX.. => callers.join_next().await,
+            _ => callers.try_join_next(),
+        } {
+            repeated += failures.expect("no caller panics");
+        }
+        let random =
+            number.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29).wrapping_mul(number | 1);
+        let [from, to] = [16, 40].map(|bits| (random >> bits) as usize % ACCOUNTS);
+        let (cents, account) = ((number % 1000).cast_signed(), accounts.get(from.to_string()));
+        expected[from].book(number, -cents);
+        expected[to].book(number, cents);
+        callers.spawn(async move {
+            let mut failures = 0;
+            while let Err(why) = account.transfer(number, to, cents).once(number).await {
+                failures += 1;
+                assert!(failures < 8, "transfer {number} outlasts its receipt: {why}");
+            }
+            failures
+        });
+    }
+    (expected, repeated + callers.join_all().await.into_iter().sum::<u64>())
+}
+
+impl Site {
+    async fn node(&self, name: &str, seed: Option<&String>) -> Result<Node, Failure> {
+        let credentials = Authority::load(self.folder.join("authority"))?
+            .issue(&name.parse()?, &IssueOptions::new())?;
+        Ok(Node::builder()
+            .credentials(credentials)
+            .listen("127.0.0.1:0")
+            .join(seed)
+            .start()
+            .await?)
+    }
+
+    async fn accounts(&self, node: &Node) -> Result<Actors<Account>, Failure> {
+        let (name, mut builder) = (node.id().name, Ownership::builder(node));
+        builder = match self.has_voters {
+            true => builder.voters(VOTERS),
+            false => builder.shared_log(StoreLog::new(insist(|| SqlStore::open(&self.url)).await?)),
+        };
+        if self.has_voters && VOTERS.contains(&name.as_str()) {
+            let disk = self.folder.join(name.as_str());
+            std::fs::create_dir_all(&disk)?;
+            builder = builder.storage(Arc::new(DirStorage::open(disk).await?));
+        }
+        let owned = builder.start().await?;
+        let durables = Durables::start(&owned, insist(|| SqlStore::open(&self.url)).await?).await?;
+        Ok(insist(|| durables.run_with(Options::new().keep_answers(Duration::from_secs(300))))
+            .await?)
+    }
+
+    fn spawn(&self, name: &str, seed: &str) -> Process {
+        let mut command = Command::new(std::env::current_exe().expect("the trial has a path"));
+        command.arg(name).arg(&self.folder).args([&self.url, seed]);
+        command.args(self.has_voters.then_some("voters")).stdin(Stdio::piped());
+        Process(command.spawn().expect("the trial can start itself"))
+    }
+}
+
+impl Process {
+    /// Kills the node. Fails if it had ended by itself.
+    fn end(&mut self) -> Result<(), Failure> {
+        if let Some(status) = self.0.try_wait()? {
+            return Err(format!("a node has ended by itself, with {status}").into());
+        }
+        Ok(self.0.kill().and_then(|()| self.0.wait()).map(drop)?)
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.end();
+    }
+}
+
+/// Repeats a step for half a minute, because the database or the voters may just have been killed.
+async fn insist<T, E, F: Future<Output = Result<T, E>>>(step: impl Fn() -> F) -> Result<T, E> {
+    let began = Instant::now();
+    loop {
+        match step().await {
+            Err(_) if began.elapsed() < 3 * KILL_INTERVAL => {
+                sleep(Duration::from_millis(200)).await
+            }
+            result => return result,
+        }
+    }
+}
+
+async fn number(database: &Database, query: &'static str) -> Result<i64, Failure> {
+    Ok(insist(|| sqlx::query_scalar(query).fetch_one(database.pool())).await?)
+}
+
+/// Checks in one snapshot that the accounts and the mail between them add up to nothing.
+async fn check_sum(database: &Database) -> Result<(), Failure> {
+    let query = "SELECT coalesce(sum(cents::bigint), 0)::bigint FROM (SELECT state->>'cents' FROM umbel_state
+                 WHERE kind = 'Account' UNION ALL SELECT message->'book'->>'cents' FROM umbel_mail) AS each (cents)";
+    match number(database, query).await? {
+        0 => Ok(()),
+        sum => Err(format!("the sum has changed by {sum}").into()),
+    }
+}
+
+async fn wrong_accounts(database: &Database, expected: Vec<Account>) -> Result<usize, Failure> {
+    let mut stored = vec![Account::default(); ACCOUNTS];
+    let query = "SELECT key, state::text FROM umbel_state WHERE kind = 'Account'";
+    let rows = sqlx::query_as::<_, (String, String)>(query);
+    for (key, state) in rows.fetch_all(database.pool()).await? {
+        stored[key.parse::<usize>()?] = serde_json::from_str(&state)?;
+    }
+    Ok(stored.iter().zip(&expected).filter(|(stored, expected)| stored != expected).count())
+}
+
+/// Prints the memory of the node that is never killed, and the sizes of the tables with their indexes.
+async fn report(database: &Database, began: Instant) -> Result<(), Failure> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let memory =
+        status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or_default().trim();
+    let query = "SELECT string_agg(tablename || ' ' || pg_total_relation_size(tablename::text) / 1024 || ' kB', ', '
+                 ORDER BY tablename) FROM pg_tables WHERE tablename ~ '^umbel_(mail|receipt|shard|state)$'";
+    let tables: String = insist(|| sqlx::query_scalar(query).fetch_one(database.pool())).await?;
+    println!("{:4} s: memory {memory}, {tables}", began.elapsed().as_secs());
+    Ok(())
+}
