@@ -112,6 +112,12 @@ pub fn scenarios() -> Vec<Scenario> {
         },
         #[cfg(feature = "command")]
         Scenario {
+            name: ownership::DISKLESS,
+            about: "the same application with a shared log instead of voters; five faults, three of the store",
+            kind: Kind::of(ownership::diskless, &[]),
+        },
+        #[cfg(feature = "command")]
+        Scenario {
             name: leases::NAME,
             about: "the state machines of ownership alone: pauses, drifting clocks, deposed leaders",
             kind: Kind::Leases(None),

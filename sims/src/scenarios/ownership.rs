@@ -1,4 +1,4 @@
-//! The scenarios `ownership` and `sharding`. `umbel-sim chaos` runs their application, too.
+//! The scenarios `ownership`, `sharding` and `diskless`. `umbel-sim chaos` runs their application, too.
 
 mod actors;
 mod alarms;
@@ -14,6 +14,8 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 use umbel_cluster::{Node, StartError};
+use umbel_cluster_durable::StoreLog;
+use umbel_ownership::{Ownership, OwnershipBuilder};
 
 pub(crate) use self::application::Application;
 pub(crate) use self::history::History;
@@ -22,10 +24,13 @@ pub(crate) use self::stage::{Event, Process, Stage};
 use crate::chance::Chance;
 use crate::fault::{Fault, Faults, Planned};
 use crate::host::Host;
+use crate::plan::Plan;
+use crate::store_fault::StoreFault;
 use crate::world::World;
 
 pub(crate) const OWNERSHIP: &str = "ownership";
 pub(crate) const SHARDING: &str = "sharding";
+pub(crate) const DISKLESS: &str = "diskless";
 
 /// The first voters.
 pub(crate) const VOTERS: [&str; 3] = ["n0", "n1", "n2"];
@@ -33,13 +38,42 @@ pub(crate) const VOTERS: [&str; 3] = ["n0", "n1", "n2"];
 /// Pause between two steps of a node.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// The place of the table of grants.
+#[derive(Clone, Copy)]
+enum Table {
+    Voters,
+    SharedLog,
+}
+
 /// Returns a world with faults of every kind.
 pub(crate) fn ownership(seed: u64) -> World {
-    world(seed).named(OWNERSHIP).faults(Faults::Random(5)).workload(client::after_faults)
+    with_faults(seed, Table::Voters).named(OWNERSHIP)
 }
 
 /// Returns a world in which one node after the other restarts as planned. Nothing may be lost.
 pub(crate) fn sharding(seed: u64) -> World {
+    with_restarts(seed, Table::Voters).named(SHARDING)
+}
+
+/// Returns a world without voters. It has planned restarts, a store that goes back, or faults of every kind.
+pub(crate) fn diskless(seed: u64) -> World {
+    let mut chance = Chance::new(seed);
+    let restore = StoreFault::Restored { back_ms: 1 + chance.below(3_000) as u64 };
+    let world = match seed % 8 {
+        0 => with_restarts(seed, Table::SharedLog),
+        1 => with_faults(seed, Table::SharedLog)
+            .plan(Plan::new().at(3_000 + chance.below(3_000) as u64, restore)),
+        _ => with_faults(seed, Table::SharedLog).store_faults(3),
+    };
+    world.named(DISKLESS)
+}
+
+fn with_faults(seed: u64, table: Table) -> World {
+    let world = world(seed, table).faults(Faults::Random(5));
+    world.workload(move |host, node| client::after_faults(host, node, table))
+}
+
+fn with_restarts(seed: u64, table: Table) -> World {
     let mut chance = Chance::new(seed);
     let mut faults = Vec::new();
     for round in 0..2 {
@@ -53,12 +87,12 @@ pub(crate) fn sharding(seed: u64) -> World {
         let down_ms = 1 + chance.below(1_000) as u64;
         faults.push(Planned { at_ms, fault: Fault::Leave { node, down_ms } });
     }
-    let world = world(seed).lasts(Duration::from_secs(15));
-    world.named(SHARDING).faults(Faults::Planned(faults)).workload(client::without_losses)
+    let world = world(seed, table).lasts(Duration::from_secs(15)).faults(Faults::Planned(faults));
+    world.workload(move |host, node| client::without_losses(host, node, table))
 }
 
-fn world(seed: u64) -> World {
-    let mut world = World::new(seed).nodes(VOTERS.len(), start);
+fn world(seed: u64, table: Table) -> World {
+    let mut world = World::new(seed).nodes(VOTERS.len(), move |host| start(host, table));
     // In a slow network more faults strike in the middle of a decision, and a run takes fewer steps.
     world.step = Duration::from_millis(if seed % 16 == 15 { 1 } else { 10 });
     history::INVARIANTS.into_iter().fold(world, |world, name| {
@@ -69,25 +103,37 @@ fn world(seed: u64) -> World {
     })
 }
 
-async fn start(host: Host) -> Result<Node, StartError> {
+impl Table {
+    fn builder(self, host: &Host, node: &Node) -> OwnershipBuilder {
+        match self {
+            Self::Voters => Ownership::builder(node).voters(VOTERS),
+            Self::SharedLog => Ownership::builder(node).shared_log(StoreLog::new(host.store())),
+        }
+    }
+}
+
+async fn start(host: Host, table: Table) -> Result<Node, StartError> {
     let node = host.node().start().await?;
     let started = node.clone();
     tokio::spawn(async move {
         tokio::select! {
             biased;
             () = node.system().stopped() => {}
-            () = work(&host, &node) => {}
+            () = work(&host, &node, table) => {}
         }
     });
     Ok(started)
 }
 
-async fn work(host: &Host, node: &Node) {
+async fn work(host: &Host, node: &Node, table: Table) {
     if let Err(why) = bugs::damage_log(host).await {
         host.note(why);
     }
     let stage = Stage::simulated(host);
-    let application = Application::start(&stage, node, host.storage()).await;
+    let application = match table {
+        Table::Voters => Application::start(&stage, node, host.storage()).await,
+        Table::SharedLog => Application::start_by(&stage, node, || table.builder(host, node)).await,
+    };
     tokio::join!(
         persist(&stage, || alarms::declare(host, &application.owned)),
         application.run(|| !host.faults_are_over()),

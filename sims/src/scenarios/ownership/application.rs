@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use umbel_actors::Address;
 use umbel_actors::storage::Storage;
 use umbel_cluster::Node;
-use umbel_ownership::{Entities, EntityOptions, Kind, Ownership};
+use umbel_ownership::{Entities, EntityOptions, Kind, Ownership, OwnershipBuilder};
 
 use super::actors::{Beacon, Count, Counter, Dud, SINK, Signal, Sink};
 use super::{Event, PAUSE, Stage, VOTERS, persist};
@@ -42,11 +42,19 @@ pub(crate) struct Application {
 impl Application {
     /// Starts the ownership and declares everything, however long that takes.
     pub(crate) async fn start(stage: &Stage, node: &Node, storage: Arc<dyn Storage>) -> Self {
+        let builder = || Ownership::builder(node).voters(VOTERS).storage(storage.clone());
+        Self::start_by(stage, node, builder).await
+    }
+
+    pub(super) async fn start_by(
+        stage: &Stage,
+        node: &Node,
+        builder: impl Fn() -> OwnershipBuilder,
+    ) -> Self {
         if stage.process.0 == 1 {
             let sink = persist(stage, || node.system().start(Sink(stage.clone()))).await;
             persist(stage, || node.register(SINK, &sink)).await;
         }
-        let builder = || Ownership::builder(node).voters(VOTERS).storage(storage.clone());
         let owned = persist(stage, || builder().probe(stage.clone()).start()).await;
         persist(stage, || Self::declare(stage.clone(), node.clone(), owned.clone())).await
     }

@@ -1,4 +1,4 @@
-//! The client of the scenarios `ownership` and `sharding`. It neither votes nor runs owned actors, and
+//! The client of the scenarios of ownership. It neither votes nor runs owned actors, and
 //! is of a newer version than the other nodes.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use umbel_ownership::{Entities, Ownership, OwnershipError, Placed};
 use super::actors::{Counter, Signal};
 use super::application::{BEACON, COUNTERS, Checked, DUD, RESTARTS, SINGLETON, SPAWNED, sum};
 use super::deadline::within;
-use super::{History, PAUSE, Stage, VOTERS, alarms, persist};
+use super::{History, PAUSE, Stage, Table, VOTERS, alarms, persist};
 use crate::host::Host;
 use crate::mutant::Mutant;
 
@@ -44,11 +44,11 @@ struct Client {
 }
 
 /// Checks that everything runs again after the faults.
-pub(super) async fn after_faults(host: Host, node: Node) -> Checked<()> {
+pub(super) async fn after_faults(host: Host, node: Node, table: Table) -> Checked<()> {
     let (client, alarms, dud) = (OnceLock::new(), OnceLock::new(), OnceLock::new());
     let dud_at = Instant::now() + PAUSE * (node.system().random() % 70) as u32;
     let set_up = async {
-        let started = Client::start(&host, &node).await;
+        let started = Client::start(&host, &node, table).await;
         let client = client.get_or_init(|| started);
         let stage = Stage::simulated(&host);
         let _ = alarms.set(persist(&stage, || alarms::set(&host, &client.owned)).await);
@@ -80,8 +80,8 @@ pub(super) async fn after_faults(host: Host, node: Node) -> Checked<()> {
 }
 
 /// Checks that no ask fails and no message is lost, until the shards rest after the faults.
-pub(super) async fn without_losses(host: Host, node: Node) -> Checked<()> {
-    let (client, history) = (Client::start(&host, &node).await, host.oracle::<History>());
+pub(super) async fn without_losses(host: Host, node: Node, table: Table) -> Checked<()> {
+    let (client, history) = (Client::start(&host, &node, table).await, host.oracle::<History>());
     let asks = async {
         loop {
             client.ask_all().await?;
@@ -113,9 +113,9 @@ fn require(holds: bool, otherwise: String) -> Checked<()> {
 }
 
 impl Client {
-    async fn start(host: &Host, node: &Node) -> Self {
+    async fn start(host: &Host, node: &Node, table: Table) -> Self {
         let stage = Stage::simulated(host);
-        let builder = || Ownership::builder(node).voters(VOTERS).probe(stage.clone());
+        let builder = || table.builder(host, node).probe(stage.clone());
         let owned = persist(&stage, || builder().start()).await;
         persist(&stage, || Self::find(host.clone(), owned.clone())).await
     }
