@@ -27,6 +27,8 @@ pub struct Server {
     directory: TempDir,
     /// The loopback port that it listens on in addition to its socket.
     port: Option<u16>,
+    /// Whether it syncs each commit to the disk.
+    is_durable: bool,
     process: Option<Child>,
 }
 
@@ -38,6 +40,15 @@ impl Server {
         let mut server = Self::prepare()?;
         server.start_process();
         Some(server)
+    }
+
+    /// Starts a server for a benchmark, and waits until it is ready. It has PostgreSQL's default
+    /// memory, and syncs each commit.
+    pub fn start_durable() -> Self {
+        let mut server = Self::prepare().expect("install PostgreSQL, or set TEST_POSTGRES_BIN");
+        server.is_durable = true;
+        server.recover();
+        server
     }
 
     /// Starts a server that also listens on a loopback port, with password authentication and TLS.
@@ -71,7 +82,8 @@ impl Server {
         };
         let user = unprivileged();
         let directory = TempDir::new().unwrap();
-        let server = Self { binaries, user, directory, port: None, process: None };
+        let server =
+            Self { binaries, user, directory, port: None, is_durable: false, process: None };
         server.chown(server.directory.path());
         let password = server.directory.path().join("password");
         fs::write(&password, PASSWORD).unwrap();
@@ -94,8 +106,10 @@ impl Server {
         let log = fs::File::create(self.directory.path().join("log")).unwrap();
         let mut command = self.command("postgres");
         command.arg("-D").arg(self.data()).arg("-k").arg(self.directory.path());
-        // The data does not need to survive a crash of the machine, so `-F` turns off fsync.
-        command.args(["-F", "-c", "max_connections=200", "-c", "shared_buffers=16MB"]);
+        if !self.is_durable {
+            // The data does not need to survive a crash of the machine, so `-F` turns off fsync.
+            command.args(["-F", "-c", "max_connections=200", "-c", "shared_buffers=16MB"]);
+        }
         match self.port {
             Some(port) => command
                 .args(["-c", "listen_addresses=127.0.0.1", "-c", "ssl=on"])
@@ -114,6 +128,42 @@ impl Server {
                 std::thread::yield_now();
             }
         }
+    }
+
+    /// Ends all processes of the server by SIGKILL, starts it again, and waits until it has
+    /// recovered. Needs Linux.
+    pub fn crash(&mut self) {
+        // A stopped server starts no further child.
+        self.freeze();
+        let mut process = self.process.take().expect("the server is running");
+        let children = fs::read_to_string(format!("/proc/{0}/task/{0}/children", process.id()));
+        for child in children.unwrap().split_whitespace() {
+            let _ = kill_process(Pid::from_raw(child.parse().unwrap()).unwrap(), Signal::KILL);
+        }
+        process.kill().and_then(|()| process.wait()).unwrap();
+        self.recover();
+    }
+
+    /// Starts the server process, and waits until it accepts queries on its socket.
+    fn recover(&mut self) {
+        let mut is_ready = self.command("pg_isready");
+        is_ready.args(["--quiet", "--dbname", self.url("postgres").as_str()]);
+        for _ in 0..3000 {
+            // The server refuses to start while a killed child still has its memory.
+            if self.process.as_mut().is_none_or(|it| it.try_wait().unwrap().is_some()) {
+                self.start_process();
+            }
+            if is_ready.status().unwrap().success() {
+                return;
+            }
+            #[expect(
+                clippy::disallowed_methods,
+                reason = "the server announces its start to nobody"
+            )]
+            std::thread::sleep(std::time::Duration::from_millis(40));
+        }
+        let log = fs::read_to_string(self.directory.path().join("log"));
+        panic!("PostgreSQL does not start: {log:?}");
     }
 
     /// Restarts the server as a replica of a primary that does not exist.
