@@ -1,9 +1,6 @@
 //! Measures durable actors beside one `UPDATE` for each message, on a PostgreSQL server of its own and on
 //! SQLite. Both sync each commit. Each has 100,000 states of about 100 bytes.
 
-#[expect(dead_code, reason = "only the trial kills its server")]
-mod postgres;
-
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,18 +17,17 @@ use umbel::database::sqlx::{self, AnyConnection, Connection};
 use umbel::database::{Database, DatabaseKind};
 use umbel::durable::{self, Actors, Durables, Failure, SqlStore, Turn};
 use umbel_testkit::harness::{self, Case, Latencies, Options, Sample, Stopwatch};
-
-use self::postgres::Server;
+use umbel_testkit::postgres::Server;
 
 const STATES: u64 = 100_000;
 
 fn main() {
     let options =
         Options::from_args("Measures durable actors beside one UPDATE for each message.", &[]);
-    let (server, folder) = (Server::start(), TempDir::new().unwrap());
+    let (server, folder) = (Server::start_durable(), TempDir::new().unwrap());
     let sqlite = format!("sqlite:{}/bench.db", folder.path().display());
     let mut cases = Vec::new();
-    for (name, url) in [("postgres", server.url()), ("sqlite", sqlite)] {
+    for (name, url) in [("postgres", server.url("postgres").into()), ("sqlite", sqlite)] {
         let bench = Rc::new(std::cell::LazyCell::new(move || Bench::new(&url)));
         let mut add = |subject, callers: u64, peers: &[(&'static str, Work, u64)]| {
             for &(peer, work, ops) in peers {

@@ -6,13 +6,12 @@
 //! all transfers under ids, and so knows what each account must have in the end. The ownership has a shared
 //! log in the same database, or the three nodes as its voters.
 
-mod postgres;
-
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::task::{JoinSet, block_in_place};
@@ -22,9 +21,8 @@ use umbel::actors::storage::DirStorage;
 use umbel::cluster::{Authority, IssueOptions};
 use umbel::database::{Database, sqlx};
 use umbel::durable::{Actors, Durables, Failure, Options, SqlStore, StoreLog, Turn};
-use umbel::ownership::Ownership;
-
-use self::postgres::Server;
+use umbel::ownership::{Entities, Ownership};
+use umbel_testkit::postgres::Server;
 
 const VOTERS: [&str; 3] = ["a", "b", "c"];
 const ACCOUNTS: usize = 10_000;
@@ -48,10 +46,21 @@ impl Account {
         turn.send(turn.to::<Account>(to.to_string()).book(number, cents));
     }
 
+    pub fn ping(&self) {}
+
     pub fn book(&mut self, number: u64, cents: i64) {
         self.cents += cents;
         self.proof = self.proof.wrapping_add(number.wrapping_mul(number));
     }
+}
+
+/// The peer for the time of a failover: an entity, which has no database.
+#[derive(Default)]
+struct Peer;
+
+#[umbel::actor(entity(key = usize))]
+impl Peer {
+    pub fn ping(&self) {}
 }
 
 /// The place of the cluster.
@@ -87,16 +96,18 @@ async fn main() -> Result<(), Failure> {
 }
 
 async fn trial(transfers: u64, time: Duration, has_voters: bool) -> Result<(), Failure> {
-    let (mut server, folder) = (Server::start(), TempDir::new()?);
-    let site = Site { folder: folder.path().into(), url: server.url(), has_voters };
+    let (mut server, folder) = (Server::start_durable(), TempDir::new()?);
+    let site =
+        Site { folder: folder.path().into(), url: server.url("postgres").into(), has_voters };
     Authority::load_or_create(site.folder.join("authority"), "bank".parse()?)?;
     let node = site.node("trial", None).await?;
     let seed = node.address().ok_or("the node does not listen")?;
     let mut voters = VOTERS.map(|name| site.spawn(name, &seed));
-    let (accounts, database) = (site.accounts(&node).await?, Database::open(&site.url).await?);
+    let (accounts, peers) = site.accounts(&node).await?;
+    let (database, mut failovers) = (Database::open(&site.url).await?, JoinSet::new());
 
     let (began, mut kills) = (Instant::now(), 0);
-    let mut load = tokio::spawn(load(accounts, transfers, time));
+    let mut load = tokio::spawn(load(accounts.clone(), transfers, time));
     let every = |period| interval_at(began + period, period);
     let (mut faults, mut reports) = (every(KILL_INTERVAL), every(REPORT_INTERVAL));
     let (expected, repeated) = loop {
@@ -109,9 +120,9 @@ async fn trial(transfers: u64, time: Duration, has_voters: bool) -> Result<(), F
                 if let Some(voter) = voters.get_mut(kills % 4) {
                     voter.end()?;
                     *voter = site.spawn(VOTERS[kills % 4], &seed);
+                    failovers.spawn(failover(accounts.clone(), peers.clone()));
                 } else {
-                    server.kill();
-                    block_in_place(|| server.restart());
+                    block_in_place(|| server.crash());
                 }
                 kills += 1;
             }
@@ -125,6 +136,7 @@ async fn trial(transfers: u64, time: Duration, has_voters: bool) -> Result<(), F
         sleep(Duration::from_millis(100)).await;
     }
     report(&database, began).await?;
+    report_failovers(failovers.join_all().await);
     let wrong = wrong_accounts(&database, expected).await?;
     println!(
         "{transfers} transfers acknowledged, {kills} kills, {repeated} calls repeated by the trial, \
@@ -163,6 +175,31 @@ async fn load(accounts: Actors<Account>, transfers: u64, time: Duration) -> (Vec
     (expected, repeated + callers.join_all().await.into_iter().sum::<u64>())
 }
 
+/// Returns the seconds until 256 accounts have answered, and the same for as many entities.
+async fn failover(accounts: Actors<Account>, peers: Entities<Peer>) -> [f64; 2] {
+    async fn all<E, F: Future<Output = Result<(), E>>>(ping: impl Fn(usize) -> F) -> f64 {
+        let (began, ping) = (Instant::now(), &ping);
+        join_all((0..256).map(|key| insist(move || ping(key)))).await;
+        began.elapsed().as_secs_f64()
+    }
+    let (accounts, peers) = (&accounts, &peers);
+    let durable = all(|key| async move { accounts.get(key.to_string()).ping().await });
+    let entity = all(|key| async move { PeerRef::entity(peers, key).ping().await });
+    tokio::join!(durable, entity).into()
+}
+
+fn report_failovers(failovers: Vec<[f64; 2]>) {
+    for (which, name) in ["durable actors", "entities"].into_iter().enumerate() {
+        let mut times: Vec<_> = failovers.iter().map(|both| both[which]).collect();
+        times.sort_by(f64::total_cmp);
+        if let (Some(median), Some(worst)) = (times.get(times.len() / 2), times.last()) {
+            println!(
+                "after a node's kill, all {name} answer in {median:.2} s, at worst {worst:.2} s"
+            );
+        }
+    }
+}
+
 impl Site {
     async fn node(&self, name: &str, seed: Option<&String>) -> Result<Node, Failure> {
         let credentials = Authority::load(self.folder.join("authority"))?
@@ -175,7 +212,7 @@ impl Site {
             .await?)
     }
 
-    async fn accounts(&self, node: &Node) -> Result<Actors<Account>, Failure> {
+    async fn accounts(&self, node: &Node) -> Result<(Actors<Account>, Entities<Peer>), Failure> {
         let (name, mut builder) = (node.id().name, Ownership::builder(node));
         builder = match self.has_voters {
             true => builder.voters(VOTERS),
@@ -188,8 +225,9 @@ impl Site {
         }
         let owned = builder.start().await?;
         let durables = Durables::start(&owned, insist(|| SqlStore::open(&self.url)).await?).await?;
-        Ok(insist(|| durables.run_with(Options::new().keep_answers(Duration::from_secs(300))))
-            .await?)
+        let options = || Options::new().keep_answers(Duration::from_secs(300));
+        let accounts = insist(|| durables.run_with(options())).await?;
+        Ok((accounts, insist(|| owned.entities("peers")).await?))
     }
 
     fn spawn(&self, name: &str, seed: &str) -> Process {
