@@ -61,9 +61,10 @@ impl<A: Durable> Turn<A> {
     /// as the key by which that recognizes a repetition.
     #[must_use]
     pub fn id(&self) -> String {
+        let escaped = |text: &str| text.replace('%', "%25").replace('/', "%2F");
         match &self.start.id {
             // The caller's id is unique only for this actor.
-            Some(id) => format!("{}/{}/{id}", A::KIND, self.key()),
+            Some(id) => format!("{}/{}/{id}", escaped(A::KIND), escaped(self.key())),
             None => format!("{:016x}", self.start.token),
         }
     }

@@ -143,3 +143,12 @@ async fn a_request_to_a_kind_that_does_not_run_fails_with_that_reason() {
     let why = durables.actors::<Script<true>>().ask("a", vec![]).await.unwrap_err();
     assert!(why.was_not_handled() && why.to_string().contains("does not run"), "{why}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_turns_of_two_actors_never_have_the_same_id() {
+    let (stage, mut ids) = (Stage::<false>::new().await, std::collections::BTreeSet::new());
+    for (key, id) in [("a/b", "c"), ("a", "b/c"), ("a%2Fb", "c")] {
+        stage.actors.ask_once(key, id, vec![push(1)]).await.unwrap();
+        assert!(ids.insert(stage.runs(key).remove(0).id), "{key} {id}");
+    }
+}
