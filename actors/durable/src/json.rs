@@ -14,7 +14,7 @@ use serde_json::value::RawValue;
 use umbel_actors::__private::rendezvous::{mixed, place};
 
 use crate::durable::{Durable, Failure};
-use crate::limits::VALUE_BYTES_MAX;
+use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
 use crate::store::State;
 
 /// A value of any type, as JSON. It is the answer of a durable actor with methods.
@@ -68,7 +68,26 @@ fn storable(what: &str, text: &str) -> Result<Arc<str>, String> {
     if text.match_indices("\\u0000").any(|(at, _)| is_escape(at)) {
         return Err(format!("the {what} contains the character NUL, which cannot be stored"));
     }
+    // The decoder gives up at 128 levels, so such an event or answer could be stored but never read.
+    if depth(text) > DEPTH_MAX {
+        return Err(format!("the {what} has more than {DEPTH_MAX} levels of lists and maps"));
+    }
     Ok(text.into())
+}
+
+/// Returns the deepest nesting of arrays and objects.
+fn depth(json: &str) -> usize {
+    let (mut bytes, mut is_text, mut level, mut deepest) = (json.bytes(), false, 0, 0);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'"' => is_text = !is_text,
+            b'\\' => _ = bytes.next(),
+            b'[' | b'{' if !is_text => (level, deepest) = (level + 1, deepest.max(level + 1)),
+            b']' | b'}' if !is_text => level -= 1,
+            _ => {}
+        }
+    }
+    deepest
 }
 
 /// Decodes a message. A field that this program does not know is an error.

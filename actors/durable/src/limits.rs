@@ -18,6 +18,9 @@ pub const TURN_BYTES_MAX: usize = 16 << 20;
 /// The time in which a request must be answered, unless its caller sets another. It outlasts a failover.
 pub const REQUEST_DEADLINE: Duration = Duration::from_secs(30);
 
+/// Maximum nesting of the arrays and objects of a value.
+pub(crate) const DEPTH_MAX: usize = 120;
+
 pub(crate) const KIND_BYTES_MAX: usize = 100;
 
 /// Maximum length of the reason of a failure.

@@ -72,6 +72,14 @@ fn a_value_that_would_come_back_as_another_is_refused() {
 }
 
 #[test]
+fn a_value_that_is_too_deep_to_be_decoded_is_refused() {
+    let nested = |levels| (0..levels).fold(json!("\\\"[{"), |inner, _| json!([inner]));
+    let deepest = encode("value", &nested(DEPTH_MAX)).unwrap();
+    assert_eq!(decode_message(&deepest), Ok(nested(DEPTH_MAX)));
+    assert!(encode("value", &nested(DEPTH_MAX + 1)).unwrap_err().contains("levels"));
+}
+
+#[test]
 fn nul_is_refused_but_not_the_text_of_its_escape() {
     for text in ["\0", "\\\0", "\\u0000\0"] {
         assert!(encode("value", &text).unwrap_err().contains("NUL"), "{text:?}");
