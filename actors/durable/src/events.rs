@@ -83,7 +83,21 @@ impl Cursor {
     /// # Errors
     /// Returns an [`EventsError`].
     pub async fn read(&self, store: &dyn Store, kind: &str) -> Result<Page, EventsError> {
-        let rows = store.events(kind, &self.0, SHARD_EVENTS_MAX).await?;
+        self.read_up_to(usize::MAX, store, kind).await
+    }
+
+    /// Returns a page of at most `events`, as [`read`](Self::read) does. A limit below 64 counts as 64.
+    ///
+    /// # Errors
+    /// Returns an [`EventsError`].
+    pub async fn read_up_to(
+        &self,
+        events: usize,
+        store: &dyn Store,
+        kind: &str,
+    ) -> Result<Page, EventsError> {
+        let rows =
+            store.events(kind, &self.0, (events / SHARDS).clamp(1, SHARD_EVENTS_MAX)).await?;
         if self.0.iter().zip(rows.heads).any(|(seen, head)| *seen > head) {
             return Err(EventsError::Ahead);
         }

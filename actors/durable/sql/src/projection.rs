@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use thiserror::Error;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use umbel_actors::Backoff;
 use umbel_database::OperationError;
 use umbel_database::sqlx::{AnyConnection, Executor};
@@ -17,6 +17,9 @@ use crate::store::SqlStore;
 
 /// The pause of a projection that has seen all events.
 const POLL: Duration = Duration::from_millis(250);
+
+/// The time that the closure should need for a page. On SQLite, all actors wait meanwhile.
+const PAGE_TIME: Duration = Duration::from_millis(250);
 
 /// The pauses after failures.
 const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(50), Duration::from_secs(4));
@@ -60,6 +63,14 @@ pub enum ProjectError {
     Cursor(String),
 }
 
+/// The state of one call of a projection.
+#[derive(Default)]
+struct Progress {
+    projected: Projected,
+    /// The number of events that fit into [`PAGE_TIME`], or 0 if that is unknown.
+    events_max: usize,
+}
+
 /// A page that waits to be applied.
 struct Step {
     page: Page,
@@ -85,6 +96,7 @@ impl SqlStore {
     /// `apply` runs the program's SQL for a page of up to 4,096 events, in a
     /// [transaction](umbel_database::Database::transact) that also moves the stored cursor. So each event
     /// takes effect once, even if every node makes this call. A new name begins with the first event.
+    /// If `apply` would need more than 250 ms for a page, the pages shrink, down to 64 events.
     ///
     /// ```
     /// # use serde::{Deserialize, Serialize};
@@ -119,9 +131,9 @@ impl SqlStore {
         name: &str,
         mut apply: impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
     ) -> Result<Projected, ProjectError> {
-        let mut projected = Projected::default();
-        while self.advance((A::KIND, name), &mut apply, &mut projected).await? {}
-        Ok(projected)
+        let mut progress = Progress::default();
+        while self.advance((A::KIND, name), &mut apply, &mut progress).await? {}
+        Ok(progress.projected)
     }
 
     /// Runs a projection as [`project`](Self::project) does, and looks for new events four times a second.
@@ -135,8 +147,9 @@ impl SqlStore {
         mut apply: impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
     ) -> ProjectError {
         let (kind, mut failures, mut outages) = (A::KIND, 0, 0_u32);
+        let mut progress = Progress::default();
         loop {
-            match self.advance((kind, name), &mut apply, &mut Projected::default()).await {
+            match self.advance((kind, name), &mut apply, &mut progress).await {
                 Ok(has_more) => {
                     (failures, outages) = (0, 0);
                     if !has_more {
@@ -170,9 +183,9 @@ impl SqlStore {
         &self,
         (kind, name): (&str, &str),
         apply: &mut impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
-        projected: &mut Projected,
+        Progress { projected, events_max }: &mut Progress,
     ) -> Result<bool, ProjectError> {
-        let Some(Step { page, advance }) = self.next_step(kind, name).await? else {
+        let Some(Step { page, advance }) = self.next_step(kind, name, *events_max).await? else {
             return Ok(false);
         };
         let mut has_page = false;
@@ -180,7 +193,15 @@ impl SqlStore {
             // The cursor moves first, so a competing node waits here and never runs its closure.
             let moved = connection.execute(advance).await.map_err(OperationError::Failed)?;
             has_page = moved.rows_affected() == 1;
-            if has_page { apply(connection, &page).await.map_err(Undone::Closure) } else { Ok(()) }
+            if has_page {
+                // A page that fails or is too slow is followed by the smallest one.
+                *events_max = 0;
+                let began = Instant::now();
+                apply(connection, &page).await.map_err(Undone::Closure)?;
+                let pages = PAGE_TIME.div_duration_f64(began.elapsed());
+                *events_max = (pages * page.events.len() as f64) as usize;
+            }
+            Ok(())
         });
         match applied.await {
             Ok(()) => {}
@@ -204,7 +225,12 @@ impl SqlStore {
         Ok(page.has_more || !has_page)
     }
 
-    async fn next_step(&self, kind: &str, name: &str) -> Result<Option<Step>, ProjectError> {
+    async fn next_step(
+        &self,
+        kind: &str,
+        name: &str,
+        events_max: usize,
+    ) -> Result<Option<Step>, ProjectError> {
         if !(1..=KEY_BYTES_MAX).contains(&name.len()) || name.contains('\0') {
             return Err(ProjectError::Name);
         }
@@ -212,7 +238,7 @@ impl SqlStore {
         let stored = rows.first().map(|row| row.value());
         let cursor = stored.map_or_else(|| Ok(Cursor::default()), serde_json::from_str);
         let cursor = cursor.map_err(|why| ProjectError::Cursor(why.to_string()))?;
-        let page = cursor.read(self, kind).await.map_err(|why| match why {
+        let page = cursor.read_up_to(events_max, self, kind).await.map_err(|why| match why {
             EventsError::Store(why) => ProjectError::Store(why),
             why => ProjectError::Cursor(why.to_string()),
         })?;

@@ -1,5 +1,7 @@
 //! A program's own SQL beside the store: indexes, messages in its transactions, and projections.
 
+use std::time::Duration;
+
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 use umbel::database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor};
@@ -102,6 +104,19 @@ async fn a_page_that_fails_is_undone_and_a_new_name_begins_anew(site: &Site) {
     assert!(matches!(store.follow::<Account>("", add).await, ProjectError::Name));
     site.execute("UPDATE umbel_cursor SET cursor = '[2,[]]'").await;
     assert!(matches!(store.follow::<Account>("total", add).await, ProjectError::Cursor(_)));
+}
+
+on!(sqlite: a_slow_projection_gets_small_pages);
+async fn a_slow_projection_gets_small_pages(site: &Site) {
+    let store = site.open().await;
+    let bank = Bank::start(&store).await;
+    join_all((0..200).map(async |it| bank.accounts.get(it.to_string()).deposit(1).await)).await;
+    let projected = store.project::<Account>("slow", async |_, page| {
+        assert!(page.events.len() <= 64, "{}", page.events.len());
+        tokio::time::sleep(Duration::from_millis(4 * page.events.len() as u64)).await;
+        Ok(())
+    });
+    assert_eq!(projected.await.unwrap().events, 200);
 }
 
 on!(sqlite, postgres: a_projection_counts_the_events_that_have_expired);
