@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use sqlx::any::AnyPoolOptions;
-use sqlx::{AnyConnection, Connection, Executor};
+use sqlx::{AnyConnection, Connection, Executor, Row};
 use tokio::time::timeout;
 
 use crate::options::DatabaseOptions;
@@ -15,6 +15,10 @@ use crate::url::DatabaseKind;
 /// Maximum time to wait for an abandoned statement, or for any other outstanding response, before
 /// the connection is closed.
 pub(crate) const DONE_WITHIN: Duration = Duration::from_secs(1);
+
+/// The age from which a connection that cannot write is replaced. After a failover, the server's name may
+/// have led to a standby for a moment.
+const READ_ONLY_AGE_MAX: Duration = Duration::from_secs(5);
 
 /// Makes PostgreSQL check every second whether the client of a running statement is still
 /// connected. Keeps another interval that the administrator or the URL has set. Servers before
@@ -74,10 +78,10 @@ fn postgres(pool: AnyPoolOptions) -> AnyPoolOptions {
     // After a failover, all idle connections can be silent. The driver's own check would use up a
     // caller's whole time for each of them. After this one, the pool opens a new connection.
     .test_before_acquire(false)
-    .before_acquire(|connection, _| {
+    .before_acquire(|connection, facts| {
         Box::pin(async move {
-            let answered = timeout(DONE_WITHIN, connection.ping()).await;
-            Ok(matches!(answered, Ok(Ok(()))))
+            let checked = timeout(DONE_WITHIN, is_usable(connection, facts.age)).await;
+            Ok(matches!(checked, Ok(Ok(true))))
         })
     })
     // If the future of a statement was dropped, the driver would wait for the statement without a
@@ -89,6 +93,14 @@ fn postgres(pool: AnyPoolOptions) -> AnyPoolOptions {
             Ok(matches!(done, Ok(Ok(()))))
         })
     })
+}
+
+async fn is_usable(connection: &mut AnyConnection, age: Duration) -> Result<bool, sqlx::Error> {
+    if age < READ_ONLY_AGE_MAX {
+        return connection.ping().await.map(|()| true);
+    }
+    let rows = connection.fetch_all("SHOW transaction_read_only").await?;
+    Ok(rows.iter().any(|row| row.try_get::<String, _>(0).is_ok_and(|it| it == "off")))
 }
 
 fn sqlite(

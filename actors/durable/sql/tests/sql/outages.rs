@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::join;
-use tokio::time::{advance, pause, resume, sleep};
+use tokio::time::{advance, pause, resume, sleep, timeout};
 use umbel::database::Database;
 use umbel::durable::store::Committed;
 use umbel::durable::{SqlStore, Store, StoreError};
@@ -136,6 +136,30 @@ async fn a_server_that_is_down_or_a_standby_is_unavailable() {
             "{refused:?}"
         );
     }
+}
+
+on!(postgres: connections_that_cannot_write_are_replaced);
+async fn connections_that_cannot_write_are_replaced(site: &Site) {
+    let commit = set(claim(&site.open().await, KEY, 0).await.unwrap(), KEY, 5, 1);
+    // The setting holds for new connections only, like a name that leads to a standby.
+    let alter = async |read_only| {
+        site.execute(&format!(
+            "BEGIN READ WRITE; DO $$ BEGIN EXECUTE format(
+                'ALTER DATABASE %I SET default_transaction_read_only = {read_only}', current_database());
+            END $$; COMMIT"
+        ))
+        .await;
+    };
+    alter(true).await;
+    let store = site.open().await;
+    assert!(matches!(store.commit(&commit).await, Err(StoreError::Unavailable(_))));
+    alter(false).await;
+    let committed = async {
+        while store.commit(&commit).await.is_err() {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(DEADLINE, committed).await.expect("the store keeps its connection");
 }
 
 on!(sqlite: a_file_that_is_locked_is_unavailable);
