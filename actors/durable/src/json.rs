@@ -160,7 +160,10 @@ fn is_root(path: &Path<'_>) -> bool {
 /// Returns a hash of a message in which the order of fields does not count. This must never change,
 /// because receipts have it.
 pub(crate) fn digest(json: &str) -> u64 {
-    serde_json::from_str(json).map_or_else(|_| place(json.as_bytes()), |value| hash(&value))
+    let Ok(value) = serde_json::from_str(json) else { return place(json.as_bytes()) };
+    // A `Value` rounds an integer of more than 64 bits.
+    let long_numbers = json.split(|it: char| !it.is_ascii_digit()).filter(|it| it.len() >= 19);
+    long_numbers.map(|it| place(it.as_bytes())).fold(hash(&value), u64::wrapping_add)
 }
 
 fn hash(value: &Value) -> u64 {

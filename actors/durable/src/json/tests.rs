@@ -97,6 +97,7 @@ fn a_digest_ignores_the_order_of_fields_and_nothing_else() {
     let digests: BTreeSet<_> =
         others.as_array().unwrap().iter().map(|it| digest(&it.to_string())).collect();
     assert_eq!(digests.len(), 10);
+    assert_ne!(digest(&u128::MAX.to_string()), digest(&(u128::MAX - 1).to_string()));
 }
 
 #[test]
