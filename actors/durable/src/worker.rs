@@ -138,6 +138,7 @@ impl Worker {
     /// Runs a turn. A pure one needs no task of its own.
     fn start(&mut self, start: Start) {
         let (key, turn, is_pure) = (start.key.clone(), start.turn, self.parts.profile.is_pure);
+        tracing::debug!(kind = self.parts.profile.kind, ?key, start.is_mail, "a turn begins");
         let run = |start| (self.parts.runner)(self.setting.clone(), start);
         // A crash before the commit has the same effect, and shows a handler that cannot bear it.
         let repeats =
