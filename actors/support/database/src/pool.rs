@@ -115,6 +115,8 @@ fn sqlite(
         let pragmas = sqlx::AssertSqlSafe(pragmas.clone());
         Box::pin(async move { connection.execute(pragmas).await.map(drop) })
     })
+    // A file cannot go silent, and each check is a round trip to the driver's thread.
+    .test_before_acquire(false)
     // SQLite may end a transaction by itself (a full disk, `ON CONFLICT ROLLBACK`), or a statement
     // may do so. The driver then fails to end the transaction, counts it as open, and cannot begin
     // another one on this connection.
