@@ -378,7 +378,13 @@ pub(super) const TABLE: &[Member] = &[
         others: None,
     },
     Member { name: "desk", folder: "examples/desk", ours: ALL, ours_in_tests: ALL, others: None },
-    Member { name: "orders", folder: "examples/orders", ours: ALL, ours_in_tests: ALL, others: None },
+    Member {
+        name: "orders",
+        folder: "examples/orders",
+        ours: ALL,
+        ours_in_tests: ALL,
+        others: None,
+    },
     Member { name: "shop", folder: "examples/shop", ours: ALL, ours_in_tests: ALL, others: None },
     Member { name: "umbel-sims", folder: "sims", ours: ALL, ours_in_tests: ALL, others: None },
     Member {
