@@ -29,6 +29,13 @@ const ACCOUNTS: usize = 10_000;
 const KILL_INTERVAL: Duration = Duration::from_secs(10);
 const REPORT_INTERVAL: Duration = Duration::from_secs(300);
 
+/// A crash resets PostgreSQL's counts of dead rows. With its defaults, it would never vacuum in 40 s of life.
+const VACUUM_EARLY: [&str; 3] = [
+    "ALTER SYSTEM SET autovacuum_naptime = 5",
+    "ALTER SYSTEM SET autovacuum_vacuum_scale_factor = 0.02",
+    "SELECT pg_reload_conf()",
+];
+
 /// Maximum number of transfers that wait for their answers.
 const CALLERS_MAX: usize = 8192;
 
@@ -105,6 +112,9 @@ async fn trial(transfers: u64, time: Duration, has_voters: bool) -> Result<(), F
     let mut voters = VOTERS.map(|name| site.spawn(name, &seed));
     let (accounts, peers) = site.accounts(&node).await?;
     let (database, mut failovers) = (Database::open(&site.url).await?, JoinSet::new());
+    for statement in VACUUM_EARLY {
+        sqlx::raw_sql(statement).execute(database.pool()).await?;
+    }
 
     let (began, mut kills) = (Instant::now(), 0);
     let mut load = tokio::spawn(load(accounts.clone(), transfers, time));
