@@ -10,7 +10,7 @@ const VIEWS = { t: "tree", a: "actors", r: "registry", p: "topics", d: "letters"
 
 async function inspect(page, view) {
   await page.goto(new URL(view, url).href);
-  await page.locator("section").first().waitFor();
+  await page.locator("section, h1:has-text('No durable actors')").first().waitFor();
   await page.evaluate(axe.source);
   const bytes = await page.evaluate(() => performance.getEntries().reduce((sum, it) => sum + (it.initiatorType === "fetch" ? 0 : it.encodedBodySize || 0), 0));
   for (const colorScheme of ["light", "dark"]) {
