@@ -5,6 +5,9 @@ use std::collections::BTreeMap;
 use umbel_grants::Command;
 use umbel_ownership::__private::quorum::Progress;
 
+/// A distance between two indices that no run reaches by commands.
+const LEAP: u64 = 1 << 32;
+
 /// Everything that the voters and the copies of the table have shown.
 #[derive(Default)]
 pub(crate) struct Raft {
@@ -24,9 +27,12 @@ impl Raft {
     }
 
     /// Returns the number of commands that have begun or completed the end of a session.
+    /// The return of a log that went back counts as one. It ends all sessions, and shows only as a leap.
     pub(super) fn ended_sessions(&self) -> usize {
         let ends = |it: &&Command| matches!(it, Command::Drain { .. } | Command::Expire { .. });
-        self.commands.values().filter(ends).count()
+        let steps = self.commands.keys().zip(self.commands.keys().skip(1));
+        let leaps = steps.filter(|&(index, next)| next - index > LEAP).count();
+        self.commands.values().filter(ends).count() + leaps
     }
 
     /// Checks that all nodes apply the same command at one index.
