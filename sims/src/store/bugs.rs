@@ -11,6 +11,8 @@ use umbel_durable::store::{Commit, Committed, Read, SHARDS, Snapshot, State, Tab
 use super::committed::all_mail;
 use crate::mutant::Mutant;
 
+type KindAndKey = (&'static str, Arc<str>);
+
 /// The calls of the tables in which a bug can be planted.
 #[derive(Default)]
 pub(super) struct Bugs {
@@ -18,7 +20,7 @@ pub(super) struct Bugs {
     /// The part of the last commit that is written only before the next one.
     rest: Option<Commit>,
     /// The stamp of the last commit that has changed each state, and the state before it.
-    replaced: BTreeMap<(&'static str, Arc<str>), (i64, Option<State>)>,
+    replaced: BTreeMap<KindAndKey, (i64, Option<State>)>,
 }
 
 impl Bugs {
