@@ -67,8 +67,7 @@ fn readiness_follows_the_links_while_liveness_does_not_and_each_log_line_is_json
     probe(&probes, "/readyz", &["200 OK"]);
     let metrics = probe(&probes, "/metrics", &["umbel_members{state=\"up\"} 2", "umbel_attention"]);
     // This node has no durable actors and no ownership. `durable` and `pods.py` check those metrics.
-    let (alerts, _) =
-        include_str!("../../deploy/alerts.yaml").split_once("umbel-durable").unwrap();
+    let (alerts, _) = include_str!("../../deploy/alerts.yaml").split_once("umbel-durable").unwrap();
     let queries = [alerts, include_str!("../../deploy/grafana.json")].concat();
     for name in queries
         .split(|it: char| !it.is_ascii_lowercase() && it != '_')
