@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
+use tokio::time::{advance, pause, resume};
 use umbel::database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor};
 use umbel::durable::store::Sweep;
 use umbel::durable::{DurableError, Failure, Page, ProjectError, Store};
@@ -113,7 +114,9 @@ async fn a_slow_projection_gets_small_pages(site: &Site) {
     join_all((0..200).map(async |it| bank.accounts.get(it.to_string()).deposit(1).await)).await;
     let projected = store.project::<Account>("slow", async |_, page| {
         assert!(page.events.len() <= 64, "{}", page.events.len());
-        tokio::time::sleep(Duration::from_millis(4 * page.events.len() as u64)).await;
+        pause();
+        advance(Duration::from_millis(4 * page.events.len() as u64)).await;
+        resume();
         Ok(())
     });
     assert_eq!(projected.await.unwrap().events, 200);
