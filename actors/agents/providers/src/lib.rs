@@ -1,0 +1,1 @@
+//! Models for agents, by the own APIs of Anthropic, Gemini and OpenAI.

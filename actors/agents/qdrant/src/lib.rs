@@ -1,0 +1,1 @@
+//! The vectors of agents' notes in Qdrant.
