@@ -50,6 +50,7 @@
 mod agent;
 mod agents;
 mod approval;
+mod attachment;
 mod budget;
 mod builder;
 mod builtin;
@@ -92,6 +93,7 @@ mod window;
 pub use agent::{Agent, OnUnknown};
 pub use agents::Agents;
 pub use approval::{ApprovalRequest, Approver, Verdict};
+pub use attachment::Attachment;
 pub use budget::{Budget, Limit, Spent};
 pub use builder::AgentsBuilder;
 pub use bus::Publication;
@@ -108,7 +110,7 @@ pub use life::{State, Status, TransitionError};
 pub use model::ChatMessage as Message;
 pub use model::{
     About, Answer, ChatMessage, Embedder, Finish, Model, ModelError, ModelRequest, Script,
-    TextSink, ToolCall, Usage,
+    TextSink, ToolCall, ToolChoice, Usage,
 };
 pub use outcome::{End, Outcome, Prompt};
 pub use output::{ToolError, ToolOutput, ToolResult};

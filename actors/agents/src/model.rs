@@ -2,7 +2,9 @@
 
 mod script;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -11,7 +13,7 @@ use umbel_derive::DebugAsDisplay;
 
 pub use self::script::Script;
 use crate::budget::Cost;
-use crate::{BoxFuture, Tool};
+use crate::{Attachment, BoxFuture, Tool};
 
 /// A language model. `umbel-models` has a client for servers, and [`Script`] is for tests.
 pub trait Model: Send + Sync + 'static {
@@ -30,6 +32,11 @@ pub trait Model: Send + Sync + 'static {
 
     /// Returns the model's limits and prices.
     fn about(&self) -> About;
+
+    /// Returns the name of the provider or its protocol, such as `openai`, for the attribute `gen_ai.provider.name`.
+    fn provider(&self) -> &str {
+        "unknown"
+    }
 }
 
 /// The receiver of streamed text.
@@ -106,10 +113,32 @@ pub struct ModelRequest {
     pub messages: Vec<ChatMessage>,
     /// The tools that the model may call.
     pub tools: Vec<Arc<Tool>>,
-    /// The JSON schema of the final answer.
+    /// The JSON schema that this answer must follow. Its root is an object, and the model may then call no tool.
     pub schema: Option<Value>,
     /// Maximum length of the answer.
     pub output_tokens_max: u64,
+    /// The images and files of user messages and of tool results, by the index of their message.
+    pub attachments: BTreeMap<usize, Vec<Attachment>>,
+    /// The tools that this answer may or must call.
+    pub tool_choice: ToolChoice,
+    /// The temperature, if the turn replaces that of the model.
+    pub temperature: Option<f64>,
+}
+
+/// The freedom of a model to call tools.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ToolChoice {
+    /// The model decides.
+    #[default]
+    Auto,
+    /// The model must call no tool.
+    None,
+    /// The model must call some tool.
+    Required,
+    /// The model must call the tool with this name.
+    Named(String),
 }
 
 impl ModelRequest {
@@ -162,9 +191,13 @@ pub struct Answer {
     pub text: String,
     /// The tools to call. Without any, the turn ends.
     pub calls: Vec<ToolCall>,
-    /// The model's reasoning. It goes back to the model during the turn, and is never stored.
+    /// The model's reasoning. It is stored, and goes back to the model, until the turn ends.
     #[serde(skip)]
     pub reasoning: String,
+    /// The fields that the server wants back unchanged, such as signatures, by the name of their protocol. They
+    /// are kept like the reasoning, and only a client of that protocol reads them.
+    #[serde(skip)]
+    pub opaque: BTreeMap<String, Value>,
     /// The reason why the model stopped.
     #[serde(skip)]
     pub finish: Finish,
@@ -217,7 +250,7 @@ pub enum Finish {
 }
 
 /// The tokens of one call.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
     /// Tokens of the request.
     pub input: u64,
@@ -229,10 +262,10 @@ pub struct Usage {
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ModelError {
-    /// The request was not sent. No tokens were used.
+    /// The request cannot be sent. No tokens were used, and an agent ends its turn.
     #[error("the request did not reach the model: {0}")]
     NotSent(String),
-    /// The server has refused. No tokens were used.
+    /// The server has refused. No tokens were used. An agent repeats the call after 408, 409, 429 and 5xx.
     #[error("the model's server answered with status {status}: {text}")]
     Refused {
         /// The HTTP status.
@@ -240,7 +273,34 @@ pub enum ModelError {
         /// The beginning of the response.
         text: String,
     },
-    /// The answer broke off. Tokens may have been used. An agent repeats the call, three times in a turn.
+    /// The server is unreachable or overloaded. No tokens were used, and an agent repeats the call.
+    #[error("the model's server is unavailable: {why}")]
+    Unavailable {
+        /// The cause. Operators see it, so it must not quote a prompt.
+        why: String,
+        /// The wait that the server has asked for.
+        retry_after: Option<Duration>,
+    },
+    /// The request and its answer do not fit the window. No tokens were used. An agent lowers its window,
+    /// summarises, and repeats the call.
+    #[error("the request does not fit the model's window: {text}")]
+    WindowFull {
+        /// The size of the window, if the server has named it.
+        window_tokens: Option<u64>,
+        /// The size of the request without its answer, if the server has named it.
+        input_tokens: Option<u64>,
+        /// The beginning of the response.
+        text: String,
+    },
+    /// The server has given up its answer, or has fallen silent. An agent treats this like [`Self::Cut`].
+    #[error("the model's answer was aborted after {after_bytes} bytes: {why}")]
+    Aborted {
+        /// Length of the text so far.
+        after_bytes: usize,
+        /// The cause. Operators see it, so it must not quote a prompt.
+        why: String,
+    },
+    /// The answer broke off. Tokens may have been used. An agent repeats the call, up to eight times in a row.
     #[error("the model's answer broke off after {after_bytes} bytes")]
     Cut {
         /// Length of the text so far.

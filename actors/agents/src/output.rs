@@ -6,8 +6,8 @@ use serde::Serialize;
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
-use crate::Labels;
 use crate::text::clip;
+use crate::{Attachment, Labels};
 
 /// Maximum length of a stored result.
 pub(crate) const RESULT_BYTES_MAX: usize = 1 << 20;
@@ -21,6 +21,26 @@ pub struct ToolOutput {
     pub(crate) text: String,
     pub(crate) labels: Labels,
     pub(crate) warnings: Vec<String>,
+    pub(crate) attachments: Vec<Attachment>,
+}
+
+impl ToolOutput {
+    /// Adds an image or a file. Those of one result may have 8 MiB together, and further ones are left out with a remark.
+    #[must_use]
+    pub fn attach(mut self, attachment: Attachment) -> Self {
+        self.attachments.push(attachment);
+        self
+    }
+
+    /// Returns the text.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns the images and files.
+    pub fn attachments(&self) -> &[Attachment] {
+        &self.attachments
+    }
 }
 
 impl<T: AsRef<str>> From<T> for ToolOutput {

@@ -45,6 +45,7 @@ impl<'a> Window<'a> {
             tools,
             schema,
             output_tokens_max: self.about.output_tokens_max,
+            ..ModelRequest::default()
         }
     }
 

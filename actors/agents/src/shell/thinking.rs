@@ -145,9 +145,11 @@ impl Work {
                 |bytes| Usage { input: about.tokens(request.bytes()), output: about.tokens(bytes) };
             let usage = match &answer {
                 Ok(answer) => answer.usage.unwrap_or_else(|| estimate(answer.bytes())),
-                Err(ModelError::NotSent(_) | ModelError::Refused { .. }) => Usage::default(),
-                Err(ModelError::Cut { after_bytes }) => estimate(*after_bytes),
+                Err(ModelError::Cut { after_bytes } | ModelError::Aborted { after_bytes, .. }) => {
+                    estimate(*after_bytes)
+                }
                 Err(ModelError::Unreadable(_)) => estimate(0),
+                Err(_) => Usage::default(),
             };
             // An unsigned number would be exported as text.
             let number = |tokens| i64::try_from(tokens).unwrap_or(i64::MAX);
