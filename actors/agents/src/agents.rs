@@ -10,7 +10,8 @@ use umbel_trail::{Entry, Trail};
 use crate::runtime::Runtime;
 use crate::turn::delegate_of;
 use crate::{
-    AgentError, AgentRef, ApprovalRequest, Policy, PolicyError, StoreError, Verdict, restrictions,
+    AgentError, AgentRef, ApprovalRequest, Approver, Policy, PolicyError, StoreError, Verdict,
+    restrictions,
 };
 
 /// The agents of a node. They run until the system shuts down.
@@ -76,7 +77,23 @@ impl Agents {
     /// the approver has no name or lacks a role, or if the trail cannot be written; the approval then stays
     /// open. The [errors of all requests](AgentRef#errors-of-all-requests) apply, too.
     pub async fn decide(&self, id: &str, verdict: Verdict) -> Result<(), AgentError> {
-        AgentRef::decide(&self.0, id, verdict).await
+        AgentRef::decide(&self.0, id, verdict, "").await
+    }
+
+    /// Refuses a call with a reason, and returns when the decision is durable.
+    ///
+    /// The model reads the reason, and so can the caller of the turn, in [`Outcome::warnings`](crate::Outcome::warnings).
+    /// The trail cannot forget, so it keeps only a keyed digest of it.
+    ///
+    /// # Errors
+    /// Returns [`AgentError::ReasonTooLong`] if the reason is longer than 2 KiB, and the errors of [`Self::decide`].
+    pub async fn refuse_because(
+        &self,
+        id: &str,
+        by: impl Into<Approver>,
+        reason: &str,
+    ) -> Result<(), AgentError> {
+        AgentRef::decide(&self.0, id, Verdict::Refuse(by.into()), reason).await
     }
 
     /// Replaces the policy: `agents.reload_policy(Rules::from_file("policy.toml"))`.

@@ -49,6 +49,9 @@ pub enum AgentError {
     /// The approval is not open. Nothing was changed.
     #[error("the approval is not open: it was decided, has expired, or never existed")]
     NoSuchApproval,
+    /// The reason of a refusal is too long. The approval stays open.
+    #[error("nothing was decided: shorten the reason to 2 KiB")]
+    ReasonTooLong,
     /// No turn is in progress. Nothing was changed.
     #[error("no turn is in progress; begin one")]
     NoTurn,

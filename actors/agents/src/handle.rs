@@ -19,7 +19,7 @@ use crate::description::schema_of;
 use crate::kind::Kind;
 use crate::mail::{Mail, Request, Response};
 use crate::runtime::Runtime;
-use crate::{Action, AgentError, BoxFuture, ChatMessage, Outcome, Prompt, Status, Verdict};
+use crate::{Action, AgentError, BoxFuture, ChatMessage, Outcome, Prompt, Status};
 
 const TEXT_BYTES_MAX: usize = 1 << 20;
 
@@ -213,20 +213,6 @@ impl AgentRef {
         };
         let kind = runtime.kinds.get(kind).ok_or_else(unknown)?.clone();
         Ok(Self { runtime: runtime.clone(), kind, name: name.into() })
-    }
-
-    /// Passes a verdict to the agent that the id of an approval names.
-    pub(crate) async fn decide(
-        runtime: &Arc<Runtime>,
-        id: &str,
-        verdict: Verdict,
-    ) -> Result<(), AgentError> {
-        let agent = id
-            .rsplit_once('/')
-            .filter(|_| id.len() < 512 && !id.contains(char::is_control))
-            .and_then(|(agent, _)| Self::named(runtime, agent).ok());
-        let agent = agent.ok_or(AgentError::NoSuchApproval)?;
-        agent.request(Request::Decide(id.into(), verdict)).await.map(drop)
     }
 
     pub(crate) fn key(&self) -> &str {

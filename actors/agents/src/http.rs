@@ -96,13 +96,22 @@ async fn forget(
 struct Decide {
     id: String,
     verdict: Verdict,
+    reason: Option<String>,
 }
 
 async fn decide(
     State(agents): State<Agents>,
-    Json(body): Json<Decide>,
-) -> Result<StatusCode, AgentError> {
-    agents.decide(&body.id, body.verdict).await.map(|()| StatusCode::NO_CONTENT)
+    Json(Decide { id, verdict, reason }): Json<Decide>,
+) -> Result<Response, AgentError> {
+    match (verdict, reason.filter(|it| !it.is_empty())) {
+        (verdict, None) => agents.decide(&id, verdict).await?,
+        (Verdict::Refuse(by), Some(reason)) => agents.refuse_because(&id, by, &reason).await?,
+        (Verdict::Grant(_), Some(_)) => {
+            let why = "nothing was decided: only a refusal takes a reason";
+            return Ok(Problem::new(StatusCode::BAD_REQUEST).detail(why).into_response());
+        }
+    }
+    Ok(StatusCode::NO_CONTENT.into_response())
 }
 
 impl IntoResponse for AgentError {
@@ -113,7 +122,7 @@ impl IntoResponse for AgentError {
             }
             Self::BadKey | Self::NoTurn => StatusCode::BAD_REQUEST,
             Self::Forgotten => StatusCode::GONE,
-            Self::TooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::TooLarge | Self::ReasonTooLong => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Busy { .. } | Self::RateLimited { .. } => StatusCode::TOO_MANY_REQUESTS,
             Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Unfit { .. } => StatusCode::BAD_GATEWAY,

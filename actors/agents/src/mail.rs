@@ -29,7 +29,8 @@ pub(crate) enum Request {
     Revoke(String),
     Cancel,
     Suspend(bool),
-    Decide(String, Verdict),
+    /// The id of an approval, its verdict, and the reason of a refusal, which may be empty.
+    Decide(String, Verdict, String),
     Status,
     Messages,
     Forget,

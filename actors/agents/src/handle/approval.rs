@@ -1,9 +1,14 @@
 //! The means to decide an approval.
 
 use std::ops::Deref;
+use std::sync::Arc;
 
 use super::AgentRef;
+use crate::mail::Request;
+use crate::runtime::Runtime;
 use crate::{AgentError, ApprovalRequest, Approver, Verdict};
+
+const REASON_BYTES_MAX: usize = 2 << 10;
 
 /// An open [`ApprovalRequest`], with the means to decide it.
 #[derive(Clone, Debug)]
@@ -18,7 +23,7 @@ impl Approval {
     /// # Errors
     /// Returns the errors of [`Agents::decide`](crate::Agents::decide).
     pub async fn grant(&self, by: impl Into<Approver>) -> Result<(), AgentError> {
-        AgentRef::decide(&self.agent.runtime, &self.id, Verdict::Grant(by.into())).await
+        AgentRef::decide(&self.agent.runtime, &self.id, Verdict::Grant(by.into()), "").await
     }
 
     /// Refuses the call.
@@ -26,7 +31,39 @@ impl Approval {
     /// # Errors
     /// Returns the errors of [`Agents::decide`](crate::Agents::decide).
     pub async fn refuse(&self, by: impl Into<Approver>) -> Result<(), AgentError> {
-        AgentRef::decide(&self.agent.runtime, &self.id, Verdict::Refuse(by.into())).await
+        self.refuse_because(by, "").await
+    }
+
+    /// Refuses the call with a reason, which the model reads.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Agents::refuse_because`](crate::Agents::refuse_because).
+    pub async fn refuse_because(
+        &self,
+        by: impl Into<Approver>,
+        reason: &str,
+    ) -> Result<(), AgentError> {
+        AgentRef::decide(&self.agent.runtime, &self.id, Verdict::Refuse(by.into()), reason).await
+    }
+}
+
+impl AgentRef {
+    /// Passes a verdict to the agent that the id of an approval names.
+    pub(crate) async fn decide(
+        runtime: &Arc<Runtime>,
+        id: &str,
+        verdict: Verdict,
+        reason: &str,
+    ) -> Result<(), AgentError> {
+        if reason.len() > REASON_BYTES_MAX {
+            return Err(AgentError::ReasonTooLong);
+        }
+        let agent = id
+            .rsplit_once('/')
+            .filter(|_| id.len() < 512 && !id.contains(char::is_control))
+            .and_then(|(agent, _)| Self::named(runtime, agent).ok());
+        let agent = agent.ok_or(AgentError::NoSuchApproval)?;
+        agent.request(Request::Decide(id.into(), verdict, reason.trim().into())).await.map(drop)
     }
 }
 

@@ -3,7 +3,7 @@
 use serde_json::json;
 use umbel_trail::Entry;
 
-use super::work::Work;
+use super::work::{INTERRUPTED, Work};
 use crate::bus::receipt;
 use crate::enforcer::{Case, canonical};
 use crate::feed::{Feed, Progress};
@@ -38,7 +38,7 @@ impl Work {
             }
             Request::Cancel => self.cancel(None),
             Request::Suspend(is) => self.change(Change::Suspended(is)),
-            Request::Decide(id, verdict) => self.decide(&id, verdict)?,
+            Request::Decide(id, verdict, reason) => self.decide(&id, verdict, &reason)?,
             Request::Expire => {}
             Request::Forget | Request::Discard => unreachable!("the shell removes sessions itself"),
         }
@@ -93,7 +93,7 @@ impl Work {
         Box::pin(async move { enforcer.rule(&case).await.consent() })
     }
 
-    fn decide(&mut self, id: &str, verdict: Verdict) -> Result<(), AgentError> {
+    fn decide(&mut self, id: &str, verdict: Verdict, reason: &str) -> Result<(), AgentError> {
         let (session, now_ms) = (&self.session, self.now_ms());
         let open = session.questions().find(|(_, it)| it.id == id && it.expires_ms > now_ms);
         let (at, question) = open.ok_or(AgentError::NoSuchApproval)?;
@@ -110,7 +110,10 @@ impl Work {
         let is_own =
             session.turn.as_ref().is_some_and(|it| it.prompt.by.as_ref() == Some(&by.name));
         let action = if question.is_about_outcome { "confirmation" } else { "approval" };
+        let reason = Some(reason).filter(|it| !it.is_empty());
         let entry = Entry {
+            // A person's words can name the customer, and the trail cannot forget.
+            reason: reason.map(|it| format!("digest {}", session.digest(it))).unwrap_or_default(),
             by: clip(&by.name, 256),
             policy: question.policy.clone(),
             digest: session.digest(&canonical(&question.arguments)),
@@ -121,14 +124,24 @@ impl Work {
         let trail = self.agent.runtime.trail();
         let recorded = trail.status().write_error.map_or_else(|| trail.append(entry), Err);
         recorded.map_err(|why| AgentError::Denied(why.to_string()))?;
+        let because =
+            reason.map(|it| format!(", with the reason {}", json!(it))).unwrap_or_default();
         match (question.is_about_outcome, is_granted) {
             (false, true) => self.change(Change::Granted(at)),
-            (false, false) => self.refuse(at, "a person has refused the call".into()),
+            (false, false) => {
+                let why = format!("a person has refused the call{because}");
+                self.refuse(at, why.clone());
+                // The refusal of a repetition gives no result, so only the recovery can carry the reason.
+                if reason.is_some() && self.session.calls()[at].started.is_some() {
+                    self.recover(at, format!("{INTERRUPTED}, and then: {why}"));
+                }
+            }
             (true, true) => {
                 self.finish(at, Ok("a person has confirmed that the call took effect".into()))
             }
             (true, false) => {
-                self.finish(at, Err(ToolError::NotExecuted("a person has found no effect".into())))
+                let why = format!("a person has found no effect{because}");
+                self.finish(at, Err(ToolError::NotExecuted(why)))
             }
         }
         Ok(())

@@ -9,6 +9,7 @@ mod limits;
 mod operation;
 mod outages;
 mod policies;
+mod refusals;
 mod teams;
 mod topics;
 mod turns;

@@ -15,8 +15,8 @@ use umbel_actors::{Message, Overflow, SUBSCRIPTION_CAPACITY};
 use umbel_agents::__private::{Publications, Router};
 use umbel_agents::trail::Trail;
 use umbel_agents::{
-    AgentError, AgentRef, Agents, AgentsBuilder, ApprovalRequest, BoxFuture, Listener, Outcome,
-    Prompt, Publication, Publisher, StartError, Status, Verdict,
+    AgentError, AgentRef, Agents, AgentsBuilder, ApprovalRequest, Approver, BoxFuture, Listener,
+    Outcome, Prompt, Publication, Publisher, StartError, Status, Verdict,
 };
 use umbel_cluster::{ClusterTopic, Node, TopicError};
 use umbel_derive::DebugAsDisplay;
@@ -140,12 +140,31 @@ impl ClusterAgents {
     /// names. Returns [`AgentError::Interrupted`] if the agent's node has not answered within 10 s. The
     /// decision may then have been stored.
     pub async fn decide(&self, id: &str, verdict: Verdict) -> Result<(), AgentError> {
-        // A delegate, `kind/key~first~second/token`, lives with the agent `first/key`.
-        let root = match Vec::from_iter(id.split(['/', '~']))[..] {
-            [kind, key, _] | [_, key, kind, _, ..] => self.get(kind, key)?,
-            _ => return Err(AgentError::NoSuchApproval),
-        };
-        self.seats.once(&root.name, &Order::Decide(id.into(), verdict)).await
+        self.seats.once(&self.root_of(id)?.name, &Order::Decide(id.into(), verdict)).await
+    }
+
+    /// Refuses a call of any node with a reason: see [`Agents::refuse_because`].
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::decide`] and of [`Agents::refuse_because`]. Returns [`AgentError::Denied`]
+    /// if the agent's node is of a release that knows no reasons. The approval then stays open.
+    pub async fn refuse_because(
+        &self,
+        id: &str,
+        by: impl Into<Approver>,
+        reason: &str,
+    ) -> Result<(), AgentError> {
+        if reason.is_empty() {
+            return self.decide(id, Verdict::Refuse(by.into())).await;
+        }
+        let order = Order::Refuse { id: id.into(), by: by.into(), reason: reason.into() };
+        match self.seats.once(&self.root_of(id)?.name, &order).await {
+            Err(AgentError::Interrupted(why)) if why.starts_with("unknown variant `Refuse`") => {
+                let why = "the agent's node is too old for a reason; refuse without one";
+                Err(AgentError::Denied(why.into()))
+            }
+            other => other,
+        }
     }
 
     /// Returns this node's audit trail.
@@ -158,6 +177,15 @@ impl ClusterAgents {
     /// Do not talk to agents through it: that takes their sessions from their nodes, and interrupts their turns.
     pub fn local(&self) -> &Agents {
         &self.local
+    }
+
+    /// Returns the agent on whose node an approval waits.
+    fn root_of(&self, id: &str) -> Result<ClusterAgent, AgentError> {
+        // A delegate, `kind/key~first~second/token`, lives with the agent `first/key`.
+        match Vec::from_iter(id.split(['/', '~']))[..] {
+            [kind, key, _] | [_, key, kind, _, ..] => self.get(kind, key),
+            _ => Err(AgentError::NoSuchApproval),
+        }
     }
 
     async fn sweep(&self) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use umbel_actors::{Message, Reply};
-use umbel_agents::{AgentError, AgentRef, Agents, Prompt, Verdict};
+use umbel_agents::{AgentError, AgentRef, Agents, Approver, Prompt, Verdict};
 use umbel_ownership::{Entity, EntityContext};
 
 /// Maximum time for which one request waits for an outcome. The caller then asks again.
@@ -16,6 +16,7 @@ pub(crate) const POLL: Duration = Duration::from_secs(5);
 #[message(remote, name = "umbel.AgentMail")]
 pub(crate) struct Mail(pub(crate) String, pub(crate) Reply<String>);
 
+/// A request to an agent. Nodes of earlier releases read it, so a variant never changes.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Order {
     Send(Box<Prompt>),
@@ -25,6 +26,7 @@ pub(crate) enum Order {
     Cancel,
     Forget,
     Expire,
+    Refuse { id: String, by: Approver, reason: String },
 }
 
 #[derive(Default)]
@@ -72,6 +74,7 @@ async fn execute(agents: &Agents, agent: &AgentRef, order: &str) -> Result<Value
         Order::Status => return Ok(json!(agent.status().await?)),
         Order::Send(prompt) => agent.begin(*prompt).await?.detach(),
         Order::Decide(id, verdict) => agents.decide(&id, verdict).await?,
+        Order::Refuse { id, by, reason } => agents.refuse_because(&id, by, &reason).await?,
         Order::Expire => agent.expire().await?,
         Order::Cancel => agent.cancel().await?,
         Order::Forget => agent.forget().await?,

@@ -1,5 +1,7 @@
 //! The tests of agents in a cluster.
 
 mod failover;
+mod members;
+mod refusals;
 mod seats;
 mod topics;
