@@ -1,15 +1,35 @@
 //! Models for agents: [`OpenAi`] is a client for every server with OpenAI's `/chat/completions` and `/embeddings`.
 //!
-//! Such servers differ in details, so the client treats nearly every field as optional. With the feature
-//! `server`, `ModelServer` serves a script over HTTP, for tests.
+//! Such servers differ in details, so the client treats nearly every field as optional. Its settings are those of
+//! [`Client`], which the clients of `umbel-providers` share. With the feature `server`, `ModelServer` serves a
+//! script over HTTP, for tests.
 
+mod chat;
 mod client;
-mod request;
-mod response;
+mod concession;
+mod conversation;
+mod embeddings;
+mod endpoint;
+mod events;
+mod key;
+mod refusal;
+mod schema;
 #[cfg(feature = "server")]
 mod server;
 
-pub use client::{EndpointError, OpenAi};
+pub use chat::{Chat, OpenAi};
+pub use client::Client;
+pub use endpoint::EndpointError;
 #[cfg(feature = "server")]
 pub use server::{Fault, ModelServer};
 pub use umbel_secret::Secret;
+
+/// The parts that `umbel-providers` needs for its protocols.
+#[doc(hidden)]
+pub mod __private {
+    pub use crate::client::Protocol;
+    pub use crate::concession::Concession;
+    pub use crate::conversation::{Content, Conversation, Function, Message, Outcome};
+    pub use crate::endpoint::{Endpoint, Post};
+    pub use crate::events::{Events, Progress};
+}

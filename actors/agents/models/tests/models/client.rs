@@ -9,26 +9,19 @@ use umbel_agents::*;
 use umbel_models::{Fault, ModelServer, OpenAi};
 use umbel_testkit::agents::*;
 
-async fn call(client: &OpenAi) -> Result<Answer, ModelError> {
-    client.call(&ModelRequest::default(), &|_| {}).await
-}
-
-fn stream(deltas: &[Value]) -> String {
-    let events: String = deltas
-        .iter()
-        .map(|it| format!("data: {}\n\n", json!({ "choices": [{ "delta": it }] })))
-        .collect();
-    events + "data: {\"choices\":[{\"finish_reason\":\"stop\"}]}\n\ndata: [DONE]\n\n"
-}
+use crate::stub::{call, stream};
 
 #[tokio::test]
 async fn twelve_dialects_give_the_same_answer() {
     let (text, one, two) = (json!({ "content": "Hé" }), r#"{"n":1}"#, r#"{"n":2}"#);
     let part = |index: Option<u8>, id: Option<&str>, name: &str, arguments: Value| json!({ "index": index, "id": id, "function": { "name": name, "arguments": arguments } });
     let calls = |parts: &[Value]| {
-        stream(&Vec::from_iter(
-            parts.iter().map(|it| json!({ "tool_calls": [it] })).chain([text.clone()]),
-        ))
+        stream(
+            &Vec::from_iter(
+                parts.iter().map(|it| json!({ "tool_calls": [it] })).chain([text.clone()]),
+            ),
+            "stop",
+        )
     };
     let both =
         [part(Some(0), Some("a"), "f", one.into()), part(Some(1), Some("b"), "f", two.into())];
@@ -77,21 +70,23 @@ async fn twelve_dialects_give_the_same_answer() {
 }
 
 #[tokio::test]
-async fn each_fault_of_a_server_is_retried_or_reported() {
+async fn each_fault_of_a_server_is_reported() {
     let server = ModelServer::start(Script::new().says("one two three")).await.unwrap();
     let cases = [
-        (vec![Fault::Status(429), Fault::Status(503), Fault::Status(429)], "one two three"),
-        (vec![Fault::Status(429); 4], "status 429"),
-        (vec![Fault::Status(401)], "status 401"),
-        (vec![Fault::Status(500)], "status 500"),
-        (vec![Fault::Status(307)], "status 307"),
-        (vec![Fault::CutAfter(70)], "broke off"),
-        (vec![Fault::Body("<html>".into())], "not JSON"),
-        (vec![Fault::Body(r#"{"error": "bad key sesame"}"#.into())], "bad key [key]"),
-        (vec![Fault::Body(format!("data: {}", "x".repeat(3 << 20)))], "longer than 1 MiB"),
+        (Fault::RetryAfter(MINUTE), "unavailable: it answered with status 429"),
+        (Fault::WindowFull(4096), "does not fit the model's window"),
+        (Fault::Aborted, "aborted after 4 bytes"),
+        (Fault::Refusal(404, "no such model".into()), "404: no such model"),
+        (Fault::Status(401), "status 401"),
+        (Fault::Status(500), "status 500"),
+        (Fault::Status(307), "status 307"),
+        (Fault::CutAfter(70), "broke off"),
+        (Fault::Body("<html>".into()), "not JSON"),
+        (Fault::Body(r#"{"error": "bad key sesame"}"#.into()), "bad key [key]"),
+        (Fault::Body(format!("data: {}", "x".repeat(3 << 20))), "longer than 1 MiB"),
     ];
-    for (faults, expected) in cases {
-        faults.into_iter().for_each(|it| server.inject(it));
+    for (fault, expected) in cases {
+        server.inject(fault);
         has(
             call(&server.client().key("sesame\n"))
                 .await
@@ -99,11 +94,6 @@ async fn each_fault_of_a_server_is_retried_or_reported() {
             expected,
         );
     }
-    server.inject(Fault::Silence);
-    assert_eq!(
-        call(&server.client().silence_max(MINUTE / 1000)).await,
-        Err(ModelError::Cut { after_bytes: 0 })
-    );
     has(OpenAi::at("localhost:1").unwrap_err(), "write it like");
 }
 
@@ -118,7 +108,7 @@ async fn a_broken_stream_is_repeated_and_charged_and_requests_stay_valid() {
     let request = server.last_request();
     let (earlier, pay) =
         (&request["messages"][1]["tool_calls"][0]["function"], &request["tools"][1]["function"]);
-    has(&earlier["name"], "no_tool_");
+    assert_eq!(earlier["name"], "no_tool");
     assert_eq!([&earlier["arguments"], &pay["description"]], ["{}", "Pays money."]);
     assert_eq!(
         pay["parameters"]["properties"],

@@ -1,0 +1,60 @@
+//! OpenAI's chat protocol, which most servers speak.
+
+mod request;
+mod response;
+
+use umbel_agents::{Answer, BoxFuture, ModelError, TextSink};
+
+#[cfg(feature = "server")]
+pub(crate) use self::request::FILES_FOLLOW;
+use crate::client::{Client, Protocol};
+use crate::conversation::Conversation;
+use crate::endpoint::{Endpoint, Post};
+use crate::events::Progress;
+
+/// The entry of `Answer::opaque` for this protocol, with the version of its format.
+///
+/// Its `names` are the fields in which the reasoning came, unless that was only `reasoning_content`. Its `message`
+/// has further fields of the message, and its `calls` those of each call, by position.
+const OPAQUE: &str = "openai-chat/1";
+
+/// A model or an embedder on an OpenAI-compatible server, whose URL precedes `/chat/completions`.
+///
+/// [`Client`] has the settings. A request for embeddings is repeated three times if the server is unavailable. It may
+/// take two minutes, or the client's `start_max`.
+///
+/// ```
+/// use umbel::agents::About;
+/// use umbel::models::{EndpointError, OpenAi};
+///
+/// fn main() -> Result<(), EndpointError> {
+///     // Pass the result to `AgentsBuilder::model`. The client connects at its first call.
+///     let model = OpenAi::at("http://127.0.0.1:11434/v1")?
+///         .model("qwen3:8b")
+///         .limits(About { window_tokens: 8192, ..About::default() })
+///         .parameter("temperature", 0.2);
+///     Ok(())
+/// }
+/// ```
+pub type OpenAi = Client<Chat>;
+
+/// The protocol of [`OpenAi`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Chat;
+
+impl Protocol for Chat {
+    const PROVIDER: &str = "openai";
+
+    fn call<'a>(
+        endpoint: &'a Endpoint,
+        conversation: &'a Conversation,
+        text: TextSink<'a>,
+    ) -> BoxFuture<'a, Result<Answer, ModelError>> {
+        Box::pin(async move {
+            let post = Post::new("chat/completions", request::body(conversation));
+            let progress = Progress::default();
+            response::read(endpoint.events(post, progress.clone()).await?, &progress, text).await
+        })
+    }
+}
