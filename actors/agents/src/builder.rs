@@ -231,6 +231,7 @@ impl AgentsBuilder {
                 is_draining: false.into(),
                 policy_error,
                 active,
+                sweep_error: Mutex::default(),
                 start: Shell::start,
             }));
             system.publish_view("agents", Arc::downgrade(&agents.0) as _);

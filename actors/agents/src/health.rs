@@ -20,7 +20,7 @@ const OVERDUE: Duration = Duration::from_secs(15 * 60);
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Health {
-    /// The unhealthy parts among `model`, `policy`, `sessions`, `tools`, `trail` and `anchors`.
+    /// The unhealthy parts among `model`, `policy`, `sessions`, `cleanup`, `tools`, `trail` and `anchors`.
     pub problems: BTreeMap<&'static str, String>,
     /// Number of agents with an actor.
     pub active: usize,
@@ -63,10 +63,13 @@ impl Runtime {
         let sessions = self.active.lock().values().find_map(|it| it.status.failure.clone());
         let tallies = self.enforcer.tallies.values().filter_map(|it| it.failure());
         let tally = tallies.filter(|it| it.at.elapsed() < FAILURE_SHOWN).map(|it| it.reason).next();
+        let cleanup =
+            [Vec::from_iter(self.sweep_error.lock().clone()), self.store.problems()].concat();
         let parts = [
             ("model", model.map(|it| it.1)),
             ("policy", self.policy_error.lock().clone().map(|it| it.0)),
             ("sessions", sessions.or(tally)),
+            ("cleanup", (!cleanup.is_empty()).then(|| cleanup.join("; "))),
             ("tools", (!tools.is_empty()).then(|| tools.join("; "))),
             ("trail", trail.write_error.map(|it| it.to_string())),
             ("anchors", trail.anchor_error.map(|it| it.to_string())),
@@ -131,6 +134,7 @@ impl View for Runtime {
         let Some(first) = problems.keys().next() else { return Vec::new() };
         let (cause, consequence) = match *first {
             "approvals" => ("No person has decided.", "The calls are refused when they expire."),
+            "cleanup" => ("A store has failed.", "Old sessions or notes are kept too long."),
             "model" => {
                 ("The model's server has failed or refused.", "Turns end without an answer.")
             }

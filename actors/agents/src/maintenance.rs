@@ -11,6 +11,9 @@ use crate::{AgentError, AgentRef, Agents, StartError, StoreError};
 
 const SECOND: Duration = Duration::from_secs(1);
 
+/// Maximum time after which a failed sweep is repeated, and can clear its problem from the health.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+
 pub(crate) struct Maintenance(Agents);
 
 #[derive(Message)]
@@ -81,9 +84,11 @@ async fn sweep(agents: Agents, pause: Duration) {
     if let Some((memory, age)) = agents.0.memory.as_ref().zip(agents.0.config.memory_keep) {
         swept = swept.and(memory.expire(age).await);
     }
-    if let Err(why) = swept {
+    if let Err(why) = &swept {
         tracing::warn!(target: "umbel::agent", %why, "old sessions or notes were not removed");
     }
+    let pause = if swept.is_ok() { pause } else { pause.min(RETRY_AFTER) };
+    *agents.0.sweep_error.lock() = swept.err().map(|why| why.to_string());
     sleep(pause).await;
 }
 

@@ -38,6 +38,7 @@ pub(crate) struct Runtime {
     pub(crate) bus: Bus,
     pub(crate) is_draining: AtomicBool,
     pub(crate) policy_error: Mutex<Option<PolicyError>>,
+    pub(crate) sweep_error: Mutex<Option<String>>,
     pub(crate) active: Mutex<BTreeMap<Arc<str>, Active>>,
     pub(crate) start: Start,
 }

@@ -1,6 +1,7 @@
 //! Stores for the sessions of agents, and for their long-term memory.
 
 mod file_sessions;
+mod marks;
 mod memory;
 
 use thiserror::Error;
@@ -37,6 +38,11 @@ pub trait SessionStore: Send + Sync + 'static {
     /// # Errors
     /// Returns [`StoreError::Failed`] if the store has failed.
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
+
+    /// Returns the reasons why [`busy`](Self::busy) or [`dated`](Self::dated) has left agents out, for the health.
+    fn problems(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// A journal, and its records so far.

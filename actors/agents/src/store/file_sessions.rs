@@ -6,12 +6,17 @@ use umbel_actors::storage::{Journal, JournalOptions, OpenMode, Storage};
 use umbel_trail::__private::digest;
 use umbel_trail::__private::files::{self, path};
 
+use super::marks::Marks;
 use super::{OpenSession, SessionLog, SessionStore, StoreError};
 use crate::BoxFuture;
 
 /// The default [`SessionStore`]: a file for each agent in the folder `sessions`.
 #[derive(Clone, Debug)]
-pub struct FileSessions(Arc<dyn Storage>);
+pub struct FileSessions {
+    storage: Arc<dyn Storage>,
+    busy: Arc<Marks>,
+    dates: Arc<Marks>,
+}
 
 const FOLDER: &str = "sessions";
 const BUSY: &str = "sessions/busy";
@@ -21,11 +26,11 @@ const OPTIONS: JournalOptions =
     JournalOptions { record_bytes_max: 1 << 30, journal_bytes_max: 4 << 30 };
 
 struct FileLog {
-    storage: Arc<dyn Storage>,
+    store: FileSessions,
     agent: String,
+    /// The name of each of the agent's files.
+    name: String,
     file: String,
-    marker: String,
-    date: String,
     /// `None` at rest, so that an idle agent holds no file.
     journal: Option<Journal>,
 }
@@ -37,22 +42,15 @@ impl FileSessions {
     /// Returns [`StoreError::Failed`] if the folder cannot be created or synced.
     pub async fn new(storage: Arc<dyn Storage>) -> Result<Self, StoreError> {
         files::directory(&*storage, FOLDER).await?;
-        files::directory(&*storage, BUSY).await?;
-        files::directory(&*storage, DATED).await?;
-        Ok(Self(storage))
+        let busy = Arc::new(Marks::open(storage.clone(), BUSY).await?);
+        let dates = Arc::new(Marks::open(storage.clone(), DATED).await?);
+        Ok(Self { storage, busy, dates })
     }
 
     fn log(&self, agent: &str) -> FileLog {
         let name = digest::plain(agent);
-        let (file, marker) = (format!("{FOLDER}/{name}"), format!("{BUSY}/{name}"));
-        FileLog {
-            storage: self.0.clone(),
-            agent: agent.into(),
-            file,
-            marker,
-            date: format!("{DATED}/{name}"),
-            journal: None,
-        }
+        let file = format!("{FOLDER}/{name}");
+        FileLog { store: self.clone(), agent: agent.into(), name, file, journal: None }
     }
 }
 
@@ -60,53 +58,44 @@ impl SessionStore for FileSessions {
     fn open<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<OpenSession, StoreError>> {
         Box::pin(async move {
             let (log, mut records) = (self.log(agent), Vec::new());
-            if files::read(&*self.0, &log.file).await?.is_some() {
+            if files::read(&*self.storage, &log.file).await?.is_some() {
                 let keep =
                     |record: &[u8]| records.push(String::from_utf8_lossy(record).into_owned());
-                Journal::open(&*self.0, &path(&log.file), OPTIONS, keep).await?;
+                Journal::open(&*self.storage, &path(&log.file), OPTIONS, keep).await?;
             }
             Ok((Box::new(log) as _, records))
         })
     }
 
     fn busy(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
-        Box::pin(async move {
-            let mut agents = Vec::new();
-            for entry in self.0.list(&path(BUSY)).await? {
-                let agent = files::read(&*self.0, &format!("{BUSY}/{}", entry.name)).await?;
-                // No record follows a torn marker.
-                agents.extend(agent.filter(|it| digest::plain(it) == entry.name));
-            }
-            Ok(agents)
-        })
+        // No record follows a torn marker.
+        let parse = |name: &str, agent: &str| (digest::plain(agent) == name).then(|| agent.into());
+        Box::pin(async move { Ok(self.busy.read(parse).await?) })
     }
 
     fn dated(&self, until_ms: u64) -> BoxFuture<'_, Result<Vec<(String, u64)>, StoreError>> {
-        let parse = |text: String| {
+        let parse = move |name: &str, text: &str| {
             let (ms, agent) = text.strip_prefix(DATE_FORMAT)?.split_once(' ')?;
-            Some((agent.to_owned(), ms.parse().ok()?))
+            let ms = ms.parse().ok().filter(|it| *it <= until_ms)?;
+            (digest::plain(agent) == name).then(|| (agent.to_owned(), ms))
         };
-        Box::pin(async move {
-            let mut agents = Vec::new();
-            for entry in self.0.list(&path(DATED)).await? {
-                let date = files::read(&*self.0, &format!("{DATED}/{}", entry.name)).await?;
-                let date = date.and_then(parse).filter(|it| digest::plain(&it.0) == entry.name);
-                agents.extend(date.filter(|it| it.1 <= until_ms));
-            }
-            Ok(agents)
-        })
+        Box::pin(async move { Ok(self.dates.read(parse).await?) })
     }
 
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(async move {
-            let FileLog { file, marker, date, .. } = self.log(agent);
-            for name in [format!("{file}.new"), file, marker, format!("{date}.new"), date] {
-                files::remove(&*self.0, &name).await?;
+            let FileLog { name, file, .. } = self.log(agent);
+            for file in [format!("{file}.new"), file] {
+                files::remove(&*self.storage, &file).await?;
             }
-            self.0.sync_directory(&path(FOLDER)).await?;
-            self.0.sync_directory(&path(DATED)).await?;
-            Ok(self.0.sync_directory(&path(BUSY)).await?)
+            self.storage.sync_directory(&path(FOLDER)).await?;
+            self.busy.erase(&name).await?;
+            Ok(self.dates.erase(&name).await?)
         })
+    }
+
+    fn problems(&self) -> Vec<String> {
+        self.busy.problem().into_iter().chain(self.dates.problem()).collect()
     }
 }
 
@@ -115,10 +104,12 @@ impl FileLog {
         if let Some(journal) = self.journal.take() {
             return Ok(self.journal.insert(journal));
         }
-        let marker = self.storage.open(&path(&self.marker), OpenMode::Create).await?;
-        marker.write_and_sync(0, self.agent.clone().into()).await?;
-        self.storage.sync_directory(&path(BUSY)).await?;
-        let journal = Journal::open(&*self.storage, &path(&self.file), OPTIONS, |_| {}).await?;
+        let FileSessions { storage, busy, .. } = &self.store;
+        let marker = path(&busy.prepare(&self.name).await?);
+        let file = storage.open(&marker, OpenMode::Create).await?;
+        file.write_and_sync(0, self.agent.clone().into()).await?;
+        storage.sync_directory(&marker.parent()).await?;
+        let journal = Journal::open(&**storage, &path(&self.file), OPTIONS, |_| {}).await?;
         Ok(self.journal.insert(journal))
     }
 }
@@ -132,22 +123,24 @@ impl SessionLog for FileLog {
         Box::pin(async move {
             self.wake().await?;
             let new = path(&format!("{}.new", self.file));
-            files::remove(&*self.storage, new.as_str()).await?;
-            self.journal = Some(Journal::open(&*self.storage, &new, OPTIONS, |_| {}).await?);
+            files::remove(&*self.store.storage, new.as_str()).await?;
+            self.journal = Some(Journal::open(&*self.store.storage, &new, OPTIONS, |_| {}).await?);
             self.append(vec![record]).await?;
-            self.storage.rename(&new, &path(&self.file)).await?;
-            Ok(self.storage.sync_directory(&path(FOLDER)).await?)
+            self.store.storage.rename(&new, &path(&self.file)).await?;
+            Ok(self.store.storage.sync_directory(&path(FOLDER)).await?)
         })
     }
 
     fn rest(&mut self, dated_ms: Option<u64>) -> BoxFuture<'_, Result<(), StoreError>> {
         self.journal = None;
         Box::pin(async move {
+            let FileSessions { storage, busy, dates } = &self.store;
             if let Some(ms) = dated_ms {
                 let text = format!("{DATE_FORMAT}{ms} {}", self.agent);
-                files::replace(&*self.storage, &self.date, &text).await?;
+                files::replace(&**storage, &dates.prepare(&self.name).await?, &text).await?;
+                dates.remove_flat(&self.name).await?;
             }
-            Ok(files::remove(&*self.storage, &self.marker).await?)
+            Ok(busy.remove(&self.name).await?)
         })
     }
 }

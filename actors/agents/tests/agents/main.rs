@@ -5,6 +5,7 @@ mod budgets;
 mod chat;
 mod crashes;
 mod endings;
+mod expiry;
 mod limits;
 mod operation;
 mod outages;
