@@ -3,6 +3,7 @@
 //! [`Memory`] stores notes, and finds them by their words and, with an embedder, by their meaning.
 //! [`DatabaseSessions`] stores sessions where all nodes of a cluster can reach them.
 
+mod embedding;
 mod memory;
 mod schema;
 mod sessions;

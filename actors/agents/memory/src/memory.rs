@@ -15,11 +15,8 @@ use umbel_database::sqlx::query::QueryScalar;
 use umbel_database::sqlx::{Any, AnyConnection, query, query_as, query_scalar};
 
 use self::search::Cache;
+use crate::embedding::{TEXT_BYTES_MAX, embed};
 use crate::schema::{Fallible, NOTES, erase, stored, write};
-use crate::vectors::quantize;
-
-const NOTE_BYTES_MAX: usize = 64 << 10;
-const DIMENSIONS_MAX: usize = 16_384;
 
 /// Number of notes in one request to the embedder, and in one transaction.
 const BATCH: usize = 64;
@@ -86,14 +83,15 @@ impl Memory {
 
     /// Stores notes of up to 64 KiB, and replaces those with the same space and id. Repeat it after an error.
     ///
-    /// If the embedder fails, the notes are stored without vectors, and a warning is logged.
+    /// A note that is too long for the embedder gets the vector of its beginning. If the embedder fails, notes are
+    /// stored without vectors. Both are logged as warnings, and searches warn of missing vectors.
     ///
     /// # Errors
     /// Returns [`StoreError::Invalid`] if a note is too long, a space is full, or the embedder's dimensions
     /// have changed. Returns [`StoreError::Failed`] if the database has failed. Notes are stored in batches
     /// of 64, so earlier batches may remain after an error.
     pub async fn add(&self, notes: &[Note]) -> Result<(), StoreError> {
-        if let Some(note) = notes.iter().find(|it| it.text.len() > NOTE_BYTES_MAX) {
+        if let Some(note) = notes.iter().find(|it| it.text.len() > TEXT_BYTES_MAX) {
             return Err(StoreError::Invalid(format!(
                 "the note {:?} is longer than 64 KiB; divide it",
                 note.id
@@ -106,7 +104,7 @@ impl Memory {
     }
 
     async fn add_batch(&self, notes: &[Note]) -> Fallible<()> {
-        let vectors = self.embed(notes.iter().map(|it| it.text.clone()).collect()).await.unwrap_or_else(|why| {
+        let vectors = self.embed_notes(notes).await.unwrap_or_else(|why| {
             tracing::warn!(target: "umbel::memory", %why, "notes are stored without vectors; call `reembed` later");
             Vec::new()
         });
@@ -117,18 +115,19 @@ impl Memory {
         &self,
         connection: &mut AnyConnection,
         notes: &[Note],
-        vectors: &[Vec<u8>],
+        vectors: &[Option<Vec<u8>>],
     ) -> Fallible<()> {
         let now_ms = WallClock.now().as_millis() as i64;
         for space in BTreeSet::from_iter(notes.iter().map(|it| &*it.space)) {
-            self.lock_space(connection, space, vectors.first()).await?;
+            self.lock_space(connection, space, vectors.iter().flatten().next()).await?;
             let mut added = 0;
             for (at, note) in notes.iter().enumerate().filter(|(_, it)| it.space == space) {
                 let replace = query("DELETE FROM agent_note WHERE space = $1 AND id = $2")
                     .bind(space)
                     .bind(&note.id);
                 added += 1 - replace.execute(&mut *connection).await?.rows_affected() as i64;
-                self.insert(connection, (note, now_ms), vectors.get(at)).await?;
+                self.insert(connection, (note, now_ms), vectors.get(at).and_then(Option::as_ref))
+                    .await?;
             }
             if count(connection, space, added).await? > self.notes_max.into() {
                 return Err(StoreError::Invalid(format!(
@@ -191,6 +190,8 @@ impl Memory {
 
     /// Embeds all notes that have no vector of the current embedder, and returns their number.
     ///
+    /// A note that the embedder refuses at any length is skipped, and a warning is logged.
+    ///
     /// # Errors
     /// Returns [`StoreError::Failed`] if the embedder or the database has failed, and [`StoreError::Invalid`]
     /// if the embedder's dimensions have changed. Another call continues with the remaining notes.
@@ -206,10 +207,10 @@ impl Memory {
                     self.database.run(async |it| stale.fetch_all(it).await).await?;
                 let Some(end) = stale.last() else { break };
                 let notes = self.fetch(&stale).await?;
-                let vectors =
-                    self.embed(notes.values().map(|it| it.text.clone()).collect()).await?;
+                let vectors = self.embed_notes(notes.values()).await?;
                 write(&self.database, async |connection| {
                     for ((number, note), vector) in notes.iter().zip(&vectors) {
+                        let Some(vector) = vector else { continue };
                         self.lock_space(connection, &note.space, Some(vector)).await?;
                         // A note that was forgotten meanwhile must not return.
                         let take =
@@ -285,21 +286,25 @@ impl Memory {
         format!("i8:{}", self.embedder.as_ref().map_or("", |it| it.name()))
     }
 
-    /// Returns a vector for each text, or none without an embedder.
-    async fn embed(&self, texts: Vec<String>) -> Fallible<Vec<Vec<u8>>> {
-        let Some(embedder) = self.embedder.as_ref().filter(|_| !texts.is_empty()) else {
+    /// Returns an entry for each note, or none without an embedder.
+    async fn embed_notes(
+        &self,
+        notes: impl IntoIterator<Item = &Note>,
+    ) -> Fallible<Vec<Option<Vec<u8>>>> {
+        let texts = Vec::from_iter(notes.into_iter().map(|it| &*it.text));
+        let Some(embedder) = self.embedder.as_deref().filter(|_| !texts.is_empty()) else {
             return Ok(Vec::new());
         };
-        let vectors = embedder.embed(&texts).await?;
-        let is_valid = |it: &Vec<f32>| {
-            it.len() == vectors[0].len() && (1..=DIMENSIONS_MAX).contains(&it.len())
-        };
-        if vectors.len() != texts.len() || !vectors.iter().all(is_valid) {
-            return Err(
-                "the embedder has returned the wrong number of vectors or dimensions".into()
-            );
+        let embeddings = embed(embedder, &texts).await?;
+        let shortened = embeddings.iter().flatten().filter(|it| it.is_partial).count();
+        if shortened > 0 {
+            tracing::warn!(target: "umbel::memory", notes = shortened, "only the beginnings of long notes are embedded; divide them");
         }
-        Ok(vectors.iter().map(|it| quantize(it)).collect())
+        let refused = embeddings.iter().filter(|it| it.is_none()).count();
+        if refused > 0 {
+            tracing::warn!(target: "umbel::memory", notes = refused, "the embedder refuses notes, so only their words find them");
+        }
+        Ok(embeddings.into_iter().map(|it| Some(it?.vector)).collect())
     }
 }
 

@@ -8,9 +8,10 @@ use tokio::sync::RwLock;
 use tokio::time::{Instant, timeout};
 use umbel_agents::{Note, Recalled};
 use umbel_database::DatabaseKind;
-use umbel_database::sqlx::{AssertSqlSafe, query_as, query_scalar};
+use umbel_database::sqlx::{AssertSqlSafe, query, query_as, query_scalar};
 
 use super::Memory;
+use crate::embedding::{Embedding, embed};
 use crate::schema::Fallible;
 use crate::vectors::Vectors;
 
@@ -36,8 +37,10 @@ impl Memory {
             }
             Fallible::Ok(rankings)
         };
-        let (by_words, by_meaning) = tokio::join!(by_words, self.by_meaning(spaces, question));
-        let (mut rankings, mut warnings) = (by_words?, Vec::new());
+        let mut warnings = Vec::new();
+        let (by_words, by_meaning) =
+            tokio::join!(by_words, self.by_meaning(spaces, question, &mut warnings));
+        let mut rankings = by_words?;
         match by_meaning {
             Ok(more) => rankings.extend(more),
             Err(why) => warnings.push(format!("only words were searched: {why}")),
@@ -76,12 +79,26 @@ impl Memory {
         Ok(self.database.run(async |it| search.fetch_all(it).await).await?)
     }
 
-    async fn by_meaning(&self, spaces: &[String], question: &str) -> Fallible<Vec<Vec<i64>>> {
+    async fn by_meaning(
+        &self,
+        spaces: &[String],
+        question: &str,
+        warnings: &mut Vec<String>,
+    ) -> Fallible<Vec<Vec<i64>>> {
         let mut rankings = Vec::new();
-        let Some(wanted) = timeout(EMBED_WITHIN, self.embed(vec![question.into()])).await??.pop()
-        else {
-            return Ok(rankings);
-        };
+        let Some(embedder) = self.embedder.as_deref() else { return Ok(rankings) };
+        let embedding = timeout(EMBED_WITHIN, embed(embedder, &[question])).await??.pop().flatten();
+        let Embedding { vector: wanted, is_partial } =
+            embedding.ok_or("the embedder refuses the question")?;
+        if is_partial {
+            warnings.push("only the beginning of the question was searched by meaning".into());
+        }
+        if self.lacks_vectors(spaces).await? {
+            warnings.push(
+                "some notes have no vector, so only their words were searched; call `reembed`"
+                    .into(),
+            );
+        }
         for space in spaces {
             let vectors = self.vectors(space).await?;
             rankings.push(loop {
@@ -102,6 +119,24 @@ impl Memory {
             });
         }
         Ok(rankings)
+    }
+
+    /// Returns whether a note that is not empty has no vector of the current embedder.
+    async fn lacks_vectors(&self, spaces: &[String]) -> Fallible<bool> {
+        for space in spaces {
+            // The ends of two ranges of the index. A condition with `<>` would read the whole space.
+            let any = query(
+                "SELECT n FROM (SELECT n FROM agent_note WHERE space = $1 AND embedder < $2 AND body <> ''
+                     ORDER BY embedder, n LIMIT 1) below
+                 UNION ALL SELECT n FROM (SELECT n FROM agent_note WHERE space = $1 AND embedder > $2
+                     ORDER BY embedder, n LIMIT 1) above",
+            );
+            let any = any.bind(space).bind(self.embedder_name());
+            if !self.database.run(async |it| any.fetch_all(it).await).await?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Returns the vectors of a space, after it has read the new ones.

@@ -1,5 +1,6 @@
 //! The tests of notes and sessions in a database.
 
+mod embedders;
 mod notes;
 #[cfg(unix)]
 mod outages;
