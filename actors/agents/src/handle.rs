@@ -41,6 +41,8 @@ pub struct AgentRef {
     pub(crate) runtime: Arc<Runtime>,
     pub(crate) kind: Arc<Kind>,
     pub(crate) name: Arc<str>,
+    /// The grant under which a request through this reference starts the actor.
+    pub(crate) grant: Option<crate::Grant>,
 }
 
 impl AgentRef {
@@ -212,7 +214,7 @@ impl AgentRef {
             known: runtime.kinds.keys().cloned().collect(),
         };
         let kind = runtime.kinds.get(kind).ok_or_else(unknown)?.clone();
-        Ok(Self { runtime: runtime.clone(), kind, name: name.into() })
+        Ok(Self { runtime: runtime.clone(), kind, name: name.into(), grant: None })
     }
 
     pub(crate) fn key(&self) -> &str {
@@ -233,7 +235,8 @@ impl AgentRef {
     /// Returns this agent's own delegate of a kind. Its key is this key, `~` and this kind.
     pub(crate) fn delegate(&self, kind: &str) -> Self {
         let name = format!("{kind}/{}~{}", self.key(), self.kind.agent.name);
-        Self::named(&self.runtime, &name).expect("the builder has checked the kind")
+        let delegate = Self::named(&self.runtime, &name).expect("the builder has checked the kind");
+        delegate.under(self.grant.clone())
     }
 
     pub(crate) fn delegates(&self) -> Vec<Self> {
@@ -257,8 +260,7 @@ impl AgentRef {
         let attempts = async move {
             loop {
                 let mail = |reply| Mail::Request(Box::new(request.clone()), reply);
-                match self.runtime.activate(&self.name).await?.ask_within(ACCEPT_WITHIN, mail).await
-                {
+                match self.runtime.activate(self).await?.ask_within(ACCEPT_WITHIN, mail).await {
                     // The actor was passivated before it read the request.
                     Err(AskError::Closed) => tokio::time::sleep(Duration::from_millis(1)).await,
                     other => return other.map_err(AgentError::interrupted)?,

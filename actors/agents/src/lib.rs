@@ -122,7 +122,7 @@ pub use policy::{
 pub use schedule::Allocation;
 pub use schemars;
 pub use store::{
-    FileSessions, Note, OWN_SPACE, OpenSession, Recall, Recalled, SessionLog, SessionStore,
+    FileSessions, Grant, Note, OWN_SPACE, OpenSession, Recall, Recalled, SessionLog, SessionStore,
     StoreError,
 };
 pub use tool::ToolSource;

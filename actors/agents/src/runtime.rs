@@ -19,8 +19,8 @@ use crate::places::Places;
 use crate::pool::Pool;
 use crate::router::Router;
 use crate::{
-    AgentError, AgentsConfig, BoxFuture, PolicyError, Recall, SessionStore, State, Status,
-    ToolSource,
+    AgentError, AgentRef, AgentsConfig, BoxFuture, PolicyError, Recall, SessionStore, State,
+    Status, ToolSource,
 };
 
 pub(crate) struct Runtime {
@@ -50,10 +50,10 @@ pub(crate) struct Active {
     pub(crate) changed: Instant,
 }
 
-/// The function that starts the actor of the named agent.
+/// The function that starts the actor of an agent.
 ///
 /// An actor starts other agents when it delegates or sends. So the runtime lies below the actor, and is given this.
-type Start = fn(&Arc<Runtime>, &str) -> BoxFuture<'static, Option<Address<Mail>>>;
+type Start = fn(AgentRef) -> BoxFuture<'static, Option<Address<Mail>>>;
 
 impl Runtime {
     pub(crate) fn trail(&self) -> &Trail {
@@ -86,12 +86,9 @@ impl Runtime {
     }
 
     /// Returns the agent's actor, and starts one if necessary.
-    pub(crate) async fn activate(
-        self: &Arc<Self>,
-        name: &Arc<str>,
-    ) -> Result<Address<Mail>, AgentError> {
+    pub(crate) async fn activate(&self, agent: &AgentRef) -> Result<Address<Mail>, AgentError> {
         while !self.system.is_stopping() {
-            if let Some(mut address) = self.register(name)? {
+            if let Some(mut address) = self.register(agent)? {
                 let started = address.wait_for(Option::is_some).await;
                 return started.ok().and_then(|it| it.clone()).ok_or(AgentError::Stopped);
             }
@@ -102,10 +99,10 @@ impl Runtime {
 
     /// Returns `None` while an idle agent makes room.
     fn register(
-        self: &Arc<Self>,
-        name: &Arc<str>,
+        &self,
+        agent: &AgentRef,
     ) -> Result<Option<watch::Receiver<Option<Address<Mail>>>>, AgentError> {
-        let mut active = self.active.lock();
+        let (name, mut active) = (&agent.name, self.active.lock());
         if let Some(known) = active.get(name) {
             return Ok(Some(known.address.clone()));
         }
@@ -126,7 +123,7 @@ impl Runtime {
             Active { address: address.clone(), status: Status::default(), changed: Instant::now() },
         );
         drop(active);
-        let started = (self.start)(self, name);
+        let started = (self.start)(agent.clone());
         // A task of its own, because other callers wait for this start too.
         tokio::spawn(async move { _ = sender.send(started.await) });
         Ok(Some(address))

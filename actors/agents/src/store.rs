@@ -1,6 +1,7 @@
 //! Stores for the sessions of agents, and for their long-term memory.
 
 mod file_sessions;
+mod grant;
 mod marks;
 mod memory;
 
@@ -9,6 +10,7 @@ use umbel_actors::storage::{JournalError, StorageError};
 use umbel_derive::DebugAsDisplay;
 
 pub use self::file_sessions::FileSessions;
+pub use self::grant::Grant;
 pub(crate) use self::memory::space_of;
 pub use self::memory::{Note, OWN_SPACE, Recall, Recalled};
 use crate::BoxFuture;
@@ -38,6 +40,34 @@ pub trait SessionStore: Send + Sync + 'static {
     /// # Errors
     /// Returns [`StoreError::Failed`] if the store has failed.
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
+
+    /// Does the same as [`open`](Self::open) for a node of a cluster. The default ignores the grant.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Fenced`] if the holder of a later grant has opened the journal, and the errors of
+    /// [`open`](Self::open).
+    fn open_under<'a>(
+        &'a self,
+        agent: &'a str,
+        grant: &'a Grant,
+    ) -> BoxFuture<'a, Result<OpenSession, StoreError>> {
+        let _ = grant;
+        self.open(agent)
+    }
+
+    /// Does the same as [`remove`](Self::remove) for a node of a cluster. The default ignores the grant.
+    ///
+    /// # Errors
+    /// Returns [`StoreError::Fenced`] if the holder of a later grant has opened the journal, and the errors of
+    /// [`remove`](Self::remove).
+    fn remove_under<'a>(
+        &'a self,
+        agent: &'a str,
+        grant: &'a Grant,
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        let _ = grant;
+        self.remove(agent)
+    }
 
     /// Returns the reasons why [`busy`](Self::busy) or [`dated`](Self::dated) has left agents out, for the health.
     fn problems(&self) -> Vec<String> {
@@ -74,7 +104,7 @@ pub trait SessionLog: Send + Sync {
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum StoreError {
-    /// The log is no longer the latest. Nothing was written.
+    /// The log or the grant is no longer the latest. Nothing was written.
     #[error("another node has opened the session")]
     Fenced,
     /// The input cannot be stored. Nothing was written.

@@ -1,13 +1,18 @@
 //! Sessions in a database.
 
 use umbel_agents::__private::digest;
-use umbel_agents::{BoxFuture, OpenSession, SessionLog, SessionStore, StoreError};
+use umbel_agents::{BoxFuture, Grant, OpenSession, SessionLog, SessionStore, StoreError};
 use umbel_database::Database;
 use umbel_database::sqlx::{AnyConnection, query, query_as, query_scalar};
 
 use crate::schema::{Fallible, SESSIONS, erase, stored, write};
 
+/// The beginning of the column `holder`, before an epoch and a random text. Without an epoch, that text is alone.
+const HOLDER_FORMAT: &str = "umbel-holder 1 ";
+
 /// A [`SessionStore`] that nodes can share. Only the last one that opened a session can write it.
+///
+/// In a cluster, a former holder of the agent can neither open nor remove a session that a later one has opened.
 ///
 /// On PostgreSQL, each call has the deadline and the settings of [`Database::transact`].
 #[derive(Clone, Debug)]
@@ -29,28 +34,107 @@ impl DatabaseSessions {
         stored(async { Ok(database.migrate("agent_sessions", SESSIONS).await?) }).await?;
         Ok(Self(database.clone()))
     }
+
+    /// Takes or removes a session, unless the holder of a later grant has opened it.
+    async fn change(&self, agent: &str, grant: Option<&Grant>, change: Change) -> Fallible<Taken> {
+        let mut overruled = None;
+        loop {
+            let attempt = write(&self.0, async |connection| {
+                let lock = query_scalar(
+                    "UPDATE agent_session SET busy = busy WHERE agent = $1 RETURNING holder",
+                );
+                let former: Option<String> =
+                    lock.bind(agent).fetch_all(&mut *connection).await?.pop();
+                let (stored, own) = (former.as_deref().and_then(epoch_of), grant.map(Grant::epoch));
+                if own.is_some() && stored > own && former != overruled {
+                    return Ok(Err(former));
+                }
+                let holder = match (own.or(stored), digest::random::<16>()) {
+                    (Some(epoch), random) => format!("{HOLDER_FORMAT}{epoch} {random}"),
+                    (None, random) => random,
+                };
+                // A row that appears now is not locked, and may be that of a later holder.
+                let records = match former {
+                    Some(_) => change.apply(connection, agent, &holder).await?,
+                    None => Vec::new(),
+                };
+                Ok(Ok(Taken { holder, records }))
+            });
+            let former = match attempt.await? {
+                Ok(taken) => return Ok(taken),
+                Err(former) => former,
+            };
+            // If the grant is the latest after that holder was read, the higher epoch is from before the epochs
+            // began anew. This holds only for that very holder.
+            match grant {
+                Some(grant) if overruled.is_none() && grant.is_current().await? => {
+                    overruled = former
+                }
+                _ => return Err(StoreError::Fenced.into()),
+            }
+        }
+    }
+
+    async fn take(&self, agent: &str, grant: Option<&Grant>) -> Fallible<OpenSession> {
+        let Taken { holder, records } = self.change(agent, grant, Change::Take).await?;
+        let (database, agent) = (self.0.clone(), agent.into());
+        Ok((Box::new(Log { database, agent, holder, records: records.len() as i64 }), records))
+    }
+
+    async fn delete(&self, agent: &str, grant: Option<&Grant>) -> Fallible<()> {
+        self.change(agent, grant, Change::Delete).await?;
+        erase(&self.0).await
+    }
+}
+
+/// A change of a session's row that a later holder forbids.
+#[derive(Clone, Copy)]
+enum Change {
+    Take,
+    Delete,
+}
+
+/// The new holder of a session, and the records that it has after a [`Change`].
+struct Taken {
+    holder: String,
+    records: Vec<String>,
+}
+
+impl Change {
+    /// Changes a locked row, and returns the records that remain.
+    async fn apply(
+        self,
+        connection: &mut AnyConnection,
+        agent: &str,
+        holder: &str,
+    ) -> Fallible<Vec<String>> {
+        if let Self::Delete = self {
+            let delete = query("DELETE FROM agent_session WHERE agent = $1");
+            delete.bind(agent).execute(connection).await?;
+            return Ok(Vec::new());
+        }
+        let take = query("UPDATE agent_session SET holder = $2 WHERE agent = $1");
+        take.bind(agent).bind(holder).execute(&mut *connection).await?;
+        let read = query_scalar("SELECT record FROM agent_record WHERE agent = $1 ORDER BY n");
+        Ok(read.bind(agent).fetch_all(connection).await?)
+    }
+}
+
+fn epoch_of(holder: &str) -> Option<u64> {
+    holder.strip_prefix(HOLDER_FORMAT)?.split_once(' ')?.0.parse().ok()
 }
 
 impl SessionStore for DatabaseSessions {
     fn open<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<OpenSession, StoreError>> {
-        stored(async move {
-            let holder = digest::random::<16>();
-            let records: Vec<String> = write(&self.0, async |connection| {
-                let take = query("UPDATE agent_session SET holder = $2 WHERE agent = $1");
-                take.bind(agent).bind(&holder).execute(&mut *connection).await?;
-                let read =
-                    query_scalar("SELECT record FROM agent_record WHERE agent = $1 ORDER BY n");
-                Ok(read.bind(agent).fetch_all(connection).await?)
-            })
-            .await?;
-            let log = Log {
-                database: self.0.clone(),
-                agent: agent.into(),
-                holder,
-                records: records.len() as i64,
-            };
-            Ok((Box::new(log) as _, records))
-        })
+        stored(self.take(agent, None))
+    }
+
+    fn open_under<'a>(
+        &'a self,
+        agent: &'a str,
+        grant: &'a Grant,
+    ) -> BoxFuture<'a, Result<OpenSession, StoreError>> {
+        stored(self.take(agent, Some(grant)))
     }
 
     fn busy(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
@@ -70,11 +154,15 @@ impl SessionStore for DatabaseSessions {
     }
 
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
-        stored(async move {
-            let remove = query("DELETE FROM agent_session WHERE agent = $1").bind(agent);
-            write(&self.0, async |it| Ok(remove.execute(it).await?)).await?;
-            erase(&self.0).await
-        })
+        stored(self.delete(agent, None))
+    }
+
+    fn remove_under<'a>(
+        &'a self,
+        agent: &'a str,
+        grant: &'a Grant,
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        stored(self.delete(agent, Some(grant)))
     }
 }
 

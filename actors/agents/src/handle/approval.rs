@@ -55,6 +55,29 @@ impl AgentRef {
         verdict: Verdict,
         reason: &str,
     ) -> Result<(), AgentError> {
+        Self::pass_verdict((runtime, None), id, verdict, reason).await
+    }
+
+    /// Decides any approval under this reference's grant.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Agents::refuse_because`](crate::Agents::refuse_because).
+    #[doc(hidden)]
+    pub async fn decide_under_grant(
+        &self,
+        id: &str,
+        verdict: Verdict,
+        reason: &str,
+    ) -> Result<(), AgentError> {
+        Self::pass_verdict((&self.runtime, self.grant.clone()), id, verdict, reason).await
+    }
+
+    async fn pass_verdict(
+        (runtime, grant): (&Arc<Runtime>, Option<crate::Grant>),
+        id: &str,
+        verdict: Verdict,
+        reason: &str,
+    ) -> Result<(), AgentError> {
         if reason.len() > REASON_BYTES_MAX {
             return Err(AgentError::ReasonTooLong);
         }
@@ -62,7 +85,7 @@ impl AgentRef {
             .rsplit_once('/')
             .filter(|_| id.len() < 512 && !id.contains(char::is_control))
             .and_then(|(agent, _)| Self::named(runtime, agent).ok());
-        let agent = agent.ok_or(AgentError::NoSuchApproval)?;
+        let agent = agent.ok_or(AgentError::NoSuchApproval)?.under(grant);
         agent.request(Request::Decide(id.into(), verdict, reason.trim().into())).await.map(drop)
     }
 }

@@ -16,10 +16,14 @@ impl Shell {
     pub(super) async fn forget(&mut self, context: &mut Context<Self>) -> Result<(), StoreError> {
         // A session that cannot be read must be removable, too.
         let mut entry = Entry::new("forget", "", "done");
-        if let Ok(work) = self.load().await {
-            work.abandon().await;
-            work.join().await;
-            entry = work.session.entry("forget", "", "done");
+        match self.load().await {
+            Ok(work) => {
+                work.abandon().await;
+                work.join().await;
+                entry = work.session.entry("forget", "", "done");
+            }
+            Err(StoreError::Fenced) => return Err(StoreError::Fenced),
+            Err(_) => {}
         }
         self.enter(State::Terminating);
         let runtime = self.agent.runtime.clone();
@@ -52,9 +56,9 @@ impl Shell {
                 .await
                 .map_err(|why| StoreError::Failed(why.to_string()))?;
         }
-        let (runtime, copy) = (self.agent.runtime.clone(), copy_of(&self.agent));
+        let copy = copy_of(&self.agent);
         let mut ids = BTreeSet::from_iter(self.work.take().map(|it| it.session.id.clone()));
-        let copies = runtime.store.open(&copy).await.map(|it| it.1);
+        let copies = self.agent.open_journal(&copy).await.map(|it| it.1);
         for record in copies.iter().flatten() {
             ids.extend(record.strip_prefix(ID_FORMAT).map(String::from));
         }
@@ -64,9 +68,9 @@ impl Shell {
             }
         }
         if copies != Ok(Vec::new()) {
-            runtime.store.remove(&copy).await?;
+            self.agent.remove_journal(&copy).await?;
         }
-        runtime.store.remove(self.agent.name()).await?;
+        self.agent.remove_journal(self.agent.name()).await?;
         self.enter(State::Terminated);
         context.stop();
         Ok(())
@@ -75,7 +79,7 @@ impl Shell {
 
 /// Stores the id that names an agent's sandboxes in a journal of its own, so that it outlives damage to the session.
 pub(super) async fn keep_id(agent: &AgentRef, id: &str) -> Result<(), StoreError> {
-    let (mut log, records) = agent.runtime.store.open(&copy_of(agent)).await?;
+    let (mut log, records) = agent.open_journal(&copy_of(agent)).await?;
     let record = format!("{ID_FORMAT}{id}");
     if !records.contains(&record) {
         log.append(vec![record]).await?;

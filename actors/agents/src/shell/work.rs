@@ -54,7 +54,7 @@ pub(super) struct Work {
 
 impl Work {
     pub(super) async fn load(agent: AgentRef) -> Result<Self, StoreError> {
-        let (log, records) = agent.runtime.store.open(agent.name()).await?;
+        let (log, records) = agent.open_journal(agent.name()).await?;
         let session = match records.split_first() {
             Some((first, others)) => Session::replay(first, others).map_err(StoreError::Failed)?,
             None => Session::new(&agent.kind.agent.name),

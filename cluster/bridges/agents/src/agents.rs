@@ -22,7 +22,7 @@ use umbel_cluster::{ClusterTopic, Node, TopicError};
 use umbel_derive::DebugAsDisplay;
 use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
-use crate::seat::{Mail, Order, POLL, Seat};
+use crate::seat::{Mail, Order, POLL, SEATS, Seat};
 
 /// Interval at which each node wakes the agents that have unfinished turns.
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
@@ -91,9 +91,10 @@ impl ClusterAgents {
         let local = agents.local.clone();
         let open = |name: &str| Ok((name.into(), node.topic(&format!("umbel-agents.{name}"))?));
         let _ = agents.seats.1.set(local.topics().map(open).collect::<Result<_, TopicError>>()?);
+        let own = Some((local, ownership.clone()));
         let options =
-            EntityOptions::new().prepare(move |seat: &mut Seat| seat.agents = Some(local.clone()));
-        let _ = agents.seats.0.set(ownership.entities_with("umbel-agents", options).await?);
+            EntityOptions::new().prepare(move |seat: &mut Seat| seat.node.clone_from(&own));
+        let _ = agents.seats.0.set(ownership.entities_with(SEATS, options).await?);
         let (system, sweeper) = (node.system().clone(), agents.clone());
         tokio::spawn(async move {
             tokio::select! {

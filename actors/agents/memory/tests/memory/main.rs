@@ -1,6 +1,7 @@
 //! The tests of notes and sessions in a database.
 
 mod embedders;
+mod grants;
 mod notes;
 #[cfg(unix)]
 mod outages;

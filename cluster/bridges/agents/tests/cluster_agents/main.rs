@@ -1,5 +1,6 @@
 //! The tests of agents in a cluster.
 
+mod epochs;
 mod failover;
 mod members;
 mod refusals;
