@@ -1,14 +1,17 @@
 //! The definitions of agent kinds.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
 use schemars::JsonSchema;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use umbel_services::{Method, ServiceHandle};
 
 use crate::text::matches;
-use crate::tool::MethodTool;
+use crate::tool::{FunctionTool, MethodTool};
 use crate::{Action, AgentError, Budget, Resources, Tool, ToolSource};
 
 type Bind = fn(ServiceHandle) -> Arc<dyn ToolSource>;
@@ -44,6 +47,7 @@ pub struct Agent {
     pub(crate) name: String,
     pub(crate) instructions: String,
     pub(crate) model: String,
+    pub(crate) fallback: Option<String>,
     pub(crate) budget: Budget,
     pub(crate) daily: Option<Budget>,
     pub(crate) priority: u8,
@@ -54,6 +58,8 @@ pub struct Agent {
     pub(crate) is_single_turn: bool,
     pub(crate) takes_notes: bool,
     pub(crate) rewrites_queries: bool,
+    pub(crate) keeps_transcript: bool,
+    pub(crate) functions: Vec<FunctionTool>,
     pub(crate) methods: Vec<(String, Bind)>,
     pub(crate) patterns: Vec<String>,
     pub(crate) reaches: BTreeSet<(Action, String)>,
@@ -91,6 +97,12 @@ impl Agent {
         Self { model: name.into(), ..self }
     }
 
+    /// Selects a model of [`AgentsBuilder::named_model`](crate::AgentsBuilder::named_model) that answers while all
+    /// servers of the kind's own model fail. Its own limits and prices apply.
+    pub fn fallback(self, name: &str) -> Self {
+        Self { fallback: Some(name.into()), ..self }
+    }
+
     /// Sets the limits of each turn.
     pub fn budget(self, budget: Budget) -> Self {
         Self { budget, ..self }
@@ -111,6 +123,11 @@ impl Agent {
     /// Keeps only the last user messages of a session, with their answers. By default, old ones are summarised.
     pub fn keep(self, turns: usize) -> Self {
         Self { keep: Some(turns), ..self }
+    }
+
+    /// Keeps the last 8 MiB of the summarised messages for [`AgentRef::transcript`](crate::AgentRef::transcript).
+    pub fn keeps_transcript(self) -> Self {
+        Self { keeps_transcript: true, ..self }
     }
 
     /// Removes a session with its delegates and sandboxes when it has not changed for this long. Its notes stay.
@@ -143,6 +160,40 @@ impl Agent {
     /// The service finds the calling agent in the header `agent`, as `kind/key`.
     pub fn tool<M: Method + JsonSchema>(mut self, service: &str) -> Self {
         self.methods.push((service.into(), MethodTool::<M>::source));
+        self
+    }
+
+    /// Offers a function. The model reads the doc comments of its argument's type, and the text of an `Err`.
+    ///
+    /// A call has 60 s, and is never repeated after a crash. Only a [method](Self::tool) can be idempotent.
+    ///
+    /// ```
+    /// use umbel::agents::Agent;
+    ///
+    /// /// Returns the text of a page of the handbook.
+    /// #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+    /// struct Read {
+    ///     page: u32,
+    /// }
+    ///
+    /// async fn read(Read { page }: Read) -> std::io::Result<String> {
+    ///     std::fs::read_to_string(format!("handbook/{page}.md"))
+    /// }
+    ///
+    /// let desk = Agent::new("desk").function("read", read);
+    /// ```
+    pub fn function<A, R, E, F>(
+        mut self,
+        name: &str,
+        function: impl Fn(A) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        A: JsonSchema + Serialize + DeserializeOwned,
+        R: Serialize + 'static,
+        E: Display,
+        F: Future<Output = Result<R, E>> + Send + 'static,
+    {
+        self.functions.push(FunctionTool::new(name, function));
         self
     }
 

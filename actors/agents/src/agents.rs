@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 use umbel_trail::{Entry, Trail};
 
+use crate::life::RECOVERY;
 use crate::runtime::Runtime;
 use crate::turn::delegate_of;
 use crate::{
@@ -129,7 +130,9 @@ impl Agents {
         let drained = async {
             for agent in agents {
                 // A delegate has stopped between two steps, so its task does not return.
-                let is_own = |step: &String| delegate_of(&agent.kind.agent, step).is_none();
+                let is_own = |step: &String| {
+                    step != RECOVERY && delegate_of(&agent.kind.agent, step).is_none()
+                };
                 while self.0.running(agent.name()).is_some()
                     && agent.status().await.is_ok_and(|it| it.waits_for.iter().any(is_own))
                 {

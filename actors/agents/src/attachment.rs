@@ -7,6 +7,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 
+/// Maximum size of the attachments of one prompt, and of the results of one step.
+pub(crate) const ATTACHED_BYTES_MAX: usize = 8 << 20;
+
+/// The length of text that costs as many tokens as a usual image.
+const IMAGE_BYTES: usize = 4000;
+
 /// An image or a file for the model. Its clones share their bytes.
 ///
 /// ```
@@ -67,10 +73,29 @@ impl Attachment {
         self.is_text().then(|| String::from_utf8_lossy(&self.to_bytes()).into_owned())
     }
 
+    /// Returns the length of a text that costs about as many tokens.
+    pub(crate) fn weight(&self) -> usize {
+        match self.media_type.starts_with("image/") {
+            true => IMAGE_BYTES,
+            false if self.is_text() => self.size(),
+            false => IMAGE_BYTES + self.size() / 32,
+        }
+    }
+
+    fn size(&self) -> usize {
+        self.base64.trim_end_matches('=').len() * 3 / 4
+    }
+
     fn is_text(&self) -> bool {
         let essence = self.media_type.split(';').next().unwrap_or_default();
         essence.starts_with("text/") || essence == "application/json"
     }
+}
+
+/// Returns the size of attachments. Each counts at least 4 KiB, which bounds their number.
+pub(crate) fn bytes<'a>(attachments: impl IntoIterator<Item = &'a Attachment>) -> usize {
+    let size = |it: &Attachment| it.size().max(4096 + it.name.len() + it.media_type.len());
+    attachments.into_iter().map(size).sum()
 }
 
 impl fmt::Debug for Attachment {

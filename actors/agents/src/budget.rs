@@ -13,12 +13,12 @@ use serde::{Deserialize, Serialize};
 /// use umbel::agents::{Agent, Budget};
 ///
 /// let turn = Budget { tokens: 20_000, time: Duration::from_secs(60), ..Budget::default() };
-/// let day = Budget { tokens: 1_000_000, ..Budget::UNLIMITED };
+/// let day = Budget { tokens: 2_000_000, ..Budget::UNLIMITED };
 /// let desk = Agent::new("desk").budget(turn).daily(day);
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Budget {
-    /// Input and output tokens of all model calls. Default: 50,000.
+    /// Input and output tokens of all model calls. Default: 1,000,000, which covers 50 calls with a window of 32,768.
     pub tokens: u64,
     /// Cost in millionths of the currency of the model's prices. Default: no limit.
     pub money_micros: u64,
@@ -57,7 +57,12 @@ pub enum Limit {
 
 impl Default for Budget {
     fn default() -> Self {
-        Self { tokens: 50_000, money_micros: u64::MAX, calls: 50, time: Duration::from_secs(300) }
+        Self {
+            tokens: 1_000_000,
+            money_micros: u64::MAX,
+            calls: 50,
+            time: Duration::from_secs(300),
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The start of the runtime.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,8 +9,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use umbel_actors::System;
-use umbel_actors::storage::Storage;
-use umbel_services::{Placement, ServiceManager};
+use umbel_actors::storage::{DirStorage, Storage};
+use umbel_services::{Placement, Service, ServiceHost, ServiceManager};
 use umbel_trail::{Anchor, Entry, FolderAnchor, Trail, TrailOptions};
 
 use crate::builtin::{self, MORE, NOTE};
@@ -25,11 +26,13 @@ use crate::shell::Shell;
 use crate::tally::Tally;
 use crate::{
     Action, Agent, Agents, AgentsConfig, Budget, FileSessions, Model, Policy, PolicyError, Recall,
-    Resources, Rules, SessionStore, StartError, ToolSource, restrictions,
+    Resources, Rules, SessionStore, StartError, StoreError, ToolSource, restrictions,
 };
 
 /// Time for which a start waits for the services of its tools.
 const SERVICES_WITHIN: Duration = Duration::from_secs(5);
+
+type Hosting = BoxFuture<'static, Result<(), String>>;
 
 /// The parts of [`Agents`].
 #[must_use]
@@ -38,6 +41,10 @@ pub struct AgentsBuilder {
     services: ServiceManager,
     config: AgentsConfig,
     storage: Option<Arc<dyn Storage>>,
+    /// The folder that becomes the storage, unless one is set.
+    folder: Option<PathBuf>,
+    /// The starts of the services that the builder was given.
+    hosts: Vec<Box<dyn FnOnce(ServiceManager) -> Hosting + Send + Sync>>,
     store: Option<Arc<dyn SessionStore>>,
     memory: Option<Arc<dyn Recall>>,
     router: Option<Arc<dyn Router>>,
@@ -54,6 +61,22 @@ impl Agents {
     pub fn builder(system: &System, services: &ServiceManager) -> AgentsBuilder {
         AgentsBuilder::new(system, services)
     }
+
+    /// Returns a builder for a program that has only agents. It needs a model and a kind.
+    ///
+    /// The agents get a [system](Self::system) of their own, and keep their data in the folder. Until
+    /// [`AgentsBuilder::policy`] replaces it, the policy allows each call of a tool that a kind offers.
+    pub fn in_folder(folder: impl Into<PathBuf>) -> AgentsBuilder {
+        let system = System::new("agents");
+        let builder = AgentsBuilder::new(&system, &ServiceManager::new(&system));
+        AgentsBuilder { folder: Some(folder.into()), ..builder }
+            .policy(Rules::new().allow_named(Action::Call, "*"))
+    }
+
+    /// Returns the system in which the agents run, for its shutdown.
+    pub fn system(&self) -> &System {
+        &self.0.system
+    }
 }
 
 impl AgentsBuilder {
@@ -66,6 +89,8 @@ impl AgentsBuilder {
             services: services.clone(),
             config: AgentsConfig::default(),
             storage: None,
+            folder: None,
+            hosts: Vec::new(),
             store: None,
             memory: None,
             router: None,
@@ -111,6 +136,16 @@ impl AgentsBuilder {
     /// Adds a server of a model that kinds select by [`Agent::model`].
     pub fn named_model(mut self, name: &str, model: impl Model) -> Self {
         self.models.entry(name.into()).or_default().push(Arc::new(model));
+        self
+    }
+
+    /// Starts a service with the agents, so that kinds can offer its methods by [`Agent::tool`].
+    pub fn service(mut self, host: ServiceHost<impl Service>) -> Self {
+        self.hosts.push(Box::new(|services| {
+            Box::pin(
+                async move { services.start(host).await.map(drop).map_err(|why| why.to_string()) },
+            )
+        }));
         self
     }
 
@@ -162,6 +197,13 @@ impl AgentsBuilder {
     fn starting(mut self) -> BoxFuture<'static, Result<Agents, StartError>> {
         Box::pin(async move {
             self.check().map_err(StartError::Invalid)?;
+            if let Some(folder) = self.folder.take().filter(|_| self.storage.is_none()) {
+                let opened = DirStorage::open(folder).await.map_err(StoreError::from)?;
+                self.storage = Some(Arc::new(opened));
+            }
+            for host in std::mem::take(&mut self.hosts) {
+                host(self.services.clone()).await.map_err(StartError::Invalid)?;
+            }
             let storage = self
                 .storage
                 .clone()
@@ -296,6 +338,12 @@ impl AgentsBuilder {
             .get(&agent.model)
             .ok_or("has no model; add it by `model` or `named_model`")?
             .clone();
+        let fallback = agent.fallback.as_ref().map(|name| {
+            let missing =
+                format!("falls back to the unknown model {name:?}; add it by `named_model`");
+            pools.get(name).cloned().ok_or(missing)
+        });
+        let fallback = fallback.transpose()?;
         let daily = agent.daily.unwrap_or(Budget::UNLIMITED);
         if daily.is_empty() || daily.calls == 0 {
             return Err("has a daily limit of zero, so it would wait for ever".into());
@@ -312,7 +360,9 @@ impl AgentsBuilder {
         let mut own: Vec<_> = agent
             .methods
             .iter()
-            .flat_map(|(service, bind)| tools_of(bind(self.services.service(service))))
+            .map(|(service, bind)| bind(self.services.service(service)))
+            .chain(agent.functions.iter().map(|it| Arc::new(it.clone()) as _))
+            .flat_map(tools_of)
             .collect();
         for (action, name) in &agent.reaches {
             match action {
@@ -349,7 +399,7 @@ impl AgentsBuilder {
         if shared.is_empty() && !agent.patterns.is_empty() {
             return Err("selects tools by name, but there is no source; add one by `tools`".into());
         }
-        let kind = Kind { agent, pool, own, shared };
+        let kind = Kind { agent, pool, fallback, own, shared };
         // A source with a problem may lack tools for now. The health then reports the mark.
         if kind.has_all_tools() {
             kind.check_marks()?;

@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::feed::{Feed, Progress};
 use crate::mail::Request;
-use crate::outcome::Tether;
+use crate::prompt::Tether;
 use crate::{
     AgentError, AgentRef, End, Event, Outcome, Spent, ToolError, ToolOutput, ToolResult, Turn,
 };

@@ -25,7 +25,7 @@ pub enum AgentError {
     BadKey,
     /// The message was not accepted.
     #[error(
-        "the message is too large: its text may have 1 MiB (64 KiB on a topic), and its id 128 bytes"
+        "the message is too large: its text may have 1 MiB (64 KiB on a topic), its id 128 bytes, and its attachments and earlier messages 8 MiB each"
     )]
     TooLarge,
     /// Too many messages wait for the agent, or too many agents work. The message was not accepted.
@@ -69,7 +69,7 @@ pub enum AgentError {
     /// The turn has ended without an answer of the requested type.
     #[error("the turn ended as {:?} without the requested answer: {why}", outcome.end)]
     Unfit {
-        /// The error of the parser.
+        /// The error of the parser or of the check.
         why: String,
         /// The outcome of the turn.
         outcome: Box<Outcome>,

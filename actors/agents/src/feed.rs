@@ -1,12 +1,13 @@
 //! The progress of a turn, as its actor reports it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 
-use crate::{ApprovalRequest, Outcome};
+use crate::{ApprovalRequest, Outcome, ToolCall, Usage};
 
-/// Number of events of a turn after which no more text is streamed. The outcome has the whole answer.
+/// Number of events of a turn after which only its questions and its end are reported. The outcome has the whole answer.
 const EVENTS_MAX: usize = 1 << 17;
 
 /// All events of a turn so far. A slow reader never holds up the agent.
@@ -18,7 +19,13 @@ pub(crate) struct Feed(watch::Sender<Vec<Progress>>);
 pub(crate) enum Progress {
     Text(String),
     Retry,
+    Reasoning(String),
+    Usage(Usage),
+    ModelUnavailable(String, Duration),
+    ToolCalled(ToolCall),
     ToolStarted(String),
+    /// The id of a call, and its result.
+    ToolFinished(String, Result<String, String>),
     /// A question of the agent with this name, which may be a delegate.
     ApprovalRequested(Arc<str>, Box<ApprovalRequest>),
     Ended(Outcome),
@@ -28,8 +35,11 @@ pub(crate) enum Progress {
 impl Feed {
     pub(crate) fn push(&self, event: Progress) {
         self.0.send_modify(|events| {
-            let is_full = events.len() >= EVENTS_MAX && matches!(event, Progress::Text(_));
-            if !is_full && !is_closed(events) {
+            let is_vital = matches!(
+                event,
+                Progress::ApprovalRequested(..) | Progress::Ended(_) | Progress::Interrupted(_)
+            );
+            if (is_vital || events.len() < EVENTS_MAX) && !is_closed(events) {
                 events.push(event);
             }
         });

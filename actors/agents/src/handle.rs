@@ -2,6 +2,7 @@
 
 mod approval;
 mod turn;
+mod typed;
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,15 +14,14 @@ use umbel_actors::AskError;
 
 pub use self::approval::Approval;
 pub use self::turn::{Event, Turn};
+pub use self::typed::TypedTurn;
 use crate::agent::check_key;
 use crate::builtin::HOPS_MAX;
-use crate::description::schema_of;
 use crate::kind::Kind;
 use crate::mail::{Mail, Request, Response};
+use crate::prompt::TEXT_BYTES_MAX;
 use crate::runtime::Runtime;
-use crate::{Action, AgentError, BoxFuture, ChatMessage, Outcome, Prompt, Status};
-
-const TEXT_BYTES_MAX: usize = 1 << 20;
+use crate::{Action, AgentError, BoxFuture, ChatMessage, Outcome, Prompt, Status, Transcript};
 
 /// Maximum time for an agent to store a request.
 const ACCEPT_WITHIN: Duration = Duration::from_secs(60);
@@ -60,30 +60,38 @@ impl AgentRef {
         self.begin(prompt).await?.outcome().await
     }
 
-    /// Asks for an answer of a type.
+    /// Asks for an answer of a type. The model corrects one that does not fit: see [`TypedTurn`].
     ///
     /// # Errors
-    /// Returns [`AgentError::Unfit`] with the outcome if the text of the answer is not a `T` in JSON, and the
+    /// Returns [`AgentError::Unfit`] with the outcome if the last answer is not a `T` in JSON, and the
     /// errors of [`Self::ask`].
     pub async fn ask_for<T: JsonSchema + DeserializeOwned>(
         &self,
         prompt: impl Into<Prompt>,
     ) -> Result<T, AgentError> {
-        let outcome = self.ask(Prompt { schema: Some(schema_of::<T>()), ..prompt.into() }).await?;
-        let json = outcome.text.trim().trim_start_matches("```json").trim_matches('`');
-        serde_json::from_str(json)
-            .map_err(|why| AgentError::Unfit { why: why.to_string(), outcome: Box::new(outcome) })
+        self.begin_for(prompt).await?.answer().await.map(|it| it.0)
+    }
+
+    /// Begins a turn like [`Self::ask_for`], and returns it for its checks, events and outcome.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::begin`].
+    pub async fn begin_for<T: JsonSchema + DeserializeOwned>(
+        &self,
+        prompt: impl Into<Prompt>,
+    ) -> Result<TypedTurn<T>, AgentError> {
+        TypedTurn::begin(self, prompt.into()).await
     }
 
     /// Sends a message, and returns when it is durable. Turns run in order, and 16 can wait.
     ///
     /// # Errors
-    /// Returns [`AgentError::TooLarge`] if the text is longer than 1 MiB or the id longer than 128 bytes, and
+    /// Returns [`AgentError::TooLarge`] if a part of the prompt exceeds its limit, and
     /// [`AgentError::Busy`] if 16 messages are waiting. The [errors of all
     /// requests](AgentRef#errors-of-all-requests) apply, too.
     pub async fn begin(&self, prompt: impl Into<Prompt>) -> Result<Turn, AgentError> {
         let prompt = prompt.into();
-        if prompt.text.len() > TEXT_BYTES_MAX || prompt.id.len() > 128 {
+        if prompt.is_too_large() {
             return Err(AgentError::TooLarge);
         }
         let (is_attached, prompt) = (prompt.id.is_empty(), prompt.identified());
@@ -170,6 +178,17 @@ impl AgentRef {
             unreachable!("a response fits its request")
         };
         Ok(messages)
+    }
+
+    /// Returns the conversation for people to read, or for another session to import.
+    ///
+    /// # Errors
+    /// Returns the [errors of all requests](AgentRef#errors-of-all-requests).
+    pub async fn transcript(&self) -> Result<Transcript, AgentError> {
+        let Response::Transcript(transcript) = self.request(Request::Transcript).await? else {
+            unreachable!("a response fits its request")
+        };
+        Ok(transcript)
     }
 
     /// Removes the session, its key, its notes, its sandboxes and its delegates. Repeat the call after an error.

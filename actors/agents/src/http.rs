@@ -65,7 +65,17 @@ async fn talk(
         let (name, data) = match turn.next().await? {
             Event::Text(text) => ("text", json!(text)),
             Event::Retry => ("retry", Value::Null),
+            Event::Reasoning(text) => ("reasoning", json!(text)),
+            Event::Usage(usage) => ("usage", json!(usage)),
+            Event::ModelUnavailable { why, wait } => {
+                ("unavailable", json!({ "why": why, "wait_ms": wait.as_millis() as u64 }))
+            }
+            Event::ToolCalled(call) => ("call", json!(call)),
             Event::ToolStarted(tool) => ("tool", json!(tool)),
+            Event::ToolFinished { id, result } => {
+                let (has_failed, Ok(text) | Err(text)) = (result.is_err(), result);
+                ("result", json!({ "id": id, "text": text, "has_failed": has_failed }))
+            }
             Event::ApprovalRequested(approval) => ("approval", json!(*approval)),
             Event::Ended(outcome) => ("ended", json!(outcome)),
             Event::Interrupted(why) => ("interrupted", json!(why)),

@@ -14,6 +14,7 @@ use crate::{Agent, Tool, ToolSource};
 pub(crate) struct Kind {
     pub(crate) agent: Agent,
     pub(crate) pool: Arc<Pool>,
+    pub(crate) fallback: Option<Arc<Pool>>,
     pub(crate) own: Vec<(Arc<Tool>, Provider)>,
     pub(crate) shared: Vec<Arc<dyn ToolSource>>,
 }
@@ -29,6 +30,17 @@ pub(crate) enum Provider {
 pub(crate) type Tools = BTreeMap<String, (Arc<Tool>, Provider)>;
 
 impl Kind {
+    /// Returns the model for the next call: the kind's own, unless only the fallback has a server that works.
+    pub(crate) fn model(&self) -> &Arc<Pool> {
+        let fallback = self.fallback.as_ref().filter(|it| !self.pool.is_up() && it.is_up());
+        fallback.unwrap_or(&self.pool)
+    }
+
+    /// Returns the number of servers of the model and of its fallback.
+    pub(crate) fn servers(&self) -> usize {
+        self.pool.servers() + self.fallback.as_ref().map_or(0, |it| it.servers())
+    }
+
     /// Returns whether no source of tools has a problem, during which it may lack some.
     pub(crate) fn has_all_tools(&self) -> bool {
         self.shared.iter().all(|it| it.problems().is_empty())

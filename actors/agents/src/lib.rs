@@ -42,7 +42,8 @@
 //!
 //! 1. Plain data and interfaces, such as `budget`, `outcome`, `description`, `model` and `policy`.
 //! 2. Decisions. `session` is an agent's state, as a fold over the records of its journal. `turn` decides the next
-//!    step from that state, and `window` what the model sees. These three are pure. `enforcer` applies the policy.
+//!    step from that state, `window` what the model sees, and `retry` what follows a failed call. These four are
+//!    pure. `enforcer` applies the policy.
 //! 3. `runtime` has the parts that all agents share. `handle` sends `mail` to an agent, for callers and other agents.
 //! 4. `shell` is the actor. It makes new records durable, and only then starts the steps that they announce.
 //! 5. `builder` puts the parts together, and returns [`Agents`].
@@ -50,6 +51,7 @@
 mod agent;
 mod agents;
 mod approval;
+mod arguments;
 mod attachment;
 mod budget;
 mod builder;
@@ -61,6 +63,7 @@ mod delivery;
 mod description;
 mod enforcer;
 mod error;
+mod expectation;
 mod feed;
 mod handle;
 mod health;
@@ -76,7 +79,9 @@ mod output;
 mod places;
 pub mod policy;
 mod pool;
+mod prompt;
 mod restrictions;
+mod retry;
 mod router;
 mod runtime;
 mod schedule;
@@ -87,6 +92,7 @@ mod tally;
 mod text;
 pub mod tool;
 mod topic;
+mod transcript;
 mod turn;
 mod window;
 
@@ -102,7 +108,7 @@ pub use description::Tool;
 pub use enforcer::Permit;
 pub use error::{AgentError, StartError};
 pub use futures_util::future::BoxFuture;
-pub use handle::{AgentRef, Approval, Event, Turn};
+pub use handle::{AgentRef, Approval, Event, Turn, TypedTurn};
 pub use health::Health;
 pub use life::{State, Status, TransitionError};
 /// Another name for [`ChatMessage`].
@@ -112,13 +118,14 @@ pub use model::{
     About, Answer, ChatMessage, Embedder, Finish, Model, ModelError, ModelRequest, Script,
     TextSink, ToolCall, ToolChoice, Usage,
 };
-pub use outcome::{End, Outcome, Prompt};
+pub use outcome::{End, Outcome};
 pub use output::{ToolError, ToolOutput, ToolResult};
 pub use places::Resources;
 pub use policy::{
     Action, Condition, Decision, Labels, PRIVATE, Policy, PolicyError, PolicyRequest, Rules,
     Subject, UNTRUSTED,
 };
+pub use prompt::Prompt;
 pub use schedule::Allocation;
 pub use schemars;
 pub use store::{
@@ -129,6 +136,7 @@ pub use tool::ToolSource;
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 pub use tool::{Commands, Risk};
 pub use topic::{Listener, Publisher};
+pub use transcript::Transcript;
 pub use umbel_trail as trail;
 
 /// Items for the other crates of Umbel. They may change in any release.
@@ -137,6 +145,7 @@ pub mod __private {
     pub use umbel_config::read_text;
     pub use umbel_trail::__private::digest;
 
+    pub use crate::expectation::{Expectation, Judged, concluded};
     pub use crate::router::{Publications, Router};
     pub use crate::schedule::Schedule;
 }

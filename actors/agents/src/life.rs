@@ -91,3 +91,6 @@ impl State {
         }
     }
 }
+
+/// The entry of [`Status::waits_for`] between two attempts at a model call.
+pub(crate) const RECOVERY: &str = "the model's server to recover";

@@ -5,8 +5,8 @@ use umbel_actors::{Message, Reply};
 use crate::feed::Feed;
 use crate::places::Allotment;
 use crate::{
-    AgentError, Answer, ChatMessage, ModelError, Prompt, Recalled, Status, ToolResult, Usage,
-    Verdict,
+    About, AgentError, Answer, ChatMessage, ModelError, Prompt, Recalled, Status, ToolResult,
+    Transcript, Usage, Verdict,
 };
 
 #[derive(Message)]
@@ -33,6 +33,7 @@ pub(crate) enum Request {
     Decide(String, Verdict, String),
     Status,
     Messages,
+    Transcript,
     Forget,
     /// Removes the session if it is too old.
     Expire,
@@ -46,12 +47,14 @@ pub(crate) enum Response {
     /// The status, and the kind of the delegate that has an open task.
     Status(Status, Option<String>),
     Messages(Vec<ChatMessage>),
+    Transcript(Transcript),
 }
 
 /// The result of a step.
 pub(crate) enum Done {
     Recall(Recalled),
     Model(Thought),
+    Paused,
     Call(usize, ToolResult),
     /// A call has got its place, or the time of the turn is used up.
     Placed(usize, Option<Allotment>),
@@ -70,6 +73,10 @@ pub(crate) struct Thought {
     pub(crate) answer: Result<Answer, ModelError>,
     pub(crate) usage: Usage,
     pub(crate) purpose: Purpose,
+    /// The limits and prices for which the call was made.
+    pub(crate) about: About,
+    /// The estimate of the input, and the maximum of the output.
+    pub(crate) call_tokens: u64,
 }
 
 #[derive(Clone, Copy, PartialEq)]

@@ -1,16 +1,16 @@
 //! Language models: their interface, their requests and answers, and a script for tests.
 
+mod error;
 mod script;
 
 use std::collections::BTreeMap;
+use std::ops::AddAssign;
 use std::sync::Arc;
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use thiserror::Error;
-use umbel_derive::DebugAsDisplay;
 
+pub use self::error::ModelError;
 pub use self::script::Script;
 use crate::budget::Cost;
 use crate::{Attachment, BoxFuture, Tool};
@@ -144,11 +144,8 @@ pub enum ToolChoice {
 impl ModelRequest {
     /// Returns the approximate size, from which tokens are estimated.
     pub fn bytes(&self) -> usize {
-        let message = |message: &ChatMessage| match message {
-            ChatMessage::Assistant(answer) => answer.bytes(),
-            other => other.text().len(),
-        };
-        self.messages.iter().map(|it| 16 + message(it)).sum::<usize>()
+        self.messages.iter().map(ChatMessage::bytes).sum::<usize>()
+            + self.attachments.values().flatten().map(Attachment::weight).sum::<usize>()
             + self.tools.iter().map(|it| it.bytes()).sum::<usize>()
             + self.schema.as_ref().map_or(0, |it| it.to_string().len())
     }
@@ -181,6 +178,10 @@ impl ChatMessage {
         | Self::Tool { text, .. }
         | Self::Assistant(Answer { text, .. })) = self;
         text
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        16 + if let Self::Assistant(answer) = self { answer.bytes() } else { self.text().len() }
     }
 }
 
@@ -258,55 +259,9 @@ pub struct Usage {
     pub output: u64,
 }
 
-/// The reason why a model gave no answer.
-#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum ModelError {
-    /// The request cannot be sent. No tokens were used, and an agent ends its turn.
-    #[error("the request did not reach the model: {0}")]
-    NotSent(String),
-    /// The server has refused. No tokens were used. An agent repeats the call after 408, 409, 429 and 5xx.
-    #[error("the model's server answered with status {status}: {text}")]
-    Refused {
-        /// The HTTP status.
-        status: u16,
-        /// The beginning of the response.
-        text: String,
-    },
-    /// The server is unreachable or overloaded. No tokens were used, and an agent repeats the call.
-    #[error("the model's server is unavailable: {why}")]
-    Unavailable {
-        /// The cause. Operators see it, so it must not quote a prompt.
-        why: String,
-        /// The wait that the server has asked for.
-        retry_after: Option<Duration>,
-    },
-    /// The request and its answer do not fit the window. No tokens were used. An agent lowers its window,
-    /// summarises, and repeats the call.
-    #[error("the request does not fit the model's window: {text}")]
-    WindowFull {
-        /// The size of the window, if the server has named it.
-        window_tokens: Option<u64>,
-        /// The size of the request without its answer, if the server has named it.
-        input_tokens: Option<u64>,
-        /// The beginning of the response.
-        text: String,
-    },
-    /// The server has given up its answer, or has fallen silent. An agent treats this like [`Self::Cut`].
-    #[error("the model's answer was aborted after {after_bytes} bytes: {why}")]
-    Aborted {
-        /// Length of the text so far.
-        after_bytes: usize,
-        /// The cause. Operators see it, so it must not quote a prompt.
-        why: String,
-    },
-    /// The answer broke off. Tokens may have been used. An agent repeats the call, up to eight times in a row.
-    #[error("the model's answer broke off after {after_bytes} bytes")]
-    Cut {
-        /// Length of the text so far.
-        after_bytes: usize,
-    },
-    /// The answer is invalid. Tokens may have been used.
-    #[error("the model's answer is unreadable: {0}")]
-    Unreadable(String),
+impl AddAssign for Usage {
+    fn add_assign(&mut self, more: Self) {
+        self.input = self.input.saturating_add(more.input);
+        self.output = self.output.saturating_add(more.output);
+    }
 }

@@ -1,8 +1,9 @@
 //! The results of tool calls.
 
+use std::any::Any;
 use std::io;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
@@ -16,16 +17,20 @@ pub(crate) const RESULT_BYTES_MAX: usize = 1 << 20;
 pub type ToolResult = Result<ToolOutput, ToolError>;
 
 /// The answer of a tool. It is made from a text, and keeps both ends of one above 1 MiB.
-#[derive(Clone, Debug, Default)]
+///
+/// A method or a function that is a tool returns this type to show images and files to the model.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct ToolOutput {
     pub(crate) text: String,
+    #[serde(skip)]
     pub(crate) labels: Labels,
+    #[serde(skip)]
     pub(crate) warnings: Vec<String>,
     pub(crate) attachments: Vec<Attachment>,
 }
 
 impl ToolOutput {
-    /// Adds an image or a file. Those of one result may have 8 MiB together, and further ones are left out with a remark.
+    /// Adds an image or a file. Those of one step may have 8 MiB together, and further ones are left out with a remark.
     #[must_use]
     pub fn attach(mut self, attachment: Attachment) -> Self {
         self.attachments.push(attachment);
@@ -61,6 +66,27 @@ pub enum ToolError {
     /// The tool may have run.
     #[error("outcome unknown, the call may have taken effect: {0}")]
     Unknown(String),
+}
+
+impl ToolError {
+    /// Returns the word for the trail and for spans.
+    pub(crate) fn decision(&self) -> &'static str {
+        match self {
+            Self::NotExecuted(_) => "not-executed",
+            Self::Failed(_) => "failed",
+            Self::Unknown(_) => "unknown",
+        }
+    }
+}
+
+/// Returns the answer of a method or a function as the model reads it.
+pub(crate) fn shown(answer: &(impl Serialize + 'static)) -> ToolResult {
+    let any = answer as &dyn Any;
+    if let Some(output) = any.downcast_ref::<ToolOutput>() {
+        return Ok(ToolOutput { text: clip(&output.text, RESULT_BYTES_MAX), ..output.clone() });
+    }
+    let text = any.downcast_ref::<String>().map(String::as_str).or(any.downcast_ref().copied());
+    text.map_or_else(|| as_json(answer), |text| Ok(text.into()))
 }
 
 /// Encodes an answer, and stops at the maximum length.

@@ -1,6 +1,7 @@
 //! Places with capacities, and the allotments on them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -53,6 +54,15 @@ impl Places {
 
     pub(crate) fn waiting(&self) -> usize {
         self.schedule.lock().waiting()
+    }
+
+    /// Prefers the other places for a time.
+    pub(crate) fn avoid(&self, place: usize, time: Duration) {
+        self.schedule.lock().avoid(place, self.origin.elapsed() + time);
+    }
+
+    pub(crate) fn avoids_all(&self) -> bool {
+        self.schedule.lock().avoids_all(self.origin.elapsed())
     }
 
     /// Waits for an allotment. Returns `None` at once if the request fits nowhere.

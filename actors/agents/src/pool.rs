@@ -11,17 +11,26 @@ use crate::{About, Allocation, Answer, Model, ModelError, ModelRequest, TextSink
 
 const MINUTE: Duration = Duration::from_secs(60);
 
+/// Time for which calls avoid a server that has failed, unless it asks for more.
+const AVOIDED_FOR: Duration = Duration::from_secs(10);
+
+/// Time for which the window that a server has named applies. An operator may have enlarged it by then.
+const WINDOW_KNOWN_FOR: Duration = Duration::from_secs(3600);
+
 /// The servers of one model. The resources of each are calls at once, calls in a minute, and tokens in a minute.
 pub(crate) struct Pool {
     models: Vec<Arc<dyn Model>>,
     pub(crate) places: Arc<Places>,
-    /// The error of the last call.
-    pub(crate) failure: Mutex<Option<(Instant, String)>>,
+    /// The last error, and its server, until that server answers again.
+    pub(crate) failure: Mutex<Option<(Instant, String, usize)>>,
+    /// The window that a server has named in a refusal.
+    window_tokens: Mutex<Option<(Instant, u64)>>,
 }
 
 /// A call in progress. After it, the allotment holds only the amounts for the minute.
 pub(crate) struct Slot<'a> {
-    model: &'a dyn Model,
+    pool: &'a Pool,
+    pub(crate) model: &'a dyn Model,
     allotment: Arc<Allotment>,
     tokens: u32,
 }
@@ -35,11 +44,46 @@ impl Pool {
         };
         let places =
             Places::new(models.iter().map(|it| capacity(it.about())).collect(), allocation);
-        Self { models, places, failure: Mutex::default() }
+        Self { models, places, failure: Mutex::default(), window_tokens: Mutex::default() }
     }
 
     pub(crate) fn about(&self) -> About {
-        self.models[0].about()
+        let about = self.models[0].about();
+        let named = self.window_tokens.lock().filter(|it| it.0.elapsed() < WINDOW_KNOWN_FOR);
+        About { window_tokens: about.window_tokens.min(named.map_or(u64::MAX, |it| it.1)), ..about }
+    }
+
+    pub(crate) fn provider(&self) -> &str {
+        self.models[0].provider()
+    }
+
+    pub(crate) fn servers(&self) -> usize {
+        self.models.len()
+    }
+
+    /// Returns whether some server has not failed lately.
+    pub(crate) fn is_up(&self) -> bool {
+        !self.places.avoids_all()
+    }
+
+    /// Keeps what the end of a call says about its server.
+    fn learn(&self, server: usize, error: Option<&ModelError>) {
+        if let Some(&ModelError::WindowFull { window_tokens: Some(named @ 128..), .. }) = error
+            && named < self.about().window_tokens
+        {
+            tracing::warn!(target: "umbel::agent", model = self.about().name, "the server's window has only {named} tokens; set `window_tokens`");
+            *self.window_tokens.lock() = Some((Instant::now(), named));
+        }
+        match error.and_then(|it| Some((it.symptom()?, it.retry_after()))) {
+            Some((symptom, wait)) => {
+                self.places.avoid(server, wait.clamp(AVOIDED_FOR, 60 * MINUTE));
+                *self.failure.lock() = Some((Instant::now(), symptom, server));
+            }
+            None => {
+                self.places.avoid(server, Duration::ZERO);
+                self.failure.lock().take_if(|it| it.2 == server);
+            }
+        }
     }
 
     /// Waits until a server has room for a call with this estimate.
@@ -58,7 +102,7 @@ impl Pool {
                 drop(allotment);
             });
         }
-        Ok(Slot { model, allotment, tokens })
+        Ok(Slot { pool: self, model, allotment, tokens })
     }
 }
 
@@ -69,10 +113,15 @@ impl Slot<'_> {
         request: &ModelRequest,
         text: TextSink<'_>,
     ) -> Result<Answer, ModelError> {
-        let answer = self.model.call(request, text).await?;
-        self.tokens =
-            answer.usage.map_or(self.tokens, |it| narrow(it.input.saturating_add(it.output)));
-        Ok(answer)
+        let answer = self.model.call(request, text).await;
+        self.pool.learn(self.allotment.place, answer.as_ref().err());
+        self.tokens = match &answer {
+            Ok(answer) => {
+                answer.usage.map_or(self.tokens, |it| narrow(it.input.saturating_add(it.output)))
+            }
+            Err(why) => why.output_bytes().map_or(0, |_| self.tokens),
+        };
+        answer
     }
 }
 

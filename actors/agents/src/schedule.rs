@@ -31,6 +31,10 @@ pub(crate) type Amounts = [u32; 4];
 pub struct Schedule<W> {
     /// The free amounts of each place. One is negative after an allotment has used more than it asked for.
     free: Vec<[i64; 4]>,
+    /// The time until which each place is taken only if no other has room.
+    avoided: Vec<Duration>,
+    /// The time of the last request.
+    now: Duration,
     allocation: Allocation,
     waiting: BTreeMap<Ticket, (Amounts, W)>,
     granted: BTreeMap<Ticket, (Amounts, usize)>,
@@ -41,12 +45,14 @@ impl<W> Schedule<W> {
     /// Creates a schedule for places with these capacities.
     pub fn new(capacities: &[Amounts], allocation: Allocation) -> Self {
         let free = capacities.iter().map(|it| it.map(i64::from)).collect();
-        Self { free, allocation, waiting: BTreeMap::new(), granted: BTreeMap::new(), serial: 0 }
+        let (avoided, now) = (vec![Duration::ZERO; capacities.len()], Duration::ZERO);
+        let (waiting, granted) = (BTreeMap::new(), BTreeMap::new());
+        Self { free, avoided, now, allocation, waiting, granted, serial: 0 }
     }
 
     /// Adds a request that fits some place. All requests age equally fast, so their ranks never change.
     pub fn request(&mut self, now: Duration, priority: u8, wanted: (Amounts, W)) -> Ticket {
-        self.serial += 1;
+        (self.serial, self.now) = (self.serial + 1, now);
         let ticket = (now + LEVEL * u32::from(u8::MAX - priority), self.serial);
         self.waiting.insert(ticket, wanted);
         ticket
@@ -69,7 +75,10 @@ impl<W> Schedule<W> {
             let shares = self.free[*at].iter().zip(wanted);
             shares.filter_map(|(free, it)| (1000 * free).checked_div(it.into())).min()
         };
-        let mut places = (0..self.free.len()).filter(|at| room(at).is_none_or(|it| it >= 1000));
+        let places = (0..self.free.len()).filter(|at| room(at).is_none_or(|it| it >= 1000));
+        let is_avoided = |at: &usize| self.avoided[*at] > self.now;
+        let has_no_choice = places.clone().all(|at| is_avoided(&at));
+        let mut places = places.filter(|at| has_no_choice || !is_avoided(at));
         let place = match self.allocation {
             Allocation::FirstFit => places.next(),
             Allocation::BestFit => places.min_by_key(room),
@@ -88,6 +97,14 @@ impl<W> Schedule<W> {
             *free += i64::from(held[at]) - i64::from(amounts[at]);
         }
         *held = amounts;
+    }
+
+    pub(crate) fn avoid(&mut self, place: usize, until: Duration) {
+        self.avoided[place] = until;
+    }
+
+    pub(crate) fn avoids_all(&self, now: Duration) -> bool {
+        self.avoided.iter().all(|it| *it > now)
     }
 
     pub(crate) fn waiting(&self) -> usize {

@@ -1,7 +1,13 @@
 //! The state of an agent, as a pure fold over the records of its journal.
 //!
-//! These types are a stored format. The first record is [`FORMAT`] and a whole [`Session`]. Each later
+//! These types are a stored format. The first record is a format's line and a whole [`Session`]. Each later
 //! one is a list of [`Change`]s, which a crash keeps or loses together.
+//!
+//! A session stays in version 1, which every node reads, until it has something that such a reader would misread.
+
+mod change;
+mod history;
+mod item;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -11,18 +17,20 @@ use umbel_services::RequestId;
 use umbel_trail::__private::digest;
 use umbel_trail::Entry;
 
+pub(crate) use self::change::Change;
+pub(crate) use self::item::{Call, Grant, Item, Started};
 use crate::budget::Cost;
 use crate::text::clip;
 use crate::{
     Answer, ApprovalRequest, Budget, End, Labels, Outcome, Prompt, Recalled, Spent, ToolCall,
-    ToolError,
+    ToolError, Usage,
 };
 
-const FORMAT: &str = "umbel-session 1\n";
+const FORMATS: [&str; 2] = ["umbel-session 1\n", "umbel-session 2\n"];
 const OUTCOMES_MAX: usize = 16;
 const WARNINGS_MAX: usize = 32;
 
-/// Number of mistakes, or of equal calls, at which the model is warned.
+/// Number of failed steps, or of equal ones, at which the model is warned.
 const STREAK_MAX: u32 = 3;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -47,42 +55,15 @@ pub(crate) struct Session {
     spent_today: Spent,
     /// The time since 1970 at which the last work ended, if the kind expires. Each other change clears it.
     pub(crate) dated_ms: Option<u64>,
-}
-
-/// A unit of the conversation. Calls and their results are one unit, so nothing can separate them.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Item {
-    User(String),
-    Exchange {
-        text: String,
-        calls: Vec<Call>,
-        #[serde(skip)]
-        reasoning: String,
-    },
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Call {
-    pub(crate) request: ToolCall,
-    pub(crate) serial: u64,
-    pub(crate) question: Option<Box<ApprovalRequest>>,
-    pub(crate) grant: Option<Grant>,
-    pub(crate) started: Option<Started>,
-    pub(crate) attempts: u32,
-    pub(crate) result: Option<String>,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Grant {
-    pub(crate) policy: String,
-    pub(crate) roles: BTreeSet<String>,
-}
-
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Started {
-    pub(crate) idempotent: bool,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) redact: Vec<String>,
+    /// True if the session needs version 2.
+    #[serde(skip)]
+    pub(crate) is_extended: bool,
+    /// The summarised items that are kept for the transcript.
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    pub(crate) archive: VecDeque<Item>,
+    /// True if the conversation began before the first item that is kept.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_cut: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -98,7 +79,11 @@ pub(crate) struct OpenTurn {
     pub(crate) steering: Vec<String>,
     /// The estimate for the model call that has not returned.
     pub(crate) reserved: Cost,
-    pub(crate) retries: u8,
+    /// Readers of version 1 demand this field.
+    retries: u8,
+    /// The sum over the answers. Its input is zero until the first one.
+    #[serde(default)]
+    pub(crate) usage: Usage,
     /// The session's serial number at the warning.
     pub(crate) warned_at: Option<u64>,
     /// The end that waits until the open calls are settled.
@@ -110,39 +95,6 @@ pub(crate) struct OpenTurn {
     last_call: String,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Change {
-    Received(Box<Prompt>),
-    Withdrawn(String),
-    Suspended(bool),
-    Trimmed(usize),
-    Dated(u64),
-    DayBegan(u64),
-    Began,
-    Noted(String, String),
-    Rewritten(String),
-    Recalled(Recalled),
-    Steered(String),
-    SteeringRead,
-    ElapsedMs(u64),
-    Reserved(Cost),
-    Charged(Cost),
-    Retried,
-    Summarised(usize, String),
-    Answered(Answer),
-    Held(usize, Box<ApprovalRequest>),
-    Granted(usize),
-    /// A call that has started must not be repeated.
-    Refused(usize),
-    ToolStarted(usize, Started),
-    ToolFinished(usize, Result<String, String>),
-    Labelled(Labels),
-    Delegated(Spent, Vec<String>),
-    Warned,
-    Ending(End),
-    Ended(End),
-}
-
 impl Session {
     pub(crate) fn new(kind: &str) -> Self {
         let (id, secret) = (digest::random::<8>(), digest::random::<32>());
@@ -151,11 +103,13 @@ impl Session {
 
     /// Reads a journal that is not empty.
     pub(crate) fn replay(first: &str, others: &[String]) -> Result<Self, String> {
-        let first =
-            first.strip_prefix(FORMAT).ok_or("the session has an unknown format; upgrade Umbel")?;
+        let unknown = "the session has an unknown format; upgrade Umbel";
+        let format = FORMATS.iter().position(|it| first.starts_with(it)).ok_or(unknown)?;
+        let first = &first[FORMATS[format].len()..];
         let damaged =
             |at| format!("record {at} of the session is invalid; restore it, or forget the agent");
         let mut session: Self = serde_json::from_str(first).map_err(|_| damaged(1))?;
+        session.is_extended = format > 0;
         for (at, record) in (2..).zip(others) {
             let changes = serde_json::from_str::<Vec<Change>>(record).ok();
             changes
@@ -166,7 +120,8 @@ impl Session {
     }
 
     pub(crate) fn snapshot(&self) -> String {
-        FORMAT.to_owned() + &serde_json::to_string(self).expect("a session is JSON")
+        FORMATS[usize::from(self.is_extended)].to_owned()
+            + &serde_json::to_string(self).expect("a session is JSON")
     }
 
     /// Applies a change. Returns `None` if it does not fit the state.
@@ -174,22 +129,27 @@ impl Session {
         self.dated_ms = None;
         let turn = self.turn.as_mut();
         match change {
-            Change::Received(prompt) => self.inbox.push_back(*prompt),
+            Change::Received(prompt) => {
+                self.is_extended |= prompt.is_extended();
+                self.inbox.push_back(*prompt);
+            }
             Change::Withdrawn(id) => {
                 let prompt = self.inbox.remove(self.inbox.iter().position(|it| it.id == id)?)?;
                 self.conclude(OpenTurn { prompt, ..OpenTurn::default() }, End::Cancelled);
             }
             Change::Suspended(is) => self.is_suspended = is,
             Change::Trimmed(count) => {
-                self.items = self.items.split_off(count.min(self.items.len()));
-                self.summary.clear();
+                self.archive.clear();
+                self.cut(count, String::new());
             }
             Change::Dated(ms) => self.dated_ms = Some(ms),
             Change::DayBegan(day) => (self.day, self.spent_today) = (day, Spent::default()),
             Change::Began => {
-                let (prompt, position) = (self.inbox.pop_front()?, Some(self.items.len()));
+                let mut prompt = self.inbox.pop_front()?;
+                self.import(std::mem::take(&mut prompt.history));
+                let position = Some(self.items.len());
                 self.labels.extend(prompt.labels.iter().cloned());
-                self.items.push(Item::User(prompt.text.clone()));
+                self.items.push(Item::user(prompt.text.clone(), prompt.attachments.clone()));
                 self.turn = Some(OpenTurn { prompt, position, ..OpenTurn::default() });
             }
             Change::Recalled(recalled) => {
@@ -209,11 +169,11 @@ impl Session {
                 turn?.reserved = Cost::default();
                 self.spend(cost.into())?;
             }
-            Change::Retried => turn?.retries += 1,
+            Change::Retried => {}
+            Change::Archived(count) => self.archive(count),
             Change::Summarised(count, summary) => {
                 turn.map(|it| it.position = it.position.and_then(|at| at.checked_sub(count)))?;
-                self.apply(Change::Trimmed(count))?;
-                self.summary = summary;
+                self.cut(count, summary);
             }
             Change::Answered(answer) => self.answered(answer),
             Change::Held(at, question) => self.calls_mut().get_mut(at)?.question = Some(question),
@@ -233,6 +193,10 @@ impl Session {
                 self.spend(Spent { calls: is_first.into(), ..Spent::default() })?;
             }
             Change::ToolFinished(at, result) => self.finished(at, result)?,
+            Change::Attached(at, attachments) => {
+                self.calls_mut().get_mut(at)?.attachments = attachments;
+                self.is_extended = true;
+            }
             Change::Labelled(labels) => self.labels.extend(labels),
             Change::Delegated(spent, warnings) => {
                 let turn = turn?;
@@ -261,7 +225,10 @@ impl Session {
         self.spend(lost.into())
     }
 
-    fn answered(&mut self, Answer { text, calls: requests, reasoning, .. }: Answer) {
+    fn answered(&mut self, Answer { text, calls: requests, reasoning, opaque, usage, .. }: Answer) {
+        if let Some((turn, more)) = self.turn.as_mut().zip(usage) {
+            turn.usage += more;
+        }
         let mut calls: Vec<Call> = Vec::new();
         for mut request in requests {
             self.serial += 1;
@@ -273,28 +240,32 @@ impl Session {
                 let mut own = (self.serial..).map(|number| format!("u{number:08x}"));
                 request.id = own.find(|id| !is_taken(id)).expect("the range has no end");
             }
-            calls.push(Call {
-                request,
-                serial: self.serial,
-                question: None,
-                grant: None,
-                started: None,
-                attempts: 0,
-                result: None,
-            });
+            calls.push(Call { request, serial: self.serial, ..Call::default() });
         }
-        self.items.push(Item::Exchange { text, calls, reasoning });
+        self.items.push(Item::Exchange { text, calls, reasoning, opaque });
     }
 
     fn finished(&mut self, at: usize, result: Result<String, String>) -> Option<()> {
         let (is_mistake, call) = (result.is_err(), self.calls_mut().get_mut(at)?);
-        let (Ok(text) | Err(text), ToolCall { name, arguments, .. }) = (result, &call.request);
-        let print = digest::plain(format!("{name}\0{arguments}\0{text}"));
-        let warning = is_mistake.then(|| format!("{name}: {text}"));
-        (call.result, call.question) = (Some(text), None);
-        let turn = self.turn.as_mut()?;
+        let (Ok(text) | Err(text)) = result;
+        let warning = is_mistake.then(|| format!("{}: {text}", call.request.name));
+        (call.result, call.question, call.has_failed) = (Some(text), None, is_mistake);
+        let (calls, turn) = (self.items.last()?.calls(), self.turn.as_mut()?);
         warning.iter().for_each(|it| turn.warn(it));
-        turn.mistakes = if is_mistake { turn.mistakes + 1 } else { 0 };
+        // The model sees the results of a step together, so the step counts once.
+        if calls.iter().any(|it| it.result.is_none()) {
+            return Some(());
+        }
+        let print = calls.iter().map(
+            |Call { request: ToolCall { name, arguments, .. }, result, .. }| {
+                digest::plain(format!(
+                    "{name}\0{arguments}\0{}",
+                    result.as_deref().unwrap_or_default()
+                ))
+            },
+        );
+        let print: String = print.collect();
+        turn.mistakes = if calls.iter().all(|it| it.has_failed) { turn.mistakes + 1 } else { 0 };
         turn.repeats = if print == turn.last_call { turn.repeats + 1 } else { 1 };
         turn.last_call = print;
         turn.warned_at = turn.warned_at.filter(|_| turn.is_stuck());
@@ -318,11 +289,7 @@ impl Session {
             };
             self.finished(at, Err(error(format!("the turn ended as {}", end.name())).to_string()))?;
         }
-        for item in &mut self.items {
-            if let Item::Exchange { reasoning, .. } = item {
-                *reasoning = String::new();
-            }
-        }
+        self.items.iter_mut().for_each(Item::forget_reasoning);
         self.reserve(Cost::default())?;
         self.turn.take().map(|turn| self.conclude(turn, end))
     }
@@ -344,7 +311,8 @@ impl Session {
         if self.outcomes.len() >= OUTCOMES_MAX {
             self.outcomes.pop_front();
         }
-        let outcome = Outcome { text, end, spent, sources, labels: self.labels.clone(), warnings };
+        let (usage, labels) = (turn.usage, self.labels.clone());
+        let outcome = Outcome { text, end, spent, usage, sources, labels, warnings };
         self.outcomes.push_back((turn.prompt.id, outcome));
     }
 
@@ -396,7 +364,7 @@ impl Session {
 
     /// Returns the approximate size of the conversation.
     pub(crate) fn bytes(&self) -> usize {
-        self.items.iter().map(|it| it.bytes(usize::MAX)).sum()
+        self.items.iter().map(Item::stored_bytes).sum()
     }
 
     pub(crate) fn digest(&self, text: &str) -> String {
@@ -432,22 +400,6 @@ impl OpenTurn {
         if self.warnings.len() < WARNINGS_MAX {
             self.warnings.push(clip(warning, 1024));
         }
-    }
-}
-
-impl Item {
-    pub(crate) fn calls(&self) -> &[Call] {
-        if let Self::Exchange { calls, .. } = self { calls } else { &[] }
-    }
-
-    /// Returns the approximate size, if each result is cut to `result_max` bytes.
-    pub(crate) fn bytes(&self, result_max: usize) -> usize {
-        let (Self::User(text) | Self::Exchange { text, .. }) = self;
-        let call = |it: &Call| {
-            32 + it.request.arguments.len()
-                + it.result.as_ref().map_or(0, String::len).min(result_max)
-        };
-        16 + text.len() + self.calls().iter().map(call).sum::<usize>()
     }
 }
 

@@ -3,8 +3,10 @@
 mod caller;
 mod calls;
 mod ending;
+mod recalling;
 mod removal;
 mod requests;
+mod results;
 mod thinking;
 mod work;
 

@@ -2,6 +2,7 @@
 
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 mod commands;
+mod function;
 mod method;
 
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use umbel_services::RequestId;
 
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 pub use self::commands::{Commands, Risk};
+pub(crate) use self::function::FunctionTool;
 pub(crate) use self::method::MethodTool;
 use crate::BoxFuture;
 pub use crate::description::Tool;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::budget::Cost;
-use crate::session::{Call, Change, Item, Session};
+use crate::session::{Call, Change, Session};
 use crate::{About, Action, Agent, Budget, End, Limit, ModelRequest, OnUnknown, Usage};
 
 const PARALLEL_MAX: usize = 16;
@@ -17,6 +17,8 @@ const OUTPUT_ESTIMATE: u64 = 256;
 pub(crate) enum Step {
     Recall,
     Model,
+    /// The wait before a failed model call is repeated.
+    Pause,
     Call(usize),
 }
 
@@ -126,10 +128,7 @@ pub(crate) fn is_delegating(session: &Session, agent: &Agent, running: &BTreeSet
 /// Returns the number of items before the last `turns` user messages.
 fn surplus(session: &Session, turns: usize) -> usize {
     let Some(back) = turns.checked_sub(1) else { return session.items.len() };
-    (0..session.items.len())
-        .filter(|at| matches!(session.items[*at], Item::User(_)))
-        .nth_back(back)
-        .unwrap_or(0)
+    (0..session.items.len()).filter(|at| session.items[*at].is_user()).nth_back(back).unwrap_or(0)
 }
 
 /// Limits the answer to what the budget covers, and returns the estimated cost of the call.

@@ -1,13 +1,14 @@
 //! The caller's side of a turn.
 
 use std::fmt;
+use std::time::Duration;
 
 use tokio::sync::watch;
 
 use super::{AgentRef, Approval};
 use crate::feed::{Progress, is_closed};
 use crate::mail::{Mail, Request, Response};
-use crate::{AgentError, Outcome};
+use crate::{AgentError, Outcome, ToolCall, Usage};
 
 /// The events of a turn. Dropping it cancels the turn, unless the prompt has an [id](crate::Prompt::id).
 #[must_use = "dropping a turn cancels it; call `detach` to let it run"]
@@ -23,10 +24,32 @@ pub struct Turn {
 pub enum Event {
     /// A piece of the model's text.
     Text(String),
-    /// The model's answer broke off, and its text begins again.
+    /// The model's answer broke off or did not fit, and its text begins again.
     Retry,
+    /// The model's reasoning for the answer that has just ended.
+    Reasoning(String),
+    /// The tokens of the answer that has just ended.
+    Usage(Usage),
+    /// A call of the model has failed, and is repeated.
+    #[non_exhaustive]
+    ModelUnavailable {
+        /// The error.
+        why: String,
+        /// The time until the next attempt.
+        wait: Duration,
+    },
+    /// The model asks for a call. The policy has not decided on it yet.
+    ToolCalled(ToolCall),
     /// The named tool is called.
     ToolStarted(String),
+    /// A call has ended, or was refused. The end of the turn also ends all open calls.
+    #[non_exhaustive]
+    ToolFinished {
+        /// The id of the call, as in [`Event::ToolCalled`].
+        id: String,
+        /// The result or the error that the model reads, shortened to 32 KiB.
+        result: Result<String, String>,
+    },
     /// A call waits for a person.
     ApprovalRequested(Approval),
     /// The turn has ended. No event follows.
@@ -77,7 +100,12 @@ impl Turn {
             return Some(match event {
                 Progress::Text(text) => Event::Text(text),
                 Progress::Retry => Event::Retry,
+                Progress::Reasoning(text) => Event::Reasoning(text),
+                Progress::Usage(usage) => Event::Usage(usage),
+                Progress::ModelUnavailable(why, wait) => Event::ModelUnavailable { why, wait },
+                Progress::ToolCalled(call) => Event::ToolCalled(call),
                 Progress::ToolStarted(tool) => Event::ToolStarted(tool),
+                Progress::ToolFinished(id, result) => Event::ToolFinished { id, result },
                 Progress::ApprovalRequested(agent, request) => {
                     let runtime = &self.guard.0.runtime;
                     if !runtime.is_open(&agent, &request.id) {

@@ -137,6 +137,7 @@ impl Chunks {
                 Event::Interrupted(why) => {
                     return Some(Failure::from(AgentError::Interrupted(why)).body());
                 }
+                Event::Usage(_) | Event::Reasoning(_) => {}
                 _ if std::mem::take(&mut self.step).is_empty() => {}
                 _ => break "\n\n".into(),
             }

@@ -243,12 +243,32 @@ fn a_session_keeps_the_labels_of_prompts_notes_and_results_after_their_texts_are
 }
 
 #[test]
-fn the_reasoning_of_a_model_is_never_stored_and_ends_with_the_turn() {
-    let answer = || Change::Answered(Answer { reasoning: "hmm".into(), ..Answer::text("Done.") });
-    let session = Session::begun().after([answer()]);
-    assert!(format!("{session:?}").contains("hmm"));
-    assert!(!(session.snapshot() + &json!(answer()).to_string()).contains("hmm"));
-    assert!(!format!("{:?}", session.after([Change::Ended(End::Answered)])).contains("hmm"));
+fn the_reasoning_of_a_model_is_stored_until_the_turn_ends() {
+    let answer = Answer { reasoning: "hmm".into(), ..Answer::text("Done.") };
+    let record = json!([Change::Answered(answer)]).to_string();
+    let session = Session::replay(&Session::begun().snapshot(), &[record]).unwrap();
+    assert!(session.snapshot().contains("hmm"));
+    assert!(!session.after([Change::Ended(End::Answered)]).snapshot().contains("hmm"));
+}
+
+#[test]
+fn the_mistakes_of_one_step_count_once() {
+    let failed = (0..3).map(|at| Change::ToolFinished(at, Err("no such file".into())));
+    let session = Session::begun().after([Change::calls(&["a", "b", "c"])]).after(failed);
+    assert!(!session.after(mistake("no such file")).is_stuck());
+}
+
+#[test]
+fn a_session_of_version_2_opens_with_its_attachments_and_its_archive() {
+    let records = Vec::from_iter(include_str!("format-2.txt").lines().map(String::from));
+    let session = Session::replay(&records[..2].join("\n"), &records[2..]).unwrap();
+    let transcript = crate::Transcript::of(&session);
+    let texts = Vec::from_iter(transcript.messages.iter().map(|it| it.text()));
+    assert_eq!(texts, ["Hello.", "Look.", "", "taken"]);
+    let files =
+        Vec::from_iter(transcript.attachments.iter().map(|(at, it)| (*at, it[0].to_bytes())));
+    assert_eq!(files, [(1, vec![1, 2]), (3, vec![3])]);
+    assert!(transcript.is_whole && !session.turn.unwrap().prompt.offers("pay"));
 }
 
 #[test]
@@ -262,7 +282,7 @@ fn any_later_change_clears_the_date() {
 fn a_journal_with_an_unknown_format_or_an_unfit_record_is_refused_with_the_reason() {
     let first = Session::new("desk").snapshot();
     let why = |first: &str, second: &str| Session::replay(first, &[second.into()]).unwrap_err();
-    assert!(why(&first.replacen("session 1", "session 2", 1), "[]").contains("unknown format"));
+    assert!(why(&first.replacen("session 1", "session 3", 1), "[]").contains("unknown format"));
     assert!(why(&first[..first.len() - 1], "[]").starts_with("record 1 "));
     assert!(why(&first, "[").starts_with("record 2 "));
     // No prompt waits, so no turn can begin.
@@ -290,6 +310,8 @@ fn change((choice, at): (u8, usize)) -> Change {
         14 => Change::Noted(text, "note".into()),
         15 => Change::Warned,
         16 => Change::Ending(End::Cancelled),
+        17 => Change::Archived(at),
+        18 => Change::Attached(at, vec![crate::Attachment::new("image/png", text)]),
         _ => Change::Ended(End::Answered),
     }
 }
@@ -297,7 +319,7 @@ fn change((choice, at): (u8, usize)) -> Change {
 proptest! {
     #[test]
     fn any_snapshot_and_any_prefix_of_the_later_records_replay_to_the_state_at_that_time(
-        choices in prop::collection::vec((0..18_u8, 0..3_usize), 0..60),
+        choices in prop::collection::vec((0..20_u8, 0..3_usize), 0..60),
         cuts in any::<[prop::sample::Index; 2]>(),
     ) {
         let mut session = Session::begun();

@@ -1,33 +1,24 @@
-//! The steps that call tools.
+//! The start of a tool call.
 
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
-use serde_json::Value;
-use umbel_trail::__private::digest;
-use umbel_trail::Entry;
+use tracing::field::Empty;
 
 use super::caller::Caller;
 use super::removal::keep_id;
-use super::work::{INTERRUPTED, Work, guarded, unknown};
+use super::work::{INTERRUPTED, Work, guarded, mark_failed, unknown};
+use crate::arguments::read;
 use crate::builtin::{MORE, NOTE};
 use crate::description::parse;
-use crate::enforcer::{Case, Holder, Permit, Question, Ruling, redact};
+use crate::enforcer::{Case, Holder, Permit, Ruling};
 use crate::feed::Progress;
 use crate::kind::Provider;
 use crate::mail::Done;
-use crate::outcome::Tether;
-use crate::output::RESULT_BYTES_MAX;
-use crate::policy::a_day;
-use crate::session::{Change, Started};
-use crate::text::clip;
+use crate::prompt::Tether;
+use crate::session::{Call, Change, Item, Started};
 use crate::turn::Step;
-use crate::{
-    Action, AgentError, ApprovalRequest, OnUnknown, PolicyRequest, ToolCall, ToolError, ToolOutput,
-    ToolResult,
-};
-
-pub(super) const ARGUMENTS_BYTES_MAX: usize = 64 << 10;
+use crate::{Action, AgentError, PolicyRequest, ToolCall, ToolChoice, ToolError};
 
 impl Work {
     /// Starts a call, holds it for an approval, or refuses it.
@@ -42,7 +33,15 @@ impl Work {
     }
 
     async fn try_call(&mut self, at: usize) -> Result<(), String> {
-        let (call, tools) = (self.session.calls()[at].clone(), self.agent.kind.tools());
+        let (call, tools) = (self.session.calls()[at].clone(), self.tools());
+        if self
+            .session
+            .turn
+            .as_ref()
+            .is_some_and(|it| it.prompt.tool_choice == Some(ToolChoice::None))
+        {
+            return Err("no tool may be called now; write your answer".into());
+        }
         let (name, id) = (&call.request.name, self.session.request_id(&call));
         if let Some(text) = self.call_within(&call.request)? {
             self.change(Change::ToolStarted(at, Started::default()));
@@ -93,7 +92,12 @@ impl Work {
                     .to_string());
             }
             Ruling::Denied(reason) => return Err(format!("denied: {reason}")),
-            Ruling::Held(question) => self.hold(at, self.question(at, question, arguments)),
+            Ruling::Held(mut question) => {
+                if self.may_have_run_before(&call) {
+                    question.reason += "; an equal call may already have taken effect";
+                }
+                self.hold(at, self.question(at, question, arguments));
+            }
             Ruling::Allowed(terms) => {
                 self.change(Change::ToolStarted(
                     at,
@@ -102,8 +106,7 @@ impl Work {
                 if !tool.labels.is_subset(&self.session.labels) {
                     self.change(Change::Labelled(tool.labels.clone()));
                 }
-                let feed = self.feed();
-                self.events.push((feed, Progress::ToolStarted(name.clone())));
+                self.report_event(Progress::ToolStarted(name.clone()));
                 let holder = Holder {
                     id,
                     agent: self.agent.name.clone(),
@@ -115,6 +118,16 @@ impl Work {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the conversation has an equal call whose outcome is unknown.
+    fn may_have_run_before(&self, Call { request, .. }: &Call) -> bool {
+        let unknown = ToolError::Unknown(String::new()).to_string();
+        self.session.items.iter().flat_map(Item::calls).any(|it| {
+            it.request.name == request.name
+                && it.result.as_ref().is_some_and(|it| it.starts_with(&unknown))
+                && read(&it.request.arguments) == read(&request.arguments)
+        })
     }
 
     /// Runs the tool if it touches only the session. The enforcer has already allowed all that is there.
@@ -159,7 +172,12 @@ impl Work {
         let (tool, trail, time) =
             (permit.tool(), self.agent.runtime.trail().clone(), self.remaining().time);
         let deadline = (tool.action != Action::Delegate).then_some(tool.deadline);
-        let span = tracing::debug_span!(target: "umbel::agent", parent: &self.span, "execute_tool", gen_ai.operation.name = "execute_tool", gen_ai.tool.name = tool.name);
+        let span = tracing::debug_span!(
+            target: "umbel::agent", parent: &self.span, "execute_tool",
+            otel.name = format_args!("execute_tool {}", tool.name), otel.status_code = Empty, error.type = Empty,
+            gen_ai.operation.name = "execute_tool", gen_ai.tool.name = tool.name,
+        );
+        let own_span = span.clone();
         let is_repeated = self.session.calls()[at].attempts > 1;
         let call = async move {
             // An idempotent tool may well be a payment, so it waits for its record like any other.
@@ -191,6 +209,7 @@ impl Work {
                 result = call => result,
             };
             drop(allotment);
+            result.as_ref().err().into_iter().for_each(|why| mark_failed(&own_span, why.decision()));
             match result {
                 Err(ToolError::NotExecuted(why)) if is_repeated => {
                     Done::Call(at, unknown(format!("its repetition did not run: {why}")))
@@ -198,133 +217,5 @@ impl Work {
                 other => Done::Call(at, other),
             }
         });
-    }
-
-    pub(super) fn returned(&mut self, at: usize, result: ToolResult) {
-        let call = self.session.calls()[at].clone();
-        let fields = call.started.unwrap_or_default().redact;
-        let hide = |text: String| redact(clip(&text, RESULT_BYTES_MAX), &fields);
-        if self.delegate(at).is_some() {
-            self.charge_delegate(result.as_ref().map(|it| it.warnings.clone()).unwrap_or_default());
-        }
-        let (decision, result) = match result {
-            Ok(ToolOutput { text, labels, .. }) => {
-                if !labels.is_subset(&self.session.labels) {
-                    self.change(Change::Labelled(labels));
-                }
-                ("done", Ok(redact(text, &fields)))
-            }
-            Err(ToolError::NotExecuted(why)) => {
-                ("not-executed", Err(ToolError::NotExecuted(hide(why))))
-            }
-            Err(ToolError::Failed(why)) => ("failed", Err(ToolError::Failed(hide(why)))),
-            Err(ToolError::Unknown(why)) => ("unknown", Err(ToolError::Unknown(hide(why)))),
-        };
-        let (name, tools) = (&call.request.name, self.agent.kind.tools());
-        let labels = tools.get(name).into_iter().flat_map(|it| it.0.labels.clone()).collect();
-        let digest = result.as_ref().map(|it| self.session.digest(it)).unwrap_or_default();
-        self.audit(Entry { labels, digest, ..self.session.entry("result", name, decision) });
-        self.settle(at, result);
-    }
-
-    /// Passes a result to the model, or an unknown outcome to a person.
-    fn settle(&mut self, at: usize, result: Result<String, ToolError>) {
-        match result {
-            Err(ToolError::Unknown(why))
-                if self.agent.kind.agent.on_unknown == OnUnknown::AskPerson =>
-            {
-                let reason = format!(
-                    "the call may have taken effect ({}); grant if it did, refuse if not",
-                    clip(&why, 512)
-                );
-                let approvers = self.session.calls()[at].grant.iter().flat_map(|it| &it.roles);
-                let question = Question {
-                    reason,
-                    roles: approvers.chain(&self.agent.kind.agent.confirmers).cloned().collect(),
-                    within: a_day(),
-                    policy: String::new(),
-                };
-                let arguments =
-                    read(&self.session.calls()[at].request.arguments).unwrap_or_default();
-                self.hold(
-                    at,
-                    ApprovalRequest {
-                        is_about_outcome: true,
-                        ..self.question(at, question, arguments)
-                    },
-                );
-            }
-            other => self.finish(at, other),
-        }
-    }
-
-    /// Ends a call without running it. One that has started before is recovered instead.
-    pub(super) fn refuse(&mut self, at: usize, why: String) {
-        match self.session.calls()[at].started {
-            Some(_) => self.change(Change::Refused(at)),
-            None => self.finish(at, Err(ToolError::NotExecuted(why))),
-        }
-    }
-
-    pub(super) fn expire(&mut self, at: usize) {
-        let call = &self.session.calls()[at];
-        self.audit(self.session.entry("approval", &call.request.name, "expired"));
-        let why = "no person has decided in time".into();
-        match call.question.as_ref().filter(|it| it.is_about_outcome) {
-            Some(_) => self.finish(at, Err(ToolError::Unknown(why))),
-            None => self.refuse(at, why),
-        }
-    }
-
-    pub(super) fn finish(&mut self, at: usize, result: Result<String, ToolError>) {
-        self.change(Change::ToolFinished(at, result.map_err(|why| why.to_string())));
-    }
-
-    fn question(&self, at: usize, question: Question, arguments: Value) -> ApprovalRequest {
-        let Question { reason, roles, within, policy } = question;
-        ApprovalRequest {
-            id: format!("{}/{}", self.agent.name(), digest::random::<8>()),
-            tool: self.session.calls()[at].request.name.clone(),
-            expires_ms: self
-                .now_ms()
-                .saturating_add(within.as_millis().try_into().unwrap_or(u64::MAX)),
-            is_about_outcome: false,
-            arguments,
-            reason,
-            roles,
-            policy,
-        }
-    }
-
-    fn hold(&mut self, at: usize, request: ApprovalRequest) {
-        self.change(Change::Held(at, Box::new(request.clone())));
-        self.announce(request);
-    }
-
-    pub(super) fn announce(&mut self, request: ApprovalRequest) {
-        let (feed, agent) = (self.feed(), self.agent.name.clone());
-        self.events.push((feed, Progress::ApprovalRequested(agent, Box::new(request))));
-    }
-}
-
-/// The stored form of arguments that are too long.
-pub(super) const TOO_LONG: &str = "the arguments are longer than 64 KiB";
-
-fn read(arguments: &str) -> Result<Value, String> {
-    /// Maximum depth. The journal nests arguments further, and must stay readable.
-    const DEPTH_MAX: usize = 64;
-    fn depth(value: &Value) -> usize {
-        let below = value
-            .as_array()
-            .into_iter()
-            .flatten()
-            .chain(value.as_object().into_iter().flat_map(|it| it.values()));
-        1 + below.map(depth).max().unwrap_or(0)
-    }
-    match serde_json::from_str(if arguments.trim().is_empty() { "{}" } else { arguments }) {
-        Ok(value) if depth(&value) <= DEPTH_MAX => Ok(value),
-        Ok(_) => Err(format!("the arguments are nested deeper than {DEPTH_MAX} levels")),
-        Err(_) if arguments == TOO_LONG => Err(TOO_LONG.into()),
-        Err(why) => Err(format!("the arguments are not JSON: {why}")),
     }
 }

@@ -6,12 +6,13 @@ use tokio::sync::watch;
 use tracing::Span;
 use umbel_trail::Entry;
 
-use super::work::{Work, guarded, unknown};
+use super::work::{Work, guarded, mark_failed, unknown};
 use crate::delegate::Errand;
 use crate::feed::Progress;
 use crate::kind::Provider;
 use crate::mail::{Done, Request};
-use crate::outcome::Tether;
+use crate::prompt::Tether;
+use crate::retry::Setbacks;
 use crate::session::Change;
 use crate::turn::{self, Step};
 use crate::{AgentRef, End, Spent};
@@ -64,7 +65,10 @@ impl Work {
         self.abort();
         self.charge_delegate(Vec::new());
         self.report();
-        self.span = Span::none();
+        if end != End::Answered {
+            mark_failed(&self.span, end.name());
+        }
+        (self.span, self.setbacks) = (Span::none(), Setbacks::default());
         self.conclude(Change::Ended(end));
     }
 

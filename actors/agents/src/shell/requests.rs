@@ -10,7 +10,7 @@ use crate::feed::{Feed, Progress};
 use crate::mail::{Request, Response};
 use crate::session::Change;
 use crate::text::clip;
-use crate::{AgentError, BoxFuture, PolicyRequest, Prompt, ToolError, Verdict};
+use crate::{AgentError, BoxFuture, PolicyRequest, Prompt, ToolError, Transcript, Verdict};
 
 /// Maximum number of prompts that wait for a turn, and of texts that wait to steer one.
 const WAITING_MAX: usize = 16;
@@ -30,6 +30,7 @@ impl Work {
                 return Ok(Response::Status(self.status(), kind));
             }
             Request::Messages => return Ok(Response::Messages(self.window().messages())),
+            Request::Transcript => return Ok(Response::Transcript(Transcript::of(&self.session))),
             Request::Steer(text) => {
                 match self.session.turn.as_ref().ok_or(AgentError::NoTurn)?.steering.len() {
                     waiting @ WAITING_MAX.. => return Err(AgentError::Busy { waiting }),

@@ -1,128 +1,104 @@
-//! The steps that search the memory and call the model.
+//! The steps that call the model.
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::time::Duration;
+use std::sync::Arc;
 
-use tokio::time::Instant;
 use tracing::Span;
 use tracing::field::Empty;
-use umbel_trail::__private::digest;
 use umbel_trail::Entry;
 
-use super::calls::{ARGUMENTS_BYTES_MAX, TOO_LONG};
-use super::work::{Work, guarded};
+use super::work::{Work, guarded, mark_failed};
+use crate::arguments::bounded;
 use crate::feed::Progress;
 use crate::mail::{Done, Purpose, Thought};
+use crate::pool::Pool;
+use crate::retry::Prospect;
 use crate::session::Change;
-use crate::store::space_of;
 use crate::text::clip;
 use crate::turn::{Step, afford};
 use crate::window::Window;
-use crate::{
-    Action, Answer, End, Finish, Labels, Limit, ModelError, ModelRequest, Recalled, Usage,
-};
-
-const RETRIES_MAX: u8 = 3;
-const CALLS_PER_ANSWER_MAX: usize = 128;
-const RECALL_WITHIN: Duration = Duration::from_secs(30);
+use crate::{About, Answer, End, Finish, Limit, ModelError, ModelRequest, Usage};
 
 impl Work {
     pub(super) fn window(&self) -> Window<'_> {
-        Window::new(&self.session, &self.agent.kind.agent, self.agent.kind.pool.about())
+        self.window_of(self.agent.kind.model())
     }
 
-    pub(super) async fn recall(&mut self) {
-        let turn = self.session.turn.as_ref().expect("a turn is open");
-        if self.agent.kind.agent.rewrites_queries && turn.query.is_none() {
-            return self.prepare(self.window().query_request(), Purpose::Query);
-        }
-        let question = clip(
-            turn.query.as_ref().filter(|it| !it.is_empty()).unwrap_or(&turn.prompt.text),
-            4096,
-        );
-        let (mut spaces, mut warnings) = (Vec::new(), Vec::new());
-        let (kind, tags) = (self.agent.kind.clone(), turn.prompt.tags.clone());
-        for space in kind.agent.reached(Action::Recall) {
-            match self
-                .admit(self.policy_request(Action::Recall, space), &digest::random::<8>())
-                .await
-            {
-                Ok(()) => spaces.push(space_of(self.agent.name(), space)),
-                Err(why) => warnings.push(format!("the space {space} was not searched: {why}")),
-            }
-        }
-        if spaces.is_empty() {
-            return self.change(Change::Recalled(Recalled { warnings, ..Recalled::default() }));
-        }
-        let memory = self.agent.runtime.memory.clone().expect("the builder has checked the memory");
-        let within = RECALL_WITHIN.min(self.remaining().time);
-        self.plan(Step::Recall, self.span.clone(), async move {
-            let search = async {
-                memory.recall_tagged(&spaces, &question, tags).await.map_err(|why| why.to_string())
-            };
-            let mut recalled = guarded(within, search).await.flatten().unwrap_or_else(|why| {
-                warnings.push(format!("the memory was not searched: {why}"));
-                Recalled::default()
-            });
-            recalled.warnings.extend(warnings);
-            Done::Recall(recalled)
-        });
-    }
-
-    pub(super) fn recalled(&mut self, mut recalled: Recalled) {
-        self.window().fit(&mut recalled.notes);
-        // The author of a shared note may be forgotten, so its name stays out of this session.
-        recalled.notes.iter_mut().for_each(|it| it.author.clear());
-        let labels: Labels = recalled.notes.iter().flat_map(|it| it.labels.clone()).collect();
-        self.audit(Entry {
-            labels: labels.into_iter().collect(),
-            ..self.session.entry("result", "memory", "done")
-        });
-        self.change(Change::Recalled(recalled));
+    fn window_of(&self, pool: &Pool) -> Window<'_> {
+        let about = pool.about();
+        let window_tokens =
+            about.window_tokens.min(self.setbacks.window_tokens.unwrap_or(u64::MAX));
+        Window::new(&self.session, &self.agent.kind.agent, About { window_tokens, ..about })
     }
 
     /// Asks the model for a summary if the window is full, and otherwise for the next answer.
     pub(super) fn think(&mut self) {
-        let tools: Vec<_> = self.agent.kind.tools().into_values().map(|it| it.0).collect();
-        let window = self.window();
-        match window.overflow(&tools) {
-            0 => self.prepare(window.request(tools), Purpose::Answer),
-            count => self.prepare(window.summary_request(count), Purpose::Summary(count)),
-        }
+        let tools: Vec<_> = self.tools().into_values().map(|it| it.0).collect();
+        self.prepare(|window| match window.overflow(&tools) {
+            0 => (window.request(tools), Purpose::Answer),
+            count => (window.summary_request(count), Purpose::Summary(count)),
+        });
     }
 
-    fn prepare(&mut self, mut request: ModelRequest, purpose: Purpose) {
-        let mut remaining = self.remaining();
+    /// Plans the call that `ask` makes for the window of the current model.
+    pub(super) fn prepare(&mut self, ask: impl FnOnce(&Window<'_>) -> (ModelRequest, Purpose)) {
+        let pool = self.agent.kind.model().clone();
+        let (window, mut remaining) = (self.window_of(&pool), self.remaining());
+        let (mut request, purpose) = ask(&window);
+        window.leave_room(&mut request);
+        let about = window.about;
+        // A turn that has the kind's whole budget can afford what any later turn can.
+        let budget = self.agent.kind.agent.budget;
+        let is_whole =
+            (remaining.tokens, remaining.money_micros) == (budget.tokens, budget.money_micros);
         if purpose != Purpose::Answer {
             // The call must leave enough for the answer.
             remaining.tokens /= 2;
             remaining.money_micros /= 2;
         }
-        match afford(&mut request, &self.agent.kind.pool.about(), remaining) {
-            Err(limit) if purpose == Purpose::Answer => self.end(End::OutOfBudget(limit)),
-            Err(_) => self.written(purpose, None),
+        match afford(&mut request, &about, remaining) {
             Ok(estimate) => {
                 self.change(Change::Reserved(estimate));
-                self.ask_model(request, estimate.0, purpose);
+                self.ask_model((pool, about), request, (estimate.0, purpose));
             }
+            Err(_) if purpose == Purpose::Query || (purpose != Purpose::Answer && is_whole) => {
+                self.written(purpose, Err("the budget does not cover it".into()));
+            }
+            Err(limit) => self.end(End::OutOfBudget(limit)),
         }
     }
 
-    /// Stores a summary or a query. The turn continues without the model's text, too.
-    fn written(&mut self, purpose: Purpose, text: Option<String>) {
-        self.change(match purpose {
-            Purpose::Summary(count) => {
-                Change::Summarised(count, self.window().summary(count, text))
-            }
-            _ => Change::Rewritten(clip(text.unwrap_or_default().trim(), 4096)),
-        });
+    /// Stores a summary or a query, or a substitute for one that no later turn would get either.
+    fn written(&mut self, purpose: Purpose, text: Result<String, String>) {
+        let Purpose::Summary(count) = purpose else {
+            return self.change(Change::Rewritten(clip(text.unwrap_or_default().trim(), 4096)));
+        };
+        if let Err(why) = &text {
+            self.change(Change::warning(format!(
+                "excerpts replace the summary of the older messages: {why}"
+            )));
+        }
+        if self.agent.kind.agent.keeps_transcript {
+            self.change(Change::Archived(count));
+        }
+        self.change(Change::Summarised(count, self.window().summary(count, text.ok())));
     }
 
-    fn ask_model(&mut self, request: ModelRequest, tokens: u64, purpose: Purpose) {
-        let (kind, within, feed) = (self.agent.kind.clone(), self.remaining().time, self.feed());
-        let about = kind.pool.about();
-        let span = tracing::debug_span!(target: "umbel::agent", parent: &self.span, "chat", gen_ai.operation.name = "chat", gen_ai.request.model = about.name, gen_ai.usage.input_tokens = Empty, gen_ai.usage.output_tokens = Empty);
+    fn ask_model(
+        &mut self,
+        (pool, about): (Arc<Pool>, About),
+        request: ModelRequest,
+        (tokens, purpose): (u64, Purpose),
+    ) {
+        let (priority, within, feed) =
+            (self.agent.kind.agent.priority, self.remaining().time, self.feed());
+        let span = tracing::debug_span!(
+            target: "umbel::agent", parent: &self.span, "chat",
+            otel.name = format_args!("chat {}", about.name), otel.kind = "client", otel.status_code = Empty,
+            error.type = Empty, gen_ai.operation.name = "chat", gen_ai.provider.name = Empty,
+            gen_ai.request.model = about.name, gen_ai.usage.input_tokens = Empty, gen_ai.usage.output_tokens = Empty,
+        );
         self.plan(Step::Model, Span::none(), async move {
             let stream = |text: &str| {
                 if purpose == Purpose::Answer {
@@ -131,74 +107,120 @@ impl Work {
             };
             let mut is_sent = false;
             let call = async {
-                let slot = kind.pool.slot(kind.agent.priority, tokens).await?;
+                let slot = pool.slot(priority, tokens).await?;
                 is_sent = true;
-                let answer = begun_in(&span, async { slot.call(&request, &stream).await }).await;
-                *kind.pool.failure.lock() =
-                    answer.as_ref().err().and_then(symptom).map(|it| (Instant::now(), it));
-                answer
+                span.record("gen_ai.provider.name", slot.model.provider());
+                begun_in(&span, async { slot.call(&request, &stream).await }).await
             };
             let answer = guarded(within, call).await;
             let error = if is_sent { ModelError::Unreadable } else { ModelError::NotSent };
             let answer = answer.map_err(error).flatten();
-            let estimate =
-                |bytes| Usage { input: about.tokens(request.bytes()), output: about.tokens(bytes) };
+            let input = about.tokens(request.bytes());
+            let estimate = |bytes| Usage { input, output: about.tokens(bytes) };
             let usage = match &answer {
                 Ok(answer) => answer.usage.unwrap_or_else(|| estimate(answer.bytes())),
-                Err(ModelError::Cut { after_bytes } | ModelError::Aborted { after_bytes, .. }) => {
-                    estimate(*after_bytes)
+                Err(why) => {
+                    mark_failed(&span, why.name());
+                    why.output_bytes().map(estimate).unwrap_or_default()
                 }
-                Err(ModelError::Unreadable(_)) => estimate(0),
-                Err(_) => Usage::default(),
             };
             // An unsigned number would be exported as text.
             let number = |tokens| i64::try_from(tokens).unwrap_or(i64::MAX);
             span.record("gen_ai.usage.input_tokens", number(usage.input))
                 .record("gen_ai.usage.output_tokens", number(usage.output));
-            Done::Model(Thought { answer, usage, purpose })
+            let call_tokens = input.saturating_add(request.output_tokens_max);
+            Done::Model(Thought { answer, usage, purpose, about, call_tokens })
         });
     }
 
-    pub(super) fn thought(&mut self, Thought { answer, usage, purpose }: Thought) {
-        let (about, kind) = (self.agent.kind.pool.about(), &self.session.kind);
-        let cost = about.cost(usage);
+    pub(super) fn thought(&mut self, thought: Thought) {
+        let Thought { answer, usage, purpose, about, call_tokens } = thought;
+        let (cost, kind) = (about.cost(usage), &self.session.kind);
         metrics::counter!("umbel_agent_tokens_total", "kind" => kind.clone()).increment(cost.0);
         metrics::counter!("umbel_agent_money_micros_total", "kind" => kind.clone())
             .increment(cost.1);
-        let entry = self.session.entry(
-            "model",
-            &about.name,
-            if answer.is_ok() { "done" } else { "failed" },
-        );
+        let decision = if answer.is_ok() { "done" } else { "failed" };
         self.audit(Entry {
             tokens: cost.0,
             labels: self.session.labels.iter().cloned().collect(),
-            ..entry
+            ..self.session.entry("model", &about.name, decision)
         });
         self.change(Change::Charged(cost));
+        let answer = match answer {
+            Ok(answer) => Answer { usage: Some(usage), ..answer },
+            Err(why) => return self.failed(why, purpose, (about.window_tokens, call_tokens)),
+        };
+        let is_empty = answer.calls.is_empty() && answer.text.trim().is_empty();
+        if is_empty && answer.finish == Finish::Complete && self.setbacks.was_empty() {
+            return;
+        }
+        self.setbacks.answered();
+        match purpose {
+            Purpose::Answer => self.answered(answer, is_empty),
+            _ if answer.finish == Finish::Refused || answer.text.trim().is_empty() => {
+                self.written(purpose, Err("the model has written none".into()));
+            }
+            _ => self.written(purpose, Ok(answer.text)),
+        }
+    }
+
+    fn answered(&mut self, answer: Answer, is_empty: bool) {
         let turn = self.session.turn.as_ref().expect("a turn is open");
-        match answer {
-            _ if purpose != Purpose::Answer => {
-                let written =
-                    answer.ok().filter(|it| it.finish != Finish::Refused).map(|it| it.text);
-                self.written(purpose, written);
+        let end = match answer.finish {
+            Finish::Length => Some(End::Truncated),
+            Finish::Refused => Some(End::Refused),
+            Finish::Complete => {
+                (answer.calls.is_empty() && turn.steering.is_empty()).then_some(End::Answered)
             }
-            Ok(answer) => {
-                let end = match answer.finish {
-                    Finish::Length => Some(End::Truncated),
-                    Finish::Refused => Some(End::Refused),
-                    Finish::Complete => (answer.calls.is_empty() && turn.steering.is_empty())
-                        .then_some(End::Answered),
-                };
-                self.change(Change::Answered(bounded(answer)));
-                end.into_iter().for_each(|end| self.end(end));
+        };
+        if is_empty && end == Some(End::Answered) {
+            self.change(Change::warning("the model has given three empty answers"));
+        }
+        let reasoning = Some(answer.reasoning.clone()).filter(|it| !it.is_empty());
+        let mut events = Vec::from_iter(reasoning.map(Progress::Reasoning));
+        events.extend(answer.usage.map(Progress::Usage));
+        self.change(Change::Answered(bounded(answer)));
+        events
+            .extend(self.session.calls().iter().map(|it| Progress::ToolCalled(it.request.clone())));
+        events.into_iter().for_each(|it| self.report_event(it));
+        end.into_iter().for_each(|end| self.end(end));
+    }
+
+    /// Repeats a call that has failed, or ends the turn. The conversation stays as it is.
+    fn failed(
+        &mut self,
+        why: ModelError,
+        purpose: Purpose,
+        (window_tokens, call_tokens): (u64, u64),
+    ) {
+        let (kind, remaining) = (&self.agent.kind, self.remaining().time);
+        if remaining.is_zero() {
+            return self.end(End::OutOfBudget(Limit::Time));
+        }
+        let (servers, is_up) = (kind.servers(), kind.model().is_up());
+        let random = self.agent.runtime.system.random();
+        let prospect = Prospect { servers, is_up, window_tokens, call_tokens, remaining, random };
+        let Some(wait) = self.setbacks.failed(&why, &prospect) else {
+            // The prompt can stand for a query. A server that refuses the text of a summary would do so in every turn.
+            let is_refused = matches!(why, ModelError::Refused { .. }) && why.symptom().is_none();
+            if purpose == Purpose::Query || (purpose != Purpose::Answer && is_refused) {
+                self.setbacks.answered();
+                return self.written(purpose, Err(why.to_string()));
             }
-            Err(_) if self.remaining().time.is_zero() => self.end(End::OutOfBudget(Limit::Time)),
-            Err(ModelError::Cut { .. }) if turn.retries < RETRIES_MAX => {
-                self.change(Change::Retried);
-                self.feed().push(Progress::Retry);
-            }
-            Err(why) => self.end(End::ModelFailed(why.to_string())),
+            return self.end(End::ModelFailed(why.to_string()));
+        };
+        if purpose == Purpose::Answer && why.output_bytes().is_some() {
+            self.feed().push(Progress::Retry);
+        }
+        if let Some(why) = why.symptom() {
+            tracing::warn!(target: "umbel::agent", kind = self.session.kind, why, ?wait, "a call of the model is repeated");
+            self.feed().push(Progress::ModelUnavailable(why, wait));
+        }
+        if !wait.is_zero() {
+            self.plan(Step::Pause, Span::none(), async move {
+                tokio::time::sleep(wait).await;
+                Done::Paused
+            });
         }
     }
 }
@@ -212,27 +234,4 @@ async fn begun_in<T>(span: &Span, work: impl Future<Output = T>) -> T {
         work.as_mut().poll(cx)
     })
     .await
-}
-
-/// Returns what operators see of an error. A server's text can quote a prompt, and one bad prompt is no outage.
-fn symptom(why: &ModelError) -> Option<String> {
-    match why {
-        ModelError::Refused { status: 400 | 413 | 422, .. } => None,
-        ModelError::Refused { status, .. } => {
-            Some(format!("the server answered with status {status}"))
-        }
-        ModelError::Unreadable(_) => Some("the last answer was unreadable".into()),
-        other => Some(other.to_string()),
-    }
-}
-
-fn bounded(mut answer: Answer) -> Answer {
-    answer.calls.truncate(CALLS_PER_ANSWER_MAX);
-    for call in &mut answer.calls {
-        call.name = clip(&call.name, 256);
-        if call.arguments.len() > ARGUMENTS_BYTES_MAX {
-            call.arguments = TOO_LONG.into();
-        }
-    }
-    answer
 }

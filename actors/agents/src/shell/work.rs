@@ -10,13 +10,17 @@ use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
+use tracing::field::Empty;
 use tracing::{Instrument, Span};
 use umbel_actors::Address;
 use umbel_trail::Entry;
 
 use crate::feed::{Feed, Progress};
+use crate::kind::Tools;
+use crate::life::RECOVERY;
 use crate::mail::{Done, Mail};
 use crate::places::Allotment;
+use crate::retry::Setbacks;
 use crate::session::{Change, Session};
 use crate::turn::{self, Next, Step};
 use crate::{
@@ -35,7 +39,10 @@ pub(super) struct Work {
     pub(super) events: Vec<(Feed, Progress)>,
     pub(super) is_resting: bool,
     pub(super) span: Span,
+    pub(super) setbacks: Setbacks,
     log: Box<dyn SessionLog>,
+    /// True if the first record of the journal announces version 2.
+    is_log_extended: bool,
     changes: Vec<String>,
     snapshot_bytes: usize,
     appended_bytes: usize,
@@ -62,6 +69,8 @@ impl Work {
         let mut work = Self {
             epoch: agent.runtime.system.random(),
             agent,
+            setbacks: Setbacks::default(),
+            is_log_extended: session.is_extended,
             session,
             log,
             feeds: BTreeMap::new(),
@@ -94,7 +103,12 @@ impl Work {
         while !self.is_orphan() {
             if self.session.turn.is_some() && self.span.is_none() {
                 let Session { kind, id, .. } = &self.session;
-                self.span = tracing::debug_span!(target: "umbel::agent", "invoke_agent", gen_ai.operation.name = "invoke_agent", gen_ai.agent.name = kind, gen_ai.conversation.id = id);
+                self.span = tracing::debug_span!(
+                    target: "umbel::agent", "invoke_agent",
+                    otel.name = format_args!("invoke_agent {kind}"), otel.status_code = Empty, error.type = Empty,
+                    gen_ai.operation.name = "invoke_agent", gen_ai.provider.name = self.agent.kind.pool.provider(),
+                    gen_ai.agent.name = kind, gen_ai.conversation.id = id,
+                );
             }
             match turn::next((&self.session, &self.agent.kind.agent), &self.running, self.now_ms())
             {
@@ -147,12 +161,14 @@ impl Work {
         self.is_resting = false;
         let is_new = self.snapshot_bytes == 0;
         if !is_new
+            && self.is_log_extended == self.session.is_extended
             && self.appended_bytes < (64 << 10) + self.snapshot_bytes.max(2 * self.session.bytes())
         {
             return self.log.append(vec![record]).await.map(|()| true);
         }
         let snapshot = self.session.snapshot();
         (self.snapshot_bytes, self.appended_bytes) = (snapshot.len(), 0);
+        self.is_log_extended = self.session.is_extended;
         if is_new { self.log.append(vec![snapshot]) } else { self.log.replace(snapshot) }
             .await
             .map(|()| true)
@@ -199,6 +215,7 @@ impl Work {
         let (step, name) = match &done {
             Done::Recall(_) => (Step::Recall, "recall"),
             Done::Model(_) => (Step::Model, "model"),
+            Done::Paused => (Step::Pause, "pause"),
             Done::Call(at, _) | Done::Orphaned(at) => (Step::Call(*at), "tool"),
             Done::Placed(at, _) => (Step::Call(*at), "place"),
         };
@@ -207,6 +224,7 @@ impl Work {
         match done {
             Done::Recall(recalled) => self.recalled(recalled),
             Done::Model(thought) => self.thought(thought),
+            Done::Paused => {}
             Done::Call(at, result) => self.returned(at, result),
             Done::Placed(at, allotment) => self.allotment = allotment.map(|it| (at, it)),
             Done::Orphaned(_) => drop(self.retie()),
@@ -259,6 +277,19 @@ impl Work {
         self.feeds.entry(turn.prompt.id.clone()).or_default().clone()
     }
 
+    /// Reports an event of the current turn after the next commit.
+    pub(super) fn report_event(&mut self, event: Progress) {
+        let feed = self.feed();
+        self.events.push((feed, event));
+    }
+
+    /// Returns the tools that the current turn offers.
+    pub(super) fn tools(&self) -> Tools {
+        let mut tools = self.agent.kind.tools();
+        tools.retain(|name, _| self.session.turn.as_ref().is_none_or(|it| it.prompt.offers(name)));
+        tools
+    }
+
     pub(super) fn remaining(&self) -> Budget {
         self.session.remaining(self.agent.kind.agent.budget)
     }
@@ -307,6 +338,7 @@ impl Work {
         let step = |step: &Step| match step {
             Step::Recall => "the memory".to_owned(),
             Step::Model => "the model".to_owned(),
+            Step::Pause => RECOVERY.to_owned(),
             Step::Call(at) => session.calls()[*at].request.name.clone(),
         };
         Status {
@@ -336,6 +368,11 @@ pub(super) async fn guarded<T>(
         Ok(ended) => ended.map_err(|_| "it has panicked".into()),
         Err(_) => Err(format!("no answer within {within:?}")),
     }
+}
+
+/// Marks the span of a step or a turn as failed, by OpenTelemetry's conventions.
+pub(super) fn mark_failed(span: &Span, error: &str) {
+    span.record("otel.status_code", "error").record("error.type", error);
 }
 
 /// Returns the result of a call that may have run.

@@ -1,6 +1,6 @@
 //! Methods of services as tools.
 
-use std::any::Any;
+use std::any::TypeId;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -9,8 +9,8 @@ use serde_json::Value;
 use umbel_services::{CallError, CallOptions, Executed, Method, RequestId, ServiceHandle};
 
 use crate::description::{describe, parse};
-use crate::output::as_json;
-use crate::{BoxFuture, Permit, Tool, ToolError, ToolResult, ToolSource};
+use crate::output::shown;
+use crate::{BoxFuture, Permit, Tool, ToolError, ToolOutput, ToolResult, ToolSource};
 
 pub(crate) struct MethodTool<M> {
     service: ServiceHandle,
@@ -40,11 +40,7 @@ impl<M: Method> ToolSource for MethodTool<M> {
             let options = CallOptions::new().id(permit.id()).header("agent", permit.agent());
             let options =
                 permit.place().into_iter().fold(options, |it, place| it.header("place", place));
-            let answer = self.service.call_with(options, permit.parse::<M>()?).await?;
-            match (&answer as &dyn Any).downcast_ref::<String>() {
-                Some(text) => Ok(text.into()),
-                None => as_json(&answer),
-            }
+            shown(&self.service.call_with(options, permit.parse::<M>()?).await?)
         })
     }
 
@@ -52,7 +48,10 @@ impl<M: Method> ToolSource for MethodTool<M> {
         Box::pin(async move {
             Some(match self.service.outcome_of(id).await? {
                 Ok(Value::String(text)) => Ok(text.into()),
-                Ok(other) => as_json(&other),
+                Ok(output) if TypeId::of::<M::Answer>() == TypeId::of::<ToolOutput>() => {
+                    shown(&serde_json::from_value::<ToolOutput>(output).ok()?)
+                }
+                Ok(other) => shown(&other),
                 Err(why) => Err(why.into()),
             })
         })

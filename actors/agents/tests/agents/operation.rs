@@ -105,7 +105,13 @@ async fn a_turn_streams_over_http_and_operators_see_its_approval() {
     for (token, status) in [("user", 401), ("boss", 204), ("boss", 404)] {
         assert_eq!(send("POST /approvals", token, grant.clone()).await.status(), status);
     }
-    has(events.text().await.unwrap(), "event: text\ndata: \"4000\"\n\nevent: ended");
+    let events = events.text().await.unwrap();
+    let names = Vec::from_iter(events.lines().filter_map(|it| it.strip_prefix("event: ")));
+    assert_eq!(
+        names,
+        ["usage", "call", "approval", "tool", "result", "text", "text", "usage", "ended"]
+    );
+    has(events, "event: text\ndata: \"4000\"");
     has(send("GET /agents/desk/ada", "user", json!({})).await.text().await.unwrap(), "paid 4000");
     for (token, status) in [("boss", 401), ("user", 204)] {
         assert_eq!(send("DELETE /agents/desk/ada", token, json!({})).await.status(), status);
@@ -212,5 +218,27 @@ async fn a_model_call_begins_in_the_span_chat_which_has_its_tokens_as_numbers_an
     assert_eq!(say(&start(place.builder(model), desk()).await.1, "secret").await, "chat");
     let fields = fields.0.lock().join(" ");
     has(&fields, "gen_ai.usage.input_tokens=i64 gen_ai.usage.output_tokens=i64");
-    assert!(!fields.contains("secret"), "{fields}");
+    assert!(!fields.contains("secret") && !fields.contains("error"), "{fields}");
+}
+
+#[tokio::test]
+async fn spans_are_named_by_the_conventions_of_opentelemetry_and_show_a_failure() {
+    if std::env::var_os("TEST_CHILD").is_none() {
+        return assert!(child("".as_ref()).status().await.unwrap().success());
+    }
+    let fields = Fields::default();
+    let subscriber = tracing_subscriber::registry().with(fields.clone());
+    tracing::subscriber::set_global_default(subscriber).unwrap();
+    let refuses =
+        |_: &ModelRequest| Err(ModelError::Refused { status: 400, text: "secret".into() });
+    let (place, model) = (Place::new().await, Script::new().calls(echo("fail", 1)).then(refuses));
+    start(place.builder(model), desk()).await.1.ask("go").await.unwrap();
+    let fields = fields.0.lock().join(" ");
+    for name in ["invoke_agent desk", "chat script otel.kind=\"client\"", "execute_tool echo"] {
+        has(&fields, &format!("otel.name={name}"));
+    }
+    for error in ["failed", "refused", "model_failed"] {
+        has(&fields, &format!("otel.status_code=\"error\" error.type={error:?}"));
+    }
+    assert!(fields.contains("gen_ai.provider.name") && !fields.contains("secret"), "{fields}");
 }

@@ -150,7 +150,11 @@ async fn a_mistake_of_the_model_is_explained_to_it() {
 #[tokio::test]
 async fn a_message_beyond_the_budget_does_not_spoil_the_session() {
     let place = Place::new().await;
-    let (_, ada) = start(place.builder(obedient()), desk()).await;
+    let (_, ada) = start(
+        place.builder(obedient()),
+        desk().budget(Budget { tokens: 50_000, ..Budget::default() }),
+    )
+    .await;
     assert_eq!(ada.ask("x".repeat(1 << 20)).await.unwrap().end, End::OutOfBudget(Limit::Tokens));
     assert_eq!(ada.ask("x".repeat((1 << 20) + 1)).await, Err(AgentError::TooLarge));
     assert_eq!(say(&ada, "hello").await, "hello");

@@ -6,8 +6,10 @@ use umbel_testkit::agents::*;
 
 #[tokio::test]
 async fn a_long_conversation_is_summarised_by_the_model_or_else_by_excerpts() {
+    let refuses =
+        Script::new().then(|_| Err(ModelError::Refused { status: 400, text: "filtered".into() }));
     for (summariser, summary) in
-        [(Script::new().says("all about tea"), "all about tea"), (Script::new(), "user: tea")]
+        [(Script::new().says("all about tea"), "all about tea"), (refuses, "user: tea")]
     {
         let (place, about) =
             (Place::new().await, About { window_tokens: 1000, ..About::default() });

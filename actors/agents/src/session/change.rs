@@ -1,0 +1,75 @@
+//! The records of a session's journal.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::item::Started;
+use crate::budget::Cost;
+use crate::{
+    Answer, ApprovalRequest, Attachment, End, Finish, Labels, Prompt, Recalled, Spent, ToolCall,
+    Usage,
+};
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Change {
+    Received(Box<Prompt>),
+    Withdrawn(String),
+    Suspended(bool),
+    Trimmed(usize),
+    Dated(u64),
+    DayBegan(u64),
+    Began,
+    Noted(String, String),
+    Rewritten(String),
+    Recalled(Recalled),
+    Steered(String),
+    SteeringRead,
+    ElapsedMs(u64),
+    Reserved(Cost),
+    Charged(Cost),
+    /// Only older journals have this.
+    Retried,
+    /// The first items are kept for the transcript. Only version 2 has this.
+    Archived(usize),
+    Summarised(usize, String),
+    Answered(#[serde(with = "StoredAnswer")] Answer),
+    Held(usize, Box<ApprovalRequest>),
+    Granted(usize),
+    /// A call that has started must not be repeated.
+    Refused(usize),
+    ToolStarted(usize, Started),
+    ToolFinished(usize, Result<String, String>),
+    /// The images and files of a result. Only version 2 has this.
+    Attached(usize, Vec<Attachment>),
+    Labelled(Labels),
+    /// The amounts and the warnings that join the turn from elsewhere.
+    Delegated(Spent, Vec<String>),
+    Warned,
+    Ending(End),
+    Ended(End),
+}
+
+impl Change {
+    /// Adds a warning to the outcome of the turn.
+    pub(crate) fn warning(text: impl Into<String>) -> Self {
+        Self::Delegated(Spent::default(), vec![text.into()])
+    }
+}
+
+/// An [`Answer`] with the fields that its public form leaves out.
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Answer")]
+struct StoredAnswer {
+    text: String,
+    calls: Vec<ToolCall>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    reasoning: String,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    opaque: BTreeMap<String, Value>,
+    #[serde(skip)]
+    finish: Finish,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    usage: Option<Usage>,
+}

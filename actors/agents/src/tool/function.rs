@@ -1,0 +1,64 @@
+//! Functions as tools.
+
+use std::fmt;
+use std::sync::Arc;
+
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::description::{describe, parse};
+use crate::output::shown;
+use crate::{BoxFuture, Permit, Tool, ToolError, ToolResult, ToolSource};
+
+#[derive(Clone)]
+pub(crate) struct FunctionTool {
+    tool: Arc<Tool>,
+    check: fn(&Value) -> Result<Value, String>,
+    run: Arc<dyn Fn(Permit) -> BoxFuture<'static, ToolResult> + Send + Sync>,
+}
+
+impl FunctionTool {
+    pub(crate) fn new<A, R, E, F>(
+        name: &str,
+        function: impl Fn(A) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        A: JsonSchema + Serialize + DeserializeOwned,
+        R: Serialize + 'static,
+        E: fmt::Display,
+        F: Future<Output = Result<R, E>> + Send + 'static,
+    {
+        let run = move |permit: Permit| -> BoxFuture<'static, ToolResult> {
+            let call = permit.parse().map(&function);
+            Box::pin(async move {
+                shown(&call?.await.map_err(|why| ToolError::Failed(why.to_string()))?)
+            })
+        };
+        let check = |arguments: &Value| {
+            serde_json::to_value(parse::<A>(arguments)?).map_err(|why| why.to_string())
+        };
+        Self { tool: Arc::new(describe::<A>(name)), check, run: Arc::new(run) }
+    }
+}
+
+impl ToolSource for FunctionTool {
+    fn tools(&self) -> Vec<Arc<Tool>> {
+        vec![self.tool.clone()]
+    }
+
+    fn check(&self, _: &str, arguments: Value) -> Result<Value, String> {
+        (self.check)(&arguments)
+    }
+
+    fn call(&self, permit: Permit) -> BoxFuture<'_, ToolResult> {
+        (self.run)(permit)
+    }
+}
+
+impl fmt::Debug for FunctionTool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.tool.name)
+    }
+}
