@@ -31,12 +31,16 @@ pub mod pages {
     pub mod actors {}
     #[doc = include_str!("../docs/guides/agents/audit.md")]
     pub mod agents_audit {}
+    #[doc = include_str!("../docs/guides/agents/conversations.md")]
+    pub mod agents_conversations {}
     #[doc = include_str!("../docs/guides/agents/crashes.md")]
     pub mod agents_crashes {}
     #[doc = include_str!("../docs/guides/agents/first-agent.md")]
     pub mod agents_first_agent {}
     #[doc = include_str!("../docs/guides/agents/memory.md")]
     pub mod agents_memory {}
+    #[doc = include_str!("../docs/guides/agents/outages.md")]
+    pub mod agents_outages {}
     #[doc = include_str!("../docs/guides/agents/policies.md")]
     pub mod agents_policies {}
     #[doc = include_str!("../docs/guides/agents/serving.md")]
@@ -46,6 +50,8 @@ pub mod pages {
     #[cfg(target_os = "linux")]
     #[doc = include_str!("../docs/guides/agents/tools-and-memory.md")]
     pub mod agents_tools_and_memory {}
+    #[doc = include_str!("../docs/guides/agents/typed-answers.md")]
+    pub mod agents_typed_answers {}
     #[doc = include_str!("../docs/guides/changing-messages.md")]
     pub mod changing_messages {}
     #[doc = include_str!("../docs/guides/children.md")]
