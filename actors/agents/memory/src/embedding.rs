@@ -1,7 +1,7 @@
 //! Vectors from an embedder that may refuse single texts.
 //!
 //! Embedders refuse a whole request for one text that exceeds their window, each with another status and wording.
-//! So this code reads no error. It finds out by further requests whether a text or the embedder is at fault.
+//! So this code finds out by further requests whether a text or the embedder is at fault.
 
 use umbel_agents::{Embedder, ModelError};
 
@@ -12,7 +12,7 @@ use crate::vectors::quantize;
 pub(crate) const TEXT_BYTES_MAX: usize = 64 << 10;
 
 /// Length up to which a text fits any window, so that its refusal has another reason.
-const SHORT_BYTES: usize = 128;
+const SHORT_BYTES: usize = 256;
 
 const DIMENSIONS_MAX: usize = 16_384;
 
@@ -28,7 +28,7 @@ pub(crate) struct Embedding {
 
 /// Returns the embedding of each text, or `None` for one that is refused at any length.
 ///
-/// Fails if the embedder does not work at all. A refused batch costs up to ten more requests for each text.
+/// Fails if the embedder does not work at all. A refused batch costs up to nine more requests for each text.
 pub(crate) async fn embed(
     embedder: &dyn Embedder,
     texts: &[&str],
@@ -74,7 +74,7 @@ async fn request(
 ) -> Fallible<Result<Vec<Vec<u8>>, ModelError>> {
     let vectors = match embedder.embed(&Vec::from_iter(texts.iter().map(|it| (*it).into()))).await {
         Ok(vectors) => vectors,
-        Err(why) if is_outage(&why) => return Err(why.into()),
+        Err(why) if is_outage(&why, texts) => return Err(why.into()),
         Err(why) => return Ok(Err(why)),
     };
     let is_valid =
@@ -86,12 +86,14 @@ async fn request(
 }
 
 /// Returns whether an error is surely not about a text, so that no note must be shortened for it.
-fn is_outage(why: &ModelError) -> bool {
-    matches!(
-        why,
-        ModelError::Unavailable { .. }
-            | ModelError::Refused { status: 401 | 404 | 408 | 429 | 502..=504 | 529, .. }
-    )
+fn is_outage(why: &ModelError, texts: &[&str]) -> bool {
+    match why {
+        ModelError::Unavailable { retry_after: Some(_), .. }
+        | ModelError::Refused { status: 401 | 402 | 404 | 408 | 429 | 502..=504 | 529, .. } => true,
+        // A client reports status 500 in this way, which some servers give to a long text.
+        ModelError::Unavailable { .. } => texts.iter().all(|it| it.len() <= SHORT_BYTES),
+        _ => false,
+    }
 }
 
 fn beginning(text: &str, bytes_max: usize) -> &str {

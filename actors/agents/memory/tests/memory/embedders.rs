@@ -9,8 +9,8 @@ use umbel_testkit::agents::*;
 
 use crate::sqlite;
 
-/// An embedder that refuses a whole request for one text that is too long or has the word "taboo", as llama.cpp
-/// does for a long one. It knows that a pot is a kettle, and counts its requests.
+/// An embedder that fails a whole request for one text that is too long or has the word "taboo". It knows that a pot
+/// is a kettle, and counts its requests.
 #[derive(Clone, Default)]
 struct Picky {
     bytes_max: usize,
@@ -27,10 +27,15 @@ impl Embedder for Picky {
         texts: &'a [String],
     ) -> BoxFuture<'a, Result<Vec<Vec<f32>>, ModelError>> {
         self.requests.fetch_add(1, Ordering::Relaxed);
-        let embed = |it: &String| match it.len() > self.bytes_max || it.contains("taboo") {
-            true => Err(ModelError::Refused { status: 500, text: "input is too large".into() }),
-            false if it.contains("pot") || it.contains("kettle") => Ok(vec![1.0, -1.0]),
-            false => Ok(vec![-1.0, 1.0]),
+        let embed = |it: &String| match it {
+            _ if it.len() > self.bytes_max => {
+                Err(ModelError::Unavailable { why: "status 500".into(), retry_after: None })
+            }
+            _ if it.contains("taboo") => {
+                Err(ModelError::Refused { status: 400, text: "no".into() })
+            }
+            _ if it.contains("pot") || it.contains("kettle") => Ok(vec![1.0, -1.0]),
+            _ => Ok(vec![-1.0, 1.0]),
         };
         Box::pin(async move { texts.iter().map(embed).collect() })
     }
