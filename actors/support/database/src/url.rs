@@ -215,7 +215,13 @@ impl DatabaseUrl {
         match &self.location {
             Location::File { path, access } => sqlite::connect(path, *access),
             Location::Memory => "sqlite::memory:".parse(),
-            Location::Server(url) => sqlx::ConnectOptions::from_url(url),
+            Location::Server(url) => {
+                // In this mode sqlx asks for the default provider, and rustls panics if it has two to choose from.
+                if url.query_pairs().any(|(key, value)| key == "sslmode" && value == "verify-ca") {
+                    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+                }
+                sqlx::ConnectOptions::from_url(url)
+            }
         }
     }
 }
