@@ -37,6 +37,8 @@ pub mod pages {
     pub mod agents_crashes {}
     #[doc = include_str!("../docs/guides/agents/first-agent.md")]
     pub mod agents_first_agent {}
+    #[doc = include_str!("../docs/guides/agents/many-notes.md")]
+    pub mod agents_many_notes {}
     #[doc = include_str!("../docs/guides/agents/memory.md")]
     pub mod agents_memory {}
     #[doc = include_str!("../docs/guides/agents/outages.md")]

@@ -57,6 +57,7 @@
 //! | `agents` | agents with tools, budgets, policies and an audit trail |
 //! | `models`, `model-server` | a client for OpenAI-compatible servers; a scripted server for tests |
 //! | `mcp`, `memory`, `cedar` | for agents: tools of MCP servers; notes and sessions in a database; Cedar policies |
+//! | `qdrant` | the vectors of agents' notes in Qdrant |
 //! | `cluster-agents` | agents that live once in a cluster |
 //!
 //! The examples in this documentation need `umbel` with the features of the modules that they name. A program that
@@ -352,6 +353,9 @@ pub use umbel_modules as modules;
 #[cfg(feature = "ownership")]
 #[doc(inline)]
 pub use umbel_ownership as ownership;
+#[cfg(feature = "qdrant")]
+#[doc(inline)]
+pub use umbel_qdrant as qdrant;
 #[cfg(feature = "ractor-cluster")]
 #[doc(inline)]
 pub use umbel_ractor_cluster as ractor_cluster;

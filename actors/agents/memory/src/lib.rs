@@ -1,14 +1,18 @@
 //! The data of agents in SQLite or PostgreSQL.
 //!
 //! [`Memory`] stores notes, and finds them by their words and, with an embedder, by their meaning.
+//! It searches the vectors by pgvector, by another [`VectorIndex`], or in its own memory.
 //! [`DatabaseSessions`] stores sessions where all nodes of a cluster can reach them.
 
 mod embedding;
+mod index;
 mod memory;
+mod pgvector;
 mod schema;
 mod sessions;
 mod vectors;
 
+pub use index::{IndexEntry, IndexQuery, Partition, VectorIndex};
 pub use memory::Memory;
 pub use sessions::DatabaseSessions;
 

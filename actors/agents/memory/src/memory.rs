@@ -1,5 +1,7 @@
-//! The writing and removing of notes.
+//! The writing of notes.
 
+mod indexing;
+mod removal;
 mod search;
 
 use std::collections::BTreeSet;
@@ -7,16 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::{Clock, WallClock};
-use umbel_agents::__private::digest;
 use umbel_agents::{BoxFuture, Embedder, Note, Recall, Recalled, StoreError};
 use umbel_database::Database;
-use umbel_database::sqlx::any::AnyArguments;
-use umbel_database::sqlx::query::QueryScalar;
-use umbel_database::sqlx::{Any, AnyConnection, query, query_as, query_scalar};
+use umbel_database::sqlx::{AnyConnection, query, query_scalar};
 
+use self::indexing::short_digest;
 use self::search::Cache;
+use crate::VectorIndex;
 use crate::embedding::{TEXT_BYTES_MAX, embed};
-use crate::schema::{Fallible, NOTES, erase, stored, write};
+use crate::pgvector::PgVector;
+use crate::schema::{Fallible, NOTES, stored, write};
 
 /// Number of notes in one request to the embedder, and in one transaction.
 const BATCH: usize = 64;
@@ -49,6 +51,7 @@ const PAGE: i64 = 1024;
 pub struct Memory {
     database: Database,
     embedder: Option<Arc<dyn Embedder>>,
+    index: Option<Arc<dyn VectorIndex>>,
     cache: Arc<Cache>,
     /// The pattern for the [`marks`] of the notes that a search may find. Empty for all notes.
     filter: String,
@@ -58,11 +61,15 @@ pub struct Memory {
 impl Memory {
     /// Creates the tables, unless they exist.
     ///
+    /// If a PostgreSQL database has the extension `vector`, from version 0.8 on, it becomes the index of the vectors.
+    ///
     /// # Errors
     /// Returns [`StoreError::Failed`] if the database is unreachable, or a migration has failed.
     pub async fn open(database: &Database) -> Result<Self, StoreError> {
         stored(async { Ok(database.migrate("agent_notes", NOTES).await?) }).await?;
+        let index = stored(PgVector::find(database)).await?;
         Ok(Self {
+            index: index.map(|it| Arc::new(it) as _),
             database: database.clone(),
             embedder: None,
             cache: Arc::default(),
@@ -74,6 +81,11 @@ impl Memory {
     /// Adds the search by meaning. Call [`reembed`](Self::reembed) for older notes.
     pub fn embedder(self, embedder: impl Embedder) -> Self {
         Self { embedder: Some(Arc::new(embedder)), cache: Arc::default(), ..self }
+    }
+
+    /// Searches the vectors by an index, such as Qdrant. Call [`reindex`](Self::reindex) for older notes.
+    pub fn index(self, index: impl VectorIndex) -> Self {
+        Self { index: Some(Arc::new(index)), ..self }
     }
 
     /// Sets the number of notes at which a space refuses more. Default: 1,000,000.
@@ -97,35 +109,46 @@ impl Memory {
                 note.id
             )));
         }
+        let mut memory = self.clone();
         for batch in notes.chunks(BATCH) {
-            stored(self.add_batch(batch)).await?;
+            stored(memory.add_batch(batch)).await?;
         }
         Ok(())
     }
 
-    async fn add_batch(&self, notes: &[Note]) -> Fallible<()> {
+    async fn add_batch(&mut self, notes: &[Note]) -> Fallible<()> {
         let vectors = self.embed_notes(notes).await.unwrap_or_else(|why| {
             tracing::warn!(target: "umbel::memory", %why, "notes are stored without vectors; call `reembed` later");
             Vec::new()
         });
-        write(&self.database, async |it| self.store(it, notes, &vectors).await).await
+        let replaced =
+            write(&self.database, async |it| self.store(it, notes, &vectors).await).await?;
+        if let Err(why) = self.follow(notes.iter().zip(&vectors), &replaced).await {
+            tracing::warn!(target: "umbel::memory", %why, "notes are stored, but not indexed yet");
+            // The other batches must not each wait for the deadline of a silent index.
+            self.index = None;
+        }
+        Ok(())
     }
 
+    /// Returns the numbers of the notes that it has replaced.
     async fn store(
         &self,
         connection: &mut AnyConnection,
         notes: &[Note],
         vectors: &[Option<Vec<u8>>],
-    ) -> Fallible<()> {
-        let now_ms = WallClock.now().as_millis() as i64;
+    ) -> Fallible<Vec<i64>> {
+        let (now_ms, mut replaced) = (WallClock.now().as_millis() as i64, Vec::new());
         for space in BTreeSet::from_iter(notes.iter().map(|it| &*it.space)) {
             self.lock_space(connection, space, vectors.iter().flatten().next()).await?;
             let mut added = 0;
             for (at, note) in notes.iter().enumerate().filter(|(_, it)| it.space == space) {
-                let replace = query("DELETE FROM agent_note WHERE space = $1 AND id = $2")
-                    .bind(space)
-                    .bind(&note.id);
-                added += 1 - replace.execute(&mut *connection).await?.rows_affected() as i64;
+                let replace =
+                    query_scalar("DELETE FROM agent_note WHERE space = $1 AND id = $2 RETURNING n");
+                let old: Vec<i64> =
+                    replace.bind(space).bind(&note.id).fetch_all(&mut *connection).await?;
+                added += 1 - old.len() as i64;
+                replaced.extend(old);
                 self.insert(connection, (note, now_ms), vectors.get(at).and_then(Option::as_ref))
                     .await?;
             }
@@ -137,7 +160,7 @@ impl Memory {
                 .into());
             }
         }
-        Ok(())
+        Ok(replaced)
     }
 
     /// Orders the writers of a space, so that readers see its notes in the order of their numbers.
@@ -193,7 +216,7 @@ impl Memory {
     /// A note that the embedder refuses at any length is skipped, and a warning is logged.
     ///
     /// # Errors
-    /// Returns [`StoreError::Failed`] if the embedder or the database has failed, and [`StoreError::Invalid`]
+    /// Returns [`StoreError::Failed`] if the embedder, the database or the index has failed, and [`StoreError::Invalid`]
     /// if the embedder's dimensions have changed. Another call continues with the remaining notes.
     pub async fn reembed(&self) -> Result<u64, StoreError> {
         stored(async {
@@ -208,7 +231,8 @@ impl Memory {
                 let Some(end) = stale.last() else { break };
                 let notes = self.fetch(&stale).await?;
                 let vectors = self.embed_notes(notes.values()).await?;
-                write(&self.database, async |connection| {
+                let replaced = write(&self.database, async |connection| {
+                    let mut replaced = Vec::new();
                     for ((number, note), vector) in notes.iter().zip(&vectors) {
                         let Some(vector) = vector else { continue };
                         self.lock_space(connection, &note.space, Some(vector)).await?;
@@ -218,65 +242,16 @@ impl Memory {
                                 .bind(number);
                         if let Some(time_ms) = take.fetch_optional(&mut *connection).await? {
                             self.insert(connection, (note, time_ms), Some(vector)).await?;
-                            done += 1;
+                            replaced.push(*number);
                         }
                     }
-                    Ok(())
+                    Ok(replaced)
                 })
                 .await?;
-                last = *end;
+                self.follow(notes.values().zip(&vectors), &replaced).await?;
+                (done, last) = (done + replaced.len() as u64, *end);
             }
             Ok(done)
-        })
-        .await
-    }
-
-    /// Removes the notes that are older than `age`.
-    ///
-    /// # Errors
-    /// Returns [`StoreError::Failed`] if the database has failed, or if SQLite's write-ahead log still has
-    /// the notes. Some notes may have been removed before an error.
-    pub async fn remove_older(&self, age: Duration) -> Result<(), StoreError> {
-        stored(async {
-            let (until_ms, mut last) = (WallClock.now().saturating_sub(age).as_millis() as i64, 0);
-            loop {
-                let page = query_as(
-                    "SELECT COALESCE(MAX(n), 0), COALESCE(MIN(time_ms), 0)
-                     FROM (SELECT n, time_ms FROM agent_note WHERE n > $1 ORDER BY n LIMIT $2) page",
-                );
-                let page = page.bind(last).bind(PAGE);
-                let (end, oldest_ms): (i64, i64) =
-                    self.database.run(async |it| page.fetch_one(it).await).await?;
-                if end == 0 {
-                    return erase(&self.database).await;
-                }
-                if oldest_ms <= until_ms {
-                    let delete = query_scalar(
-                        "DELETE FROM agent_note WHERE n > $1 AND n <= $2 AND time_ms <= $3 RETURNING space",
-                    );
-                    self.remove(delete.bind(last).bind(end).bind(until_ms)).await?;
-                }
-                last = end;
-            }
-        })
-        .await
-    }
-
-    /// Runs a statement that deletes notes and returns the space of each, and updates those spaces.
-    async fn remove(&self, delete: QueryScalar<'_, Any, String, AnyArguments>) -> Fallible<()> {
-        write(&self.database, async |connection| {
-            let mut spaces = delete.fetch_all(&mut *connection).await?;
-            spaces.sort();
-            let counts: Vec<_> =
-                spaces.chunk_by(String::eq).map(|it| (&it[0], it.len() as i64)).collect();
-            for (space, notes) in counts {
-                if count(connection, space, -notes).await? == 0 {
-                    let empty = query("DELETE FROM agent_space WHERE name = $1");
-                    empty.bind(space).execute(&mut *connection).await?;
-                }
-                self.cache.lock().retain(|key, _| key.0 != *space);
-            }
-            Ok(())
         })
         .await
     }
@@ -310,7 +285,7 @@ impl Memory {
 
 /// Returns the digests of tags in their order. As a pattern for `LIKE`, this text matches that of each superset.
 fn marks(tags: &BTreeSet<String>) -> String {
-    tags.iter().map(|it| format!("%{:.32}%", digest::plain(it))).collect()
+    tags.iter().map(|it| format!("%{}%", short_digest(it))).collect()
 }
 
 /// Adds to the number of notes in a space, and returns the sum.
@@ -342,18 +317,6 @@ impl Recall for Memory {
     }
 
     fn forget<'a>(&'a self, author: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
-        stored(async move {
-            loop {
-                let any = query("SELECT n FROM agent_note WHERE author = $1 LIMIT 1").bind(author);
-                if self.database.run(async |it| any.fetch_optional(it).await).await?.is_none() {
-                    return erase(&self.database).await;
-                }
-                let delete = query_scalar(
-                    "DELETE FROM agent_note WHERE n IN (SELECT n FROM agent_note WHERE author = $1 LIMIT $2)
-                     RETURNING space",
-                );
-                self.remove(delete.bind(author).bind(PAGE)).await?;
-            }
-        })
+        stored(self.remove_by(author))
     }
 }

@@ -100,25 +100,28 @@ impl Memory {
             );
         }
         for space in spaces {
-            let vectors = self.vectors(space).await?;
-            rankings.push(loop {
-                let (read, wanted) = (vectors.clone().read_owned().await, wanted.clone());
-                let found =
-                    tokio::task::spawn_blocking(move || read.nearest(&wanted, 2 * FOUND_MAX))
-                        .await??;
-                // Any node may have removed or replaced notes.
-                let notes = self.fetch(&found).await?;
-                if notes.len() == found.len() {
-                    break found;
-                }
-                let mut vectors = vectors.write().await;
-                found
-                    .iter()
-                    .filter(|it| !notes.contains_key(it))
-                    .for_each(|it| vectors.remove(*it));
+            rankings.push(match self.by_index(space, &wanted, 2 * FOUND_MAX).await? {
+                Some(found) => found,
+                None => self.by_scan(space, &wanted).await?,
             });
         }
         Ok(rankings)
+    }
+
+    async fn by_scan(&self, space: &str, wanted: &[u8]) -> Fallible<Vec<i64>> {
+        let vectors = self.vectors(space).await?;
+        loop {
+            let (read, wanted) = (vectors.clone().read_owned().await, wanted.to_vec());
+            let found =
+                tokio::task::spawn_blocking(move || read.nearest(&wanted, 2 * FOUND_MAX)).await??;
+            // Any node may have removed or replaced notes.
+            let notes = self.fetch(&found).await?;
+            if notes.len() == found.len() {
+                return Ok(found);
+            }
+            let mut vectors = vectors.write().await;
+            found.iter().filter(|it| !notes.contains_key(it)).for_each(|it| vectors.remove(*it));
+        }
     }
 
     /// Returns whether a note that is not empty has no vector of the current embedder.

@@ -5,8 +5,11 @@ mod grants;
 mod notes;
 #[cfg(unix)]
 mod outages;
+mod pgvector;
+mod qdrant;
 mod sessions;
 mod stores;
+mod suite;
 
 use umbel_database::Database;
 use umbel_database::sqlx::{AssertSqlSafe, Executor};
@@ -18,7 +21,11 @@ async fn sqlite(place: &Place) -> Database {
 
 /// Runs a test with the URL of a new database on the server at `TEST_POSTGRES_URL`.
 async fn on_postgres(name: &str, test: impl AsyncFnOnce(&str)) {
-    let Some(url) = needed("TEST_POSTGRES_URL") else { return };
+    on_server("TEST_POSTGRES_URL", name, test).await;
+}
+
+async fn on_server(variable: &str, name: &str, test: impl AsyncFnOnce(&str)) {
+    let Some(url) = needed(variable) else { return };
     let name = format!("umbel_agents_{name}_{}", std::process::id());
     let administer = async |sql: String| {
         Database::open(&url).await.unwrap().pool().execute(AssertSqlSafe(sql)).await.unwrap();

@@ -2,34 +2,15 @@
 
 use std::fs::File;
 use std::path::Path;
-use std::time::Duration;
 
 use umbel_agents::*;
 use umbel_database::Database;
-use umbel_database::sqlx::{Executor, query_as};
+use umbel_database::sqlx::Executor;
 use umbel_memory::{DatabaseSessions, Memory};
 use umbel_testkit::agents::*;
 
+use crate::suite::{Kitchen, conforms};
 use crate::{on_postgres, sqlite};
-
-/// An embedder with this number of dimensions, which knows that a pot is a kettle.
-struct Kitchen(usize);
-
-impl Embedder for Kitchen {
-    fn name(&self) -> &str {
-        "kitchen"
-    }
-
-    fn embed<'a>(
-        &'a self,
-        texts: &'a [String],
-    ) -> BoxFuture<'a, Result<Vec<Vec<f32>>, ModelError>> {
-        let embed = |it: &String| {
-            vec![if it.contains("pot") || it.contains("kettle") { 1.0 } else { -1.0 }; self.0]
-        };
-        Box::pin(async move { Ok(texts.iter().map(embed).collect()) })
-    }
-}
 
 async fn sessions_conform(store: &impl SessionStore) {
     let (mut log, records) = store.open("desk/é").await.unwrap();
@@ -68,76 +49,8 @@ async fn database_conforms(database: &Database) {
         assert_eq!(former.append(vec!["old".into()]).await, Err(StoreError::Fenced));
     }
 
-    let words = Memory::open(database).await.unwrap().notes_max(6);
-    let (both, spaces) = (words.clone().embedder(Kitchen(70)), ["shop".to_owned()]);
-    let best = async |memory: &Memory, question| {
-        memory
-            .recall(&spaces, question)
-            .await
-            .unwrap()
-            .notes
-            .first()
-            .map(|it| it.id.clone())
-            .unwrap_or_default()
-    };
-    let notes = ["green\0 leaves", "a copper kettle", "cups", "spoons", "trays"]
-        .map(|it| Note::new("shop", &it[..4], it));
-    words.add(&notes).await.unwrap();
-    words.add(&[Note::new("other", "hidden", "a pot")]).await.unwrap();
-    assert_eq!(
-        [
-            best(&words, "Which \"cup\" OR (NOT*:'?").await,
-            best(&both, "pot").await,
-            best(&words, "?").await
-        ],
-        ["cups", "", ""]
-    );
-    assert_eq!([both.reembed().await, both.reembed().await], [Ok(6), Ok(0)]);
-    assert_eq!(best(&both, "pot").await, "a co");
-    // Another node replaces the kettle.
-    words
-        .clone()
-        .embedder(Kitchen(70))
-        .add(&[Note::new("shop", "a co", "sold"), Note::new("shop", "new", "a kettle")])
-        .await
-        .unwrap();
-    assert_eq!(best(&both, "pot").await, "new");
-    has(words.add(&[Note::new("shop", "seventh", "")]).await.unwrap_err(), "limited to 6");
-    has(words.clone().embedder(Kitchen(3)).add(&notes).await.unwrap_err(), "70 dimensions");
-    let degraded = words.clone().embedder(Kitchen(0)).recall(&spaces, "cups").await.unwrap();
-    assert_eq!((degraded.notes.len(), degraded.warnings.len()), (1, 1));
-    let tags = |all: &str| all.split(' ').map(String::from).collect();
-    let note = |all| Note { tags: tags(all), ..Note::new("tagged", all, "a kettle") };
-    both.add(&["a b c", "a", "A c", "%"].map(note)).await.unwrap();
-    for (wanted, found) in [("c a", "a b c"), ("%", "%")] {
-        for (memory, question) in [(&words, "kettle"), (&both, "pot")] {
-            let recalled = memory.recall_tagged(&["tagged".into()], question, tags(wanted)).await;
-            assert_eq!(recalled.unwrap().notes, [note(found)]);
-        }
-    }
-    words.remove_older(Duration::ZERO).await.unwrap();
-    assert_eq!(best(&both, "kettle").await, "");
-    removals_continue_beyond_one_page(database).await;
+    conforms(Memory::open(database).await.unwrap(), database).await;
     filled_tables_without_dates_and_tags_are_migrated(database).await;
-}
-
-async fn removals_continue_beyond_one_page(database: &Database) {
-    let memory = Memory::open(database).await.unwrap();
-    // The first 1,100 notes are new, and are by ada. Of the next 1,100, only the last one is new.
-    let fill = "INSERT INTO agent_space VALUES ('many', 2200);
-        WITH RECURSIVE x (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM x WHERE i < 2200)
-        INSERT INTO agent_note (space, id, author, source, labels, time_ms, embedder, body, vector)
-        SELECT 'many', CAST(i AS TEXT), CASE WHEN i <= 1100 THEN 'ada' ELSE '' END, '', '[]',
-            CASE WHEN i <= 1100 OR i = 2200 THEN 9000000000000 ELSE 1 END, '', '', '' FROM x";
-    database.pool().execute(fill).await.unwrap();
-    let left = async || {
-        let left = "SELECT notes, (SELECT COUNT(*) FROM agent_note) FROM agent_space";
-        query_as::<_, (i64, i64)>(left).fetch_all(database.pool()).await.unwrap()
-    };
-    memory.remove_older(MINUTE).await.unwrap();
-    assert_eq!(left().await, [(1101, 1101)]);
-    memory.forget("ada").await.unwrap();
-    assert_eq!(left().await, [(1, 1)]);
 }
 
 async fn filled_tables_without_dates_and_tags_are_migrated(database: &Database) {
