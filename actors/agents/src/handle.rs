@@ -1,6 +1,7 @@
 //! The reference to an agent, for callers and for other agents.
 
 mod approval;
+mod journals;
 mod turn;
 mod typed;
 
@@ -279,7 +280,13 @@ impl AgentRef {
         let attempts = async move {
             loop {
                 let mail = |reply| Mail::Request(Box::new(request.clone()), reply);
-                match self.runtime.activate(self).await?.ask_within(ACCEPT_WITHIN, mail).await {
+                match self
+                    .runtime
+                    .activate(&self.name, self.grant.as_ref())
+                    .await?
+                    .ask_within(ACCEPT_WITHIN, mail)
+                    .await
+                {
                     // The actor was passivated before it read the request.
                     Err(AskError::Closed) => tokio::time::sleep(Duration::from_millis(1)).await,
                     other => return other.map_err(AgentError::interrupted)?,

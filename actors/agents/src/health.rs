@@ -135,9 +135,10 @@ impl View for Runtime {
         let (cause, consequence) = match *first {
             "approvals" => ("No person has decided.", "The calls are refused when they expire."),
             "cleanup" => ("A store has failed.", "Old sessions or notes are kept too long."),
-            "model" => {
-                ("The model's server has failed or refused.", "Turns wait, or end without an answer.")
-            }
+            "model" => (
+                "The model's server has failed or refused.",
+                "Turns wait, or end without an answer.",
+            ),
             "policy" => ("The new policy is invalid.", "The former policy still applies."),
             "sessions" => ("A session cannot be read or written.", "Its agent keeps trying."),
             "tools" => ("A server has failed, or has changed a tool.", "Agents cannot use it."),

@@ -19,8 +19,8 @@ use crate::places::Places;
 use crate::pool::Pool;
 use crate::router::Router;
 use crate::{
-    AgentError, AgentRef, AgentsConfig, BoxFuture, PolicyError, Recall, SessionStore, State,
-    Status, ToolSource,
+    AgentError, AgentsConfig, BoxFuture, Grant, PolicyError, Recall, SessionStore, State, Status,
+    ToolSource,
 };
 
 pub(crate) struct Runtime {
@@ -53,7 +53,7 @@ pub(crate) struct Active {
 /// The function that starts the actor of an agent.
 ///
 /// An actor starts other agents when it delegates or sends. So the runtime lies below the actor, and is given this.
-type Start = fn(AgentRef) -> BoxFuture<'static, Option<Address<Mail>>>;
+type Start = fn(&Arc<Runtime>, &str, Option<Grant>) -> BoxFuture<'static, Option<Address<Mail>>>;
 
 impl Runtime {
     pub(crate) fn trail(&self) -> &Trail {
@@ -86,9 +86,13 @@ impl Runtime {
     }
 
     /// Returns the agent's actor, and starts one if necessary.
-    pub(crate) async fn activate(&self, agent: &AgentRef) -> Result<Address<Mail>, AgentError> {
+    pub(crate) async fn activate(
+        self: &Arc<Self>,
+        name: &Arc<str>,
+        grant: Option<&Grant>,
+    ) -> Result<Address<Mail>, AgentError> {
         while !self.system.is_stopping() {
-            if let Some(mut address) = self.register(agent)? {
+            if let Some(mut address) = self.register(name, grant)? {
                 let started = address.wait_for(Option::is_some).await;
                 return started.ok().and_then(|it| it.clone()).ok_or(AgentError::Stopped);
             }
@@ -99,10 +103,11 @@ impl Runtime {
 
     /// Returns `None` while an idle agent makes room.
     fn register(
-        &self,
-        agent: &AgentRef,
+        self: &Arc<Self>,
+        name: &Arc<str>,
+        grant: Option<&Grant>,
     ) -> Result<Option<watch::Receiver<Option<Address<Mail>>>>, AgentError> {
-        let (name, mut active) = (&agent.name, self.active.lock());
+        let mut active = self.active.lock();
         if let Some(known) = active.get(name) {
             return Ok(Some(known.address.clone()));
         }
@@ -123,7 +128,7 @@ impl Runtime {
             Active { address: address.clone(), status: Status::default(), changed: Instant::now() },
         );
         drop(active);
-        let started = (self.start)(agent.clone());
+        let started = (self.start)(self, name, grant.cloned());
         // A task of its own, because other callers wait for this start too.
         tokio::spawn(async move { _ = sender.send(started.await) });
         Ok(Some(address))

@@ -11,6 +11,7 @@ mod thinking;
 mod work;
 
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -20,7 +21,8 @@ use umbel_actors::{Address, Backoff, Reply, Timer};
 
 use self::work::Work;
 use crate::mail::{Mail, Request, Response};
-use crate::{AgentError, AgentRef, BoxFuture, State, Status, StoreError};
+use crate::runtime::Runtime;
+use crate::{AgentError, AgentRef, BoxFuture, Grant, State, Status, StoreError};
 
 /// Time without work after which the journal is closed.
 const REST_AFTER: Duration = Duration::from_secs(1);
@@ -77,8 +79,13 @@ type Answering = Option<(Reply<Result<Response, AgentError>>, Result<Response, A
 
 impl Shell {
     /// Starts the actor of an agent. The result is `None` if the system has refused it.
-    pub(crate) fn start(agent: AgentRef) -> BoxFuture<'static, Option<Address<Mail>>> {
-        let (system, shell) = (agent.runtime.system.clone(), Self::new(agent));
+    pub(crate) fn start(
+        runtime: &Arc<Runtime>,
+        name: &str,
+        grant: Option<Grant>,
+    ) -> BoxFuture<'static, Option<Address<Mail>>> {
+        let agent = AgentRef::named(runtime, name).expect("an active agent has a kind");
+        let (system, shell) = (runtime.system.clone(), Self::new(agent.under(grant)));
         Box::pin(async move { system.start(shell).await.ok() })
     }
 

@@ -1,10 +1,10 @@
-//! The right of a node to run an agent, and its way from the cluster to the store.
+//! The right of a node to run an agent.
 
 use std::fmt;
 use std::sync::Arc;
 
-use super::{OpenSession, StoreError};
-use crate::{AgentRef, BoxFuture};
+use super::StoreError;
+use crate::BoxFuture;
 
 /// The right of one node of a cluster to run an agent and its delegates.
 ///
@@ -43,30 +43,5 @@ impl Grant {
 impl fmt::Debug for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Grant").field(&self.epoch).finish()
-    }
-}
-
-impl AgentRef {
-    /// Returns a reference that starts the actors of the agent and its delegates under a grant.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn under(self, grant: Option<Grant>) -> Self {
-        Self { grant, ..self }
-    }
-
-    /// Opens one of this agent's journals.
-    pub(crate) async fn open_journal(&self, name: &str) -> Result<OpenSession, StoreError> {
-        match &self.grant {
-            Some(grant) => self.runtime.store.open_under(name, grant).await,
-            None => self.runtime.store.open(name).await,
-        }
-    }
-
-    /// Removes one of this agent's journals.
-    pub(crate) async fn remove_journal(&self, name: &str) -> Result<(), StoreError> {
-        match &self.grant {
-            Some(grant) => self.runtime.store.remove_under(name, grant).await,
-            None => self.runtime.store.remove(name).await,
-        }
     }
 }
