@@ -45,6 +45,8 @@ pub mod pages {
     pub mod agents_outages {}
     #[doc = include_str!("../docs/guides/agents/policies.md")]
     pub mod agents_policies {}
+    #[doc = include_str!("../docs/guides/agents/sealing.md")]
+    pub mod agents_sealing {}
     #[doc = include_str!("../docs/guides/agents/serving.md")]
     pub mod agents_serving {}
     #[doc = include_str!("../docs/guides/agents/teams.md")]

@@ -22,6 +22,7 @@ use crate::places::Places;
 use crate::pool::Pool;
 use crate::router::Router;
 use crate::runtime::Runtime;
+use crate::sealing::Sealing;
 use crate::shell::Shell;
 use crate::tally::Tally;
 use crate::{
@@ -48,6 +49,7 @@ pub struct AgentsBuilder {
     store: Option<Arc<dyn SessionStore>>,
     memory: Option<Arc<dyn Recall>>,
     router: Option<Arc<dyn Router>>,
+    sealing: Option<Sealing>,
     policy: Arc<dyn Policy>,
     models: BTreeMap<String, Vec<Arc<dyn Model>>>,
     sources: Vec<Arc<dyn ToolSource>>,
@@ -94,6 +96,7 @@ impl AgentsBuilder {
             store: None,
             memory: None,
             router: None,
+            sealing: None,
             policy,
             models: BTreeMap::new(),
             sources: Vec::new(),
@@ -174,6 +177,17 @@ impl AgentsBuilder {
     pub fn agent(mut self, agent: Agent) -> Self {
         self.agents.push(agent);
         self
+    }
+
+    /// Signs and encrypts all that the agents of a cluster exchange. Without a cluster, no message leaves the process.
+    pub fn sealed(self, sealing: Sealing) -> Self {
+        Self { sealing: Some(sealing), ..self }
+    }
+
+    /// Returns the setting of [`Self::sealed`], for the cluster.
+    #[doc(hidden)]
+    pub fn sealing(&self) -> Option<&Sealing> {
+        self.sealing.as_ref()
     }
 
     /// Leaves it to a cluster to deliver messages and to continue turns.

@@ -8,6 +8,14 @@ use umbel_trail::__private::digest;
 use crate::bus::{Audience, FROM};
 use crate::{AgentError, AgentRef, Prompt, Publication, UNTRUSTED};
 
+impl Prompt {
+    /// Returns the agent that has sent this message, as `kind/key`.
+    #[doc(hidden)]
+    pub fn sent_by(&self) -> Option<&str> {
+        self.sender.as_deref()
+    }
+}
+
 impl AgentRef {
     /// Counts a message against this agent's rate. The agent lives on one node, so this covers all receivers.
     pub(crate) fn pace(&self, to: &str) -> Result<(), AgentError> {

@@ -85,6 +85,7 @@ mod retry;
 mod router;
 mod runtime;
 mod schedule;
+mod sealing;
 mod session;
 mod shell;
 pub mod store;
@@ -128,6 +129,7 @@ pub use policy::{
 pub use prompt::Prompt;
 pub use schedule::Allocation;
 pub use schemars;
+pub use sealing::{Sealing, SealingStage};
 pub use store::{
     FileSessions, Grant, Note, OWN_SPACE, OpenSession, Recall, Recalled, SessionLog, SessionStore,
     StoreError,

@@ -107,7 +107,7 @@ impl Listener {
         }
     }
 
-    /// Returns the number of messages that a full queue or a failed link had lost when the last one was read.
+    /// Returns the number of messages that a full queue, a failed link or a broken seal had lost when the last one was read.
     pub fn lost(&self) -> u64 {
         self.lost
     }

@@ -1,39 +1,36 @@
 //! The way to agents on any node.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 use thiserror::Error;
-use tokio::sync::SetOnce;
-use tokio::time::{Instant, sleep, timeout};
-use umbel_actors::{Message, Overflow, SUBSCRIPTION_CAPACITY};
-use umbel_agents::__private::{Publications, Router};
+use tokio::time::{sleep, timeout};
+use umbel_actors::Overflow;
+use umbel_agents::__private::Router;
 use umbel_agents::trail::Trail;
 use umbel_agents::{
-    AgentError, AgentRef, Agents, AgentsBuilder, ApprovalRequest, Approver, BoxFuture, Listener,
-    Outcome, Prompt, Publication, Publisher, StartError, Status, Verdict,
+    AgentError, AgentRef, Agents, AgentsBuilder, ApprovalRequest, Approver, Listener, Outcome,
+    Prompt, Publisher, StartError, Status, Verdict,
 };
-use umbel_cluster::{ClusterTopic, Node, TopicError};
+use umbel_cluster::{Node, TopicError};
 use umbel_derive::DebugAsDisplay;
-use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
+use umbel_ownership::{EntityOptions, Ownership, OwnershipError};
 
-use crate::seat::{Mail, Order, POLL, SEATS, Seat};
+use crate::envelope::Keyring;
+use crate::seat::{Host, Order, SEATS, Seat};
+use crate::seats::Seats;
+use crate::topic::Topic;
 
 /// Interval at which each node wakes the agents that have unfinished turns.
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
-
-/// Time for which a repeatable request waits for an agent's next node.
-const RETRY_WITHIN: Duration = Duration::from_secs(60);
 
 /// Time for the status of one agent in a list. It covers a move after a crash.
 const STATUS_WITHIN: Duration = Duration::from_secs(10);
 
 /// The agents of a cluster. All nodes must define the same kinds, and share one store of sessions.
+///
+/// With [`AgentsBuilder::sealed`], each request returns [`AgentError::Denied`] if the agent's node lacks the secret.
 #[derive(Clone)]
 pub struct ClusterAgents {
     local: Agents,
@@ -67,13 +64,6 @@ pub enum ClusterError {
     Anchor(String),
 }
 
-#[derive(Default)]
-struct Seats(SetOnce<Entities<Seat>>, SetOnce<BTreeMap<String, ClusterTopic<Posted>>>);
-
-#[derive(Clone, Message, Serialize, Deserialize)]
-#[message(remote, name = "umbel.AgentPublication")]
-struct Posted(Publication);
-
 impl ClusterAgents {
     /// Starts this node's agents, in place of [`AgentsBuilder::start`].
     ///
@@ -86,15 +76,17 @@ impl ClusterAgents {
         ownership: &Ownership,
         builder: AgentsBuilder,
     ) -> Result<Self, ClusterError> {
-        let seats = Arc::new(Seats::default());
+        let keyring = Arc::new(Keyring::new(builder.sealing()));
+        let seats = Arc::new(Seats::new(keyring.clone()));
         let agents = Self { local: builder.router(seats.clone()).start().await?, seats };
         let local = agents.local.clone();
-        let open = |name: &str| Ok((name.into(), node.topic(&format!("umbel-agents.{name}"))?));
-        let _ = agents.seats.1.set(local.topics().map(open).collect::<Result<_, TopicError>>()?);
-        let own = Some((local, ownership.clone()));
+        let open = |it: &str| Ok((it.into(), Arc::new(Topic::open(node, it, keyring.clone())?)));
+        let topics = local.topics().map(open).collect::<Result<_, TopicError>>()?;
+        let _ = agents.seats.topics.set(topics);
+        let host = Arc::new(Host { agents: local, ownership: ownership.clone(), keyring });
         let options =
-            EntityOptions::new().prepare(move |seat: &mut Seat| seat.node.clone_from(&own));
-        let _ = agents.seats.0.set(ownership.entities_with(SEATS, options).await?);
+            EntityOptions::new().prepare(move |seat: &mut Seat| seat.host = Some(host.clone()));
+        let _ = agents.seats.entities.set(ownership.entities_with(SEATS, options).await?);
         let (system, sweeper) = (node.system().clone(), agents.clone());
         tokio::spawn(async move {
             tokio::select! {
@@ -275,74 +267,5 @@ impl ClusterAgent {
     /// [`AgentRef::forget`].
     pub async fn forget(&self) -> Result<(), AgentError> {
         self.seats.repeated(&self.name, &Order::Forget).await
-    }
-}
-
-impl Seats {
-    async fn once<T: DeserializeOwned>(&self, agent: &str, order: &Order) -> Result<T, AgentError> {
-        let asked = self
-            .0
-            .wait()
-            .await
-            .ask_within(2 * POLL, agent.into(), |reply| Mail(json!(order).to_string(), reply));
-        let answer = asked.await.map_err(|why| AgentError::Interrupted(why.to_string()))?;
-        serde_json::from_str(&answer).map_err(|why| AgentError::Interrupted(why.to_string()))?
-    }
-
-    async fn repeated<T: DeserializeOwned>(
-        &self,
-        agent: &str,
-        order: &Order,
-    ) -> Result<T, AgentError> {
-        let since = Instant::now();
-        loop {
-            match self.once(agent, order).await {
-                Err(AgentError::Interrupted(_) | AgentError::Stopped)
-                    if since.elapsed() < RETRY_WITHIN => {}
-                other => return other,
-            }
-            sleep(Duration::from_millis(200)).await;
-        }
-    }
-}
-
-impl Router for Seats {
-    fn deliver<'a>(
-        &'a self,
-        agent: &'a str,
-        prompt: Prompt,
-    ) -> BoxFuture<'a, Result<(), AgentError>> {
-        Box::pin(async move { self.repeated(agent, &Order::Send(Box::new(prompt))).await })
-    }
-
-    fn publish<'a>(
-        &'a self,
-        topic: &'a str,
-        publication: Publication,
-    ) -> BoxFuture<'a, Result<(), AgentError>> {
-        Box::pin(async move {
-            let published = self.1.wait().await[topic].publish(Posted(publication)).await;
-            published.map(drop).map_err(|why| AgentError::Interrupted(why.to_string()))
-        })
-    }
-
-    fn listen<'a>(
-        &'a self,
-        topic: &'a str,
-        overflow: Overflow,
-    ) -> BoxFuture<'a, Result<Publications, AgentError>> {
-        Box::pin(async move {
-            let queue = self.1.wait().await[topic].subscribe_with(SUBSCRIPTION_CAPACITY, overflow);
-            let queue = queue.map_err(|why| AgentError::Denied(why.to_string()))?;
-            queue.wait_until_known(POLL).await;
-            let all = stream::unfold(queue, |mut it| async {
-                Some(((it.recv().await?.0, it.lost() + it.missed()), it))
-            });
-            Ok(all.boxed())
-        })
-    }
-
-    fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>> {
-        Box::pin(self.repeated(agent, &Order::Expire))
     }
 }

@@ -5,7 +5,11 @@
 
 mod agents;
 mod anchors;
+mod envelope;
+mod replays;
 mod seat;
+mod seats;
+mod topic;
 
 pub use agents::{ClusterAgent, ClusterAgents, ClusterError};
 pub use anchors::NodeAnchors;

@@ -1,21 +1,34 @@
 //! The entity that ties an agent to the holder of its shard.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 use umbel_actors::{Message, Reply};
+use umbel_agents::__private::digest;
 use umbel_agents::{AgentError, AgentRef, Agents, Approver, Grant, Prompt, StoreError, Verdict};
 use umbel_ownership::__private::shard_of;
 use umbel_ownership::{Entity, EntityContext, Ownership};
 
+use crate::envelope::{Flaw, Keyring, Purpose, is_sealed};
+use crate::replays::Tickets;
+
 /// The name of the type of entities.
 pub(crate) const SEATS: &str = "umbel-agents";
+
+/// The body of a sealed request for a ticket. That of a sealed order is the ticket, a space and the order.
+pub(crate) const TICKET: &str = "ticket";
+
+/// Maximum number of orders in progress for one agent.
+const ORDERS_MAX: usize = 256;
 
 /// Maximum time for which one request waits for an outcome. The caller then asks again.
 pub(crate) const POLL: Duration = Duration::from_secs(5);
 
 /// An [`Order`] and its result in JSON, because the codec of links cannot carry a schema or arguments.
+/// Both may be in envelopes.
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote, name = "umbel.AgentMail")]
 pub(crate) struct Mail(pub(crate) String, pub(crate) Reply<String>);
@@ -33,33 +46,90 @@ pub(crate) enum Order {
     Refuse { id: String, by: Approver, reason: String },
 }
 
+impl Order {
+    /// Returns the agent that signs the order, or an empty name for the program.
+    pub(crate) fn sender(&self) -> &str {
+        if let Self::Send(prompt) = self { prompt.sent_by().unwrap_or_default() } else { "" }
+    }
+}
+
+/// The parts that the seats of a node share.
+pub(crate) struct Host {
+    pub(crate) agents: Agents,
+    pub(crate) ownership: Ownership,
+    pub(crate) keyring: Arc<Keyring>,
+}
+
 #[derive(Default)]
 pub(crate) struct Seat {
-    pub(crate) node: Option<(Agents, Ownership)>,
+    pub(crate) host: Option<Arc<Host>>,
     agent: Option<AgentRef>,
     orders: tokio::task::JoinSet<()>,
+    tickets: Tickets,
+}
+
+/// The content of a [`Mail`].
+enum Request {
+    Ticket,
+    Order(serde_json::Result<Order>),
 }
 
 impl Entity for Seat {
     type Key = String;
     type Message = Mail;
 
-    fn handle(&mut self, Mail(order, reply): Mail, context: &mut EntityContext<'_, Self>) {
-        /// Maximum number of orders in progress for one agent.
-        const ORDERS_MAX: usize = 256;
-        let (agents, ownership) = self.node.as_ref().expect("each seat is prepared");
-        let grant = grant(ownership, context);
-        let agent = agents.named(context.key()).map(|it| it.under(Some(grant)));
+    fn handle(&mut self, Mail(text, reply): Mail, context: &mut EntityContext<'_, Self>) {
+        let (host, name) = (self.host.clone().expect("each seat is prepared"), context.key());
+        let grant = grant(&host.ownership, context);
+        let agent = host.agents.named(name).map(|it| it.under(Some(grant)));
         self.agent = agent.clone().ok();
+        let request = match self.read(&host.keyring, name, &text) {
+            Ok(request) => request,
+            Err(flaw) => {
+                // A key can be personal data, and the sender can have invented the kind.
+                let kind = name.split('/').next().filter(|_| agent.is_ok());
+                context.system().dead_letter(flaw.dead_letter(kind.unwrap_or_default()));
+                return reply.send(refusal(flaw));
+            }
+        };
+        let (digest, name) = (is_sealed(&text).then(|| digest::plain(&text)), name.clone());
+        let answer = move |body: String| match digest {
+            Some(digest) => reply.send(host.keyring.seal(Purpose::Answer(&digest), &name, &body)),
+            None => reply.send(body),
+        };
+        let Request::Order(order) = request else {
+            return answer(self.tickets.issue(Instant::now()));
+        };
         while self.orders.try_join_next().is_some() {}
         if let waiting @ ORDERS_MAX.. = self.orders.len() {
-            return reply.send(json!(Err::<(), _>(AgentError::Busy { waiting })).to_string());
+            return answer(json!(Err::<(), _>(AgentError::Busy { waiting })).to_string());
         }
+        let order = order.map_err(|why| AgentError::Interrupted(why.to_string()));
         self.orders.spawn(async move {
-            let result = async { execute(&agent?, &order).await }.await;
-            reply.send(json!(result).to_string());
+            let result = async { execute(&agent?, order?).await }.await;
+            answer(json!(result).to_string());
         });
     }
+}
+
+impl Seat {
+    fn read(&mut self, keyring: &Keyring, name: &str, text: &str) -> Result<Request, Flaw> {
+        if !is_sealed(text) {
+            return keyring.admit_plain().map(|()| Request::Order(serde_json::from_str(text)));
+        }
+        let letter = keyring.open(Purpose::Order(name), text)?;
+        let Some((ticket, order)) = letter.body.split_once(' ') else { return Ok(Request::Ticket) };
+        self.tickets.redeem(ticket, Instant::now())?;
+        match serde_json::from_str::<Order>(order) {
+            Ok(order) if order.sender() != letter.from => Err(Flaw::WrongSender),
+            order => Ok(Request::Order(order)),
+        }
+    }
+}
+
+/// Returns the answer to a refused message. It has no seal, because its sender may lack the secret.
+pub(crate) fn refusal(flaw: Flaw) -> String {
+    json!(Err::<(), _>(AgentError::Denied(flaw.to_string()))).to_string()
 }
 
 impl Drop for Seat {
@@ -86,8 +156,8 @@ fn grant(ownership: &Ownership, context: &EntityContext<'_, Seat>) -> Grant {
     })
 }
 
-async fn execute(agent: &AgentRef, order: &str) -> Result<Value, AgentError> {
-    match serde_json::from_str(order).map_err(|why| AgentError::Interrupted(why.to_string()))? {
+async fn execute(agent: &AgentRef, order: Order) -> Result<Value, AgentError> {
+    match order {
         Order::Join(id) => {
             let outcome =
                 tokio::time::timeout(POLL, async { agent.join(&id).await?.outcome().await }).await;

@@ -4,5 +4,7 @@ mod epochs;
 mod failover;
 mod members;
 mod refusals;
+mod sealing;
 mod seats;
+mod tap;
 mod topics;

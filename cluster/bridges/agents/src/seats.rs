@@ -1,0 +1,138 @@
+//! The sender's side of the requests to agents.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use tokio::sync::SetOnce;
+use tokio::time::{Instant, sleep};
+use umbel_actors::Overflow;
+use umbel_agents::__private::{Publications, Router, digest};
+use umbel_agents::{AgentError, BoxFuture, Prompt, Publication};
+use umbel_ownership::Entities;
+
+use crate::envelope::{Flaw, Keyring, Purpose};
+use crate::seat::{Mail, Order, POLL, Seat, TICKET, refusal};
+use crate::topic::Topic;
+
+/// Time for which a repeatable request waits for an agent's next node.
+const RETRY_WITHIN: Duration = Duration::from_secs(60);
+
+/// The seats of all agents, and their topics.
+pub(crate) struct Seats {
+    pub(crate) entities: SetOnce<Entities<Seat>>,
+    pub(crate) topics: SetOnce<BTreeMap<String, Arc<Topic>>>,
+    keyring: Arc<Keyring>,
+}
+
+impl Seats {
+    pub(crate) fn new(keyring: Arc<Keyring>) -> Self {
+        Self { entities: SetOnce::new(), topics: SetOnce::new(), keyring }
+    }
+
+    pub(crate) async fn once<T: DeserializeOwned>(
+        &self,
+        agent: &str,
+        order: &Order,
+    ) -> Result<T, AgentError> {
+        self.attempt(agent, order, AgentError::Denied).await
+    }
+
+    pub(crate) async fn repeated<T: DeserializeOwned>(
+        &self,
+        agent: &str,
+        order: &Order,
+    ) -> Result<T, AgentError> {
+        let since = Instant::now();
+        let mut unsent: fn(String) -> AgentError = AgentError::Denied;
+        loop {
+            match self.attempt(agent, order, unsent).await {
+                Err(AgentError::Interrupted(_) | AgentError::Stopped)
+                    if since.elapsed() < RETRY_WITHIN => {}
+                other => return other,
+            }
+            // That attempt may have arrived, so no later error may claim that nothing was sent.
+            unsent = AgentError::Interrupted;
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+
+    /// Sends an order. `unsent` makes the error for a seat that has given no ticket.
+    async fn attempt<T: DeserializeOwned>(
+        &self,
+        agent: &str,
+        order: &Order,
+        unsent: fn(String) -> AgentError,
+    ) -> Result<T, AgentError> {
+        let (from, order) = (order.sender(), json!(order).to_string());
+        let answer = if self.keyring.seals() {
+            let ticket = self.exchange(agent, from, TICKET).await?.map_err(unsent)?;
+            // A refusal has no seal, so it does not prove that the order was left undone.
+            let answer = self.exchange(agent, from, &format!("{ticket} {order}")).await?;
+            answer.map_err(AgentError::Interrupted)?
+        } else {
+            self.post(agent, order).await?
+        };
+        serde_json::from_str(&answer).map_err(|why| AgentError::Interrupted(why.to_string()))?
+    }
+
+    /// Sends a sealed text. Returns the agent's answer, or the reason why another one has come.
+    async fn exchange(
+        &self,
+        agent: &str,
+        from: &str,
+        body: &str,
+    ) -> Result<Result<String, String>, AgentError> {
+        let envelope = self.keyring.seal(Purpose::Order(agent), from, body);
+        let digest = digest::plain(&envelope);
+        let answer = self.post(agent, envelope).await?;
+        // A model reads these errors, so they repeat no text that any member could have written.
+        let reported = Flaw::ALL.into_iter().find(|it| answer == refusal(*it));
+        Ok(match (self.keyring.open(Purpose::Answer(&digest), &answer), reported) {
+            (Ok(letter), _) if letter.from == agent => Ok(letter.body),
+            (_, Some(flaw)) => Err(format!("the agent's node has refused the message: {flaw}")),
+            (opened, None) => {
+                let flaw = opened.err().unwrap_or(Flaw::WrongSender);
+                Err(format!("the answer of the agent's node is refused: {flaw}"))
+            }
+        })
+    }
+
+    async fn post(&self, agent: &str, text: String) -> Result<String, AgentError> {
+        let entities = self.entities.wait().await;
+        let asked = entities.ask_within(2 * POLL, agent.into(), |reply| Mail(text, reply));
+        asked.await.map_err(|why| AgentError::Interrupted(why.to_string()))
+    }
+}
+
+impl Router for Seats {
+    fn deliver<'a>(
+        &'a self,
+        agent: &'a str,
+        prompt: Prompt,
+    ) -> BoxFuture<'a, Result<(), AgentError>> {
+        Box::pin(async move { self.repeated(agent, &Order::Send(Box::new(prompt))).await })
+    }
+
+    fn publish<'a>(
+        &'a self,
+        topic: &'a str,
+        publication: Publication,
+    ) -> BoxFuture<'a, Result<(), AgentError>> {
+        Box::pin(async move { self.topics.wait().await[topic].publish(publication).await })
+    }
+
+    fn listen<'a>(
+        &'a self,
+        topic: &'a str,
+        overflow: Overflow,
+    ) -> BoxFuture<'a, Result<Publications, AgentError>> {
+        Box::pin(async move { self.topics.wait().await[topic].clone().listen(overflow).await })
+    }
+
+    fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>> {
+        Box::pin(self.repeated(agent, &Order::Expire))
+    }
+}
