@@ -114,6 +114,8 @@ pub mod pages {
     pub mod supervision {}
     #[doc = include_str!("../docs/guides/topics.md")]
     pub mod topics {}
+    #[doc = include_str!("../docs/operations/agents.md")]
+    pub mod operating_agents {}
     #[doc = include_str!("../docs/operations/certificates.md")]
     pub mod certificates {}
     #[doc = include_str!("../docs/operations/deploy.md")]

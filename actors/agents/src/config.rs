@@ -1,6 +1,6 @@
 //! The settings of operators.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
@@ -32,6 +32,8 @@ pub struct AgentsConfig {
     pub messages_per_second: u32,
     /// The choice among the servers of a model, and among places.
     pub allocation: Allocation,
+    /// The roles of each user of the console, if the node lets it decide approvals. Default: none.
+    pub console_roles: BTreeSet<String>,
     pub(crate) kinds: BTreeMap<String, KindConfig>,
 }
 
@@ -70,6 +72,7 @@ impl Default for AgentsConfig {
             memory_keep: None,
             messages_per_second: 100,
             allocation: Allocation::default(),
+            console_roles: BTreeSet::new(),
             kinds: BTreeMap::new(),
         }
     }

@@ -1,13 +1,14 @@
 //! The agents as operators see them: health checks, `umbel why` and the dashboard.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
 use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 
 use crate::runtime::Runtime;
-use crate::{Agents, State, Status, restrictions};
+use crate::{Agents, BoxFuture, State, Status, console, restrictions};
 
 /// Time for which the failure of a model or a tally counts. A node that is not ready gets no call that
 /// could clear it.
@@ -115,6 +116,10 @@ impl View for Runtime {
                 reason,
             });
         }
+    }
+
+    fn request(self: Arc<Self>, json: &str) -> Option<BoxFuture<'static, Result<String, String>>> {
+        Some(Box::pin(console::serve(self, json.into())))
     }
 
     fn troubles(&self) -> Vec<Trouble> {

@@ -58,6 +58,7 @@ mod builder;
 mod builtin;
 mod bus;
 mod config;
+mod console;
 mod delegate;
 mod delivery;
 mod description;

@@ -3,7 +3,7 @@
 use futures_util::stream::BoxStream;
 use umbel_actors::Overflow;
 
-use crate::{AgentError, BoxFuture, Prompt, Publication};
+use crate::{AgentError, BoxFuture, Prompt, Publication, Verdict};
 
 /// The way to agents on other nodes.
 pub trait Router: Send + Sync + 'static {
@@ -27,6 +27,14 @@ pub trait Router: Send + Sync + 'static {
         topic: &'a str,
         overflow: Overflow,
     ) -> BoxFuture<'a, Result<Publications, AgentError>>;
+
+    /// Decides an approval on its agent's node. Only a refusal has a reason.
+    fn decide<'a>(
+        &'a self,
+        id: &'a str,
+        verdict: Verdict,
+        reason: &'a str,
+    ) -> BoxFuture<'a, Result<(), AgentError>>;
 
     /// Calls [`AgentRef::expire`](crate::AgentRef::expire) on the agent's node.
     fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>>;

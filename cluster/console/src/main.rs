@@ -119,6 +119,16 @@ Examples:
 A node that has the database makes each change, if its program allows `Permission::DeadLetters`. Messages
 can hold the data of users, so a node shows them only if it allows `Permission::Messages`.";
 
+const APPROVALS_HELP: &str = "\
+Examples:
+  umbel approvals                           the calls of agents that wait for a person
+  umbel approvals desk/ada/5f0c2e9b7a41d6e3 one of them, with all its arguments
+  umbel approvals grant ID                  the call runs
+  umbel approvals refuse ID --reason 'Offer a voucher instead.'
+
+A node shows and decides the approvals of its agents, if its program allows `Permission::Approvals`. You have
+the roles that its agents' setting `console_roles` lists. The audit trail records your user id.";
+
 /// Actors on many machines, over mutual TLS
 #[derive(Debug, Parser)]
 #[command(name = "umbel", version, after_help = EXAMPLES, arg_required_else_help = true)]
@@ -142,6 +152,9 @@ enum Command {
     /// List the kinds of durable actors; list, retry or discard their dead letters
     #[command(after_help = DURABLE_HELP)]
     Durable(umbel_screens::DurableTool),
+    /// List the calls of agents that wait for a person; grant or refuse one
+    #[command(after_help = APPROVALS_HELP)]
+    Approvals(umbel_screens::ApprovalTool),
     /// Run one node until it is told to end
     #[command(override_usage = NODE_USAGE, after_help = NODE_HELP)]
     Node(node::NodeArgs),
@@ -177,6 +190,7 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Tool(_)
         | Command::EntityTool(_)
         | Command::Durable(_)
+        | Command::Approvals(_)
         | Command::Completions { .. }
         | Command::Man { .. } => {}
         // The demo breaks links on purpose and reports that itself, so warnings would only
@@ -197,6 +211,9 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
                 Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
             }
             Command::Durable(tool) => {
+                Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
+            }
+            Command::Approvals(tool) => {
                 Ok(tool.run(umbel_cluster::run_directories()).await.map(done)?)
             }
             Command::Voters(args) => voters::run(args).await.map(done),

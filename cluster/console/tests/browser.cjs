@@ -1,4 +1,4 @@
-// Uses the dashboard of tests/cli/shop.rs, or of durable actors, in Chromium. TEST_SCREENSHOTS names a directory for pictures.
+// Uses the dashboard of tests/cli/shop.rs, of durable actors or of agents, in Chromium. TEST_SCREENSHOTS names a directory for pictures.
 const assert = require("node:assert/strict");
 const { execSync } = require("node:child_process");
 const { connect } = require("node:net");
@@ -6,11 +6,11 @@ const axe = require("axe-core");
 const { chromium } = require("playwright-core");
 
 const [url, part, socket] = process.argv.slice(2);
-const VIEWS = { t: "tree", a: "actors", r: "registry", p: "topics", d: "letters", m: "modules", o: "owned", e: "events", u: "durable", c: "cluster" };
+const VIEWS = { t: "tree", a: "actors", r: "registry", p: "topics", d: "letters", m: "modules", o: "owned", e: "events", u: "durable", v: "approvals", c: "cluster" };
 
-async function inspect(page, view) {
+async function inspect(page, view, name = view) {
   await page.goto(new URL(view, url).href);
-  await page.locator("section, h1:has-text('No durable actors')").first().waitFor();
+  await page.locator("section, h1:has-text('No durable actors'), h1:has-text(' approvals')").first().waitFor();
   await page.evaluate(axe.source);
   const bytes = await page.evaluate(() => performance.getEntries().reduce((sum, it) => sum + (it.initiatorType === "fetch" ? 0 : it.encodedBodySize || 0), 0));
   for (const colorScheme of ["light", "dark"]) {
@@ -19,7 +19,7 @@ async function inspect(page, view) {
     const serious = violations.filter((it) => ["serious", "critical"].includes(it.impact));
     assert.deepEqual(serious.map((it) => `${view} ${colorScheme} ${it.id} ${it.nodes[0].html}`), []);
     const pictures = process.env.TEST_SCREENSHOTS;
-    if (pictures) await page.screenshot({ path: `${pictures}/${part}-${view.replace(/\W/g, "-")}-${colorScheme}.png`, caret: "initial" });
+    if (pictures) await page.screenshot({ path: `${pictures}/${part}-${name.replace(/\W/g, "-")}-${colorScheme}.png`, caret: "initial" });
   }
   assert.equal(await page.locator("img").count(), 0, `${view} has markup from a name`);
   assert(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${view} is too wide`);
@@ -86,6 +86,18 @@ async function discardOne(page) {
   await page.getByText("order was asked to discard its dead letter").waitFor();
 }
 
+async function refuseOne(page) {
+  await page.locator("td a", { hasText: "desk/ada/" }).click();
+  await page.waitForURL(/name=/);
+  await inspect(page, page.url().split("/").pop(), "approval");
+  await page.locator("summary:text-is('Refuse…')").click();
+  await page.locator("[name=reason]").fill("Offer a voucher.");
+  await page.locator("details[open] [name=confirm]").fill(await page.locator("details[open] code").textContent());
+  if (process.env.TEST_SCREENSHOTS) await page.screenshot({ path: `${process.env.TEST_SCREENSHOTS}/${part}-refusal.png` });
+  await page.keyboard.press("Enter");
+  await page.waitForURL("**/approvals");
+}
+
 (async () => {
   const browser = await chromium.launch({ executablePath: process.env.TEST_CHROMIUM ?? execSync("command -v chromium").toString().trim() });
   try {
@@ -97,13 +109,15 @@ async function discardOne(page) {
     page.on("console", (message) => message.text().includes("Content Security Policy") && faults.push(message.text()));
     await page.goto(url);
     const others = ["why?name=b", "why?name=%3Cimg", "status", "members", "links", "history"];
-    const views = { small: [...Object.values(VIEWS), ...others], large: ["cluster"], durable: ["durable", "dead?name=order"] };
+    const views = { small: [...Object.values(VIEWS), ...others], large: ["cluster"], durable: ["durable", "dead?name=order"], agents: ["approvals"] };
     for (const view of views[part]) await inspect(page, view);
     if (part === "small") {
       await useKeys(page);
       await followEvents(page);
     } else if (part === "durable") {
       await discardOne(page);
+    } else if (part === "agents") {
+      await refuseOne(page);
     } else {
       await page.locator(".matrix").waitFor();
     }

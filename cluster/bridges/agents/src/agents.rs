@@ -19,7 +19,7 @@ use umbel_ownership::{EntityOptions, Ownership, OwnershipError};
 
 use crate::envelope::Keyring;
 use crate::seat::{Host, Order, SEATS, Seat};
-use crate::seats::Seats;
+use crate::seats::{Seats, root_of};
 use crate::topic::Topic;
 
 /// Interval at which each node wakes the agents that have unfinished turns.
@@ -133,7 +133,8 @@ impl ClusterAgents {
     /// names. Returns [`AgentError::Interrupted`] if the agent's node has not answered within 10 s. The
     /// decision may then have been stored.
     pub async fn decide(&self, id: &str, verdict: Verdict) -> Result<(), AgentError> {
-        self.seats.once(&self.root_of(id)?.name, &Order::Decide(id.into(), verdict)).await
+        root_of(id).and_then(|(kind, key)| self.get(kind, key))?;
+        self.seats.decide(id, verdict, "").await
     }
 
     /// Refuses a call of any node with a reason: see [`Agents::refuse_because`].
@@ -147,17 +148,8 @@ impl ClusterAgents {
         by: impl Into<Approver>,
         reason: &str,
     ) -> Result<(), AgentError> {
-        if reason.is_empty() {
-            return self.decide(id, Verdict::Refuse(by.into())).await;
-        }
-        let order = Order::Refuse { id: id.into(), by: by.into(), reason: reason.into() };
-        match self.seats.once(&self.root_of(id)?.name, &order).await {
-            Err(AgentError::Interrupted(why)) if why.starts_with("unknown variant `Refuse`") => {
-                let why = "the agent's node is too old for a reason; refuse without one";
-                Err(AgentError::Denied(why.into()))
-            }
-            other => other,
-        }
+        root_of(id).and_then(|(kind, key)| self.get(kind, key))?;
+        self.seats.decide(id, Verdict::Refuse(by.into()), reason).await
     }
 
     /// Returns this node's audit trail.
@@ -170,15 +162,6 @@ impl ClusterAgents {
     /// Do not talk to agents through it: that takes their sessions from their nodes, and interrupts their turns.
     pub fn local(&self) -> &Agents {
         &self.local
-    }
-
-    /// Returns the agent on whose node an approval waits.
-    fn root_of(&self, id: &str) -> Result<ClusterAgent, AgentError> {
-        // A delegate, `kind/key~first~second/token`, lives with the agent `first/key`.
-        match Vec::from_iter(id.split(['/', '~']))[..] {
-            [kind, key, _] | [_, key, kind, _, ..] => self.get(kind, key),
-            _ => Err(AgentError::NoSuchApproval),
-        }
     }
 
     async fn sweep(&self) {

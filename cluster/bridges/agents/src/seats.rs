@@ -10,7 +10,7 @@ use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep};
 use umbel_actors::Overflow;
 use umbel_agents::__private::{Publications, Router, digest};
-use umbel_agents::{AgentError, BoxFuture, Prompt, Publication};
+use umbel_agents::{AgentError, BoxFuture, Prompt, Publication, Verdict};
 use umbel_ownership::Entities;
 
 use crate::envelope::{Flaw, Keyring, Purpose};
@@ -132,7 +132,42 @@ impl Router for Seats {
         Box::pin(async move { self.topics.wait().await[topic].clone().listen(overflow).await })
     }
 
+    fn decide<'a>(
+        &'a self,
+        id: &'a str,
+        verdict: Verdict,
+        reason: &'a str,
+    ) -> BoxFuture<'a, Result<(), AgentError>> {
+        Box::pin(async move {
+            let (kind, key) = root_of(id)?;
+            let order = match verdict {
+                Verdict::Refuse(by) if !reason.is_empty() => {
+                    Order::Refuse { id: id.into(), by, reason: reason.into() }
+                }
+                plain => Order::Decide(id.into(), plain),
+            };
+            match self.once(&format!("{kind}/{key}"), &order).await {
+                Err(AgentError::Interrupted(why))
+                    if why.starts_with("unknown variant `Refuse`") =>
+                {
+                    let why = "the agent's node is too old for a reason; refuse without one";
+                    Err(AgentError::Denied(why.into()))
+                }
+                other => other,
+            }
+        })
+    }
+
     fn expire<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), AgentError>> {
         Box::pin(self.repeated(agent, &Order::Expire))
+    }
+}
+
+/// Returns the kind and the key of the agent on whose node an approval waits.
+pub(crate) fn root_of(id: &str) -> Result<(&str, &str), AgentError> {
+    // A delegate, `kind/key~first~second/token`, lives with the agent `first/key`.
+    match Vec::from_iter(id.split(['/', '~']))[..] {
+        [kind, key, _] | [_, key, kind, _, ..] => Ok((kind, key)),
+        _ => Err(AgentError::NoSuchApproval),
     }
 }

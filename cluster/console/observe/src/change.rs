@@ -7,6 +7,7 @@ use futures_util::TryFutureExt;
 use futures_util::future::BoxFuture;
 use umbel_actors::Restart;
 
+use crate::approvals::is_decision;
 use crate::durable::Remedy;
 use crate::observed::Peering;
 use crate::observer::Observer;
@@ -100,9 +101,13 @@ impl Observer {
                     Err(why) => return Data::refusal(format!("nothing was changed: {why}")),
                 }
             }
+            _ if is_decision(request) => match self.find_approval(request, &peering).await {
+                Ok(node) => node,
+                Err(why) => return Data::refusal(format!("nothing was decided: {why}")),
+            },
             _ => {
                 return Data::refusal(
-                    "`change` must be leave, restart, reload, retry or discard, or a change of the voters or of balancing",
+                    "`change` must be leave, restart, reload, retry, discard, grant or refuse, or a change of the voters or of balancing",
                 );
             }
         };
@@ -135,6 +140,7 @@ impl Observer {
     fn record_change(&self, request: &Request) {
         let Request { change, name, operator, .. } = request;
         let verb = Steering::of(request).map(|it| it.verb());
+        let verb = verb.or(is_decision(request).then(|| format!("{change} its call")));
         let change = verb.or(Remedy::of(request).map(|it| it.verb())).unwrap_or(change.clone());
         self.record(
             ("operator", Severity::Normal),
@@ -148,6 +154,7 @@ impl Observer {
         let needed = match (&steering, &remedy) {
             (Some(steering), _) => steering.permission().name(),
             (_, Some(_)) => Permission::DeadLetters.name(),
+            _ if is_decision(request) => Permission::Approvals.name(),
             _ => change,
         };
         if !self.options.allowed.iter().any(|allowed| allowed.name() == needed) {
@@ -173,6 +180,7 @@ impl Observer {
         let work: BoxFuture<'static, _> = match (steering, remedy, change.as_str()) {
             (Some(steering), ..) => self.steer(steering),
             (_, Some(remedy), _) => self.remedy(name, remedy),
+            _ if is_decision(request) => self.decide(request),
             (.., "restart") => Box::pin(
                 restart(self.system.trees(TREES_MAX).0, name.clone()).map_ok(done("restarted")),
             ),

@@ -83,6 +83,7 @@ pub(crate) fn arrange(data: &mut Data, request: &Request) {
     ownership::merge_voters(&mut data.voters);
     sort(&mut data.entities, |it| ([0; 3], &it.name));
     durable::merge(&mut data.durable);
+    sort(&mut data.approvals, |it| ([0; 3], &it.id));
     sort(&mut data.events, |it| ([it.at.0, it.number, 0], ""));
     sort(&mut data.history, |it| {
         ([if request.at.is_none() { it.at.0 } else { 0 }, 0, 0], &it.node)

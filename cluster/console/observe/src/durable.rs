@@ -90,14 +90,16 @@ fn choose<'a>(kind: &'a DurableKind, allows: &dyn Fn(&str) -> bool) -> Option<&'
     best.map(|it| it.node.as_str())
 }
 
-fn ask<T: DeserializeOwned>(
+/// Passes a request to a part of the program.
+pub(crate) fn ask<T: DeserializeOwned>(
     view: Arc<dyn View>,
     request: &Value,
 ) -> BoxFuture<'static, Result<T, String>> {
     let answer = view.request(&request.to_string());
     Box::pin(async move {
-        let answer = answer.ok_or("the durable actors do not know this request")?.await?;
-        serde_json::from_str(&answer).map_err(|why| format!("their answer is unreadable: {why}"))
+        let answer = answer.ok_or("the program does not know this request")?.await?;
+        serde_json::from_str(&answer)
+            .map_err(|why| format!("the program's answer is unreadable: {why}"))
     })
 }
 

@@ -6,9 +6,11 @@
 //! line. For each request it asks the observers of the linked nodes, and merges their answers.
 //!
 //! No message of an application passes through this crate, except the dead letters of durable actors on
-//! a node that allows [`Permission::Messages`].
+//! a node that allows [`Permission::Messages`], and the calls of agents on one that allows
+//! [`Permission::Approvals`].
 
 mod actors;
+mod approvals;
 mod change;
 mod collect;
 mod conduct;

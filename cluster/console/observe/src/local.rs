@@ -53,6 +53,7 @@ impl Observer {
             "voters" => self.voters(),
             "entities" => self.entities(request),
             "durable" => self.durable(&request.name),
+            "approvals" => self.approvals(request).await,
             "dead" => self.dead_here(request).await,
             _ => self.items(request),
         };

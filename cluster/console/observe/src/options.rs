@@ -35,6 +35,9 @@ pub enum Permission {
     /// `umbel durable dead`: the node also shows the messages of those dead letters. They can hold the
     /// data of users.
     Messages,
+    /// `umbel approvals`: the node shows the calls of its agents that wait for a person, with their
+    /// arguments, and grants or refuses them.
+    Approvals,
 }
 
 impl Observe {
@@ -76,6 +79,7 @@ impl Permission {
             Self::Balancing => "balancing",
             Self::DeadLetters => "dead_letters",
             Self::Messages => "messages",
+            Self::Approvals => "approvals",
         }
     }
 }

@@ -3,6 +3,7 @@
 //! Tools and nodes of different releases read each other. Every object therefore skips unknown fields,
 //! and has `#[serde(default)]` for missing ones.
 
+mod approval;
 mod data;
 mod durable;
 mod ownership;
@@ -12,6 +13,7 @@ mod time;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::approval::OpenApproval;
 pub use self::data::Data;
 pub use self::durable::{DeadPage, DurableKind, DurableNode, StoredLetter};
 pub use self::ownership::{Entities, HotKey, Voter};
@@ -73,6 +75,7 @@ enum Content<'a> {
     Entities(&'a Vec<Entities>),
     Durable(&'a Vec<DurableKind>),
     Dead(&'a Option<DeadPage>),
+    Approvals(&'a Vec<OpenApproval>),
     History(&'a Vec<Figures>),
 }
 
@@ -115,6 +118,7 @@ impl Answer {
                 "entities" => Content::Entities(&data.entities),
                 "durable" => Content::Durable(&data.durable),
                 "dead" => Content::Dead(&data.dead),
+                "approvals" => Content::Approvals(&data.approvals),
                 "history" => Content::History(&data.history),
                 _ => Content::Whole(data),
             };
@@ -170,7 +174,8 @@ mod tests {
         assert_keeps(&written.parse().unwrap(), &golden.parse().unwrap());
     }
 
-    const TABLES: [&str; 15] = [
+    const TABLES: [&str; 16] = [
+        "approvals",
         "attention",
         "members",
         "links",

@@ -294,7 +294,9 @@ impl Site {
         let mut change =
             Request::change(&field(form, "change"), &field(form, "name")).on(&field(form, "node"));
         (change.confirm, change.letter) = (field(form, "confirm"), field(form, "letter"));
+        change.reason = field(form, "reason");
         match self.client.ask(&change).await {
+            Ok(_) if ["grant", "refuse"].contains(&&*change.change) => redirect("./approvals"),
             Ok(_) => redirect("./cluster"),
             Err(stop) => response(
                 status(&stop),

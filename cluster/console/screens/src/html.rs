@@ -177,8 +177,12 @@ fn action((label, change): &(String, Request)) -> String {
     let question = format!(
         r#"<label>Type <code>{name}</code> to confirm <input name="confirm" required autocomplete="off"></label>"#
     );
+    let reason = when(
+        change.change == "refuse",
+        r#"<p><label>Reason for the model, if any: <input name="reason" maxlength="2048" autocomplete="off"></label></p>"#,
+    );
     format!(
-        "<details><summary>{label}…</summary>{form}{fields}{question} <button>{label}</button></form></details>"
+        "<details><summary>{label}…</summary>{form}{fields}{reason}{question} <button>{label}</button></form></details>"
     )
 }
 

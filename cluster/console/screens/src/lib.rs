@@ -5,6 +5,7 @@
 //!
 //! This crate is a part of the command line. Its interface can change with any release.
 
+mod approvals;
 mod client;
 mod dashboard;
 mod durable;
@@ -19,6 +20,7 @@ mod tool;
 mod top;
 mod views;
 
+pub use approvals::ApprovalTool;
 pub use client::{Client, Stop};
 pub use dashboard::Dashboard;
 pub use durable::DurableTool;

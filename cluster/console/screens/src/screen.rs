@@ -4,7 +4,7 @@ use umbel_observe::schema::{Event, Link, Member, Request, Severity, Time};
 use umbel_observe::text::number;
 
 /// The views of the navigation: the request, the title, and the key after `g`.
-pub(crate) const VIEWS: [(&str, &str, char); 10] = [
+pub(crate) const VIEWS: [(&str, &str, char); 11] = [
     ("cluster", "Cluster", 'c'),
     ("tree", "Trees", 't'),
     ("actors", "Actors", 'a'),
@@ -15,6 +15,7 @@ pub(crate) const VIEWS: [(&str, &str, char); 10] = [
     ("owned", "Owned", 'o'),
     ("events", "Events", 'e'),
     ("durable", "Durable", 'u'),
+    ("approvals", "Approvals", 'v'),
 ];
 
 /// Maximum size of one text on a screen. A list of all nodes may be that long.

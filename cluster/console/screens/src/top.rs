@@ -21,7 +21,8 @@ const REFRESH: Duration = Duration::from_millis(500);
 
 const NOTICE_FOR: Duration = Duration::from_secs(4);
 
-const KEYS: [(&str, &str); 9] = [
+const KEYS: [(&str, &str); 10] = [
+    ("v", "Approvals"),
     ("j k", "select the next or the previous row; the arrows do the same"),
     ("space u", "scroll down or up by half a screen"),
     ("enter", "open the selected row"),
@@ -158,6 +159,7 @@ impl Top {
             Key::Char(digit @ '0'..='9') => {
                 self.open(Request::get(VIEWS[(digit as usize - '0' as usize + 9) % 10].0))
             }
+            Key::Char('v') => self.open(Request::get("approvals")),
             Key::Down | Key::Char('j') if self.links.is_empty() => self.scrolled += 1,
             Key::Down | Key::Char('j') => {
                 self.selected =
@@ -246,7 +248,7 @@ impl Top {
             };
             body = VIEWS
                 .iter()
-                .zip(1..)
+                .zip(1..=10)
                 .map(|((_, title, _), digit): (_, u8)| line(&(digit % 10).to_string(), title))
                 .collect();
             body.extend(KEYS.map(|(key, effect)| line(key, effect)));

@@ -1,5 +1,6 @@
 //! The screen for each kind of answer.
 
+mod approvals;
 mod cluster;
 mod durable;
 mod ownership;
@@ -24,6 +25,7 @@ pub(crate) fn screen(request: &Request, answer: &Answer) -> Screen {
         "tree" => tree::trees(request, data),
         "owned" | "entities" | "voters" => ownership::screen(request, answer),
         "durable" => durable::screen(request, answer),
+        "approvals" => approvals::screen(request, answer),
         "dead" => durable::dead(request, answer),
         _ => tables::screen(request, answer),
     };

@@ -1,6 +1,7 @@
 //! Tests of the command `umbel`, as a user runs it.
 #![cfg(target_os = "linux")]
 
+mod approvals;
 mod certificates;
 mod certs;
 mod configuration;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ANSWER_BYTES_MAX, Actor, Child, DeadPage, DurableKind, Entities, Event, Figures, Finding,
-    Instance, Item, Kind, Letter, Link, Member, SMALL_CLUSTER, Topic, Voter, json,
+    Instance, Item, Kind, Letter, Link, Member, OpenApproval, SMALL_CLUSTER, Topic, Voter, json,
 };
 use crate::rules::SETTLED_MS;
 
@@ -62,6 +62,9 @@ pub struct Data {
     /// A page of the dead letters of one such kind. Its rows are never cut, because it names the next page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dead: Option<DeadPage>,
+    /// The calls of agents that wait for a person.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub approvals: Vec<OpenApproval>,
     /// The events, the newest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub events: Vec<Event>,
@@ -124,6 +127,7 @@ impl Data {
         self.entities.append(&mut other.entities);
         self.is_balancing_paused |= other.is_balancing_paused;
         self.durable.append(&mut other.durable);
+        self.approvals.append(&mut other.approvals);
         self.events.append(&mut other.events);
         self.history.append(&mut other.history);
         self.cursors.extend(other.cursors);
@@ -131,7 +135,7 @@ impl Data {
     }
 
     /// Returns the tables: first those that a request limits, and `attention` last.
-    fn tables(&mut self) -> [&mut dyn Table; 15] {
+    fn tables(&mut self) -> [&mut dyn Table; 16] {
         let Self {
             actors,
             kinds,
@@ -142,6 +146,7 @@ impl Data {
             voters,
             entities,
             durable,
+            approvals,
             events,
             links,
             tree,
@@ -151,15 +156,15 @@ impl Data {
             ..
         } = self;
         [
-            actors, kinds, registry, topics, letters, items, voters, entities, durable, events,
-            history, links, tree, members, attention,
+            actors, kinds, registry, topics, letters, items, voters, entities, durable, approvals,
+            events, history, links, tree, members, attention,
         ]
     }
 
     /// Cuts the tables of selected rows.
     pub(crate) fn limit(&mut self, rows_max: usize) {
         let mut cut = 0;
-        for table in self.tables().into_iter().take(11) {
+        for table in self.tables().into_iter().take(12) {
             cut += table.rows().saturating_sub(rows_max);
             table.keep(rows_max);
         }

@@ -16,7 +16,7 @@ pub struct Request {
     /// One of [`Request::kinds`].
     pub get: String,
     /// Instead of `get`: `leave`, `restart`, `reload`, `remove_voter`, `admit_voter`, `replace_voter`,
-    /// `lead`, `pause_balancing`, `resume_balancing`, `retry` or `discard`.
+    /// `lead`, `pause_balancing`, `resume_balancing`, `retry`, `discard`, `grant` or `refuse`.
     pub change: String,
     /// The beginning of a name or path, a part of an event's text, or a change's target.
     pub name: String,
@@ -28,6 +28,9 @@ pub struct Request {
     /// The id of the dead letter in `retry` and `discard`, or `all`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub letter: String,
+    /// The words for the model in `refuse`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub reason: String,
     /// The [page](super::DeadPage::next_page) of `dead`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub page: String,
@@ -81,7 +84,7 @@ impl Request {
     /// Returns the subjects that can be requested.
     #[must_use]
     pub fn kinds() -> Vec<&'static str> {
-        [&Self::KINDS[..], &["voters", "entities", "durable", "dead"]].concat()
+        [&Self::KINDS[..], &["voters", "entities", "durable", "dead", "approvals"]].concat()
     }
 
     /// Returns a request for the whole answer on a subject.
@@ -138,6 +141,8 @@ impl Request {
             "`letter` must be the id of a dead letter, or all".to_owned()
         } else if request.letter.len() + request.page.len() > 64 {
             "the page or the id has more than 64 bytes".to_owned()
+        } else if request.reason.len() > if request.change == "refuse" { 2048 } else { 0 } {
+            "only a refusal takes a reason, of at most 2 KiB".to_owned()
         } else {
             return Ok(request);
         })
