@@ -235,6 +235,15 @@ pub fn needed(variable: &str) -> Option<String> {
         .ok()
 }
 
+/// Runs a script with the packages in a folder, and fails if the script does. It gets no keys and no proxy.
+pub async fn python(packages: &str, script: &str, arguments: &[&str]) {
+    let mut command = tokio::process::Command::new("python3");
+    command.args(["-c", script]).args(arguments).kill_on_drop(true).env_clear();
+    command.env("PYTHONPATH", packages).envs(std::env::var_os("PATH").map(|it| ("PATH", it)));
+    let output = tokio::time::timeout(4 * MINUTE, command.output()).await.unwrap().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
 /// Returns a command that runs the current test in another process, with `TEST_CHILD` set.
 pub fn child(folder: &Path) -> tokio::process::Command {
     let mut command = tokio::process::Command::new(std::env::current_exe().unwrap());
