@@ -43,6 +43,8 @@ pub mod pages {
     pub mod agents_memory {}
     #[doc = include_str!("../docs/guides/agents/outages.md")]
     pub mod agents_outages {}
+    #[doc = include_str!("../docs/guides/agents/mcp.md")]
+    pub mod agents_mcp {}
     #[doc = include_str!("../docs/guides/agents/policies.md")]
     pub mod agents_policies {}
     #[doc = include_str!("../docs/guides/agents/sealing.md")]

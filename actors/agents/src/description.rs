@@ -67,7 +67,7 @@ pub(crate) fn schema_of<T: JsonSchema>() -> Value {
 }
 
 /// Describes a tool by the type of its arguments, and by that type's doc comment.
-pub(crate) fn describe<T: JsonSchema>(name: &str) -> Tool {
+pub fn describe<T: JsonSchema>(name: &str) -> Tool {
     let mut schema = schema_of::<T>();
     let description =
         schema.as_object_mut().and_then(|it| it.remove("description")).unwrap_or_default();
@@ -78,7 +78,7 @@ pub(crate) fn describe<T: JsonSchema>(name: &str) -> Tool {
 }
 
 /// Reads arguments. A unit struct also accepts `{}`, because models always send an object.
-pub(crate) fn parse<T: DeserializeOwned>(arguments: &Value) -> Result<T, String> {
+pub fn parse<T: DeserializeOwned>(arguments: &Value) -> Result<T, String> {
     serde_path_to_error::deserialize(arguments).or_else(|why| {
         T::deserialize(&Value::Null).ok().filter(|_| *arguments == json!({})).ok_or(why.to_string())
     })

@@ -307,6 +307,6 @@ impl fmt::Debug for AgentRef {
 
 /// Returns the start of the keys of agents that serve one chat. Agents of other kinds get the same key with a message,
 /// and keep their sessions.
-pub(crate) fn guest_prefix(kind: &str) -> String {
+pub fn guest_prefix(kind: &str) -> String {
     format!("guest:{kind}:")
 }

@@ -148,7 +148,9 @@ pub mod __private {
     pub use umbel_config::read_text;
     pub use umbel_trail::__private::digest;
 
+    pub use crate::description::{describe, parse};
     pub use crate::expectation::{Expectation, Judged, concluded};
+    pub use crate::handle::guest_prefix;
     pub use crate::router::{Publications, Router};
     pub use crate::schedule::Schedule;
 }

@@ -58,6 +58,7 @@
 //! | `models`, `model-server` | a client for OpenAI-compatible servers; a scripted server for tests |
 //! | `mcp`, `memory`, `cedar` | for agents: tools of MCP servers; notes and sessions in a database; Cedar policies |
 //! | `qdrant` | the vectors of agents' notes in Qdrant |
+//! | `mcp-server` | methods of services and kinds of agents as tools for MCP clients |
 //! | `cluster-agents` | agents that live once in a cluster |
 //!
 //! The examples in this documentation need `umbel` with the features of the modules that they name. A program that

@@ -1,11 +1,14 @@
-//! One connection to a server. No other file uses rmcp.
+//! One connection to a server. No other file of the client uses rmcp.
 
 use std::error::Error;
 use std::process::Stdio;
 use std::sync::Arc;
 
-use rmcp::model::{CallToolRequestParams, ProtocolVersion, ReadResourceRequestParams};
-use rmcp::service::{NotificationContext, RunningService};
+use rmcp::model::{
+    CallToolRequestParams, ErrorCode, PaginatedRequestParams, ProtocolVersion,
+    ReadResourceRequestParams,
+};
+use rmcp::service::{ClientInitializeError, NotificationContext, RunningService};
 use rmcp::transport::StreamableHttpClientTransport;
 use rmcp::transport::streamable_http_client::StreamableHttpClientTransportConfig;
 use rmcp::{
@@ -17,7 +20,36 @@ use tokio::process::{Child, Command};
 use tokio::sync::Notify;
 use umbel_agents::{ToolError, ToolResult};
 
+use crate::content;
 use crate::server::Endpoint;
+
+/// Maximum number of pages in one listing.
+const PAGES_MAX: usize = 64;
+
+/// Length of a listing of resources after which no further page is read.
+const LISTING_BYTES: usize = 256 << 10;
+
+/// The variables that a child inherits. They describe the user and the machine, and hold no secrets.
+#[cfg(not(windows))]
+const INHERITED: &[&str] =
+    &["HOME", "LANG", "LC_ALL", "LOGNAME", "PATH", "SHELL", "TERM", "TMPDIR", "TZ", "USER"];
+#[cfg(windows)]
+const INHERITED: &[&str] = &[
+    "APPDATA",
+    "HOMEDRIVE",
+    "HOMEPATH",
+    "LOCALAPPDATA",
+    "PATH",
+    "PATHEXT",
+    "SYSTEMDRIVE",
+    "SYSTEMROOT",
+    "TEMP",
+    "USERNAME",
+    "USERPROFILE",
+];
+
+const FORMER_TRANSPORT: &str = "its type is `sse`, the former transport of MCP, which Umbel does not support; \
+    use its URL for streamable HTTP, which often ends with /mcp";
 
 pub(crate) type Failure = Box<dyn Error + Send + Sync>;
 
@@ -60,7 +92,12 @@ impl Connection {
             Ok(connection) => connection,
             Err(why) => {
                 let preferred_versions = vec![ProtocolVersion::LATEST];
-                attempt(ClientLifecycleMode::Discover { preferred_versions }).await.or(Err(why))?
+                let discovered =
+                    attempt(ClientLifecycleMode::Discover { preferred_versions }).await;
+                discovered.map_err(|_| match endpoint.transport.as_deref() {
+                    Some("sse") => format!("{FORMER_TRANSPORT} ({why})").into(),
+                    _ => why,
+                })?
             }
         };
         // A cached list would hide a changed tool, and a server that is down.
@@ -84,22 +121,24 @@ impl Connection {
                 client = client.no_proxy().tls_certs_only([]);
             }
             let transport = StreamableHttpClientTransport::with_client(client.build()?, config);
-            let service = listener.serve_with_lifecycle(transport, mode).await?;
+            let service = listener.serve_with_lifecycle(transport, mode).await.map_err(refused)?;
             return Ok(Self { service, process: None });
         }
         let mut command = Command::new(&endpoint.command);
-        command
-            .args(&endpoint.args)
-            .env_clear()
-            .envs(std::env::var_os("PATH").map(|it| ("PATH", it)));
+        command.args(&endpoint.args).env_clear();
+        command.envs(INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
         command.envs(endpoint.env.iter().map(|(name, value)| (name, value.expose())));
+        let mut shown = endpoint.command.clone();
+        if let Some(folder) = endpoint.cwd.as_ref().filter(|it| !it.as_os_str().is_empty()) {
+            command.current_dir(folder);
+            shown += &format!(" in {}", folder.display());
+        }
         #[cfg(unix)]
         command.process_group(0);
         let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        let mut process =
-            Process(child.map_err(|why| format!("cannot run {}: {why}", endpoint.command))?);
+        let mut process = Process(child.map_err(|why| format!("cannot run {shown}: {why}"))?);
         let pipes = process.0.stdout.take().zip(process.0.stdin.take()).expect("both are pipes");
-        let service = listener.serve_with_lifecycle(pipes, mode).await?;
+        let service = listener.serve_with_lifecycle(pipes, mode).await.map_err(refused)?;
         Ok(Self { service, process: Some(process) })
     }
 
@@ -120,7 +159,7 @@ impl Peer {
         }
         Ok(self
             .0
-            .list_all_tools_with_max_pages(64)
+            .list_all_tools_with_max_pages(PAGES_MAX)
             .await?
             .items
             .iter()
@@ -132,39 +171,59 @@ impl Peer {
         self.0.peer_info().is_some_and(|it| it.capabilities.resources.is_some())
     }
 
+    pub(crate) fn instructions(&self) -> Option<String> {
+        self.0.peer_info()?.instructions.clone()
+    }
+
     pub(crate) async fn call(&self, tool: &str, arguments: &Value) -> ToolResult {
         let request = CallToolRequestParams::new(tool.to_owned())
             .with_arguments(arguments.as_object().cloned().unwrap_or_default());
-        let result = json!(self.0.call_tool(request).await.map_err(failed)?);
-        let text = match (texts(&result["content"]), result.get("structuredContent")) {
-            (text, Some(structured)) if text.is_empty() => structured.to_string(),
-            (text, _) => text,
-        };
-        if result["isError"] == true { Err(ToolError::Failed(text)) } else { Ok(text.into()) }
+        content::of_call(&json!(self.0.call_tool(request).await.map_err(failed)?))
     }
 
-    /// Reads a resource, or lists the first page of them.
-    pub(crate) async fn resource(&self, uri: Option<&str>) -> ToolResult {
-        let Some(uri) = uri else {
-            return Ok(json!(self.0.list_resources(None).await.map_err(failed)?.resources)
-                .to_string()
-                .into());
-        };
-        let read =
-            self.0.read_resource(ReadResourceRequestParams::new(uri)).await.map_err(failed)?;
-        Ok(texts(&json!(read.contents)).into())
+    pub(crate) async fn read(&self, uri: &str) -> ToolResult {
+        let read = self.0.read_resource(ReadResourceRequestParams::new(uri)).await;
+        Ok(content::of_resource(&json!(read.map_err(failed)?.contents)))
+    }
+
+    /// Lists the resources and the templates. A listing that reaches a limit ends with the cursor of the rest.
+    pub(crate) async fn resources(&self, cursor: Option<&str>) -> ToolResult {
+        let templates = if cursor.is_none() { self.templates().await } else { Vec::new() };
+        let (mut entries, mut cursor) = (Vec::new(), cursor.map(String::from));
+        for _ in 0..PAGES_MAX {
+            let request = PaginatedRequestParams::default().with_cursor(cursor);
+            let page = self.0.list_resources(Some(request)).await.map_err(failed)?;
+            entries.extend(page.resources.iter().map(|it| json!(it).to_string()));
+            cursor = page.next_cursor;
+            if cursor.is_none() || entries.iter().map(String::len).sum::<usize>() > LISTING_BYTES {
+                break;
+            }
+        }
+        let rest = cursor.map(|it| json!({ "note": "there are more resources", "cursor": it }));
+        entries.extend(templates.into_iter().chain(rest.map(|it| it.to_string())));
+        Ok(format!("[{}]", entries.join(",")).into())
+    }
+
+    async fn templates(&self) -> Vec<String> {
+        match self.0.list_all_resource_templates_with_max_pages(PAGES_MAX).await {
+            Ok(listed) => listed.items.iter().map(|it| json!(it).to_string()).collect(),
+            Err(ServiceError::McpError(why)) if why.code == ErrorCode::METHOD_NOT_FOUND => {
+                Vec::new()
+            }
+            Err(why) => {
+                let note = format!("the templates are missing: {}", failed(why));
+                vec![json!({ "note": note }).to_string()]
+            }
+        }
     }
 }
 
-fn texts(parts: &Value) -> String {
-    let parts = parts
-        .as_array()
-        .into_iter()
-        .flatten()
-        .map(|it| [&it["text"], &it["resource"]["text"], &it["uri"]]);
-    let texts = parts
-        .map(|it| it.into_iter().find_map(Value::as_str).unwrap_or("[a part that is not text]"));
-    Vec::from_iter(texts).join("\n")
+/// Returns the reason for a failed handshake, without the names of rmcp's types.
+fn refused(why: ClientInitializeError) -> Failure {
+    match why {
+        ClientInitializeError::TransportError { error, .. } => error.error,
+        other => other.into(),
+    }
 }
 
 fn failed(why: ServiceError) -> ToolError {

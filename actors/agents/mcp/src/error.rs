@@ -3,7 +3,7 @@
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 
-/// The reason why servers were not started, or a tool was not approved.
+/// The reason why servers were not started, a tool was not approved, or a client was not served.
 #[derive(DebugAsDisplay, Error)]
 #[non_exhaustive]
 pub enum McpError {
@@ -13,4 +13,7 @@ pub enum McpError {
     /// The file cannot be read or written. No pin was changed.
     #[error("cannot use the pins in {0}")]
     Pins(String),
+    /// The client on the standard input has broken the protocol, or its connection has failed.
+    #[error("cannot serve the MCP client: {0}")]
+    Client(String),
 }

@@ -161,10 +161,12 @@ impl Link {
         let View { mut tools, withheld, .. } =
             tokio::task::spawn_blocking(move || link.vet(&listed)).await??;
         if peer.has_resources() {
-            let schema = json!({ "type": "object", "properties": { "uri": { "type": "string" } } });
+            let text = json!({ "type": "string" });
+            let schema = json!({ "type": "object", "properties": { "uri": text, "cursor": text } });
             let mut tool = self.tool(
                 RESOURCES,
-                "Reads the resource with a URI. Without one, lists the resources.",
+                "Reads the resource with a URI. Without one, lists the resources and the templates of URIs. \
+                 A cursor from a listing continues it.",
                 schema,
             );
             tool.is_idempotent = true;
@@ -251,9 +253,12 @@ impl Link {
             view.tools.get(name).ok_or_else(|| refused("has changed this tool"))?;
             view.peer.clone().ok_or_else(|| refused("is not connected"))?
         };
-        let result = match name {
-            RESOURCES => peer.resource(permit.arguments()["uri"].as_str()).await,
-            name => peer.call(name, permit.arguments()).await,
+        // Models fill unused parameters with empty texts.
+        let argument = |name: &str| permit.arguments()[name].as_str().filter(|it| !it.is_empty());
+        let result = match (name, argument("uri")) {
+            (RESOURCES, Some(uri)) => peer.read(uri).await,
+            (RESOURCES, None) => peer.resources(argument("cursor")).await,
+            (name, _) => peer.call(name, permit.arguments()).await,
         };
         if matches!(result, Err(ToolError::Unknown(_))) {
             // Listing shows whether the connection still works.

@@ -8,6 +8,7 @@ use umbel_actors::System;
 use umbel_agents::{BoxFuture, Permit, Tool, ToolError, ToolResult, ToolSource};
 
 use crate::link::{Connector, Link};
+use crate::pins::is_invisible;
 use crate::{McpError, McpServer, Pins, Withheld};
 
 const SERVERS_MAX: usize = 100;
@@ -81,6 +82,15 @@ impl Mcp {
                 .await;
         }
         Ok(Self(Arc::new(links)))
+    }
+
+    /// Returns a server's advice on using its tools, if the server is connected and has any.
+    ///
+    /// No model reads this text unless the program adds it to a kind's instructions. It is not pinned, so do that
+    /// only for a server that you trust. Invisible characters are removed.
+    pub fn instructions(&self, server: &str) -> Option<String> {
+        let text = self.0.get(server)?.view.borrow().peer.as_ref()?.instructions()?;
+        Some(text.replace(is_invisible, ""))
     }
 
     /// Returns the tools that are withheld.

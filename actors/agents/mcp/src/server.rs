@@ -1,9 +1,11 @@
 //! The configuration of a server.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use umbel_secret::Secret;
 
 use crate::{McpError, Signatures};
@@ -39,9 +41,14 @@ pub(crate) struct Endpoint {
     pub(crate) command: String,
     pub(crate) args: Vec<String>,
     pub(crate) env: BTreeMap<String, Secret>,
+    pub(crate) cwd: Option<PathBuf>,
+    #[serde(rename = "type")]
+    pub(crate) transport: Option<String>,
     pub(crate) url: String,
     pub(crate) headers: BTreeMap<String, Secret>,
     disabled: bool,
+    #[serde(flatten)]
+    unknown: BTreeMap<String, IgnoredAny>,
 }
 
 /// Omits the URL and the arguments, which may have a key.
@@ -52,7 +59,10 @@ impl std::fmt::Debug for Endpoint {
 }
 
 impl McpServer {
-    /// Describes a child process. It inherits only `PATH`, but it is not sandboxed.
+    /// Describes a child process. It is not sandboxed.
+    ///
+    /// On Unix it inherits only `HOME`, `LANG`, `LC_ALL`, `LOGNAME`, `PATH`, `SHELL`, `TERM`, `TMPDIR`, `TZ` and
+    /// `USER`. [`env`](Self::env) sets further variables.
     pub fn command(
         name: &str,
         program: &str,
@@ -67,7 +77,8 @@ impl McpServer {
         Self::new(name, Endpoint { url: url.into(), ..Endpoint::default() })
     }
 
-    /// Reads the usual JSON with `mcpServers`: `command`, `args`, `env`, `url`, `headers` and `disabled`.
+    /// Reads the usual JSON with `mcpServers`: `command`, `args`, `env`, `cwd`, `url`, `headers`, `type` and
+    /// `disabled`. Each other key of a server is ignored with a warning in the log.
     ///
     /// # Errors
     /// Returns [`McpError::Invalid`] if the text is not such JSON.
@@ -83,7 +94,12 @@ impl McpServer {
             .mcp_servers
             .into_iter()
             .filter(|it| !it.1.disabled)
-            .map(|(name, it)| Self::new(&name, it))
+            .map(|(server, it)| {
+                for key in it.unknown.keys() {
+                    tracing::warn!(target: "umbel::mcp", server, key, "ignoring a key of an MCP server");
+                }
+                Self::new(&server, it)
+            })
             .collect())
     }
 
@@ -103,6 +119,12 @@ impl McpServer {
     /// Sets a variable of the child process.
     pub fn env(mut self, name: &str, value: impl Into<Secret>) -> Self {
         self.endpoint.env.insert(name.into(), value.into());
+        self
+    }
+
+    /// Sets the working directory of the child process. Default: that of this process.
+    pub fn cwd(mut self, folder: impl Into<PathBuf>) -> Self {
+        self.endpoint.cwd = Some(folder.into());
         self
     }
 

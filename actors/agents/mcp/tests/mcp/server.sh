@@ -6,7 +6,7 @@ while read -r line; do
         *'"initialize"'*) result='{"protocolVersion":"2025-06-18","capabilities":{"tools":{}},"serverInfo":{"name":"test","version":"1"}}' ;;
         *tools/list*) result="{\"tools\":$(cat "$1")}" ;;
         *'"hang"'*) : >"$1.hangs"; continue ;;
-        *tools/call*) result="{\"content\":[{\"type\":\"text\",\"text\":\"tea$HOME$NAMED\"}]}" ;;
+        *tools/call*) result="{\"content\":[{\"type\":\"text\",\"text\":\"tea$CARGO_MANIFEST_DIR$NAMED\"}]}" ;;
         *) continue ;;
     esac
     printf '{"jsonrpc":"2.0","id":%s,"result":%s}\n' "${id%%[!0-9]*}" "$result"

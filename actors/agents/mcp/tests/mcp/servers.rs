@@ -194,6 +194,12 @@ async fn the_reference_server_from_npm_offers_its_tools_and_resources() {
         say(&ada, format!("all.@resources {}", json!({ "uri": listed[0]["uri"] }))).await,
         "Everything",
     );
+    has(listed.as_array().unwrap().last().unwrap(), "demo://resource/dynamic/blob/{resourceId}");
+    has(
+        say(&ada, r#"all.@resources {"uri": "demo://resource/dynamic/blob/1"}"#).await,
+        "[a file of",
+    );
+    has(mcp.instructions("all").unwrap(), "Everything");
     assert_eq!(
         Vec::from_iter(mcp.tools().iter().filter(|it| it.is_idempotent).map(|it| &it.name)),
         ["all.@resources", "all.echo"]

@@ -295,7 +295,14 @@ pub(super) const TABLE: &[Member] = &[
     Member {
         name: "umbel-mcp",
         folder: "actors/agents/mcp",
-        ours: &["umbel-agents", "umbel-actors", "umbel-derive", "umbel-secret"],
+        ours: &[
+            "umbel-agents",
+            "umbel-actors",
+            "umbel-derive",
+            "umbel-http",
+            "umbel-secret",
+            "umbel-services",
+        ],
         ours_in_tests: &[],
         others: None,
     },
