@@ -10,8 +10,7 @@ use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 use crate::runtime::Runtime;
 use crate::{Agents, BoxFuture, State, Status, console, restrictions};
 
-/// Time for which the failure of a model or a tally counts. A node that is not ready gets no call that
-/// could clear it.
+/// Time for which the failure of a model or a tally counts. An idle node makes no call that could clear it.
 const FAILURE_SHOWN: Duration = Duration::from_secs(30);
 
 /// Time after which an open approval needs attention.

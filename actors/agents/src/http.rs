@@ -23,10 +23,9 @@ impl Agents {
     pub fn routes(&self, bearer: Bearer) -> Router {
         Router::new()
             .route("/agents/{kind}/{key}", post(talk).get(read).delete(forget))
-            .route("/v1/chat/completions", post(chat::complete))
-            .route("/v1/models", get(chat::models))
-            .route_layer(bearer)
             .with_state(self.clone())
+            .merge(chat::routes(self))
+            .route_layer(bearer)
     }
 
     /// Returns `GET` and `POST` on `/approvals`. Give them a token of their own: its holder can name any approver.
@@ -38,12 +37,16 @@ impl Agents {
             .with_state(self.clone())
     }
 
-    /// Returns the health in the form for `/readyz`.
+    /// Returns whether this node should get requests, in the form for `/readyz`.
+    ///
+    /// A node is not ready while it drains or stops, and while it cannot write its audit trail. The other
+    /// [problems](Self::health) leave turns working, or affect all replicas alike, so they do not count.
     pub fn readiness(&self) -> Readiness {
-        self.health()
-            .problems
-            .into_iter()
-            .fold(Readiness::new(), |all, (part, why)| all.unready(part, why))
+        let closing = self.0.is_closing().then(|| "the agents are stopping".to_owned());
+        let trail = self.trail().status().write_error.map(|it| it.to_string());
+        Readiness::new()
+            .part("agents", closing.map_or(Ok(()), Err))
+            .part("trail", trail.map_or(Ok(()), Err))
     }
 }
 

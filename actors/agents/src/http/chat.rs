@@ -1,38 +1,57 @@
 //! Agents as models, in the chat protocol of OpenAI.
 
-use axum::Json;
+mod attempts;
+
+use std::sync::Arc;
+
+use axum::body::Bytes;
 use axum::extract::State;
-use axum::extract::rejection::JsonRejection;
-use axum::http::{HeaderMap, StatusCode};
+use axum::extract::rejection::BytesRejection;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response, Sse, sse};
-use futures_util::{StreamExt, stream};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use futures_util::{FutureExt, StreamExt, stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use umbel_trail::__private::digest;
 
+use self::attempts::Attempts;
 use crate::handle::guest_prefix;
-use crate::{AgentError, Agents, End, Event, Outcome, PRIVATE, Prompt, Turn, UNTRUSTED};
+use crate::{AgentError, AgentRef, Agents, End, Event, Outcome, PRIVATE, Prompt, Turn, UNTRUSTED};
+
+const REPEATED: &str = "this request repeats an attempt whose answer is not here, and whose tools may have run; \
+    check their effects before a new call, and send an Idempotency-Key to make repetitions safe";
 
 /// A request. Its instructions, tools and parameters are ignored, because the kind has its own.
 #[derive(Deserialize)]
-pub(super) struct Chat {
+struct Chat {
     model: String,
     messages: Vec<Value>,
     user: Option<String>,
     stream: Option<bool>,
 }
 
-pub(super) async fn models(State(agents): State<Agents>) -> Json<Value> {
+pub(super) fn routes(agents: &Agents) -> Router {
+    Router::new()
+        .route("/v1/chat/completions", post(complete).with_state((agents.clone(), Arc::default())))
+        .route("/v1/models", get(models))
+        .with_state(agents.clone())
+}
+
+async fn models(State(agents): State<Agents>) -> Json<Value> {
     let model = |kind| json!({ "id": kind, "object": "model", "created": 0, "owned_by": "umbel" });
     Json(json!({ "object": "list", "data": Vec::from_iter(agents.0.kinds.keys().map(model)) }))
 }
 
-pub(super) async fn complete(
-    State(agents): State<Agents>,
+async fn complete(
+    State((agents, attempts)): State<(Agents, Arc<Attempts>)>,
     headers: HeaderMap,
-    chat: Result<Json<Chat>, JsonRejection>,
+    body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Failure> {
-    let Json(chat) = chat.map_err(|why| Failure(why.status(), why.body_text()))?;
+    let body = body.map_err(|why| Failure(why.status(), why.body_text()))?;
+    let Json::<Chat>(chat) =
+        Json::from_bytes(&body).map_err(|why| Failure(why.status(), why.body_text()))?;
     let ((kind, key), random) = (chat.agent(), format!("chatcmpl-{}", digest::random::<12>()));
     let id = headers.get("idempotency-key").map(|it| it.as_bytes().escape_ascii().to_string());
     let guest = guest_prefix(kind) + &random;
@@ -43,10 +62,35 @@ pub(super) async fn complete(
         ));
     }
     let prompt = chat.prompt(!agent.is_single_turn())?;
-    let turn = agent.begin(prompt.id(id.unwrap_or_default())).await?;
+    let number = headers.get("x-stainless-retry-count").filter(|_| id.is_none());
+    let has_tools = !agent.kind.own.is_empty() || !agent.kind.agent.patterns.is_empty();
     let created = agents.0.system.clock().now().as_secs();
-    let mut body = json!({ "id": random, "created": created, "model": chat.model });
-    if chat.stream == Some(true) {
+    let head = json!({ "id": random, "created": created, "model": chat.model });
+    let work = answer(agent, prompt.id(id.unwrap_or_default()), head, chat.stream == Some(true));
+    let work = work.map(IntoResponse::into_response).boxed();
+    let Some(number) = number else { return Ok(work.await) };
+    let digest = digest::plain(body);
+    let earlier = if number == "0" { None } else { attempts.take(&digest).await };
+    if has_tools && number != "0" && earlier.is_none() {
+        return Err(Failure::unanswered(REPEATED.into()));
+    }
+    let mut response = attempts.run(digest, earlier.unwrap_or(work)).await;
+    if has_tools {
+        // The refusal of a repetition would hide this answer, which may be that no turn has begun.
+        response.headers_mut().insert("x-should-retry", HeaderValue::from_static("false"));
+    }
+    Ok(response)
+}
+
+/// Runs a turn. `body` has the fields that the answer shares with each of its chunks.
+async fn answer(
+    agent: AgentRef,
+    prompt: Prompt,
+    mut body: Value,
+    is_streamed: bool,
+) -> Result<Response, Failure> {
+    let turn = agent.begin(prompt).await?;
+    if is_streamed {
         body["object"] = "chat.completion.chunk".into();
         return Ok(Chunks { turn, body, step: String::new() }.into_response());
     }
@@ -166,7 +210,7 @@ impl IntoResponse for Chunks {
 }
 
 /// An error in the form that chat programs show.
-pub(super) struct Failure(StatusCode, String);
+struct Failure(StatusCode, String);
 
 impl Failure {
     fn invalid(why: &str) -> Self {

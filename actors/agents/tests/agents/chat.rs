@@ -148,3 +148,77 @@ async fn a_message_to_a_guest_is_refused_because_a_repeated_one_would_be_worked_
     let send = r#"send_to_desk {"key": "guest:desk:1", "text": "pay"}"#;
     has(say(&ada, send).await, "not executed: the agent serves one chat");
 }
+
+/// Sends one attempt of a call, as OpenAI's SDKs do. Returns the status and the body.
+async fn attempt(url: &str, model: &str, number: u32) -> (u16, String) {
+    let messages = json!([{ "role": "user", "content": r#"pay {"cents": 5}"# }]);
+    let request = post(url, json!({ "model": model, "messages": messages }));
+    let response = request.header("x-stainless-retry-count", number).send().await.unwrap();
+    (response.status().as_u16(), response.text().await.unwrap())
+}
+
+fn post(url: &str, body: Value) -> reqwest::RequestBuilder {
+    let client = reqwest::Client::builder().no_proxy().tls_certs_only([]).build().unwrap();
+    client.post(format!("{url}/chat/completions")).bearer_auth("sesame").json(&body)
+}
+
+/// Makes a first attempt, and hangs up when the shop has got this many payments.
+async fn hang_up(place: &Place, url: &str, model: &str, payments: usize) {
+    tokio::select! {
+        answer = attempt(url, model, 0) => panic!("{answer:?}"),
+        () = until(async || place.paid().len() == payments) => {}
+    }
+}
+
+#[tokio::test]
+async fn a_numbered_repetition_gets_the_answer_of_the_attempt_that_hung_up() {
+    for model in ["desk/ada", "desk"] {
+        let place = Place::new().await;
+        let (_agents, url) = serve(&place, obedient()).await;
+        let stuck = place.shop.receipts.lock().await;
+        hang_up(&place, &url, model, 1).await;
+        drop(stuck);
+        has(attempt(&url, model, 1).await.1, r#""content":"paid 5""#);
+        assert_eq!(place.paid(), [5], "{model}");
+    }
+}
+
+#[tokio::test]
+async fn two_equal_calls_pay_twice_and_their_repetitions_never() {
+    let place = Place::new().await;
+    let (_agents, url) = serve(&place, obedient()).await;
+    let stuck = place.shop.receipts.lock().await;
+    hang_up(&place, &url, "desk", 1).await;
+    hang_up(&place, &url, "desk", 2).await;
+    drop(stuck);
+    for status in [200, 200, 424] {
+        assert_eq!(attempt(&url, "desk", 1).await.0, status);
+    }
+    assert_eq!(place.paid(), [5, 5]);
+}
+
+#[tokio::test]
+async fn a_repetition_of_an_unknown_attempt_is_refused_unless_the_kind_has_no_tools() {
+    let place = Place::new().await;
+    let (_agents, url) = serve(&place, obedient()).await;
+    // The answer to the first attempt is lost on its way.
+    assert_eq!(attempt(&url, "desk/ada", 0).await.0, 200);
+    let (status, body) = attempt(&url, "desk/ada", 1).await;
+    assert_eq!((status, place.paid()), (424, vec![5]));
+    has(body, "may have run");
+
+    let place = Place::new().await;
+    let (_agents, url) = serve_kind(&place, Script::new().echoes(), Agent::new("desk")).await;
+    assert_eq!(attempt(&url, "desk", 1).await.0, 200);
+}
+
+#[tokio::test]
+async fn a_node_whose_turns_work_is_ready_despite_its_problems_until_it_drains() {
+    let place = Place::new().await;
+    let (agents, _) = serve(&place, obedient()).await;
+    agents.reload_policy(Rules::from_file(place.path("missing.toml"))).unwrap_err();
+    assert!(agents.health().problems.contains_key("policy"));
+    assert!(agents.readiness().is_ready());
+    agents.drain(MINUTE).await;
+    assert!(!agents.readiness().is_ready());
+}
