@@ -30,6 +30,8 @@ use crate::McpError;
 /// use umbel::mcp::McpEndpoint;
 /// use umbel::{agents::Agents, services::ServiceManager};
 ///
+/// use self::shop::Track;
+///
 /// struct Shop;
 ///
 /// #[umbel::actor(tools)]
@@ -42,7 +44,7 @@ use crate::McpError;
 ///
 /// fn offer(services: &ServiceManager, agents: &Agents, routes: &Routes, bearer: Bearer) -> Result<(), Box<dyn std::error::Error>> {
 ///     let endpoint = McpEndpoint::builder("shop")
-///         .tool::<shop::Track>(services.service("shop"))
+///         .tool::<Track>(services.service("shop"))
 ///         .agent(agents, "desk", "Answers questions about orders.")
 ///         .build()?;
 ///     routes.mount("/mcp", endpoint.routes(bearer))?.keep();
