@@ -1,7 +1,12 @@
 //! Agents as models for chat programs.
 
+use std::sync::Arc;
+
+use axum::routing::get;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 use umbel::http::Bearer;
 use umbel::models::OpenAi;
 use umbel_agents::*;
@@ -50,10 +55,13 @@ async fn a_chat_with_a_key_continues_its_session_plain_or_streamed() {
 #[tokio::test]
 async fn a_chat_without_a_key_brings_its_history_which_is_distrusted_and_forgotten() {
     let place = Place::new().await;
-    let model = Script::new().when("pay", Script::new().calls(Pay { cents: 1 })).echoes();
+    let all = |it: &ModelRequest| Ok(Answer::text(json!(it.messages).to_string()));
+    let model = Script::new().when("pay", Script::new().calls(Pay { cents: 1 })).then(all);
     let (agents, url) = serve(&place, model).await;
     let echo = chat(client(&url, "desk"), &["one", "two", "three"]).await.unwrap();
-    has(echo.concat(), ":\nuser: \"one\"\nassistant: \"two\"\n\nthree");
+    let history: Vec<Message> = serde_json::from_str(&echo.concat()).unwrap();
+    let [one, three] = ["one", "three"].map(|it| Message::User(it.into()));
+    assert_eq!(history, [one, Message::Assistant(Answer::text("two")), three]);
     // The caller hangs up while the payment waits.
     tokio::select! {
         answer = chat(client(&url, "desk"), &["one", "two", "pay"]) => panic!("{answer:?}"),
@@ -74,10 +82,7 @@ async fn a_wrong_chat_or_a_turn_without_an_answer_is_an_error() {
         (client(&url, "desk/"), "invalid key"),
         (with("messages", json!(null)), "missing field `messages`"),
         (with("messages", json!([7])), "must end with"),
-        (
-            with("messages", json!([{ "role": "user", "content": [{ "type": "image_url" }] }])),
-            "only text",
-        ),
+        (with("messages", json!([{ "role": "user", "content": [image(&url)] }])), "fetches no URL"),
         (with("stream", json!(true)), "ModelFailed"),
         (with("stream", json!(false)), "status 424"),
     ] {
@@ -151,8 +156,7 @@ async fn a_message_to_a_guest_is_refused_because_a_repeated_one_would_be_worked_
 
 /// Sends one attempt of a call, as OpenAI's SDKs do. Returns the status and the body.
 async fn attempt(url: &str, model: &str, number: u32) -> (u16, String) {
-    let messages = json!([{ "role": "user", "content": r#"pay {"cents": 5}"# }]);
-    let request = post(url, json!({ "model": model, "messages": messages }));
+    let request = post(url, payment(model));
     let response = request.header("x-stainless-retry-count", number).send().await.unwrap();
     (response.status().as_u16(), response.text().await.unwrap())
 }
@@ -162,12 +166,23 @@ fn post(url: &str, body: Value) -> reqwest::RequestBuilder {
     client.post(format!("{url}/chat/completions")).bearer_auth("sesame").json(&body)
 }
 
-/// Makes a first attempt, and hangs up when the shop has got this many payments.
+/// Makes a first attempt, and hangs up when the shop has got this many payments. Returns when the server has noticed.
 async fn hang_up(place: &Place, url: &str, model: &str, payments: usize) {
-    tokio::select! {
-        answer = attempt(url, model, 0) => panic!("{answer:?}"),
-        () = until(async || place.paid().len() == payments) => {}
-    }
+    let (host, body) = (url.split('/').nth(2).unwrap(), payment(model).to_string());
+    let request = format!(
+        "POST /v1/chat/completions HTTP/1.1\r\nhost: {host}\r\nauthorization: Bearer sesame\r\n\
+         x-stainless-retry-count: 0\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut stream = TcpStream::connect(host).await.unwrap();
+    stream.write_all(request.as_bytes()).await.unwrap();
+    until(async || place.paid().len() == payments).await;
+    stream.shutdown().await.unwrap();
+    assert_eq!(stream.read(&mut [0]).await.unwrap(), 0);
+}
+
+fn payment(model: &str) -> Value {
+    json!({ "model": model, "messages": [{ "role": "user", "content": r#"pay {"cents": 5}"# }] })
 }
 
 #[tokio::test]
@@ -221,4 +236,127 @@ async fn a_node_whose_turns_work_is_ready_despite_its_problems_until_it_drains()
     assert!(agents.readiness().is_ready());
     agents.drain(MINUTE).await;
     assert!(!agents.readiness().is_ready());
+}
+
+/// Returns a model that says "fine", and the last request that it has got.
+fn recording() -> (Script, Arc<Mutex<ModelRequest>>) {
+    let last = Arc::<Mutex<ModelRequest>>::default();
+    let seen = last.clone();
+    let record = move |request: &ModelRequest| {
+        *seen.lock() = request.clone();
+        Ok(Answer::text("fine"))
+    };
+    (Script::new().then(record), last)
+}
+
+async fn send(url: &str, body: Value) -> Value {
+    post(url, body).send().await.unwrap().json().await.unwrap()
+}
+
+fn image(url: &str) -> Value {
+    json!({ "type": "image_url", "image_url": { "url": url } })
+}
+
+#[tokio::test]
+async fn the_files_and_the_temperature_of_a_chat_reach_the_model_and_its_usage_returns() {
+    let (place, (model, last)) = (Place::new().await, recording());
+    let (_agents, url) = serve(&place, model).await;
+    let bill = json!({ "filename": "bill.pdf", "file_data": "data:application/pdf;base64,Ag==" });
+    let messages = json!([
+        { "role": "user", "content": [image("data:image/png;base64,AQ==")] },
+        { "role": "assistant", "content": "A parcel." },
+        { "role": "user", "content": [
+            { "type": "file", "file": bill },
+            { "type": "input_audio", "input_audio": { "format": "mp3", "data": "Aw==" } },
+        ] },
+    ]);
+    let files = [
+        Attachment::new("image/png", [1]),
+        Attachment::new("application/pdf", [2]).named("bill.pdf"),
+        Attachment::new("audio/mpeg", [3]),
+    ];
+    // A session has the earlier files already.
+    for (model, files) in [("desk", &files[..]), ("desk/ada", &files[1..])] {
+        let answer =
+            send(&url, json!({ "model": model, "messages": messages, "temperature": 0.5 })).await;
+        assert_eq!(answer["usage"]["prompt_tokens"], answer["outcome"]["usage"]["input"]);
+        assert!(answer["usage"]["completion_tokens"].as_u64() > Some(0), "{answer}");
+        let request = last.lock();
+        assert_eq!(Vec::from_iter(request.attachments.values()), [files]);
+        assert_eq!(request.temperature, Some(0.5));
+    }
+}
+
+#[tokio::test]
+async fn earlier_files_over_the_limit_are_left_out_with_a_remark_and_new_ones_are_refused() {
+    let (place, (model, last)) = (Place::new().await, recording());
+    let (_agents, url) = serve(&place, model).await;
+    let large = image(&format!("data:image/png;base64,{}", "AAAA".repeat(3 << 19)));
+    let (user, assistant) = (
+        json!({ "role": "user", "content": [large] }),
+        json!({ "role": "assistant", "content": "A parcel." }),
+    );
+    send(&url, json!({ "model": "desk", "messages": [user, assistant, user] })).await;
+    has(format!("{:?}", last.lock().messages), "is left out");
+    let refused = send(&url, json!({ "model": "desk", "messages": [user, user] })).await;
+    assert_eq!(refused["error"]["code"], "413");
+}
+
+#[tokio::test]
+async fn a_chat_of_a_guest_that_is_longer_than_the_window_is_answered() {
+    let (place, (model, last)) = (Place::new().await, recording());
+    let (_agents, url) = serve(&place, model).await;
+    let message = |at: usize| {
+        let role = ["user", "assistant"][at % 2];
+        json!({ "role": role, "content": format!("{at} {}", "tea ".repeat(550)) })
+    };
+    let messages = Vec::from_iter((0..=100).map(message));
+    let answer = send(&url, json!({ "model": "desk", "messages": messages })).await;
+    assert_eq!(answer["choices"][0]["message"]["content"], "fine", "{answer}");
+    let request = last.lock();
+    assert!(request.bytes() < 4 * 32_768);
+    assert!(request.messages.last().unwrap().text().starts_with("100 tea"));
+}
+
+#[tokio::test]
+async fn a_stream_reports_that_it_waits_for_the_model() {
+    let place = Place::new().await;
+    let down = |_: &ModelRequest| {
+        Err(ModelError::Unavailable { why: "refused".into(), retry_after: None })
+    };
+    let (_agents, url) = serve(&place, Script::new().then(down)).await;
+    let messages = json!([{ "role": "user", "content": "hello" }]);
+    let request = post(&url, json!({ "model": "desk", "messages": messages, "stream": true }));
+    let (mut response, mut text) = (request.timeout(MINUTE).send().await.unwrap(), String::new());
+    while !text.contains(r#""waits_for":"model""#) {
+        text += &String::from_utf8_lossy(&response.chunk().await.unwrap().unwrap());
+    }
+}
+
+#[tokio::test]
+async fn the_sdk_of_openai_reads_all_answers_and_pays_once_for_a_call_that_it_repeats() {
+    let (Some(packages), place) = (needed("TEST_PYTHON_CLIENTS"), Place::new().await) else {
+        return;
+    };
+    let (agents, _) = start(place.builder(obedient()), desk()).await;
+    let (routes, receipts, held) = (
+        agents.routes(Bearer::new("sesame".into()).unwrap()),
+        place.shop.receipts.clone(),
+        Arc::new(Mutex::new(None)),
+    );
+    let grant = move || async move {
+        agents.decide(&agents.approvals()[0].id, Verdict::Grant("eve".into())).await.unwrap();
+    };
+    let holder = held.clone();
+    let hold = move || async move {
+        let guard = receipts.lock_owned().await;
+        *holder.lock() = Some(guard);
+    };
+    let release = move || async move { *held.lock() = None };
+    let routes = routes
+        .route("/grant", get(grant))
+        .route("/hold", get(hold))
+        .route("/release", get(release));
+    python(&packages, include_str!("chat.py"), &[&http::serve(routes).await]).await;
+    assert_eq!(place.paid(), [9000, 1, 2]);
 }
