@@ -2,6 +2,10 @@
 
 mod client;
 mod errors;
+#[cfg(target_os = "linux")]
+mod outages;
+#[cfg(target_os = "linux")]
+mod port;
 mod requests;
 mod settings;
 mod stub;
