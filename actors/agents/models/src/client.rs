@@ -29,7 +29,7 @@ pub struct Client<P> {
     protocol: PhantomData<P>,
 }
 
-/// The wire format of a provider.
+/// The wire format of a provider. Only Umbel's crates implement it; for another one, implement [`Model`].
 pub trait Protocol: Send + Sync + 'static {
     /// The value for `gen_ai.provider.name`.
     const PROVIDER: &str;
@@ -39,9 +39,7 @@ pub trait Protocol: Send + Sync + 'static {
     const SILENCE_MAX: Duration = Duration::from_secs(30);
 
     /// Sends one request, and reads its answer.
-    ///
-    /// # Errors
-    /// Returns the errors of [`Model::call`].
+    #[doc(hidden)]
     fn call<'a>(
         endpoint: &'a Endpoint,
         conversation: &'a Conversation,

@@ -37,6 +37,8 @@ pub enum Concession {
     NoFormat,
     /// Earlier reasoning does not go back.
     NoReasoning,
+    /// The request does not ask for encrypted reasoning.
+    NoEncryption,
 }
 
 /// A set of concessions, with a bit for each.
@@ -77,6 +79,7 @@ impl Concessions {
             (Concession::NoTemperature, refuses(&["temperature"])),
             (Concession::NoSchema, refuses(&format) || is_this_schema),
             (Concession::NoFormat, refuses(&format)),
+            (Concession::NoEncryption, refuses(&["encrypted content"])),
             (
                 Concession::NoReasoning,
                 refuses(&[
@@ -85,7 +88,6 @@ impl Concessions {
                     "extra_content",
                     "'reasoning'",
                     "\"reasoning\"",
-                    "encrypted content",
                 ]) || is_foreign,
             ),
         ];
@@ -102,6 +104,7 @@ impl fmt::Display for Concession {
             Self::NoTemperature => ("the temperature", "sends none"),
             Self::NoSchema => ("the answer's schema", "puts it into the instructions"),
             Self::NoFormat => ("`response_format`", "sends none"),
+            Self::NoEncryption => ("encrypted reasoning", "asks for none"),
             Self::NoReasoning => ("earlier reasoning", "sends none"),
         };
         write!(f, "the model's server refuses {field}, so the client {next}")

@@ -18,7 +18,7 @@ mod schema;
 mod server;
 
 pub use chat::{Chat, OpenAi};
-pub use client::Client;
+pub use client::{Client, Protocol};
 pub use endpoint::EndpointError;
 #[cfg(feature = "server")]
 pub use server::{Fault, ModelServer};
@@ -27,7 +27,6 @@ pub use umbel_secret::Secret;
 /// The parts that `umbel-providers` needs for its protocols.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::client::Protocol;
     pub use crate::concession::Concession;
     pub use crate::conversation::{Content, Conversation, Function, Message, Outcome};
     pub use crate::endpoint::{Endpoint, Post};
