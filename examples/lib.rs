@@ -41,6 +41,8 @@ pub mod pages {
     pub mod agents_many_notes {}
     #[doc = include_str!("../docs/guides/agents/memory.md")]
     pub mod agents_memory {}
+    #[doc = include_str!("../docs/guides/agents/models.md")]
+    pub mod agents_models {}
     #[doc = include_str!("../docs/guides/agents/outages.md")]
     pub mod agents_outages {}
     #[doc = include_str!("../docs/guides/agents/mcp.md")]

@@ -56,6 +56,7 @@
 //! | `ractor-cluster` | programs written for ractor_cluster, on the links of nodes |
 //! | `agents` | agents with tools, budgets, policies and an audit trail |
 //! | `models`, `model-server` | a client for OpenAI-compatible servers; a scripted server for tests |
+//! | `providers` | clients for the own APIs of Anthropic, Gemini and OpenAI |
 //! | `mcp`, `memory`, `cedar` | for agents: tools of MCP servers; notes and sessions in a database; Cedar policies |
 //! | `qdrant` | the vectors of agents' notes in Qdrant |
 //! | `mcp-server` | methods of services and kinds of agents as tools for MCP clients |
@@ -354,6 +355,9 @@ pub use umbel_modules as modules;
 #[cfg(feature = "ownership")]
 #[doc(inline)]
 pub use umbel_ownership as ownership;
+#[cfg(feature = "providers")]
+#[doc(inline)]
+pub use umbel_providers as providers;
 #[cfg(feature = "qdrant")]
 #[doc(inline)]
 pub use umbel_qdrant as qdrant;

@@ -32,6 +32,7 @@ pub(super) const ALL: &[&str] = &[
     "umbel-trail",
     "umbel-agents",
     "umbel-models",
+    "umbel-providers",
     "umbel-mcp",
     "umbel-memory",
     "umbel-qdrant",
@@ -293,6 +294,13 @@ pub(super) const TABLE: &[Member] = &[
         others: None,
     },
     Member {
+        name: "umbel-providers",
+        folder: "actors/agents/providers",
+        ours: &["umbel-agents", "umbel-models"],
+        ours_in_tests: &[],
+        others: None,
+    },
+    Member {
         name: "umbel-mcp",
         folder: "actors/agents/mcp",
         ours: &[
@@ -343,6 +351,7 @@ pub(super) const TABLE: &[Member] = &[
             "umbel-durable-sql",
             "umbel-agents",
             "umbel-models",
+            "umbel-providers",
             "umbel-mcp",
             "umbel-memory",
             "umbel-qdrant",

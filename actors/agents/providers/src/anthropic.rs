@@ -1,0 +1,75 @@
+//! Anthropic's Messages API.
+
+use rig_core::providers::anthropic::wire::{self, AnthropicConfig, ToolInputStreaming};
+use serde_json::{Map, Value};
+use umbel_agents::{Answer, BoxFuture, ModelError, TextSink, ToolChoice};
+use umbel_models::__private::{Conversation, Endpoint};
+use umbel_models::{Client, Protocol};
+
+use crate::exchange::{Api, exchange};
+
+/// The smallest `budget_tokens` that Anthropic accepts.
+const THINKING_TOKENS_MIN: u64 = 1024;
+
+/// A model behind Anthropic's Messages API, whose URL is `https://api.anthropic.com/v1`.
+///
+/// [`Client`] has the settings. The client marks the tools, the instructions and the conversation for the prompt
+/// cache, unless the parameter `cache_control` is `null`.
+///
+/// The parameter `thinking` switches on reasoning. Its `budget_tokens` is lowered to fit the answer's limit. A call
+/// has no such thinking if less than 1,024 tokens remain, or if it must call a tool.
+///
+/// The default of `silence_max` is 30 s, because the server sends pings.
+pub type Anthropic = Client<Messages>;
+
+/// The protocol of [`Anthropic`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct Messages;
+
+impl Protocol for Messages {
+    const PROVIDER: &str = "anthropic";
+    const KEY_HEADER: &str = "x-api-key";
+
+    fn call<'a>(
+        endpoint: &'a Endpoint,
+        conversation: &'a Conversation,
+        text: TextSink<'a>,
+    ) -> BoxFuture<'a, Result<Answer, ModelError>> {
+        Box::pin(exchange::<Self>(endpoint, conversation, text))
+    }
+}
+
+impl Api for Messages {
+    type Wire = wire::Messages;
+    const OPAQUE: &str = "anthropic/1";
+    const LIMIT: &str = "/max_tokens";
+
+    fn wire(conversation: &Conversation) -> Self::Wire {
+        wire::Messages {
+            provider: AnthropicConfig::new(""),
+            model: conversation.model.clone(),
+            default_max_tokens: None,
+            prompt_caching: conversation.parameters.get("cache_control") != Some(&Value::Null),
+            static_prefix_cache_ttl: None,
+            strict_tools: false,
+            // Otherwise the server is silent while the model writes a long argument.
+            tool_input_streaming: ToolInputStreaming::Eager,
+        }
+    }
+
+    fn path(_: &Conversation) -> String {
+        "messages".into()
+    }
+
+    fn adjust(parameters: &mut Map<String, Value>, conversation: &Conversation, limit: u64) {
+        let budget = parameters.get_mut("thinking").and_then(|it| it.get_mut("budget_tokens"));
+        let Some(budget) = budget else { return };
+        let tokens = budget.as_u64().unwrap_or_default().min(limit.saturating_sub(1));
+        *budget = tokens.into();
+        let is_free = matches!(conversation.tool_choice, ToolChoice::Auto | ToolChoice::None);
+        if tokens < THINKING_TOKENS_MIN || !is_free {
+            parameters.remove("thinking");
+        }
+    }
+}
