@@ -63,7 +63,7 @@ impl<P: Protocol> Client<P> {
     /// returned if no HTTP client can be created.
     pub fn at(url: &str) -> Result<Self, EndpointError> {
         Ok(Self {
-            endpoint: Endpoint::new::<P>(url)?,
+            endpoint: Endpoint::new(url, P::KEY_HEADER, P::SILENCE_MAX)?,
             about: About::default(),
             parameters: Map::new(),
             learned: Arc::default(),

@@ -12,7 +12,6 @@ use umbel_agents::ModelError;
 use umbel_derive::DebugAsDisplay;
 use umbel_secret::Secret;
 
-use crate::client::Protocol;
 use crate::events::{Body, Events, Patience, Progress};
 use crate::key::Key;
 use crate::refusal::{Refusal, Secrets, retry_after};
@@ -37,7 +36,11 @@ pub struct Endpoint {
 pub struct EndpointError(String);
 
 impl Endpoint {
-    pub(crate) fn new<P: Protocol>(url: &str) -> Result<Self, EndpointError> {
+    pub(crate) fn new(
+        url: &str,
+        key_header: &'static str,
+        silence_max: Duration,
+    ) -> Result<Self, EndpointError> {
         let url = Url::parse(url).map_err(|why| EndpointError(why.to_string()))?;
         if !["http", "https"].contains(&url.scheme()) || url.password().is_some() {
             return Err(EndpointError("it must use http or https, and have no password".into()));
@@ -52,10 +55,10 @@ impl Endpoint {
         Ok(Self {
             client: client.build().map_err(|why| EndpointError(why.to_string()))?,
             url,
-            key_header: P::KEY_HEADER,
+            key_header,
             key: Key::Fixed("".into()),
             headers: BTreeMap::new(),
-            silence_max: P::SILENCE_MAX,
+            silence_max,
             start_max: Duration::MAX,
         })
     }

@@ -6,7 +6,8 @@ use umbel_agents::{Answer, BoxFuture, ModelError, TextSink, ToolChoice};
 use umbel_models::__private::{Conversation, Endpoint};
 use umbel_models::{Client, Protocol};
 
-use crate::exchange::{Api, exchange};
+use crate::api::Api;
+use crate::exchange::exchange;
 
 /// The smallest `budget_tokens` that Anthropic accepts.
 const THINKING_TOKENS_MIN: u64 = 1024;

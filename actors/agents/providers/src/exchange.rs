@@ -3,36 +3,15 @@
 use futures_util::StreamExt;
 use rig_core::completion::{CompletionResponse, FinishReason};
 use rig_core::message::{self, AssistantContent, AssistantMessage};
-use rig_core::operation::Completion;
 use rig_core::streaming::{Item, PartKind, StreamEvent};
-use rig_core::wire::{Encoded, Wire, WireFrame};
 use rig_core::{Model, ProviderError};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use umbel_agents::{Answer, Finish, ModelError, TextSink, ToolCall, Usage};
 use umbel_models::__private::{Conversation, Endpoint, Progress};
 
+use crate::api::Api;
 use crate::relay::Relay;
-use crate::request::{parameters, request};
-
-/// The parts in which the providers' APIs differ, beyond those that rig handles.
-pub(crate) trait Api {
-    type Wire: Wire<Op = Completion, Payload = Encoded, Frame = WireFrame>;
-    /// The entry of `Answer::opaque`, with the version of its format. Its value is rig's `AssistantMessage`.
-    const OPAQUE: &str;
-    /// The JSON pointer to the limit on the answer's length.
-    const LIMIT: &str;
-    /// The smallest limit that the server accepts.
-    const LIMIT_MIN: u64 = 1;
-
-    /// Returns rig's encoder and decoder. Its key and its URL are never used.
-    fn wire(conversation: &Conversation) -> Self::Wire;
-
-    /// Returns the path below the client's URL.
-    fn path(conversation: &Conversation) -> String;
-
-    /// Makes the user's parameters fit this request, whose answer has at most `limit` tokens.
-    fn adjust(parameters: &mut Map<String, Value>, conversation: &Conversation, limit: u64);
-}
+use crate::request::{parameters, request, text_of};
 
 pub(crate) async fn exchange<A: Api>(
     endpoint: &Endpoint,
@@ -102,14 +81,6 @@ fn answer(
     progress.report(message.to_string().len(), answer.calls.len())?;
     answer.opaque.insert(opaque.into(), message);
     Ok(answer)
-}
-
-pub(crate) fn text_of(blocks: &[AssistantContent]) -> String {
-    let texts = blocks.iter().filter_map(|it| match it {
-        AssistantContent::Text(text) => Some(text.text()),
-        _ => None,
-    });
-    texts.collect()
 }
 
 /// Returns true for a refusal of the Responses API, which rig reads as a text.

@@ -8,7 +8,8 @@ use umbel_agents::{Answer, BoxFuture, ModelError, TextSink};
 use umbel_models::__private::{Conversation, Endpoint};
 use umbel_models::{Client, Protocol};
 
-use crate::exchange::{Api, exchange};
+use crate::api::Api;
+use crate::exchange::exchange;
 
 /// A model behind Gemini's own API, whose URL is `https://generativelanguage.googleapis.com/v1beta`.
 ///

@@ -19,6 +19,7 @@
 //! ```
 
 mod anthropic;
+mod api;
 mod exchange;
 mod gemini;
 mod relay;

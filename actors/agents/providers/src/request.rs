@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use umbel_agents::{Answer, Attachment, ModelError, ToolCall, ToolChoice};
 use umbel_models::__private::{Concession, Content, Conversation, Function, Message, Outcome};
 
-use crate::exchange::{Api, text_of};
+use crate::api::Api;
 
 /// Returns the user's parameters as they fit this request, and the limit on the answer's length.
 pub(crate) fn parameters<A: Api>(conversation: &Conversation) -> (Map<String, Value>, u64) {
@@ -153,6 +153,14 @@ fn assistant(answer: &Answer, stored: Option<&Value>) -> AssistantMessage {
     message.content = blocks.collect();
     message.content.extend(calls.map(|it| call(it, None)));
     message
+}
+
+pub(crate) fn text_of(blocks: &[AssistantContent]) -> String {
+    let texts = blocks.iter().filter_map(|it| match it {
+        AssistantContent::Text(text) => Some(text.text()),
+        _ => None,
+    });
+    texts.collect()
 }
 
 /// Returns a call under the agent's id. It keeps its signature unless its name or its arguments have changed.

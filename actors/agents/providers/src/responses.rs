@@ -9,7 +9,8 @@ use umbel_agents::{Answer, BoxFuture, ModelError, TextSink};
 use umbel_models::__private::{Concession, Conversation, Endpoint};
 use umbel_models::{Client, Protocol};
 
-use crate::exchange::{Api, exchange};
+use crate::api::Api;
+use crate::exchange::exchange;
 
 /// A model behind OpenAI's Responses API, whose URL is `https://api.openai.com/v1`.
 ///
