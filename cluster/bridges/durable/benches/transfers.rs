@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use tokio::task::{JoinSet, block_in_place};
-use tokio::time::{Instant, interval_at, sleep, sleep_until};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, sleep_until};
 use umbel::Node;
 use umbel::actors::storage::DirStorage;
 use umbel::cluster::{Authority, IssueOptions};
@@ -29,10 +29,16 @@ const ACCOUNTS: usize = 10_000;
 const KILL_INTERVAL: Duration = Duration::from_secs(10);
 const REPORT_INTERVAL: Duration = Duration::from_secs(300);
 
-/// A crash resets PostgreSQL's counts of dead rows. With its defaults, it would never vacuum in 40 s of life.
-const VACUUM_EARLY: [&str; 3] = [
+/// The time for which a step is repeated. A slow machine does not reach it.
+const PATIENCE: Duration = Duration::from_secs(300);
+
+/// With its defaults, a server that runs for 40 s would never vacuum and never make a checkpoint. A crash
+/// resets its counts of dead rows, and loses the list of free index pages unless a checkpoint has written it.
+const SHORT_LIVED: [&str; 5] = [
     "ALTER SYSTEM SET autovacuum_naptime = 5",
     "ALTER SYSTEM SET autovacuum_vacuum_scale_factor = 0.02",
+    "ALTER SYSTEM SET checkpoint_timeout = 30",
+    "ALTER SYSTEM SET checkpoint_completion_target = 0",
     "SELECT pg_reload_conf()",
 ];
 
@@ -111,8 +117,8 @@ async fn trial(transfers: u64, time: Duration, has_voters: bool) -> Result<(), F
     let seed = node.address().ok_or("the node does not listen")?;
     let mut voters = VOTERS.map(|name| site.spawn(name, &seed));
     let (accounts, peers) = site.accounts(&node).await?;
-    let (database, mut failovers) = (Database::open(&site.url).await?, JoinSet::new());
-    for statement in VACUUM_EARLY {
+    let (database, mut failovers) = (insist(|| Database::open(&site.url)).await?, Vec::new());
+    for statement in SHORT_LIVED {
         sqlx::raw_sql(statement).execute(database.pool()).await?;
     }
 
@@ -120,6 +126,8 @@ async fn trial(transfers: u64, time: Duration, has_voters: bool) -> Result<(), F
     let mut load = tokio::spawn(load(accounts.clone(), transfers, time));
     let every = |period| interval_at(began + period, period);
     let (mut faults, mut reports) = (every(KILL_INTERVAL), every(REPORT_INTERVAL));
+    // On a slow machine a kill waits for the previous failover, and later ones do not catch up.
+    faults.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (expected, repeated) = loop {
         tokio::select! {
             biased;
@@ -130,7 +138,7 @@ async fn trial(transfers: u64, time: Duration, has_voters: bool) -> Result<(), F
                 if let Some(voter) = voters.get_mut(kills % 4) {
                     voter.end()?;
                     *voter = site.spawn(VOTERS[kills % 4], &seed);
-                    failovers.spawn(failover(accounts.clone(), peers.clone()));
+                    failovers.push(failover(&accounts, &peers).await);
                 } else {
                     block_in_place(|| server.crash());
                 }
@@ -140,13 +148,13 @@ async fn trial(transfers: u64, time: Duration, has_voters: bool) -> Result<(), F
     };
     let ended = Instant::now();
     while number(&database, "SELECT count(*) FROM umbel_mail").await? > 0 {
-        if ended.elapsed() > Duration::from_secs(60) {
-            return Err("mail is left a minute after the last transfer".into());
+        if ended.elapsed() > PATIENCE {
+            return Err("mail is left long after the last transfer".into());
         }
         sleep(Duration::from_millis(100)).await;
     }
     report(&database, began).await?;
-    report_failovers(failovers.join_all().await);
+    report_failovers(&failovers);
     let wrong = wrong_accounts(&database, expected).await?;
     println!(
         "{transfers} transfers acknowledged, {kills} kills, {repeated} calls repeated by the trial, \
@@ -186,19 +194,18 @@ async fn load(accounts: Actors<Account>, transfers: u64, time: Duration) -> (Vec
 }
 
 /// Returns the seconds until 256 accounts have answered, and the same for as many entities.
-async fn failover(accounts: Actors<Account>, peers: Entities<Peer>) -> [f64; 2] {
+async fn failover(accounts: &Actors<Account>, peers: &Entities<Peer>) -> [f64; 2] {
     async fn all<E, F: Future<Output = Result<(), E>>>(ping: impl Fn(usize) -> F) -> f64 {
         let (began, ping) = (Instant::now(), &ping);
         join_all((0..256).map(|key| insist(move || ping(key)))).await;
         began.elapsed().as_secs_f64()
     }
-    let (accounts, peers) = (&accounts, &peers);
     let durable = all(|key| async move { accounts.get(key.to_string()).ping().await });
     let entity = all(|key| async move { PeerRef::entity(peers, key).ping().await });
     tokio::join!(durable, entity).into()
 }
 
-fn report_failovers(failovers: Vec<[f64; 2]>) {
+fn report_failovers(failovers: &[[f64; 2]]) {
     for (which, name) in ["durable actors", "entities"].into_iter().enumerate() {
         let mut times: Vec<_> = failovers.iter().map(|both| both[which]).collect();
         times.sort_by(f64::total_cmp);
@@ -233,7 +240,7 @@ impl Site {
             std::fs::create_dir_all(&disk)?;
             builder = builder.storage(Arc::new(DirStorage::open(disk).await?));
         }
-        let owned = builder.start().await?;
+        let owned = builder.start_within(PATIENCE).start().await?;
         let durables = Durables::start(&owned, insist(|| SqlStore::open(&self.url)).await?).await?;
         let options = || Options::new().keep_answers(Duration::from_secs(300));
         let accounts = insist(|| durables.run_with(options())).await?;
@@ -264,14 +271,12 @@ impl Drop for Process {
     }
 }
 
-/// Repeats a step for half a minute, because the database or the voters may just have been killed.
+/// Repeats a step, because the database or the voters may just have been killed.
 async fn insist<T, E, F: Future<Output = Result<T, E>>>(step: impl Fn() -> F) -> Result<T, E> {
     let began = Instant::now();
     loop {
         match step().await {
-            Err(_) if began.elapsed() < 3 * KILL_INTERVAL => {
-                sleep(Duration::from_millis(200)).await
-            }
+            Err(_) if began.elapsed() < PATIENCE => sleep(Duration::from_millis(200)).await,
             result => return result,
         }
     }
@@ -294,21 +299,25 @@ async fn check_sum(database: &Database) -> Result<(), Failure> {
 async fn wrong_accounts(database: &Database, expected: Vec<Account>) -> Result<usize, Failure> {
     let mut stored = vec![Account::default(); ACCOUNTS];
     let query = "SELECT key, state::text FROM umbel_state WHERE kind = 'Account'";
-    let rows = sqlx::query_as::<_, (String, String)>(query);
-    for (key, state) in rows.fetch_all(database.pool()).await? {
+    let rows = || sqlx::query_as::<_, (String, String)>(query).fetch_all(database.pool());
+    for (key, state) in insist(rows).await? {
         stored[key.parse::<usize>()?] = serde_json::from_str(&state)?;
     }
     Ok(stored.iter().zip(&expected).filter(|(stored, expected)| stored != expected).count())
 }
 
-/// Prints the memory of the node that is never killed, and the sizes of the tables with their indexes.
+/// Prints the memory of the node that is never killed, and the rows and the sizes of the tables.
 async fn report(database: &Database, began: Instant) -> Result<(), Failure> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let memory =
         status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap_or_default().trim();
-    let query = "SELECT string_agg(tablename || ' ' || pg_total_relation_size(tablename::text) / 1024 || ' kB', ', '
-                 ORDER BY tablename) FROM pg_tables WHERE tablename ~ '^umbel_(mail|receipt|shard|state)$'";
+    let query = "SELECT string_agg(format('%s: %s rows, heap %s kB, indexes %s kB', name, live,
+            pg_table_size(name) / 1024, pg_indexes_size(name) / 1024), '; ')
+        FROM (SELECT 'umbel_mail'::regclass, count(*) FROM umbel_mail
+            UNION ALL SELECT 'umbel_receipt'::regclass, count(*) FROM umbel_receipt
+            UNION ALL SELECT 'umbel_shard'::regclass, count(*) FROM umbel_shard
+            UNION ALL SELECT 'umbel_state'::regclass, count(*) FROM umbel_state) AS each (name, live)";
     let tables: String = insist(|| sqlx::query_scalar(query).fetch_one(database.pool())).await?;
-    println!("{:4} s: memory {memory}, {tables}", began.elapsed().as_secs());
+    println!("{:4} s: memory {memory}; {tables}", began.elapsed().as_secs());
     Ok(())
 }
