@@ -69,7 +69,8 @@ fn storable(what: &str, text: &str) -> Result<Arc<str>, String> {
         return Err(format!("the {what} contains the character NUL, which cannot be stored"));
     }
     // The decoder gives up at 128 levels, so such an event or answer could be stored but never read.
-    if depth(text) > DEPTH_MAX {
+    // Each level takes two bytes.
+    if text.len() > 2 * DEPTH_MAX && depth(text) > DEPTH_MAX {
         return Err(format!("the {what} has more than {DEPTH_MAX} levels of lists and maps"));
     }
     Ok(text.into())

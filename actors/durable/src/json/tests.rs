@@ -77,6 +77,8 @@ fn a_value_that_is_too_deep_to_be_decoded_is_refused() {
     let deepest = encode("value", &nested(DEPTH_MAX)).unwrap();
     assert_eq!(decode_message(&deepest), Ok(nested(DEPTH_MAX)));
     assert!(encode("value", &nested(DEPTH_MAX + 1)).unwrap_err().contains("levels"));
+    let shortest = (0..DEPTH_MAX).fold(json!([]), |inner, _| json!([inner]));
+    assert!(encode("value", &shortest).unwrap_err().contains("levels"));
 }
 
 #[test]
