@@ -41,6 +41,14 @@ impl Account {
         Ok(())
     }
 
+    /// Ends a child process of a test. In the test's own process it stands for the mended method.
+    pub fn overflow(&mut self) {
+        if std::env::var_os(CHILD_URL).is_some() {
+            std::process::abort();
+        }
+        self.cents *= 2;
+    }
+
     pub fn register(&mut self, email: String) {
         self.email = Some(email);
     }
@@ -74,6 +82,9 @@ impl Bank {
         self.system.shutdown(LONG).await;
     }
 }
+
+/// The variable that gives a child process its database.
+pub(crate) const CHILD_URL: &str = "UMBEL_TEST_URL";
 
 /// The query of the number of stored messages.
 pub(crate) const MAIL: &str = "SELECT count(*) FROM umbel_mail";
