@@ -20,7 +20,7 @@ const SHARD_EVENTS_MAX: usize = 64;
 /// A reader's position in the events of a kind. The default is the start. Store it by serde.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Encoded", into = "Encoded")]
-pub struct Cursor(Box<[u64; SHARDS]>);
+pub struct Cursor(pub(crate) Box<[u64; SHARDS]>);
 
 /// A cursor as it is stored, after the version of its format.
 #[derive(Serialize, Deserialize)]

@@ -4,6 +4,7 @@
 //! the observer of the node.
 
 mod condition;
+mod lag;
 mod survey;
 mod view;
 

@@ -82,6 +82,7 @@ pub use self::when::When;
 #[doc(hidden)]
 pub mod __private {
     pub use crate::inbox::{Inbox, Tenure};
+    pub use crate::limits::reason;
     pub use crate::probe::{Cause, Probe, Safeguard, Step};
     pub use crate::request::{Outcome, Request};
     pub use crate::shared::Cluster;

@@ -45,7 +45,8 @@ pub(crate) fn name(what: &str, text: &str) -> Result<Arc<str>, String> {
 }
 
 /// Returns the reason of a failure in a form that any database stores.
-pub(crate) fn reason(why: &str) -> String {
+#[must_use]
+pub fn reason(why: &str) -> String {
     let kept = &why[..why.floor_char_boundary(REASON_BYTES_MAX)];
     kept.replace('\0', "\\0") + if kept.len() < why.len() { "…" } else { "" }
 }

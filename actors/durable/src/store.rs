@@ -25,8 +25,8 @@ pub use self::commit::{Commit, Committed, Fence, Forgotten, NewReceipt, Posted};
 pub use self::memory::{MemoryStore, Tables};
 pub use self::read::{Mailbox, Read, Snapshot};
 pub use self::rows::{
-    Backlog, Claimed, EventRow, EventRows, Listing, Mail, NEVER, Place, Receipt, State, Sweep,
-    Waiting, Which,
+    Backlog, Claimed, EventRow, EventRows, Followed, Listing, Mail, NEVER, Place, Receipt, State,
+    Sweep, Waiting, Which,
 };
 use crate::probe::Probe;
 
@@ -93,6 +93,11 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
 
     /// Returns the backlog of each kind that has mail, in the order of the kinds' bytes.
     fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>>;
+
+    /// Returns up to `limit` projections that a program follows. Those that have stopped come first.
+    fn followed(&self, _limit: usize) -> Stored<'_, Vec<Followed>> {
+        Box::pin(async { Ok(Vec::new()) })
+    }
 
     /// Returns the observer of a simulation.
     #[doc(hidden)]

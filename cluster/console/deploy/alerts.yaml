@@ -133,6 +133,13 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: "Mail to the durable actors {{ $labels.kind }} of {{ $labels.job }} is late", command: umbel durable }
+      - alert: UmbelProjectionStalled
+        expr: >-
+          max by (job, kind, projection) ((umbel_durable_projection_stopped > 0 or umbel_durable_projection_late_seconds > 300)
+          and on (job, instance) umbel_durable_outage_seconds == 0)
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "The projection {{ $labels.projection }} of {{ $labels.job }} has stopped or is late", command: umbel why projection_stalled }
   - name: umbel-ownership
     rules:
       - alert: UmbelVoterDisk

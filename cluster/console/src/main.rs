@@ -111,7 +111,7 @@ no running node, and refuses a directory that one uses.";
 
 const DURABLE_HELP: &str = "\
 Examples:
-  umbel durable                             the kinds, their dead letters and their oldest due mail
+  umbel durable                             the kinds, their dead letters, oldest due mail and projections
   umbel durable dead order                  the dead letters of the kind order, with their errors
   umbel durable retry order --all           after the cause of their failure is removed
   umbel durable discard order 7301          this one must never run

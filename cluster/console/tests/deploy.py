@@ -82,12 +82,14 @@ def alerts():
         "UmbelDatabaseWentBack": {'umbel_durable_lost_commits_total{kind="order"}': "0+0x9 3+0"},
         "UmbelStoredDeadLetters": {'umbel_durable_dead_letters{kind="order"}': 1},
         "UmbelLateMail": {'umbel_durable_mail_late_seconds{kind="order"}': 301},
+        "UmbelProjectionStalled": {'umbel_durable_projection_stopped{kind="order",projection="sales"}': 1},
     }
     healthy |= {
         "umbel_voter_syncs_total": "0+10",
         "umbel_voter_sync_micros_total": "0+1000000",
         'umbel_move_lost_messages_total{entities="carts"}': 3,
         'umbel_durable_mail_late_seconds{kind="order"}': 30,
+        'umbel_durable_projection_late_seconds{kind="order",projection="sales"}': 30,
     }
     groups = yaml.safe_load((DEPLOY / "alerts.yaml").read_text())["groups"]
     for rule in [rule for group in groups for rule in group["rules"]]:
@@ -98,6 +100,7 @@ def alerts():
     def values(value):
         return f"{value}x20" if isinstance(value, str) else f"{value}+0x20"
 
+    late = "UmbelProjectionStalled", {'umbel_durable_projection_late_seconds{kind="order",projection="sales"}': 301}
     tests = [
         {
             "interval": "1m",
@@ -110,7 +113,7 @@ def alerts():
                 }
             ],
         }
-        for alert, fault in [(None, {}), *faults.items()]
+        for alert, fault in [(None, {}), late, *faults.items()]
     ]
     Path("alerts.json").write_text(json.dumps({"rule_files": [str(DEPLOY / "alerts.yaml")], "tests": tests}))
     run("promtool", "test", "rules", "alerts.json")

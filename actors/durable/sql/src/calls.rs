@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use umbel_durable::store::{
-    Backlog, Claimed, Commit, Committed, Deployment, EventRows, LIST_BYTES, Listing, Read, SHARDS,
-    Snapshot, State, Stored, Sweep, Waiting,
+    Backlog, Claimed, Commit, Committed, Deployment, EventRows, Followed, LIST_BYTES, Listing,
+    Read, SHARDS, Snapshot, State, Stored, Sweep, Waiting,
 };
 use umbel_durable::{Store, StoreError, Which};
 
@@ -34,6 +34,12 @@ const SWEEP: Sql = Sql::Change("SELECT umbel_sweep_1($1, $2, $3, $4, $5)::text",
 const RETRY: Sql = Sql::Change("SELECT umbel_retry_1($1, $2, $3, $4)::text", statements::RETRY);
 const DISCARD: Sql = Sql::Change("SELECT umbel_discard_1($1, $2, $3)::text", statements::DISCARD);
 const SURVEY: Sql = Sql::Query("SELECT * FROM umbel_survey_1($1, $2)", statements::SURVEY);
+const FOLLOWED: Sql = Sql::Query(
+    "SELECT json_build_array(kind, name, error)::text, cursor FROM umbel_cursor
+    WHERE followed <> 0 ORDER BY error IS NULL, kind, name LIMIT $1",
+    "SELECT json_array(kind, name, error), cursor FROM umbel_cursor
+    WHERE followed <> 0 ORDER BY error IS NULL, kind, name LIMIT $1",
+);
 
 impl SqlStore {
     pub(crate) async fn call(
@@ -153,6 +159,13 @@ impl Store for SqlStore {
     fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
         self.list(SURVEY, vec![now.into(), Backlog::DEAD_MAX.into()], |row| {
             row.head().map(|(kind, dead, due_since)| Backlog { kind, dead, due_since })
+        })
+    }
+
+    fn followed(&self, limit: usize) -> Stored<'_, Vec<Followed>> {
+        self.list(FOLLOWED, vec![limit.into()], |row| {
+            let cursor = row.value().into();
+            row.head().map(|(kind, name, error)| Followed { kind, name, cursor, error })
         })
     }
 }

@@ -8,11 +8,12 @@ use umbel_actors::Backoff;
 use umbel_database::OperationError;
 use umbel_database::sqlx::{AnyConnection, Executor};
 use umbel_derive::DebugAsDisplay;
+use umbel_durable::__private::reason;
 use umbel_durable::{Cursor, Durable, EventsError, Failure, KEY_BYTES_MAX, Page, StoreError};
 
 use crate::calls::Sql;
 use crate::error;
-use crate::statement::Statement;
+use crate::statement::{Argument, Statement};
 use crate::store::SqlStore;
 
 /// The pause of a projection that has seen all events.
@@ -27,13 +28,21 @@ const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(50), Duration
 /// The number of failures in a row after which a projection stops.
 const ATTEMPTS: u32 = 8;
 
-const LOAD: &str = "SELECT '', cursor FROM umbel_cursor WHERE kind = $1 AND name = $2";
+const LOAD: &str =
+    "SELECT '[' || followed || ',' || CAST(error IS NOT NULL AS INTEGER) || ']', cursor
+    FROM umbel_cursor WHERE kind = $1 AND name = $2";
 
-const BEGIN: &str = "INSERT INTO umbel_cursor (kind, name, cursor, missed) VALUES ($1, $2, $3, $4)
-    ON CONFLICT DO NOTHING";
+/// The row exists before the first page, so that operators also see a projection that fails on that page.
+const BEGIN: &str =
+    "INSERT INTO umbel_cursor (kind, name, cursor, missed, followed) VALUES ($1, $2, $3, 0, $4)
+    ON CONFLICT (kind, name) DO UPDATE SET followed = 1 WHERE excluded.followed = 1";
 
-const ADVANCE: &str = "UPDATE umbel_cursor SET cursor = $3, missed = missed + $4
+const ADVANCE: &str = "UPDATE umbel_cursor SET cursor = $3, missed = missed + $4, error = NULL
     WHERE kind = $1 AND name = $2 AND cursor = $5";
+
+/// Sets or removes the error, unless another node has moved the cursor.
+const MARK: &str =
+    "UPDATE umbel_cursor SET error = nullif($4, '') WHERE kind = $1 AND name = $2 AND cursor = $3";
 
 /// The work of a call of [`SqlStore::project`], without that of other nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -69,6 +78,10 @@ struct Progress {
     projected: Projected,
     /// The number of events that fit into [`PAGE_TIME`], or 0 if that is unknown.
     events_max: usize,
+    /// True if operators should expect the projection to keep up.
+    follows: bool,
+    /// The stored cursor, as it was last read.
+    cursor: String,
 }
 
 /// A page that waits to be applied.
@@ -141,13 +154,16 @@ impl SqlStore {
     /// It outlasts any outage of the database. It logs an error and returns only if a page has failed eight
     /// times in a row, which takes about six seconds, if the name or the cursor is unusable, or if the
     /// database was closed.
+    ///
+    /// From this call on, `umbel status` and the metrics report the projection if it stops or falls behind,
+    /// also while no process runs it. To retire it, set its `umbel_cursor.followed` to 0.
     pub async fn follow<A: Durable>(
         &self,
         name: &str,
         mut apply: impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
     ) -> ProjectError {
         let (kind, mut failures, mut outages) = (A::KIND, 0, 0_u32);
-        let mut progress = Progress::default();
+        let mut progress = Progress { follows: true, ..Progress::default() };
         loop {
             match self.advance((kind, name), &mut apply, &mut progress).await {
                 Ok(has_more) => {
@@ -172,6 +188,10 @@ impl SqlStore {
                 }
                 Err(why) => {
                     tracing::error!(kind, name, %why, "a projection has stopped");
+                    if !matches!(why, ProjectError::Name) {
+                        // Without the mark, operators still see that the projection falls behind.
+                        let _ = self.mark((kind, name), &progress.cursor, &why.to_string()).await;
+                    }
                     return why;
                 }
             }
@@ -183,11 +203,12 @@ impl SqlStore {
         &self,
         (kind, name): (&str, &str),
         apply: &mut impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
-        Progress { projected, events_max }: &mut Progress,
+        progress: &mut Progress,
     ) -> Result<bool, ProjectError> {
-        let Some(Step { page, advance }) = self.next_step(kind, name, *events_max).await? else {
+        let Some(Step { page, advance }) = self.next_step((kind, name), progress).await? else {
             return Ok(false);
         };
+        let Progress { projected, events_max, .. } = progress;
         let mut has_page = false;
         let applied = self.database().transact(async |connection| {
             // The cursor moves first, so a competing node waits here and never runs its closure.
@@ -227,26 +248,67 @@ impl SqlStore {
 
     async fn next_step(
         &self,
-        kind: &str,
-        name: &str,
-        events_max: usize,
+        (kind, name): (&str, &str),
+        progress: &mut Progress,
     ) -> Result<Option<Step>, ProjectError> {
         if !(1..=KEY_BYTES_MAX).contains(&name.len()) || name.contains('\0') {
             return Err(ProjectError::Name);
         }
-        let rows = self.call(Sql::Query(LOAD, LOAD), vec![kind.into(), name.into()]).await?;
-        let stored = rows.first().map(|row| row.value());
-        let cursor = stored.map_or_else(|| Ok(Cursor::default()), serde_json::from_str);
-        let cursor = cursor.map_err(|why| ProjectError::Cursor(why.to_string()))?;
-        let page = cursor.read_up_to(events_max, self, kind).await.map_err(|why| match why {
-            EventsError::Store(why) => ProjectError::Store(why),
-            why => ProjectError::Cursor(why.to_string()),
-        })?;
-        let next = serde_json::to_string(&page.next).expect("a cursor consists of numbers");
-        let mut arguments = vec![kind.into(), name.into(), (*next).into(), page.missed.into()];
-        arguments.extend(stored.map(Into::into));
-        let advance =
-            self.route().statement(if stored.is_some() { ADVANCE } else { BEGIN }, arguments);
-        Ok((page.next != cursor).then_some(Step { page, advance }))
+        let has_error = self.load((kind, name), progress).await?;
+        let stored = progress.cursor.as_str();
+        let cursor: Cursor =
+            serde_json::from_str(stored).map_err(|why| ProjectError::Cursor(why.to_string()))?;
+        let page =
+            cursor.read_up_to(progress.events_max, self, kind).await.map_err(|why| match why {
+                EventsError::Store(why) => ProjectError::Store(why),
+                why => ProjectError::Cursor(why.to_string()),
+            })?;
+        if page.next == cursor {
+            // An operator has moved the cursor past the cause.
+            if has_error {
+                self.mark((kind, name), stored, "").await?;
+            }
+            return Ok(None);
+        }
+        let arguments =
+            vec![kind.into(), name.into(), encode(&page.next), page.missed.into(), stored.into()];
+        Ok(Some(Step { page, advance: self.route().statement(ADVANCE, arguments) }))
     }
+
+    /// Reads the cursor into `progress`, and first writes its row if necessary. Returns `true` if the row
+    /// has an error.
+    async fn load(
+        &self,
+        (kind, name): (&str, &str),
+        progress: &mut Progress,
+    ) -> Result<bool, StoreError> {
+        loop {
+            let rows = self.call(Sql::Query(LOAD, LOAD), vec![kind.into(), name.into()]).await?;
+            if let Some(row) = rows.first() {
+                let (followed, errors): (i64, u8) = row.head()?;
+                if followed != 0 || !progress.follows {
+                    row.value().clone_into(&mut progress.cursor);
+                    return Ok(errors > 0);
+                }
+            }
+            let (start, followed) = (encode(&Cursor::default()), i64::from(progress.follows));
+            let arguments = vec![kind.into(), name.into(), start, followed.into()];
+            self.call(Sql::Change(BEGIN, BEGIN), arguments).await?;
+        }
+    }
+
+    /// Stores the reason why the projection has stopped at a cursor. An empty one removes it.
+    async fn mark(
+        &self,
+        (kind, name): (&str, &str),
+        cursor: &str,
+        why: &str,
+    ) -> Result<(), StoreError> {
+        let arguments = vec![kind.into(), name.into(), cursor.into(), Argument::Text(reason(why))];
+        self.call(Sql::Change(MARK, MARK), arguments).await.map(drop)
+    }
+}
+
+fn encode(cursor: &Cursor) -> Argument {
+    Argument::Text(serde_json::to_string(cursor).expect("a cursor consists of numbers"))
 }

@@ -20,8 +20,15 @@ use crate::statement::Route;
 /// The name of the store in the table `umbel_migrations`.
 const MODULE: &str = "umbel-durable";
 
-const MIGRATIONS: &[Migration] =
-    &[Migration::new(1, "durable actors", sqlite::SCHEMA).on_postgres(postgres::SCHEMA)];
+const MIGRATIONS: &[Migration] = &[
+    Migration::new(1, "durable actors", sqlite::SCHEMA).on_postgres(postgres::SCHEMA),
+    Migration::new(
+        2,
+        "followed projections",
+        "ALTER TABLE umbel_cursor ADD COLUMN followed INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE umbel_cursor ADD COLUMN error TEXT;",
+    ),
+];
 
 /// The store has no system, so the database supplies the time and the random id.
 const TELL_ON_SQLITE: &str = "

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::lag::Lag;
 use crate::limits::millis;
 use crate::store::Backlog;
 
@@ -22,12 +23,15 @@ const LOSS_SHOWN: Duration = Duration::from_secs(15 * 60);
 /// Maximum number of kinds that are kept of a survey.
 const KINDS_MAX: usize = 1000;
 
+/// The result of a survey: the mail of each kind, and each projection with its kind.
+pub(super) type Survey = (Vec<Backlog>, Vec<(String, Lag)>);
+
 #[derive(Default)]
 pub(super) struct Conditions {
     /// The kinds that were started on this node.
     pub(super) kinds: BTreeMap<&'static str, Kind>,
     /// The time and the result of the last survey that has succeeded.
-    survey: Option<(Instant, BTreeMap<String, Mail>)>,
+    survey: Option<(Instant, BTreeMap<String, Surveyed>)>,
     /// The failure of the surveys since then.
     outage: Option<Outage>,
 }
@@ -51,11 +55,12 @@ pub(super) struct Outage {
     pub(super) cause: String,
 }
 
-/// The stored mail of a kind that needs attention.
-#[derive(Clone, Copy, Default)]
-struct Mail {
+/// The stored mail of a kind that needs attention, and its projections.
+#[derive(Default)]
+struct Surveyed {
     dead: u64,
     late_ms: u64,
+    projections: Vec<Lag>,
 }
 
 /// The conditions at one moment. `umbel-observe` reads it by the names of its fields.
@@ -78,6 +83,7 @@ pub(super) struct KindReading {
     pub(super) shards: u64,
     contested: u64,
     lost_commits: u64,
+    pub(super) projections: Vec<Lag>,
 }
 
 impl Kind {
@@ -105,15 +111,18 @@ impl Conditions {
     pub(super) fn surveyed(
         &mut self,
         (began, wall): (Instant, i64),
-        result: Result<Vec<Backlog>, String>,
+        result: Result<Survey, String>,
     ) {
         let mail = |Backlog { kind, dead, due_since }| {
             let late_ms = due_since.map_or(0, |since| wall.saturating_sub(since).max(0));
-            (kind, Mail { dead, late_ms: late_ms.unsigned_abs() })
+            (kind, Surveyed { dead, late_ms: late_ms.unsigned_abs(), projections: Vec::new() })
         };
         match result {
-            Ok(backlogs) => {
-                let kinds = backlogs.into_iter().take(KINDS_MAX).map(mail).collect();
+            Ok((backlogs, lags)) => {
+                let mut kinds = BTreeMap::from_iter(backlogs.into_iter().take(KINDS_MAX).map(mail));
+                for (kind, lag) in lags {
+                    kinds.entry(kind).or_default().projections.push(lag);
+                }
                 (self.survey, self.outage) = (Some((began, kinds)), None);
             }
             Err(cause) => {
@@ -141,9 +150,10 @@ impl Conditions {
             outages.extend(kind.outage.iter().filter(|_| reading.shards > 0));
             kinds.insert(name, reading);
         }
-        for (name, mail) in self.survey.iter().flat_map(|(_, kinds)| kinds) {
+        for (name, surveyed) in self.survey.iter().flat_map(|(_, kinds)| kinds) {
             let kind = kinds.entry(name).or_default();
-            (kind.dead, kind.late_ms) = (mail.dead, mail.late_ms);
+            (kind.dead, kind.late_ms) = (surveyed.dead, surveyed.late_ms);
+            kind.projections.clone_from(&surveyed.projections);
         }
         let outage = outages.into_iter().min_by_key(|it| it.since);
         let named = |(name, kind): (&str, _)| KindReading { name: name.to_owned(), ..kind };

@@ -1,5 +1,6 @@
 //! The periodic survey of the store, and the gauges that follow from it.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -7,8 +8,8 @@ use metrics::gauge;
 use tokio::time::{Instant, timeout};
 use umbel_actors::System;
 
-use super::Health;
-use super::condition::{KindReading, Reading};
+use super::condition::Reading;
+use super::{Health, lag};
 use crate::limits::millis;
 use crate::shared::Shared;
 use crate::store::{StoreError, Stored, shards};
@@ -19,19 +20,25 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The time after which a survey or a listing counts as unanswered.
 pub(super) const READ_WITHIN: Duration = Duration::from_secs(10);
 
+/// The value of each gauge, by its name and its labels.
+type Gauges = BTreeMap<(&'static str, Vec<(&'static str, String)>), f64>;
+
 /// Surveys the store until the system has stopped, or until nothing else uses the store.
 ///
 /// The task holds the store only during a call, because a store can have a lock that the next one needs.
 pub(super) async fn run(system: System, health: Arc<Health>, shared: Weak<Shared>) {
     let surveys = async {
-        let (mut pause, mut exported) = (FIRST_AFTER, Vec::new());
+        let (mut pause, mut exported) = (FIRST_AFTER, Gauges::new());
         loop {
             let _ = timeout(pause, health.changed.notified()).await;
             let Some(shared) = shared.upgrade().filter(|_| !system.is_stopping()) else { return };
             let (began, wall) = (Instant::now(), millis(system.clock().now()));
-            let result = bounded(READ_WITHIN, shared.store.survey(wall)).await;
+            let store = &*shared.store;
+            let survey =
+                async { Ok((store.survey(wall).await?, lag::measure(store, wall).await?)) };
+            let result = bounded(READ_WITHIN, Box::pin(survey)).await;
             health.conditions.lock().surveyed((began, wall), result.map_err(|it| it.to_string()));
-            (pause, exported) = (INTERVAL, export(read(&shared), exported));
+            (pause, exported) = (INTERVAL, export(&read(&shared), &exported));
         }
     };
     tokio::select! {
@@ -54,20 +61,31 @@ pub(super) fn read(shared: &Shared) -> Reading {
     })
 }
 
-/// Sets the gauges, and returns the kinds that have them. Those of a kind that has vanished become zero.
-fn export(reading: Reading, mut before: Vec<String>) -> Vec<String> {
+/// Sets the gauges, and returns them. Those of a kind or a projection that has vanished become zero.
+fn export(reading: &Reading, before: &Gauges) -> Gauges {
     gauge!("umbel_durable_outage_seconds").set(reading.outage_ms as f64 / 1e3);
-    let set = |kind: &str, it: &KindReading| {
+    let mut gauges = Gauges::new();
+    for kind in &reading.kinds {
+        let of_kind = ("kind", kind.name.clone());
         for (name, value) in [
-            ("umbel_durable_shards", it.shards as f64),
-            ("umbel_durable_dead_letters", it.dead as f64),
-            ("umbel_durable_mail_late_seconds", it.late_ms as f64 / 1e3),
+            ("umbel_durable_shards", kind.shards as f64),
+            ("umbel_durable_dead_letters", kind.dead as f64),
+            ("umbel_durable_mail_late_seconds", kind.late_ms as f64 / 1e3),
         ] {
-            gauge!(name, "kind" => kind.to_owned()).set(value);
+            gauges.insert((name, vec![of_kind.clone()]), value);
         }
-    };
-    before.retain(|name| reading.kinds.binary_search_by_key(&name, |it| &it.name).is_err());
-    before.iter().for_each(|name| set(name, &KindReading::default()));
-    reading.kinds.iter().for_each(|it| set(&it.name, it));
-    reading.kinds.into_iter().map(|it| it.name).collect()
+        for lag in &kind.projections {
+            for (name, value) in [
+                ("umbel_durable_projection_late_seconds", lag.late_ms as f64 / 1e3),
+                ("umbel_durable_projection_stopped", f64::from(lag.error.is_some())),
+            ] {
+                gauges
+                    .insert((name, vec![of_kind.clone(), ("projection", lag.name.clone())]), value);
+            }
+        }
+    }
+    for series @ (name, labels) in before.keys().chain(gauges.keys()) {
+        gauge!(*name, labels).set(gauges.get(series).copied().unwrap_or(0.0));
+    }
+    gauges
 }

@@ -161,3 +161,16 @@ impl Waiting {
         Place { shard: shard_of(&self.mail.key), due: self.mail.due, n: self.n }
     }
 }
+
+/// A projection that should keep up with the events of a kind.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Followed {
+    /// The kind.
+    pub kind: String,
+    /// The name of the projection.
+    pub name: String,
+    /// Its [`Cursor`](crate::Cursor), as JSON.
+    pub cursor: String,
+    /// The reason why a follower has stopped at that cursor.
+    pub error: Option<String>,
+}

@@ -43,7 +43,7 @@ const SHORT_LIVED: [&str; 5] = [
 ];
 
 /// Maximum number of transfers that wait for their answers.
-const CALLERS_MAX: usize = 8192;
+const CALLERS_MAX: usize = 2048;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct Account {
@@ -182,10 +182,12 @@ async fn load(accounts: Actors<Account>, transfers: u64, time: Duration) -> (Vec
         expected[from].book(number, -cents);
         expected[to].book(number, cents);
         callers.spawn(async move {
-            let mut failures = 0;
+            let (mut failures, mut doubts) = (0, 0);
             while let Err(why) = account.transfer(number, to, cents).once(number).await {
                 failures += 1;
-                assert!(failures < 8, "transfer {number} outlasts its receipt: {why}");
+                // The receipt's time runs only from a try that may have taken effect.
+                doubts += u32::from(doubts > 0 || !why.was_not_handled());
+                assert!(doubts < 8, "transfer {number} outlasts its receipt: {why}");
             }
             failures
         });

@@ -23,7 +23,7 @@ use crate::observer::Observer;
 use crate::options::Permission;
 use crate::rules;
 use crate::schema::{
-    Data, DeadPage, DurableKind, DurableNode, Finding, Request, StoredLetter, Time,
+    Data, DeadPage, DurableKind, DurableNode, Finding, Projection, Request, StoredLetter, Time,
 };
 use crate::text::{clean, clean_within};
 
@@ -52,6 +52,7 @@ struct KindReading {
     shards: u64,
     contested: u64,
     lost_commits: u64,
+    projections: Vec<Projection>,
 }
 
 #[derive(Deserialize)]
@@ -81,7 +82,8 @@ pub(crate) fn merge(kinds: &mut Vec<DurableKind>) {
         }
         next.name == sum.name
     });
-    sort(kinds, |it| ([u64::from(it.dead > 0 || it.is_late()), 0, 0], &it.name));
+    let is_calm = |it: &DurableKind| it.dead == 0 && !it.is_late() && it.stalled().next().is_none();
+    sort(kinds, |it| ([u64::from(!is_calm(it)), 0, 0], &it.name));
 }
 
 /// Returns the best node for a request: one that allows it, and among those one that reaches its database.
@@ -119,8 +121,14 @@ impl Reading {
                 lost_commits: it.lost_commits,
                 outage_ms: self.outage.as_ref().map(|_| self.outage_ms),
             }],
+            projections: it.projections.iter().map(shown).collect(),
         })
     }
+}
+
+fn shown(projection: &Projection) -> Projection {
+    let (name, error) = (clean(&projection.name), projection.error.as_deref().map(clean));
+    Projection { name, error, ..*projection }
 }
 
 impl Letter {

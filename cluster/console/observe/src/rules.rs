@@ -29,7 +29,7 @@ pub(crate) const COUNTED_MAX: usize = 100;
 const UNLISTED: &str = " This node has at least";
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 39] = [
+pub(crate) const NAMES: [&str; 40] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -69,6 +69,7 @@ pub(crate) const NAMES: [&str; 39] = [
     "shards_contested",
     "stored_dead_letters",
     "late_mail",
+    "projection_stalled",
 ];
 
 /// Keeps the oldest findings of each rule, and notes in them how many others there are.

@@ -10,10 +10,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use umbel::durable::store::{
-    Backlog, Claimed, Commit, Committed, EventRows, Listing, Read, SHARDS, Snapshot, State, Stored,
-    Sweep, Waiting,
+    Backlog, Claimed, Commit, Committed, EventRows, Followed, Listing, Read, SHARDS, Snapshot,
+    State, Stored, Sweep, Waiting,
 };
-use umbel::durable::{MemoryStore, Store, StoreError, Turn, Which};
+use umbel::durable::{Cursor, MemoryStore, Store, StoreError, Turn, Which};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Order {
@@ -39,6 +39,10 @@ impl Order {
     pub fn bill(&mut self, turn: &mut Turn<Self>) {
         turn.send(turn.to::<Invoice>("first").print());
     }
+
+    pub fn ship(&self, turn: &mut Turn<Self>) {
+        turn.record(&"shipped");
+    }
 }
 
 /// A kind that the programs forget to run.
@@ -55,6 +59,7 @@ impl Invoice {
 struct Database {
     memory: MemoryStore,
     fault: Arc<Mutex<Option<Fault>>>,
+    followed: Arc<Mutex<Option<Followed>>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +70,13 @@ enum Fault {
 }
 
 impl Database {
+    /// Lets the projection `sales` of the orders stand at a cursor.
+    fn follow(&self, cursor: &Cursor, error: Option<&str>) {
+        let (cursor, error) = (serde_json::to_string(cursor).unwrap(), error.map(str::to_owned));
+        *self.followed.lock() =
+            Some(Followed { kind: "order".into(), name: "sales".into(), cursor, error });
+    }
+
     fn set(&self, fault: Option<Fault>) {
         *self.fault.lock() = fault;
     }
@@ -141,6 +153,10 @@ impl Store for Database {
 
     fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
         self.reading(|| self.memory.survey(now))
+    }
+
+    fn followed(&self, _: usize) -> Stored<'_, Vec<Followed>> {
+        self.reading(|| Box::pin(async { Ok(Vec::from_iter(self.followed.lock().clone())) }))
     }
 }
 

@@ -5,13 +5,16 @@
 
 use std::time::Duration;
 
-use umbel::durable::{Options, SqlStore, Which};
+use umbel::durable::{Options, SqlStore, Store, Which};
 
 use crate::account::{Account, Bank};
 use crate::site::Site;
 
 const SQLITE_1: &str = include_str!("formats/1-sqlite.sql");
 const POSTGRES_1: &str = include_str!("formats/1-postgres.sql");
+
+/// The differences of version 2, which are the same on both databases.
+const CHANGES_2: &str = include_str!("formats/2.sql");
 
 const DEAD: &str = "SELECT count(*) FROM umbel_mail WHERE due = 9223372036854775807";
 const PLAIN: &str = "SELECT count(*) FROM umbel_mail WHERE due = 0";
@@ -28,11 +31,25 @@ async fn a_database_of_this_release_has_the_contents_of_a_fixture(site: &Site) {
 
 on!(sqlite, postgres: a_database_of_version_1_opens_with_all_its_contents);
 async fn a_database_of_version_1_opens_with_all_its_contents(site: &Site) {
+    load_1(site).await;
+    check(site, &site.open().await).await;
+}
+
+on!(sqlite, postgres: a_database_of_version_2_opens_with_all_its_contents);
+async fn a_database_of_version_2_opens_with_all_its_contents(site: &Site) {
+    load_1(site).await;
+    site.execute(CHANGES_2).await;
+    let store = site.open().await;
+    let [report] = &store.followed(10).await.unwrap()[..] else { panic!("one projection") };
+    assert_eq!((&*report.name, report.error.as_deref()), ("report", Some("the report is full")));
+    check(site, &store).await;
+}
+
+async fn load_1(site: &Site) {
     match site.file("") {
         Some(_) => site.execute(SQLITE_1).await,
         None => site.load(POSTGRES_1).await,
     }
-    check(site, &site.open().await).await;
 }
 
 /// Writes states, a receipt, events, a cursor, two reminders, a dead letter and a waiting message.

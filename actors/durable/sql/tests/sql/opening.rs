@@ -30,10 +30,10 @@ on!(sqlite, postgres: tables_of_a_later_release_are_refused);
 async fn tables_of_a_later_release_are_refused(site: &Site) {
     site.open().await;
     let later = "INSERT INTO umbel_migrations (module, version, name, checksum)
-        VALUES ('umbel-durable', 2, 'later', '')";
+        VALUES ('umbel-durable', 3, 'later', '')";
     site.execute(later).await;
     let opened = SqlStore::new(database(&site.url).await).await;
-    assert!(matches!(opened, Err(OpenStoreError::Newer(2))), "{opened:?}");
+    assert!(matches!(opened, Err(OpenStoreError::Newer(3))), "{opened:?}");
 }
 
 on!(postgres: a_database_in_another_encoding_is_refused);

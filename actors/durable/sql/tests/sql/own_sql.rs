@@ -107,6 +107,31 @@ async fn a_page_that_fails_is_undone_and_a_new_name_begins_anew(site: &Site) {
     assert!(matches!(store.follow::<Account>("total", add).await, ProjectError::Cursor(_)));
 }
 
+on!(sqlite, postgres, pgbouncer: a_follower_that_stops_leaves_its_reason_until_the_projection_goes_on);
+async fn a_follower_that_stops_leaves_its_reason_until_the_projection_goes_on(site: &Site) {
+    let store = site.open().await;
+    let bank = Bank::start(&store).await;
+    let errors =
+        async || Vec::from_iter(store.followed(10).await.unwrap().into_iter().map(|it| it.error));
+    bank.accounts.get("ada").deposit(1).await.unwrap();
+    store.project::<Account>("on demand", async |_, _| Ok(())).await.unwrap();
+    assert_eq!(errors().await, []);
+    store.follow::<Account>("total", async |_, _| Err("it's \0 full".into())).await;
+    let why = "a page of events was not applied: it's \\0 full";
+    assert_eq!(errors().await, [Some(why.to_owned())]);
+    site.execute(TOTALS).await;
+    store.project::<Account>("total", add).await.unwrap();
+    assert_eq!(errors().await, [None]);
+
+    site.execute("UPDATE umbel_cursor SET followed = 0, error = 'skipped by hand'").await;
+    assert_eq!(errors().await, []);
+    tokio::select! {
+        why = store.follow::<Account>("total", add) => panic!("{why}"),
+        () = site.until("SELECT count(*) FROM umbel_cursor WHERE followed = 1 AND error IS NULL", 1) => {}
+    }
+    assert_eq!(site.number(TOTAL).await, 1);
+}
+
 on!(sqlite: a_slow_projection_gets_small_pages);
 async fn a_slow_projection_gets_small_pages(site: &Site) {
     let store = site.open().await;
@@ -146,7 +171,7 @@ async fn a_follower_outlasts_an_outage_and_ends_with_its_database(site: &Site) {
     site.execute(
         "CREATE SEQUENCE reads; ALTER TABLE umbel_cursor RENAME TO hidden;
         CREATE VIEW umbel_cursor AS SELECT 'Account' AS kind, 'total' AS name,
-            (nextval('reads') / 0)::text AS cursor",
+            (nextval('reads') / 0)::text AS cursor, 1 AS followed, NULL::text AS error",
     )
     .await;
     let (ended, ()) = tokio::join!(store.follow::<Account>("total", add), async {

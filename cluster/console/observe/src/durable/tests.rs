@@ -8,6 +8,7 @@ fn row(node: &str, runs: bool, (dead, late_ms, surveyed_ms_ago): (u64, u64, u64)
         surveyed_ms_ago: Some(surveyed_ms_ago),
         turn_within_ms: if runs { 300_000 } else { 0 },
         nodes: vec![DurableNode { node: node.to_owned(), runs, ..DurableNode::default() }],
+        projections: Vec::new(),
     }
 }
 
@@ -47,6 +48,22 @@ fn late_mail_of_a_kind_that_no_node_runs_is_explained_by_that() {
         status(both(60_000)),
         ["The durable actors order have mail, and no node runs them."]
     );
+}
+
+#[test]
+fn stalled_projections_are_reported_once_by_the_latest_survey() {
+    let with = |node, ms_ago, late: &[u64]| {
+        let projection =
+            |&late_ms| Projection { name: "sales".to_owned(), late_ms, ..Projection::default() };
+        DurableKind {
+            projections: late.iter().map(projection).collect(),
+            ..row(node, false, (0, 0, ms_ago))
+        }
+    };
+    let fresh = |late| status(vec![with("a", 4000, &[90_000]), with("b", 100, late)]);
+    assert_eq!(fresh(&[59_999]), [""; 0]);
+    assert_eq!(fresh(&[0, 120_000]), ["The projection sales of order is 2 min late."]);
+    assert_eq!(fresh(&[60_000, 120_000]), ["2 projections of order have stopped or are late."]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The rules on durable actors. All nodes see the same database, so their findings are merged.
 
 use crate::collect::sort;
-use crate::schema::{Data, DurableKind, DurableNode, Finding};
+use crate::schema::{Data, DurableKind, DurableNode, Finding, Projection};
 use crate::text::{count, quoted, some, span};
 
 /// The view that shows all these findings.
@@ -24,8 +24,8 @@ pub(crate) fn outage(node: &str, cause: &str, for_ms: u64) -> Finding {
 /// Applies the rules to a node's own row of a kind.
 pub(crate) fn of_node(kind: &DurableKind) -> Vec<Finding> {
     let on = |node| [went_back(&kind.name, node), contested(&kind.name, node)];
-    let findings = kind.nodes.iter().flat_map(on).chain([dead_letters(kind), late_mail(kind)]);
-    findings.flatten().collect()
+    let stored = [dead_letters(kind), late_mail(kind), projection_stalled(kind)];
+    kind.nodes.iter().flat_map(on).chain(stored).flatten().collect()
 }
 
 /// Makes one finding of the reports of all nodes. The latest survey decides on the facts of the database.
@@ -50,6 +50,7 @@ pub(crate) fn merge(data: &mut Data) {
             ("stored_dead_letters", Some(kind)) => dead_letters(kind)?,
             ("late_mail", Some(kind)) if kind.runners().is_empty() => not_run(kind)?,
             ("late_mail", Some(kind)) => late_mail(kind)?,
+            ("projection_stalled", Some(kind)) => projection_stalled(kind)?,
             _ => return Some(finding),
         };
         let note = finding.cause.find(super::UNLISTED).map_or("", |at| &finding.cause[at..]);
@@ -130,6 +131,32 @@ fn waiting(kind: &DurableKind, title: String) -> Option<Finding> {
             .evidence(format!("The oldest message has been due for {}.", span(kind.late_ms)))
             .consequence("Stored messages and reminders wait in the database. None is lost.")
     })
+}
+
+fn projection_stalled(kind: &DurableKind) -> Option<Finding> {
+    let (of, stalled) = (&kind.name, Vec::from_iter(kind.stalled()));
+    let Projection { name, late_ms, error, .. } = stalled.first()?;
+    let title = match (stalled.len() as u64, error) {
+        (1, Some(_)) => format!("The projection {name} of {of} has stopped."),
+        (1, None) => format!("The projection {name} of {of} is {} late.", span(*late_ms)),
+        (all, _) => format!("{} of {of} have stopped or are late.", count(all, "projection")),
+    };
+    let cause = match error {
+        Some(why) => format!("{name} reports that {}.", why.trim_end_matches('.')),
+        None => {
+            format!("No process follows {name} now, or its function is slower than the events.")
+        }
+    };
+    let finding = Finding::warning("projection_stalled", VIEW, title)
+        .about(of, &witnesses(kind))
+        .cause(&cause)
+        .consequence("Its tables lack the latest events. The actors go on. Events are lost to it only if `keep_events` deletes them first.")
+        .next("Mend the function of the projection, and start a program that calls `SqlStore::follow`.")
+        .next("If the projection is retired, set `followed` to 0 in its row of the table `umbel_cursor`.");
+    Some(stalled.iter().take(EVIDENCE_MAX).fold(finding, |finding, it| {
+        let (events, age) = (count(it.behind, "event"), span(it.late_ms));
+        finding.evidence(format!("{} has not applied {events}, the oldest for {age}.", it.name))
+    }))
 }
 
 fn witnesses(kind: &DurableKind) -> Vec<&str> {

@@ -2,7 +2,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Time;
 
-/// A kind of durable actors that a node runs, or that has mail in the database.
+/// A kind of durable actors that a node runs, or that has mail or a projection in the database.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, expecting = "an object")]
 #[non_exhaustive]
@@ -13,12 +13,29 @@ pub struct DurableKind {
     pub dead: u64,
     /// The time for which the oldest due message had waited.
     pub late_ms: u64,
-    /// The age of these two figures. They are unknown until a node has surveyed the database.
+    /// The age of these two figures and of the projections. They are unknown until a node has surveyed the database.
     pub surveyed_ms_ago: Option<u64>,
     /// The longest time that a node allows for a turn.
     pub turn_within_ms: u64,
     /// The nodes that know the kind.
     pub nodes: Vec<DurableNode>,
+    /// The projections that a program follows, or has followed.
+    pub projections: Vec<Projection>,
+}
+
+/// A projection of the events of a kind of durable actors.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, expecting = "an object")]
+#[non_exhaustive]
+pub struct Projection {
+    /// The name in the database.
+    pub name: String,
+    /// Number of the events that it has not applied.
+    pub behind: u64,
+    /// The age of the oldest of them.
+    pub late_ms: u64,
+    /// The reason why it has stopped, if its follower has reported one.
+    pub error: Option<String>,
 }
 
 /// A kind of durable actors on one node.
@@ -95,7 +112,22 @@ impl DurableKind {
     /// Returns whether a message has waited too long. It stays due during its own turn.
     #[must_use]
     pub fn is_late(&self) -> bool {
-        self.late_ms >= self.turn_within_ms.saturating_add(Self::GRACE_MS).max(Self::LATE_MIN_MS)
+        self.late_ms >= self.late_from_ms()
+    }
+
+    /// Returns whether a projection has stopped or is late. An event is as old as the start of its turn.
+    #[must_use]
+    pub fn is_stalled(&self, projection: &Projection) -> bool {
+        projection.error.is_some() || projection.late_ms >= self.late_from_ms()
+    }
+
+    /// Returns the projections that have stopped or are late.
+    pub fn stalled(&self) -> impl Iterator<Item = &Projection> {
+        self.projections.iter().filter(|it| self.is_stalled(it))
+    }
+
+    fn late_from_ms(&self) -> u64 {
+        self.turn_within_ms.saturating_add(Self::GRACE_MS).max(Self::LATE_MIN_MS)
     }
 
     /// Returns the number of dead letters in words.
@@ -110,6 +142,7 @@ impl DurableKind {
         if other.surveyed_ms_ago.unwrap_or(u64::MAX) < self.surveyed_ms_ago.unwrap_or(u64::MAX) {
             (self.dead, self.late_ms) = (other.dead, other.late_ms);
             self.surveyed_ms_ago = other.surveyed_ms_ago;
+            self.projections = std::mem::take(&mut other.projections);
         }
         self.turn_within_ms = self.turn_within_ms.max(other.turn_within_ms);
         self.nodes.append(&mut other.nodes);

@@ -1,6 +1,8 @@
 //! The views of durable actors and of their dead letters.
 
-use umbel_observe::schema::{Answer, Data, DeadPage, DurableKind, Request, StoredLetter};
+use umbel_observe::schema::{
+    Answer, Data, DeadPage, DurableKind, Projection, Request, StoredLetter,
+};
 use umbel_observe::text::{count, list, number, quoted, size, span};
 
 use super::tables::scope;
@@ -17,8 +19,9 @@ pub(super) fn screen(request: &Request, answer: &Answer) -> Screen {
         kinds => format!("{} of", count(kinds, "kind")),
     };
     let headline = format!("{amount} durable actors{}.", scope(request, answer));
-    let detail = "A kind is listed if a node runs it, or if it has mail in the database.";
-    titled(&headline, detail, vec![vec![kinds(data)]])
+    let detail =
+        "A kind is listed if a node runs it, or if it has mail or a projection in the database.";
+    titled(&headline, detail, vec![vec![kinds(data), projections(data)]])
 }
 
 pub(super) fn kinds(data: &Data) -> Section {
@@ -60,6 +63,31 @@ fn state(kind: &DurableKind) -> Cell {
     } else {
         text("running")
     }
+}
+
+pub(super) fn projections(data: &Data) -> Section {
+    let mut rows = data
+        .durable
+        .iter()
+        .flat_map(|kind| kind.projections.iter().map(move |it| projection(kind, it)));
+    Section::table("Projections", "Projection|Kind|State|>Events behind|>Oldest|Error", &mut rows)
+}
+
+fn projection(kind: &DurableKind, it: &Projection) -> Row {
+    let state = match it.error {
+        Some(_) => Tone::Warning.text("stopped"),
+        None if kind.is_stalled(it) => Tone::Warning.text("late"),
+        None => text("current"),
+    };
+    let cells = vec![
+        text(&it.name),
+        text(&kind.name),
+        state,
+        figure(it.behind),
+        soft(&if it.late_ms == 0 { "–".into() } else { span(it.late_ms) }),
+        text(it.error.as_deref().unwrap_or_default()),
+    ];
+    Row { cells, link: Some(Request::get("why").named(&kind.name)), ..Row::default() }
 }
 
 pub(super) fn dead(request: &Request, answer: &Answer) -> Screen {

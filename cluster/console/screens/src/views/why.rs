@@ -63,6 +63,7 @@ pub(super) fn why(request: &Request, answer: &Answer) -> Screen {
         tables::topics(data),
         tables::letters(data),
         durable::kinds(data),
+        durable::projections(data),
         ownership::voters(data),
         ownership::entities(data),
         ownership::hottest(data),

@@ -11,7 +11,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 use umbel::System;
-use umbel::durable::{Actors, Durables};
+use umbel::durable::{Actors, Cursor, Durables};
 use umbel_actors::storage::DirStorage;
 use umbel_actors::{Clock, WallClock};
 use umbel_cluster::{MemoryNetwork, Node, NodeConfig, Observe, Permission};
@@ -237,11 +237,17 @@ fn the_status_the_dashboard_and_the_metrics_show_the_database_and_its_mail() {
     cluster.until("durable", &["\ninvoice not run 0 0 6", " min no node"]);
     cluster.until("why order", &["`umbel durable dead order`", "\norder running 64 43"]);
 
+    cluster.database.follow(&Cursor::default(), Some("no such table\x1b"));
+    let stopped = "The projection sales of order has stopped.";
+    let status = cluster.until("status", &[stopped, "sales reports that no such table\\u{1b}."]);
+    assert_eq!(status.matches(stopped).count(), 1, "{status}");
+    cluster.until("durable", &["\nsales order stopped 0 – no such table"]);
+
     let (_running, url) = cluster.dashboard();
     let (address, token) = url["http://".len()..].split_once("/?token=").unwrap();
     let headers = ["host: localhost", &format!("authorization: Bearer {token}")];
     let page = |view: &str| http(address, &format!("GET /{view}"), (&headers, ""));
-    until_text(&[r#"href="./dead?name=order""#, "not run"], || page("durable"));
+    until_text(&[r#"href="./dead?name=order""#, "not run", "no such table"], || page("durable"));
     until_text(&["Discard all", "Next page", "card-"], || page("dead?name=order"));
     let form = "change=discard&name=order&confirm=order";
     assert!(http(address, "POST /change", (&headers, form)).starts_with("400"));

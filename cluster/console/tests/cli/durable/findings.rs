@@ -6,7 +6,7 @@ use std::time::Duration;
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
 use tokio::time::{Instant, sleep};
 use umbel::System;
-use umbel::durable::{Actors, Durables};
+use umbel::durable::{Actors, Cursor, Durables};
 use umbel_actors::Clock;
 use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
 use umbel_observe::schema::{Answer, Finding, Request};
@@ -119,6 +119,37 @@ fn mail_of_a_kind_that_nothing_runs_is_late_after_a_minute_until_the_kind_runs()
         shop.after(10, &[]).await;
         assert_eq!(shop.metric(r#"mail_late_seconds{kind="invoice"}"#), 0.0);
         assert_eq!(shop.metric(r#"shards{kind="invoice"}"#), 64.0);
+    });
+}
+
+#[test]
+fn a_projection_is_reported_while_it_is_late_or_has_stopped() {
+    with_shop(async |shop| {
+        let gauges = || {
+            let of = |name| format!(r#"projection_{name}{{kind="order",projection="sales"}}"#);
+            ["late_seconds", "stopped"].map(|it| shop.metric(&of(it)).min(60.0))
+        };
+        shop.database.follow(&Cursor::default(), None);
+        shop.after(100, &[]).await;
+        for key in ["o", "o", "p"] {
+            shop.orders.get(key).ship().await.unwrap();
+        }
+        shop.after(55, &[]).await;
+        let found = &shop.after(15, &["projection_stalled"]).await[0];
+        assert!(found.title.starts_with("The projection sales of order is "), "{found:?}");
+        assert!(found.evidence[0].starts_with("sales has not applied 3 events"), "{found:?}");
+        assert_eq!(gauges(), [60.0, 0.0]);
+
+        let next = shop.orders.events(&Cursor::default()).await.unwrap().next;
+        shop.database.follow(&next, None);
+        shop.after(10, &[]).await;
+        shop.database.followed.lock().as_mut().unwrap().cursor = "[2,[]]".into();
+        let found = &shop.after(10, &["projection_stalled"]).await[0];
+        assert_eq!(found.title, "The projection sales of order has stopped.");
+        assert_eq!(gauges(), [0.0, 1.0]);
+        *shop.database.followed.lock() = None;
+        shop.after(10, &[]).await;
+        assert_eq!(gauges(), [0.0, 0.0]);
     });
 }
 
