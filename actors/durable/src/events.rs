@@ -87,6 +87,7 @@ impl Cursor {
     }
 
     /// Returns a page of at most `events`, as [`read`](Self::read) does. A limit below 64 counts as 64.
+    /// The shards that have events share the page equally, and none gets more than 64.
     ///
     /// # Errors
     /// Returns an [`EventsError`].
@@ -96,14 +97,16 @@ impl Cursor {
         store: &dyn Store,
         kind: &str,
     ) -> Result<Page, EventsError> {
-        let rows =
-            store.events(kind, &self.0, (events / SHARDS).clamp(1, SHARD_EVENTS_MAX)).await?;
+        let rows = store.events(kind, &self.0, SHARD_EVENTS_MAX).await?;
         if self.0.iter().zip(rows.heads).any(|(seen, head)| *seen > head) {
             return Err(EventsError::Ahead);
         }
         let is_cut = rows.events.iter().map(|it| it.json.len()).sum::<usize>() >= LIST_BYTES;
         let mut page = Page { events: Vec::new(), next: self.clone(), missed: 0, has_more: false };
+        let mut room = [share(events, &rows.events); SHARDS];
         for EventRow { shard, number, key, at, json } in rows.events {
+            let Some(left) = room[usize::from(shard)].checked_sub(1) else { continue };
+            room[usize::from(shard)] = left;
             let seen = std::mem::replace(&mut page.next.0[usize::from(shard)], number);
             page.missed += number.saturating_sub(seen + 1);
             page.events.push(Event { key, at: UNIX_EPOCH + duration(at), json });
@@ -117,6 +120,15 @@ impl Cursor {
         }
         Ok(page)
     }
+}
+
+/// Returns the most rows of each shard with which a page keeps its limit, but at least one.
+fn share(limit: usize, rows: &[EventRow]) -> usize {
+    let mut counts = [0; SHARDS];
+    rows.iter().for_each(|it| counts[usize::from(it.shard)] += 1);
+    let fits =
+        |share: &usize| counts.iter().map(|it| share.min(it)).sum::<usize>() <= limit.max(SHARDS);
+    (1..=SHARD_EVENTS_MAX).rfind(fits).unwrap_or(1)
 }
 
 impl Event {

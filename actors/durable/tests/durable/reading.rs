@@ -7,7 +7,7 @@ use umbel::durable::{Cursor, EventsError, Options};
 
 use crate::bench::Bench;
 use crate::script::Step::Record;
-use crate::script::{SECOND, Stage};
+use crate::script::{KIND, SECOND, Stage};
 
 #[tokio::test(start_paused = true)]
 async fn a_stored_cursor_gives_each_event_once_and_in_the_order_of_its_actor() {
@@ -43,4 +43,19 @@ async fn a_reader_learns_of_expired_events_and_of_a_restored_database() {
     assert_eq!((page.missed, page.events.len()), (2, 1));
     *stage.bench.memory.tables() = backup;
     assert_eq!(stage.actors.events(&page.next).await, Err(EventsError::Ahead));
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_shards_that_have_events_share_a_small_page() {
+    let (stage, start) = (Stage::new().await, Cursor::default());
+    for (key, events, expected) in
+        [("a", 100, &[64][..]), ("b", 4, &[60, 4]), ("c", 100, &[30, 4, 30])]
+    {
+        stage.play(key, vec![Record(1); events]).await;
+        let page = start.read_up_to(64, &stage.bench.memory, KIND).await.unwrap();
+        let mut counts = BTreeMap::<_, usize>::new();
+        page.events.iter().for_each(|it| *counts.entry(&it.key).or_default() += 1);
+        assert_eq!(Vec::from_iter(counts.into_values()), expected);
+        assert_eq!((page.missed, page.has_more), (0, true));
+    }
 }
