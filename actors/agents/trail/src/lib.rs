@@ -14,7 +14,8 @@
 
 mod anchor;
 mod checkpoint;
-mod digest;
+#[doc(hidden)]
+pub mod digest;
 mod error;
 mod files;
 #[cfg(feature = "http")]
@@ -39,10 +40,7 @@ pub use trail::{Trail, TrailOptions, TrailStatus};
 /// Items for the other crates of Umbel. They may change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub mod digest {
-        pub use crate::digest::*;
-    }
-
+    pub use crate::digest;
     pub mod files {
         pub use crate::files::*;
     }
