@@ -4,14 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
+use serde::de::DeserializeOwned;
 use thiserror::Error;
 use tokio::time::{sleep, timeout};
 use umbel_actors::Overflow;
 use umbel_agents::__private::Router;
+use umbel_agents::__private::{Expectation, Judged, concluded};
+use umbel_agents::schemars::JsonSchema;
 use umbel_agents::trail::Trail;
 use umbel_agents::{
     AgentError, AgentRef, Agents, AgentsBuilder, ApprovalRequest, Approver, Listener, Outcome,
-    Prompt, Publisher, StartError, Status, Verdict,
+    Prompt, Publisher, StartError, Status, Transcript, Verdict,
 };
 use umbel_cluster::{Node, TopicError};
 use umbel_derive::DebugAsDisplay;
@@ -200,6 +203,24 @@ impl ClusterAgent {
         }
     }
 
+    /// Asks for an answer of a type: see [`AgentRef::ask_for`].
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Unfit`] if the last answer is not a `T` in JSON, and the errors of [`Self::ask`].
+    pub async fn ask_for<T: JsonSchema + DeserializeOwned>(
+        &self,
+        prompt: impl Into<Prompt>,
+    ) -> Result<T, AgentError> {
+        let (mut expectation, mut prompt) = Expectation::new(prompt.into());
+        loop {
+            let outcome = self.ask(prompt).await?;
+            match expectation.judge(outcome) {
+                Judged::Again(correction) => prompt = correction,
+                Judged::Final(result, outcome) => return concluded(result, outcome).map(|it| it.0),
+            }
+        }
+    }
+
     /// Sends a message, and returns when it is durable.
     ///
     /// # Errors
@@ -232,6 +253,15 @@ impl ClusterAgent {
     /// [`AgentRef::status`].
     pub async fn status(&self) -> Result<Status, AgentError> {
         self.seats.repeated(&self.name, &Order::Status).await
+    }
+
+    /// Returns the conversation: see [`AgentRef::transcript`].
+    ///
+    /// # Errors
+    /// Returns [`AgentError::Interrupted`] if the agent was unreachable for 60 s, or is on a node of a release
+    /// without transcripts.
+    pub async fn transcript(&self) -> Result<Transcript, AgentError> {
+        self.seats.repeated(&self.name, &Order::Transcript).await
     }
 
     /// Ends the current turn.

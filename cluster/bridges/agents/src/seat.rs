@@ -44,6 +44,7 @@ pub(crate) enum Order {
     Forget,
     Expire,
     Refuse { id: String, by: Approver, reason: String },
+    Transcript,
 }
 
 impl Order {
@@ -164,6 +165,7 @@ async fn execute(agent: &AgentRef, order: Order) -> Result<Value, AgentError> {
             return Ok(json!(outcome.ok().transpose()?));
         }
         Order::Status => return Ok(json!(agent.status().await?)),
+        Order::Transcript => return Ok(json!(agent.transcript().await?)),
         Order::Send(prompt) => agent.begin(*prompt).await?.detach(),
         Order::Decide(id, verdict) => agent.decide_under_grant(&id, verdict, "").await?,
         Order::Refuse { id, by, reason } => {

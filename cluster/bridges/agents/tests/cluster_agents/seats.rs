@@ -56,3 +56,16 @@ async fn a_damaged_session_does_not_hide_the_approvals_of_other_agents() {
     assert_eq!(sessions.busy().await.unwrap().len(), 2);
     assert_eq!(agents.approvals().await.unwrap()[0].tool, "pay");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_typed_answer_is_corrected_and_an_attachment_arrives_in_a_cluster() {
+    let (agents, _place) = alone(desk()).await;
+    let (ada, photo) = (agents.get("desk", "ada").unwrap(), Attachment::new("image/png", [1, 2]));
+    let pay = ada.ask_for::<Pay>(Prompt::new(r#"{"cents":7}"#).attach(photo.clone())).await;
+    assert_eq!(pay.unwrap().cents, 7);
+    assert!(matches!(ada.ask_for::<Pay>("no").await, Err(AgentError::Unfit { .. })));
+    let Transcript { messages, attachments, .. } = ada.transcript().await.unwrap();
+    assert_eq!(attachments[&0], [photo]);
+    let corrections = messages.iter().filter(|it| it.text().starts_with("[Your answer cannot"));
+    assert_eq!(corrections.count(), 2);
+}
