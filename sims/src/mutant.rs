@@ -105,6 +105,14 @@ pub enum Mutant {
     LostResult,
     /// A restarted node does not find its unfinished turns.
     Oversleeps,
+    /// A model's client reports a passing outage as a lasting failure.
+    GivesUp,
+    /// A cancellation is confirmed, but does not reach its agent.
+    LosesCancel,
+    /// A restarted node begins the counts of `at_most` anew.
+    ForgetsCounts,
+    /// A subscriber is missing from the audience of its topic.
+    MissesNews,
     /// Nodes do not learn what their peers have sent on each lane, so they miss a dead one.
     NoProbes,
     /// A publisher waits without a limit for a node that has no room.
@@ -237,8 +245,17 @@ impl Mutant {
         [Self::Reorders, Self::LosesStates, Self::NoMarkers, Self::PingPong];
 
     /// The mutants of the application of agents.
-    pub const OF_AGENTS: [Self; 5] =
-        [Self::PaysAgain, Self::OpenGate, Self::Spendthrift, Self::LostResult, Self::Oversleeps];
+    pub const OF_AGENTS: [Self; 9] = [
+        Self::PaysAgain,
+        Self::OpenGate,
+        Self::Spendthrift,
+        Self::LostResult,
+        Self::Oversleeps,
+        Self::GivesUp,
+        Self::LosesCancel,
+        Self::ForgetsCounts,
+        Self::MissesNews,
+    ];
 
     /// The mutants that only faults of a connection or a path reveal.
     pub const OF_NETWORK: [Self; 4] =
@@ -314,6 +331,10 @@ impl Mutant {
             Self::Spendthrift => "budget-kept",
             Self::LostResult => "calls-paired",
             Self::Oversleeps => "turns-end",
+            Self::GivesUp => "outages-pass",
+            Self::LosesCancel => "cancel-holds",
+            Self::ForgetsCounts => "limit-kept",
+            Self::MissesNews => "news-handled",
             Self::NoProbes => "links-carry",
             Self::EndlessPublish => "topics-flow",
             Self::LoudMinority => "members-stay",

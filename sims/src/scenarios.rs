@@ -125,7 +125,7 @@ pub fn scenarios() -> Vec<Scenario> {
         #[cfg(feature = "command")]
         Scenario {
             name: agents::NAME,
-            about: "agents that pay, wait for approval, delegate and loop; four crashes or disk faults",
+            about: "agents that pay, delegate, publish and loop; model outages, four crashes or disk faults",
             kind: Kind::of(agents::world, &Mutant::OF_AGENTS),
         },
         #[cfg(feature = "command")]

@@ -9,15 +9,30 @@ use umbel_services::RequestId;
 use super::PROMPTS;
 use crate::host::Host;
 
-pub(super) const INVARIANTS: [&str; 5] =
-    ["steps-once", "permits", "budget-kept", "calls-paired", "turns-end"];
+pub(super) const INVARIANTS: [&str; 9] = [
+    "steps-once",
+    "permits",
+    "budget-kept",
+    "calls-paired",
+    "turns-end",
+    "outages-pass",
+    "cancel-holds",
+    "limit-kept",
+    "news-handled",
+];
 
 #[derive(Default)]
 pub(super) struct Books {
     pub(super) accepted: BTreeSet<&'static str>,
+    /// The publications for which no error was reported.
+    pub(super) published: BTreeSet<&'static str>,
     pub(super) is_approved: bool,
+    pub(super) is_cancelled: bool,
     pub(super) is_closed: bool,
     pub(super) executions: usize,
+    pub(super) gifts: u16,
+    pub(super) model_calls: u64,
+    pub(super) aborts: u64,
     /// The id of each executed tool, by prompt and step.
     pub(super) ids: BTreeMap<(String, usize), RequestId>,
     /// The latest step of each prompt. Even steps are the model's.
@@ -39,6 +54,9 @@ impl Books {
         if self.reached.insert(prompt.into(), step).is_some_and(|before| before > step) {
             self.report("steps-once", format!("the finished step {step} of {prompt} runs again"));
         }
+        if prompt == "cancel" && self.is_cancelled {
+            self.report("cancel-holds", format!("step {step} begins after the cancellation"));
+        }
     }
 }
 
@@ -46,7 +64,7 @@ impl Books {
 pub(super) async fn close(host: &Host, agents: &Agents) -> Option<()> {
     let (books, busy) =
         (host.oracle::<Books>(), FileSessions::new(host.storage()).await.ok()?.busy().await.ok()?);
-    if busy.iter().any(|it| it.starts_with("desk/")) {
+    if busy.iter().any(|it| !it.contains('~')) {
         return None;
     }
     for (key, id) in PROMPTS {
@@ -55,10 +73,12 @@ pub(super) async fn close(host: &Host, agents: &Agents) -> Option<()> {
             "{id} has ended as {:?} after {} tokens",
             outcome.end, outcome.spent.tokens
         ));
-        let is_endless = ["loop", "delegate"].contains(&id);
+        let is_endless = ["loop", "delegate", "cancel"].contains(&id);
         match outcome.end {
             End::Answered if outcome.text == id => {}
             End::OutOfBudget(Limit::Tokens) if is_endless => {}
+            End::Cancelled if id == "cancel" => {}
+            End::ModelFailed(why) => books.lock().report("outages-pass", format!("{id}: {why}")),
             _ => books.lock().report("turns-end", format!("{id} has the outcome {outcome:?}")),
         }
     }
@@ -77,6 +97,12 @@ pub(super) async fn close(host: &Host, agents: &Agents) -> Option<()> {
             "permits",
             format!("{executions} tools ran, but the permits in the trail are {permits:?}"),
         );
+    }
+    // The subscriber pays in step 1, and answers in step 2.
+    if let Some(lost) =
+        books.published.iter().find(|it| books.reached.get(**it) != Some(&2)).copied()
+    {
+        books.report("news-handled", format!("{lost} was published, but has not been handled"));
     }
     books.is_closed = true;
     Some(())
