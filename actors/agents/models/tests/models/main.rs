@@ -6,6 +6,8 @@ mod errors;
 mod outages;
 #[cfg(target_os = "linux")]
 mod port;
+#[cfg(target_os = "linux")]
+mod real;
 mod requests;
 mod settings;
 mod stub;
