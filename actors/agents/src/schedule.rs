@@ -76,9 +76,10 @@ impl<W> Schedule<W> {
             shares.filter_map(|(free, it)| (1000 * free).checked_div(it.into())).min()
         };
         let places = (0..self.free.len()).filter(|at| room(at).is_none_or(|it| it >= 1000));
-        let is_avoided = |at: &usize| self.avoided[*at] > self.now;
-        let has_no_choice = places.clone().all(|at| is_avoided(&at));
-        let mut places = places.filter(|at| has_no_choice || !is_avoided(at));
+        // If all are avoided, they take turns. Otherwise a dead server would get all calls for being the first.
+        let welcome_at = |at: usize| self.avoided[at].max(self.now);
+        let earliest = places.clone().map(welcome_at).min()?;
+        let mut places = places.filter(|at| welcome_at(*at) == earliest);
         let place = match self.allocation {
             Allocation::FirstFit => places.next(),
             Allocation::BestFit => places.min_by_key(room),

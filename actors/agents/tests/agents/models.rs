@@ -96,6 +96,15 @@ async fn when_the_first_of_two_servers_fails_the_second_answers_and_the_health_n
 }
 
 #[tokio::test(start_paused = true)]
+async fn when_the_first_server_is_dead_and_the_second_fails_once_the_turn_returns_to_the_second() {
+    let (place, dead) = (Place::new().await, failing(Script::new(), down(), usize::MAX).0);
+    let builder = place.builder(dead).model(failing(Script::new(), down(), 1).0);
+    let (_, ada) = start(builder, desk()).await;
+    let outcome = ada.ask("go").await.unwrap();
+    assert_eq!((&*outcome.text, outcome.spent.time.as_secs() < 5), ("done", true), "{outcome:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_fallback_answers_at_its_own_price_until_the_model_is_back() {
     let (place, own) = (Place::new().await, failing(Script::new(), down(), 1).0);
     let spare = Script::new().says("spare").limits(About { input_price: 1.0, ..About::default() });
