@@ -28,9 +28,9 @@ pub struct Expectation<T> {
 /// The consequence of an outcome.
 pub enum Judged<T> {
     /// The result, with one outcome for all its turns.
-    Final(Result<T, String>, Outcome),
+    Final(Result<T, String>, Box<Outcome>),
     /// The prompt that asks for a correction.
-    Again(Prompt),
+    Again(Box<Prompt>),
 }
 
 // Servers want an object as the root of a schema.
@@ -64,9 +64,9 @@ impl<T: JsonSchema + DeserializeOwned> Expectation<T> {
                 self.corrections += 1;
                 let prompt = self.correction(&outcome, &why);
                 self.earlier = Some(outcome);
-                Judged::Again(prompt)
+                Judged::Again(Box::new(prompt))
             }
-            result => Judged::Final(result, outcome),
+            result => Judged::Final(result, Box::new(outcome)),
         }
     }
 
@@ -110,10 +110,10 @@ impl<T: JsonSchema + DeserializeOwned> Expectation<T> {
 /// Returns [`AgentError::Unfit`] if the result is an error.
 pub fn concluded<T>(
     result: Result<T, String>,
-    outcome: Outcome,
+    outcome: Box<Outcome>,
 ) -> Result<(T, Outcome), AgentError> {
     match result {
-        Ok(answer) => Ok((answer, outcome)),
-        Err(why) => Err(AgentError::Unfit { why, outcome: Box::new(outcome) }),
+        Ok(answer) => Ok((answer, *outcome)),
+        Err(why) => Err(AgentError::Unfit { why, outcome }),
     }
 }

@@ -77,11 +77,11 @@ impl<T: JsonSchema + DeserializeOwned> TypedTurn<T> {
             {
                 Event::Ended(outcome) => match self.expectation.judge(outcome) {
                     Judged::Again(prompt) => {
-                        self.stage = Stage::Due(Box::new(prompt));
+                        self.stage = Stage::Due(prompt);
                         Some(Event::Retry)
                     }
                     Judged::Final(result, outcome) => {
-                        self.end(Event::Ended(outcome.clone()), concluded(result, outcome))
+                        self.end(Event::Ended(Outcome::clone(&outcome)), concluded(result, outcome))
                     }
                 },
                 Event::Interrupted(why) => {

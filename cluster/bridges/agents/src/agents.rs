@@ -215,7 +215,7 @@ impl ClusterAgent {
         loop {
             let outcome = self.ask(prompt).await?;
             match expectation.judge(outcome) {
-                Judged::Again(correction) => prompt = correction,
+                Judged::Again(correction) => prompt = *correction,
                 Judged::Final(result, outcome) => return concluded(result, outcome).map(|it| it.0),
             }
         }

@@ -56,13 +56,13 @@ impl Attempts {
         let found = async {
             loop {
                 let added = self.added.notified();
-                if let Some(work) = self.remove_first(digest) {
-                    return work;
+                if let found @ Some(_) = self.remove_first(digest) {
+                    return found;
                 }
                 added.await;
             }
         };
-        timeout(HANG_UP_WITHIN, found).await.ok()
+        timeout(HANG_UP_WITHIN, found).await.ok().flatten()
     }
 
     fn remove_first(&self, digest: &str) -> Option<Work> {
