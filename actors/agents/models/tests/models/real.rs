@@ -130,7 +130,9 @@ async fn with_default_limits_a_session_continues_beyond_the_servers_window() {
     // Each of these has about 750 tokens, so the third does not fit.
     for day in ["Monday", "Tuesday", "Wednesday"] {
         let complaints = format!("On {day} my parcel did not come, and nobody called me back. ");
-        say(&ada, complaints.repeat(54) + "Are you sorry?").await;
+        // Reading them is slow on a busy machine, so only the turn's own time bounds the wait.
+        let outcome = ada.ask(complaints.repeat(54) + "Are you sorry?").await.unwrap();
+        assert_eq!(outcome.end, End::Answered, "{outcome:?}");
     }
     say(&ada, "Hi").await;
     let messages = ada.messages().await.unwrap();
