@@ -32,6 +32,19 @@ pub(crate) enum Progress {
     Interrupted(String),
 }
 
+impl Progress {
+    pub(crate) fn is_detail(&self) -> bool {
+        matches!(
+            self,
+            Self::Reasoning(_)
+                | Self::Usage(_)
+                | Self::ModelUnavailable(..)
+                | Self::ToolCalled(_)
+                | Self::ToolFinished(..)
+        )
+    }
+}
+
 impl Feed {
     pub(crate) fn push(&self, event: Progress) {
         self.0.send_modify(|events| {

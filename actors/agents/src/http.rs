@@ -56,6 +56,8 @@ struct Talk {
     text: String,
     #[serde(default)]
     id: String,
+    #[serde(default)]
+    details: bool,
 }
 
 async fn talk(
@@ -64,6 +66,7 @@ async fn talk(
     Json(talk): Json<Talk>,
 ) -> Result<Response, AgentError> {
     let turn = agents.get(&kind, &key)?.begin(Prompt::new(talk.text).id(talk.id)).await?;
+    let turn = if talk.details { turn.with_details() } else { turn };
     let events = stream::unfold(turn, |mut turn| async {
         let (name, data) = match turn.next().await? {
             Event::Text(text) => ("text", json!(text)),

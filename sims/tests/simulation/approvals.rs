@@ -35,11 +35,7 @@ async fn a_decision_that_cannot_be_recorded_is_refused_and_changes_nothing() {
         .agent(Agent::new("desk").tools("pay"));
     let agents = agents.start().await.unwrap();
     let mut turn = agents.get("desk", "ada").unwrap().begin("go").await.unwrap();
-    let approval = loop {
-        if let Event::ApprovalRequested(approval) = turn.next().await.expect("no approval") {
-            break approval;
-        }
-    };
+    let Some(Event::ApprovalRequested(approval)) = turn.next().await else { panic!("no approval") };
 
     disk.full_at(disk.used_bytes());
     agents.trail().append(Entry::new("note", "", "done")).unwrap();

@@ -15,10 +15,11 @@ use crate::{AgentError, Outcome, ToolCall, Usage};
 pub struct Turn {
     events: watch::Receiver<Vec<Progress>>,
     read: usize,
+    has_details: bool,
     guard: Guard,
 }
 
-/// An event of a [`Turn`].
+/// An event of a [`Turn`]. The *details* appear only after [`Turn::with_details`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Event {
@@ -26,11 +27,11 @@ pub enum Event {
     Text(String),
     /// The model's answer broke off or did not fit, and its text begins again.
     Retry,
-    /// The model's reasoning for the answer that has just ended.
+    /// A detail: the model's reasoning for the answer that has just ended.
     Reasoning(String),
-    /// The tokens of the answer that has just ended.
+    /// A detail: the tokens of the answer that has just ended.
     Usage(Usage),
-    /// A call of the model has failed, and is repeated.
+    /// A detail: a call of the model has failed, and is repeated.
     #[non_exhaustive]
     ModelUnavailable {
         /// The error.
@@ -38,11 +39,11 @@ pub enum Event {
         /// The time until the next attempt.
         wait: Duration,
     },
-    /// The model asks for a call. The policy has not decided on it yet.
+    /// A detail: the model asks for a call. The policy has not decided on it yet.
     ToolCalled(ToolCall),
     /// The named tool is called.
     ToolStarted(String),
-    /// A call has ended, or was refused. The end of the turn also ends all open calls.
+    /// A detail: a call has ended, or was refused. The end of the turn also ends all open calls.
     #[non_exhaustive]
     ToolFinished {
         /// The id of the call, as in [`Event::ToolCalled`].
@@ -82,11 +83,21 @@ impl Turn {
         let Response::Feed(feed) = agent.request(request).await? else {
             unreachable!("a response fits its request")
         };
-        Ok(Self { events: feed.subscribe(), read: 0, guard })
+        Ok(Self { events: feed.subscribe(), read: 0, has_details: false, guard })
+    }
+
+    /// Adds the events for a user interface: reasoning, tokens, outages, and calls with their arguments and results.
+    pub fn with_details(mut self) -> Self {
+        self.has_details = true;
+        self
     }
 
     /// Returns the next event. A caller that has joined late gets the earlier ones too, except for decided approvals.
     pub async fn next(&mut self) -> Option<Event> {
+        self.read(self.has_details).await
+    }
+
+    pub(super) async fn read(&mut self, has_details: bool) -> Option<Event> {
         loop {
             let read = self.read;
             let event = self
@@ -98,6 +109,7 @@ impl Turn {
                 .clone();
             self.read += 1;
             return Some(match event {
+                _ if event.is_detail() && !has_details => continue,
                 Progress::Text(text) => Event::Text(text),
                 Progress::Retry => Event::Retry,
                 Progress::Reasoning(text) => Event::Reasoning(text),

@@ -34,6 +34,7 @@ pub struct TypedTurn<T> {
     agent: AgentRef,
     expectation: Expectation<T>,
     stage: Stage<T>,
+    has_details: bool,
 }
 
 enum Stage<T> {
@@ -47,7 +48,7 @@ impl<T: JsonSchema + DeserializeOwned> TypedTurn<T> {
     pub(super) async fn begin(agent: &AgentRef, prompt: Prompt) -> Result<Self, AgentError> {
         let (expectation, prompt) = Expectation::new(prompt);
         let stage = Stage::Running(agent.begin(prompt).await?);
-        Ok(Self { agent: agent.clone(), expectation, stage })
+        Ok(Self { agent: agent.clone(), expectation, stage, has_details: false })
     }
 
     /// Adds a check of the answer. The model reads the text of an `Err`.
@@ -59,11 +60,16 @@ impl<T: JsonSchema + DeserializeOwned> TypedTurn<T> {
         self
     }
 
+    /// Adds the events for a user interface, as [`Turn::with_details`] does.
+    pub fn with_details(self) -> Self {
+        Self { has_details: true, ..self }
+    }
+
     /// Returns the next event. [`Event::Retry`] precedes a correction, and only the last turn has an [`Event::Ended`].
     pub async fn next(&mut self) -> Option<Event> {
         loop {
             let event = match &mut self.stage {
-                Stage::Running(turn) => turn.next().await,
+                Stage::Running(turn) => turn.read(self.has_details).await,
                 Stage::Due(prompt) => match self.agent.begin(Prompt::clone(prompt)).await {
                     Ok(turn) => {
                         self.stage = Stage::Running(turn);

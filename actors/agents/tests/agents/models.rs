@@ -72,7 +72,7 @@ async fn an_outage_shows_in_events_status_and_health_and_costs_nothing() {
     let place = Place::new().await;
     let model = failing(Script::new(), down(), usize::MAX).0;
     let (agents, ada) = start(place.builder(model), desk()).await;
-    let mut turn = ada.begin("go").await.unwrap();
+    let mut turn = ada.begin("go").await.unwrap().with_details();
     let Some(Event::ModelUnavailable { why, .. }) = turn.next().await else { panic!("no event") };
     has(why, "connection refused");
     has(&agents.health().problems["model"], "connection refused");

@@ -92,8 +92,12 @@ async fn a_turn_streams_over_http_and_operators_see_its_approval() {
             .await
             .unwrap()
     };
-    let events =
-        send("POST /agents/desk/ada", "user", json!({ "text": r#"pay {"cents": 4000}"# })).await;
+    let events = send(
+        "POST /agents/desk/ada",
+        "user",
+        json!({ "text": r#"pay {"cents": 4000}"#, "details": true }),
+    )
+    .await;
     until(async || !agents.approvals().is_empty()).await;
     let mut rows = String::new();
     place.system.views()[0]

@@ -118,7 +118,8 @@ async fn the_events_have_the_arguments_and_the_result_of_each_call() {
         Answer { calls: calls.collect(), reasoning: "hmm".into(), usage, ..Answer::default() };
     let model = Script::new().answers(first).answers(Answer { usage, ..Answer::text("done") });
     let (place, mut seen) = (Place::new().await, Vec::new());
-    let mut turn = start(place.builder(model), desk()).await.1.begin("go").await.unwrap();
+    let mut turn =
+        start(place.builder(model), desk()).await.1.begin("go").await.unwrap().with_details();
     while let Some(event) = turn.next().await {
         seen.push(match event {
             Event::Reasoning(text) | Event::Text(text) | Event::ToolStarted(text) => text,

@@ -54,7 +54,8 @@ async fn the_model_reads_why_a_check_has_failed_and_the_caller_sees_one_end() {
     let place = Place::new().await;
     let (_, ada) = start(place.builder(model), desk().single_turn()).await;
     let small = |it: &Receipt| if it.paid_cents > 10 { Err("at most 10".into()) } else { Ok(()) };
-    let (mut turn, mut seen) = (ada.begin_for("go").await.unwrap().check(small), Vec::new());
+    let (mut turn, mut seen) =
+        (ada.begin_for("go").await.unwrap().check(small).with_details(), Vec::new());
     let mut tokens = 0;
     while let Some(event) = turn.next().await {
         match event {

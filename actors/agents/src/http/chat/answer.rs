@@ -13,7 +13,9 @@ use crate::{AgentError, End, Event, Outcome, Turn, Usage};
 pub(super) async fn of(turn: Turn, mut body: Value, form: Form) -> Result<Response, Failure> {
     if form != Form::Plain {
         body["object"] = "chat.completion.chunk".into();
-        return Ok(Chunks { turn, body, form, step: String::new() }.into_response());
+        return Ok(
+            Chunks { turn: turn.with_details(), body, form, step: String::new() }.into_response()
+        );
     }
     let outcome = turn.outcome().await?;
     let message = json!({ "role": "assistant", "content": outcome.text });
