@@ -59,6 +59,7 @@ mod builtin;
 mod bus;
 mod config;
 mod console;
+mod declared;
 mod delegate;
 mod delivery;
 mod description;
@@ -148,6 +149,7 @@ pub mod __private {
     pub use umbel_config::read_text;
     pub use umbel_trail::__private::digest;
 
+    pub use crate::declared::Declared;
     pub use crate::description::{describe, parse};
     pub use crate::expectation::{Expectation, Judged, concluded};
     pub use crate::handle::guest_prefix;

@@ -3,8 +3,9 @@
 use std::sync::Arc;
 
 use crate::builtin::{MORE, More, NOTE, WorkingNote};
+use crate::declared::Declared;
 use crate::description::describe;
-use crate::session::{Call, Item, Session};
+use crate::session::{Call, Item, Omission, Session};
 use crate::text::{clip, ends};
 use crate::transcript::split;
 use crate::{About, Agent, Attachment, ChatMessage, ModelRequest, Note, Prompt, Tool, ToolChoice};
@@ -76,6 +77,7 @@ impl<'a> Window<'a> {
     fn instructions(&self) -> String {
         let prompt = self.session.turn.as_ref().map(|it| &it.prompt);
         let format = prompt.and_then(|it| it.schema.as_ref()).map(|schema| {
+            let schema = serde_json::to_string(&Declared(schema)).expect("a schema is JSON");
             format!("When your work is done, answer with JSON alone, in this schema: {schema}")
         });
         let parts =

@@ -8,6 +8,7 @@ use reqwest::{Client, Response, StatusCode, Url, redirect};
 use serde_json::Value;
 use thiserror::Error;
 use tokio::time::timeout;
+use umbel_agents::__private::Declared;
 use umbel_agents::ModelError;
 use umbel_derive::DebugAsDisplay;
 use umbel_secret::Secret;
@@ -101,7 +102,7 @@ impl Endpoint {
         key: &Secret,
         patience: &Patience,
     ) -> Result<Response, ModelError> {
-        let request = self.client.post(self.url_of(&post.path)).json(&post.body);
+        let request = self.client.post(self.url_of(&post.path)).json(&Declared(&post.body));
         let request = request.headers(post.headers.clone()).headers(self.own_headers(key)?);
         patience.wait(request.send()).await?.map_err(|why| self.failure(&why))
     }
