@@ -21,6 +21,8 @@ pub struct Expectation<T> {
     /// The first prompt, without its large parts.
     prompt: Prompt,
     pub(crate) checks: Vec<Check<T>>,
+    /// True if the type is no object, so that the model writes it as the field `value`.
+    is_wrapped: bool,
     corrections: u8,
     earlier: Option<Outcome>,
 }
@@ -44,9 +46,13 @@ impl<T: JsonSchema + DeserializeOwned> Expectation<T> {
     /// Returns the expectation, and the prompt to send.
     pub fn new(mut prompt: Prompt) -> (Self, Prompt) {
         let schema = Some(schema_of::<T>()).filter(|it| it["type"] == "object");
+        let is_wrapped = schema.is_none();
         prompt.schema = Some(schema.unwrap_or_else(schema_of::<Wrapped<T>>));
         let kept = Prompt { attachments: Vec::new(), history: Vec::new(), ..prompt.clone() };
-        (Self { prompt: kept, checks: Vec::new(), corrections: 0, earlier: None }, prompt)
+        (
+            Self { prompt: kept, checks: Vec::new(), is_wrapped, corrections: 0, earlier: None },
+            prompt,
+        )
     }
 
     /// Decides on the outcome of the last prompt.
@@ -78,7 +84,7 @@ impl<T: JsonSchema + DeserializeOwned> Expectation<T> {
             reader.end().map(|()| value).map_err(|why| why.to_string())
         }
         let json = text.trim().trim_start_matches("```json").trim_matches('`');
-        if schema_of::<T>()["type"] == "object" {
+        if !self.is_wrapped {
             return parse(json);
         }
         parse::<Wrapped<T>>(json).map(|it| it.value).or_else(|why| parse(json).map_err(|_| why))

@@ -114,7 +114,7 @@ impl Prompt {
     /// Puts earlier messages into the session, just before this one. They may have 8 MiB, and number 4,096 with
     /// their tool calls.
     ///
-    /// Those calls never run. A system message among them becomes a user message.
+    /// The agent never executes those calls. A system message among them becomes a user message.
     #[must_use]
     pub fn after(self, messages: impl IntoIterator<Item = ChatMessage>) -> Self {
         Self { history: messages.into_iter().collect(), ..self }
