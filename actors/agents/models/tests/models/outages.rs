@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -18,7 +17,6 @@ use crate::port::Port;
 
 const AGENTS: u64 = 200;
 const TURNS: u64 = 1000;
-const DOWNTIME: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
 struct Counts {
@@ -103,7 +101,9 @@ async fn when_every_third_call_fails_and_the_server_restarts_1000_turns_are_answ
         for paid in [TURNS / 4, TURNS / 2] {
             until(async || place.shop.paid.lock().len() as u64 >= paid).await;
             drop(server);
-            tokio::time::sleep(DOWNTIME).await;
+            // The address is named only in the error of a refused connection.
+            let is_refused = |problem: &String| problem.contains(&port.address().to_string());
+            until(async || agents.health().problems.get("model").is_some_and(is_refused)).await;
             server = Server::start(&port, &counts);
         }
         server
