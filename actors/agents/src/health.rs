@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
+use tokio::time::Instant;
 use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 
 use crate::runtime::Runtime;
 use crate::{Agents, BoxFuture, State, Status, console, restrictions};
 
 /// Time for which the failure of a model or a tally counts. An idle node makes no call that could clear it.
-const FAILURE_SHOWN: Duration = Duration::from_secs(30);
+pub(crate) const FAILURE_SHOWN: Duration = Duration::from_secs(30);
 
 /// Time after which an open approval needs attention.
 const OVERDUE: Duration = Duration::from_secs(15 * 60);
@@ -53,7 +54,7 @@ impl Runtime {
         let model = self
             .pools
             .values()
-            .find_map(|it| it.failure.lock().clone().filter(|it| it.0.elapsed() < FAILURE_SHOWN));
+            .find_map(|it| it.failure.lock().clone().filter(|it| Instant::now() < it.0));
         let marks = self.kinds.iter().filter_map(|(name, it)| {
             Some(format!("the kind {name:?} {}", it.check_marks().err()?))
         });

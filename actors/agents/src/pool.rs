@@ -1,11 +1,14 @@
 //! The servers of one model, within their limits.
 
+use std::future::pending;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
+use crate::health::FAILURE_SHOWN;
 use crate::places::{Allotment, Places};
 use crate::{About, Allocation, Answer, Model, ModelError, ModelRequest, TextSink};
 
@@ -21,7 +24,7 @@ const WINDOW_KNOWN_FOR: Duration = Duration::from_secs(3600);
 pub(crate) struct Pool {
     models: Vec<Arc<dyn Model>>,
     pub(crate) places: Arc<Places>,
-    /// The last error, and its server, until that server answers again.
+    /// The last error, with the time until which the health shows it, and its server. An answer of that server clears it.
     pub(crate) failure: Mutex<Option<(Instant, String, usize)>>,
     /// The window that a server has named in a refusal.
     window_tokens: Mutex<Option<(Instant, u64)>>,
@@ -75,15 +78,18 @@ impl Pool {
             *self.window_tokens.lock() = Some((Instant::now(), named));
         }
         match error.and_then(|it| Some((it.symptom()?, it.retry_after()))) {
-            Some((symptom, wait)) => {
-                self.places.avoid(server, wait.clamp(AVOIDED_FOR, 60 * MINUTE));
-                *self.failure.lock() = Some((Instant::now(), symptom, server));
-            }
+            Some((symptom, wait)) => self.avoid(server, symptom, wait),
             None => {
                 self.places.avoid(server, Duration::ZERO);
                 self.failure.lock().take_if(|it| it.2 == server);
             }
         }
+    }
+
+    fn avoid(&self, server: usize, symptom: String, wait: Duration) {
+        let wait = wait.clamp(AVOIDED_FOR, 60 * MINUTE);
+        self.places.avoid(server, wait);
+        *self.failure.lock() = Some((Instant::now() + wait.max(FAILURE_SHOWN), symptom, server));
     }
 
     /// Waits until a server has room for a call with this estimate.
@@ -108,13 +114,38 @@ impl Pool {
 
 impl Slot<'_> {
     /// Calls the model. The server's count replaces the estimate.
+    ///
+    /// A server without any text after `patience` may hang, or may only be slow. Other calls then avoid it, and
+    /// this one leaves it if the fallback works.
     pub(crate) async fn call(
         mut self,
         request: &ModelRequest,
         text: TextSink<'_>,
+        (patience, fallback): (Duration, Option<&Pool>),
     ) -> Result<Answer, ModelError> {
-        let answer = self.model.call(request, text).await;
-        self.pool.learn(self.allotment.place, answer.as_ref().err());
+        let (pool, server, has_begun) = (self.pool, self.allotment.place, AtomicBool::new(false));
+        let text = |piece: &str| {
+            has_begun.store(true, Relaxed);
+            text(piece);
+        };
+        let silence = async {
+            // The last seconds of a turn say nothing about a server.
+            sleep(patience.max(AVOIDED_FOR)).await;
+            if !has_begun.load(Relaxed) {
+                let why = "no answer has begun within half of the turn's time".to_owned();
+                pool.avoid(server, why.clone(), patience);
+                if fallback.is_some_and(Pool::is_up) {
+                    return ModelError::Aborted { after_bytes: 0, why };
+                }
+            }
+            pending().await
+        };
+        let answer = tokio::select! {
+            biased;
+            answer = self.model.call(request, &text) => answer,
+            why = silence => return Err(why),
+        };
+        pool.learn(server, answer.as_ref().err());
         self.tokens = match &answer {
             Ok(answer) => {
                 answer.usage.map_or(self.tokens, |it| narrow(it.input.saturating_add(it.output)))

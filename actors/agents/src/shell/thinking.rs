@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 
+use tokio::time::Instant;
 use tracing::Span;
 use tracing::field::Empty;
 use umbel_trail::Entry;
@@ -93,6 +94,7 @@ impl Work {
     ) {
         let (priority, within, feed) =
             (self.agent.kind.agent.priority, self.remaining().time, self.feed());
+        let fallback = self.agent.kind.fallback.clone().filter(|it| !Arc::ptr_eq(it, &pool));
         let span = tracing::debug_span!(
             target: "umbel::agent", parent: &self.span, "chat",
             otel.name = format_args!("chat {}", about.name), otel.kind = "client", otel.status_code = Empty,
@@ -107,10 +109,12 @@ impl Work {
             };
             let mut is_sent = false;
             let call = async {
+                let since = Instant::now();
                 let slot = pool.slot(priority, tokens).await?;
                 is_sent = true;
                 span.record("gen_ai.provider.name", slot.model.provider());
-                begun_in(&span, async { slot.call(&request, &stream).await }).await
+                let patience = within.saturating_sub(since.elapsed()) / 2;
+                begun_in(&span, slot.call(&request, &stream, (patience, fallback.as_deref()))).await
             };
             let answer = guarded(within, call).await;
             let error = if is_sent { ModelError::Unreadable } else { ModelError::NotSent };
