@@ -86,7 +86,7 @@ impl Attachment {
         self.base64.trim_end_matches('=').len() * 3 / 4
     }
 
-    fn is_text(&self) -> bool {
+    pub(crate) fn is_text(&self) -> bool {
         let essence = self.media_type.split(';').next().unwrap_or_default();
         essence.starts_with("text/") || essence == "application/json"
     }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use umbel_actors::Backoff;
 
 use crate::ModelError;
+use crate::session::Omission;
 
 const BACKOFF: Backoff = Backoff::exponential(Duration::from_millis(250), Duration::from_secs(10));
 
@@ -23,6 +24,8 @@ pub(crate) struct Setbacks {
     lowerings: u32,
     /// The window for the rest of the turn, after a server has refused a request that was thought to fit.
     pub(crate) window_tokens: Option<u64>,
+    /// The parts of the conversation that the rest of the turn does without.
+    pub(crate) omission: Omission,
 }
 
 /// The state of the servers and of the turn after a failed call.
@@ -59,7 +62,7 @@ impl Setbacks {
         {
             return Some(Duration::ZERO);
         }
-        // The calls that have failed together must not return together.
+        // The calls that have failed together must not return together. `Backoff::wait` could return at once.
         let jittered =
             BACKOFF.ceiling(self.failures) / 200 * (101 + (prospect.random % 100) as u32);
         let wait = if prospect.is_up { jittered } else { jittered.max(why.retry_after()) };

@@ -8,6 +8,7 @@
 mod change;
 mod history;
 mod item;
+mod unanswered;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -19,6 +20,8 @@ use umbel_trail::Entry;
 
 pub(crate) use self::change::Change;
 pub(crate) use self::item::{Call, Grant, Item, Started};
+pub(crate) use self::unanswered::Omission;
+use self::unanswered::Unanswered;
 use crate::budget::Cost;
 use crate::text::clip;
 use crate::{
@@ -64,6 +67,9 @@ pub(crate) struct Session {
     /// True if the conversation began before the first item that is kept.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_cut: bool,
+    /// The items that no answer follows, by their index.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    unanswered: BTreeMap<usize, Unanswered>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -290,6 +296,7 @@ impl Session {
             self.finished(at, Err(error(format!("the turn ended as {}", end.name())).to_string()))?;
         }
         self.items.iter_mut().for_each(Item::forget_reasoning);
+        self.mark_unanswered(&end);
         self.reserve(Cost::default())?;
         self.turn.take().map(|turn| self.conclude(turn, end))
     }

@@ -19,6 +19,7 @@ pub(crate) struct Window<'a> {
     session: &'a Session,
     agent: &'a Agent,
     pub(crate) about: About,
+    pub(crate) omission: Omission,
     bytes: usize,
 }
 
@@ -28,7 +29,7 @@ impl<'a> Window<'a> {
         let tokens = about.window_tokens.min(agent.budget.tokens / 3);
         let tokens = about.tokens_per_minute.map_or(tokens, |it| tokens.min(u64::from(it) / 2));
         let bytes = ((tokens as f64 * about.bytes_per_token) as usize).max(512);
-        Self { session, agent, about, bytes }
+        Self { session, agent, about, omission: Omission::Nothing, bytes }
     }
 
     /// Returns the request for the next answer.
@@ -112,15 +113,15 @@ impl<'a> Window<'a> {
                     messages.push((ChatMessage::User(text.clone()), attachments.clone()));
                 }
             }
-            messages.extend(item.messages(|id, result| {
-                match ends(result, self.result_max(item)) {
+            messages.extend(self.session.shown(at, self.omission).messages(
+                |id, result| match ends(result, self.result_max(item)) {
                     Some((head, tail)) => format!(
                         "{head}\n[shortened; {MORE}(id: {id:?}, from: {}) reads on]\n{tail}",
                         head.len()
                     ),
                     None => result.into(),
-                }
-            }));
+                },
+            ));
         }
         messages
     }
@@ -217,7 +218,8 @@ impl<'a> Window<'a> {
     }
 
     fn transcript(&self, count: usize, each_max: usize) -> String {
-        let older = self.session.items[..count].iter().flat_map(|it| lines(it, each_max));
+        let older =
+            (0..count).flat_map(|at| lines(&self.session.shown(at, self.omission), each_max));
         Vec::from_iter([self.session.summary.clone()].into_iter().chain(older)).join("\n")
     }
 }

@@ -59,10 +59,16 @@ pub enum ModelError {
 }
 
 impl ModelError {
+    /// Returns whether the server refuses the content of this request, and would answer another one.
+    pub(crate) fn blames_content(&self) -> bool {
+        matches!(self, Self::Refused { status: 400 | 413 | 415 | 422, .. })
+    }
+
     /// Returns the text that operators see. A server's text can quote a prompt, and one bad prompt is no outage.
     pub(crate) fn symptom(&self) -> Option<String> {
         match self {
-            Self::Refused { status: 400 | 413 | 422, .. } | Self::WindowFull { .. } => None,
+            _ if self.blames_content() => None,
+            Self::WindowFull { .. } => None,
             Self::Refused { status, .. } => {
                 Some(format!("the server answered with status {status}"))
             }

@@ -30,7 +30,10 @@ impl Work {
         let about = pool.about();
         let window_tokens =
             about.window_tokens.min(self.setbacks.window_tokens.unwrap_or(u64::MAX));
-        Window::new(&self.session, &self.agent.kind.agent, About { window_tokens, ..about })
+        let mut window =
+            Window::new(&self.session, &self.agent.kind.agent, About { window_tokens, ..about });
+        window.omission = self.setbacks.omission;
+        window
     }
 
     /// Asks the model for a summary if the window is full, and otherwise for the next answer.
@@ -201,13 +204,18 @@ impl Work {
         if remaining.is_zero() {
             return self.end(End::OutOfBudget(Limit::Time));
         }
+        if why.blames_content()
+            && let Some(omission) = self.session.next_omission(self.setbacks.omission)
+        {
+            self.setbacks.omission = omission;
+            return self.change(Change::warning(omission.warning()));
+        }
         let (servers, is_up) = (kind.servers(), kind.model().is_up());
         let random = self.agent.runtime.system.random();
         let prospect = Prospect { servers, is_up, window_tokens, call_tokens, remaining, random };
         let Some(wait) = self.setbacks.failed(&why, &prospect) else {
             // The prompt can stand for a query. A server that refuses the text of a summary would do so in every turn.
-            let is_refused = matches!(why, ModelError::Refused { .. }) && why.symptom().is_none();
-            if purpose == Purpose::Query || (purpose != Purpose::Answer && is_refused) {
+            if purpose == Purpose::Query || (purpose != Purpose::Answer && why.blames_content()) {
                 self.setbacks.answered();
                 return self.written(purpose, Err(why.to_string()));
             }

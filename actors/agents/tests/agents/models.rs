@@ -205,3 +205,92 @@ async fn reasoning_and_signatures_go_back_after_a_restart_and_end_with_the_turn(
     assert_eq!(turn.outcome().await.unwrap().text, r#"hmm {"google":{"signature":"s"}}"#);
     assert!(!format!("{:?}", ada.messages().await.unwrap()[1]).contains("signature"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn when_the_model_hangs_the_fallback_answers_within_the_turn_and_takes_the_next_turns() {
+    let place = Place::new().await;
+    let builder = place.builder(obedient().delay(60 * MINUTE));
+    let builder = builder.named_model("spare", Script::new().says("spare"));
+    let (agents, ada) = start(builder, desk().fallback("spare")).await;
+    assert_eq!(ada.ask("go").await.unwrap().text, "spare");
+    has(&agents.health().problems["model"], "no answer has begun");
+    tokio::time::advance(MINUTE).await;
+    assert!(ada.ask("go").await.unwrap().spent.time < Duration::from_secs(1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_fallback_a_silent_model_is_reported_and_has_the_whole_time_of_the_turn() {
+    let place = Place::new().await;
+    let (agents, ada) = start(place.builder(obedient().delay(4 * MINUTE)), desk()).await;
+    let turn = ada.begin("hello").await.unwrap();
+    tokio::time::sleep(3 * MINUTE).await;
+    has(&agents.health().problems["model"], "no answer has begun");
+    assert_eq!(turn.outcome().await.unwrap().text, "hello");
+    assert!(agents.health().problems.is_empty());
+}
+
+/// Returns a model that refuses PDF files and the word "poison", and otherwise counts the files that it reads.
+fn picky(script: Script) -> Script {
+    script.then(|request| {
+        let files = Vec::from_iter(request.attachments.values().flatten());
+        let has_word = request.messages.iter().any(|it| it.text().contains("poison"));
+        match has_word || files.iter().any(|it| it.media_type() == "application/pdf") {
+            true => Err(refused(400)),
+            false => Ok(Answer::text(files.len().to_string())),
+        }
+    })
+}
+
+#[tokio::test]
+async fn a_prompt_that_the_server_refuses_fails_only_its_own_turn_also_after_a_restart() {
+    let with = |media_type| Prompt::new("look").attach(Attachment::new(media_type, b"bytes"));
+    for bad in [with("application/pdf"), Prompt::new("poison")] {
+        let mut place = Place::new().await;
+        let (_, ada) = start(place.builder(picky(Script::new())), desk()).await;
+        assert_eq!(say(&ada, with("image/png")).await, "1");
+        assert_eq!(ada.ask(bad.clone()).await.unwrap().end.name(), "model_failed");
+        assert_eq!(ada.ask(bad).await.unwrap().end.name(), "model_failed");
+        place.restart().await;
+
+        let (_, ada) = start(place.builder(picky(Script::new())), desk()).await;
+        let outcome = ada.ask(with("image/png")).await.unwrap();
+        assert_eq!(outcome.text, "2", "{outcome:?}");
+        has(outcome.warnings.join(" "), "the server has refused");
+        assert_eq!(ada.transcript().await.unwrap().messages.len(), 6);
+    }
+}
+
+#[tokio::test]
+async fn when_the_server_refuses_the_file_of_a_result_the_turn_continues_without_it() {
+    #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
+    struct Scan {}
+    let scan = async |_: Scan| {
+        let file = Attachment::new("application/pdf", b"bytes");
+        Ok::<_, String>(ToolOutput::from("the scan").attach(file))
+    };
+    let (place, model) = (Place::new().await, Script::new().answers(Answer::call("scan", "{}")));
+    let kind = Agent::new("desk").function("scan", scan);
+    let outcome = start(place.builder(picky(model)), kind).await.1.ask("go").await.unwrap();
+    assert_eq!((&*outcome.text, outcome.warnings.len()), ("0", 1), "{outcome:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_model_reads_that_an_earlier_prompt_was_cancelled_and_the_transcript_keeps_its_text() {
+    let place = Place::new().await;
+    let model = Script::new().then(|it| Ok(Answer::text(format!("{:?}", it.messages))));
+    let (_, ada) = start(place.builder(model.delay(MINUTE)), Agent::new("desk")).await;
+    let turn = ada.begin("pay 5").await.unwrap();
+    ada.cancel().await.unwrap();
+    assert_eq!(turn.outcome().await.unwrap().end, End::Cancelled);
+    has(say(&ada, "hello").await, r"pay 5\n[This request was cancelled");
+    assert_eq!(ada.transcript().await.unwrap().messages[0].text(), "pay 5");
+}
+
+#[tokio::test]
+async fn a_turn_without_details_begins_with_the_start_of_its_tool() {
+    let (place, model) = (Place::new().await, Script::new().calls(Pay { cents: 5 }).says("ok"));
+    let mut turn = start(place.builder(model), desk()).await.1.begin("go").await.unwrap();
+    assert!(matches!(turn.next().await, Some(Event::ToolStarted(_))));
+    assert!(matches!(turn.next().await, Some(Event::Text(_))));
+    assert!(matches!(turn.next().await, Some(Event::Ended(_))));
+}

@@ -1,0 +1,107 @@
+//! The messages of turns that ended without an answer, and the form in which the model reads them later.
+
+use std::borrow::Cow;
+
+use serde::{Deserialize, Serialize};
+
+use super::{Item, Session};
+use crate::{Attachment, End};
+
+const CANCELLED: &str = "\n[This request was cancelled. Do not continue it.]";
+const NO_MESSAGE: &str = "[This message is left out, because the model's server refuses it.]";
+const NO_RESULT: &str = "[The call has ended. The model's server refuses its result.]";
+const NO_FILES: &str = "\n[The files are left out, because the model's server refuses them.]";
+
+/// The reason why no answer follows an item.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Unanswered {
+    Cancelled,
+    /// The call of the model has failed, perhaps because of this item.
+    Failed,
+}
+
+/// The parts of a conversation that a request leaves out, after a server has refused one with them.
+///
+/// Servers do not say which message they refuse, and one such message would fail every later turn.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Omission {
+    #[default]
+    Nothing,
+    /// The last item of each turn whose call of the model has failed.
+    Failed,
+    /// Also the images and files, except those of the current prompt.
+    Files,
+}
+
+impl Omission {
+    pub(crate) fn warning(self) -> String {
+        let parts = match self {
+            Self::Files => "the files of results and of earlier messages",
+            _ => "the messages of earlier turns that failed",
+        };
+        format!("the server has refused a request, so it was repeated without {parts}")
+    }
+}
+
+impl Session {
+    /// Marks the item that the end of the current turn leaves without an answer.
+    pub(super) fn mark_unanswered(&mut self, end: &End) {
+        let mark = match end {
+            End::Cancelled => self.position().zip(Some(Unanswered::Cancelled)),
+            End::ModelFailed(_) => self.items.len().checked_sub(1).zip(Some(Unanswered::Failed)),
+            _ => None,
+        };
+        self.unanswered.extend(mark);
+    }
+
+    /// Returns the least omission that leaves out more than `now` does.
+    pub(crate) fn next_omission(&self, now: Omission) -> Option<Omission> {
+        (0..self.items.len()).filter_map(|at| self.omitted_by(at)).filter(|it| *it > now).min()
+    }
+
+    /// Returns an item as the model reads it.
+    pub(crate) fn shown(&self, at: usize, omission: Omission) -> Cow<'_, Item> {
+        let mut item = Cow::Borrowed(&self.items[at]);
+        if let Some(cause) = self.omitted_by(at).filter(|it| *it <= omission) {
+            omit(item.to_mut(), cause);
+        }
+        if self.unanswered.get(&at) == Some(&Unanswered::Cancelled)
+            && let Item::User(text) | Item::Attached(text, _) = item.to_mut()
+        {
+            text.push_str(CANCELLED);
+        }
+        item
+    }
+
+    fn omitted_by(&self, at: usize) -> Option<Omission> {
+        if self.unanswered.get(&at) == Some(&Unanswered::Failed) {
+            return Some(Omission::Failed);
+        }
+        let has_files = self.items[at].attachments().any(|it| !it.is_text());
+        (has_files && self.position() != Some(at)).then_some(Omission::Files)
+    }
+
+    fn position(&self) -> Option<usize> {
+        self.turn.as_ref()?.position
+    }
+}
+
+fn omit(item: &mut Item, cause: Omission) {
+    let omit = |text: &mut String, files: &mut Vec<Attachment>, substitute: &str| {
+        if cause == Omission::Failed {
+            (*text, *files) = (substitute.into(), Vec::new());
+        } else if files.iter().any(|it| !it.is_text()) {
+            files.retain(Attachment::is_text);
+            text.push_str(NO_FILES);
+        }
+    };
+    match item {
+        Item::User(text) => omit(text, &mut Vec::new(), NO_MESSAGE),
+        Item::Attached(text, files) => omit(text, files, NO_MESSAGE),
+        Item::Exchange { calls, .. } => {
+            for call in calls {
+                omit(call.result.get_or_insert_default(), &mut call.attachments, NO_RESULT);
+            }
+        }
+    }
+}
