@@ -14,8 +14,9 @@ use rustix::thread::{self, CapabilitySet, CapabilitySets};
 
 use crate::error::At;
 use crate::keeper::{NO_CGROUP, NO_NAMESPACES, Order};
-use crate::{Role, root, seccomp, sys};
+use crate::{Role, access, root, seccomp, sys};
 
+const PATH: &str = "/usr/local/bin:/usr/bin:/bin";
 const NOBODY: u32 = 65_534;
 /// The first of the user ids for workers of root. It is above the ranges that systemd gives to containers.
 const FIRST_USER: u32 = 1_900_000_000;
@@ -135,7 +136,7 @@ impl Inside {
         // This limit counts all processes of a user in a user namespace, so it needs one of its own.
         let is_alone = if user.was_root { user.uid != NOBODY } else { order.namespaces };
         lower(Resource::Nproc, if is_alone { quota.processes } else { processes_of_user() / 2 })?;
-        root::restrict(order).at("Landlock")?;
+        access::restrict(order).at("Landlock")?;
         user.drop_privileges().at("dropping privileges")?;
         // A change of user clears this setting.
         process::set_parent_process_death_signal(Some(Signal::KILL))?;
@@ -188,6 +189,8 @@ impl Inside {
     /// Without namespaces, the program cannot start processes or open sockets.
     pub fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = self.trusted_command(program);
+        // pip and npm install programs there.
+        command.env("PATH", format!("{}/.local/bin:{PATH}", self.home.display()));
         let (address_bytes, has_namespaces) = (self.address_bytes, self.has_namespaces);
         if address_bytes.is_some() {
             // Each further arena of glibc would reserve 64 MiB of the address space.
@@ -211,7 +214,7 @@ impl Inside {
             .current_dir(&self.home)
             .env("HOME", &self.home)
             .env("TMPDIR", &self.home);
-        command.env("PATH", "/usr/local/bin:/usr/bin:/bin").env("LANG", "C.UTF-8");
+        command.env("PATH", PATH).env("LANG", "C.UTF-8");
         command
     }
 

@@ -30,6 +30,7 @@
 
 #![cfg(target_os = "linux")]
 
+mod access;
 mod cgroup;
 mod error;
 pub mod frame;

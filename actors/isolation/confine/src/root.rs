@@ -1,37 +1,20 @@
-//! The files that a worker can reach: its root directory, and the rules of Landlock.
+//! The root directory of a worker with namespaces.
 
-use std::ffi::CString;
-use std::os::unix::fs::symlink;
+use std::ffi::{CStr, CString};
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
 use std::{env, fs, io};
 
-use landlock::{
-    ABI, Access, AccessFs, Ruleset, RulesetAttr, RulesetCreatedAttr, RulesetError, RulesetStatus,
-    Scope, path_beneath_rules,
-};
 use rustix::mount::{self, MountFlags, MountPropagationFlags, UnmountFlags};
 
+use crate::access::{DEVICES, system_paths};
 use crate::error::At;
 use crate::inside::User;
 use crate::keeper::Order;
 use crate::{Role, Spec, sys};
 
-/// The parts of the host that programs need.
-const SYSTEM: [&str; 11] = [
-    "usr",
-    "bin",
-    "sbin",
-    "lib",
-    "lib64",
-    "etc/alternatives",
-    "etc/fonts",
-    "etc/ld.so.cache",
-    "etc/mime.types",
-    "etc/ssl/certs",
-    "etc/ssl/openssl.cnf",
-];
-const DEVICES: [&str; 5] = ["/dev/null", "/dev/zero", "/dev/full", "/dev/random", "/dev/urandom"];
-const LINKS: [(&str, &str); 5] = [
+const LINKS: [(&str, &str); 6] = [
+    ("dev/ptmx", "pts/ptmx"),
     ("dev/fd", "/proc/self/fd"),
     ("dev/stdin", "fd/0"),
     ("dev/stdout", "fd/1"),
@@ -39,6 +22,8 @@ const LINKS: [(&str, &str); 5] = [
     ("dev/shm", "/tmp"),
 ];
 const PLAIN: MountFlags = MountFlags::NOSUID.union(MountFlags::NODEV);
+/// The terminals of a worker. All workers of a host share a few thousand, so each has a limit.
+const TERMINALS: &CStr = c"newinstance,ptmxmode=0666,mode=0620,max=64";
 
 /// Sets up the worker's new namespaces.
 pub(crate) fn enter(order: &Order, user: User) -> io::Result<()> {
@@ -63,9 +48,13 @@ pub(crate) fn enter(order: &Order, user: User) -> io::Result<()> {
     tmpfs(Path::new("tmp"), &format!("mode=1777,size={bytes},nr_inodes={}", bytes / 4096 + 64))?;
     tmpfs(Path::new("run/umbel"), "mode=1777,size=4k,nr_inodes=2")?;
     fill(spec, user)?;
-    for device in DEVICES {
+    // The worker has a session of its own, so `/dev/tty` never leads to a terminal of the host.
+    for device in DEVICES.into_iter().chain(["/dev/tty"]) {
         bind(Path::new(device), Path::new(&device[1..]))?;
     }
+    fs::create_dir("dev/pts")?;
+    mount::mount("devpts", "dev/pts", "devpts", MountFlags::NOSUID | MountFlags::NOEXEC, TERMINALS)
+        .at("/dev/pts")?;
     LINKS.into_iter().try_for_each(|(link, target)| symlink(target, link))?;
     mount::mount("proc", "proc", "proc", PLAIN | MountFlags::NOEXEC, None).at("/proc")?;
     // The setting belongs to the new network namespace. Without it, only low ports fail.
@@ -83,25 +72,32 @@ fn fill(spec: &Spec, User { uid, gid, .. }: User) -> io::Result<()> {
     write("etc/nsswitch.conf", "hosts: files\n")?;
     write("etc/passwd", format!("sandbox:x:{uid}:{gid}::/tmp:/bin/sh\n"))?;
     write("etc/group", format!("sandbox:x:{gid}:\n"))?;
-    let read_only = |from: &Path, to: &Path| bind(from, to).and_then(|()| sys::make_read_only(to));
-    for name in SYSTEM {
-        let from = spec.root.join(name);
+    for name in system_paths(&spec.root) {
+        let from = spec.root.join(&name);
         match fs::read_link(&from) {
-            Ok(target) if !name.contains('/') => symlink(target, name)?,
+            Ok(target) if !name.starts_with("etc") => symlink(target, name)?,
             // A link in another root directory must not lead to a file of the host.
             _ if from.canonicalize().is_ok_and(|real| real.starts_with(&spec.root)) => {
-                read_only(&from, Path::new(name))?
+                bind_read_only(&from, &name)?
             }
             _ => {}
         }
     }
-    for (from, to) in &spec.readable {
-        let to = Path::new(".").join(to.strip_prefix("/").unwrap_or(to));
-        if to.symlink_metadata().is_err() {
-            read_only(from, &to)?;
-        }
+    spec.readable.iter().try_for_each(|(from, to)| share(from, to).at(to.display()))
+}
+
+/// Makes a path of the host readable, unless it is visible already.
+fn share(from: &Path, to: &Path) -> io::Result<()> {
+    let to = Path::new(".").join(to.strip_prefix("/").unwrap_or(to));
+    let identity = |path: &Path| path.metadata().map(|found| (found.dev(), found.ino()));
+    if to.is_symlink() || identity(&to).ok() == Some(identity(from)?) {
+        return Ok(());
     }
-    Ok(())
+    // The host's root is still the current one, so a link could lead there.
+    if to.ancestors().any(Path::is_symlink) {
+        return Err(io::Error::other("the path leads through a symbolic link"));
+    }
+    bind_read_only(from, &to)
 }
 
 /// Writes a file with a fixed time, because a container is not restored if its files have changed.
@@ -115,42 +111,15 @@ fn tmpfs(path: &Path, options: &str) -> io::Result<()> {
     mount::mount("tmpfs", path, "tmpfs", PLAIN, CString::new(options)?.as_c_str()).at("tmpfs")
 }
 
+fn bind_read_only(from: &Path, to: &Path) -> io::Result<()> {
+    bind(from, to).and_then(|()| sys::make_read_only(to))
+}
+
 fn bind(from: &Path, to: &Path) -> io::Result<()> {
-    to.parent().map_or(Ok(()), fs::create_dir_all)?;
-    if from.is_dir() { fs::create_dir(to) } else { fs::File::create_new(to).map(drop) }
-        .at(to.display())?;
+    if !to.exists() {
+        to.parent().map_or(Ok(()), fs::create_dir_all)?;
+        if from.is_dir() { fs::create_dir(to) } else { fs::File::create_new(to).map(drop) }
+            .at(to.display())?;
+    }
     mount::mount_bind_recursive(from, to).at(from.display())
-}
-
-/// Restricts the worker's files by Landlock. From Linux 6.12 on, this confines its signals as well.
-pub(crate) fn restrict(order: &Order) -> io::Result<()> {
-    match apply_rules(order).map_err(io::Error::other)? {
-        RulesetStatus::NotEnforced => Err(io::Error::other("the kernel does not enforce it")),
-        _ => Ok(()),
-    }
-}
-
-fn apply_rules(order: &Order) -> Result<RulesetStatus, RulesetError> {
-    let (read, all) = (AccessFs::from_read(ABI::V6), AccessFs::from_all(ABI::V6));
-    let write = AccessFs::ReadFile | AccessFs::WriteFile | AccessFs::Truncate;
-    let mut rules =
-        Ruleset::default().handle_access(all)?.scope(Scope::from_all(ABI::V6))?.create()?;
-    if order.spec.role == Role::Program && order.namespaces {
-        rules = rules
-            .add_rules(path_beneath_rules(["/"], read))?
-            .add_rules(path_beneath_rules(
-                ["/dev", "/proc", "/run/umbel"],
-                write | AccessFs::MakeReg,
-            ))?
-            .add_rules(path_beneath_rules(["/tmp"], all))?;
-    } else if order.spec.role == Role::Program {
-        let more =
-            order.spec.readable.iter().map(|(path, _)| path).filter(|path| path.parent().is_some());
-        rules = rules
-            .add_rules(path_beneath_rules(SYSTEM.map(|name| Path::new("/").join(name)), read))?
-            .add_rules(path_beneath_rules(more, read))?
-            .add_rules(path_beneath_rules(DEVICES, write))?
-            .add_rules(path_beneath_rules([&order.directory], all))?;
-    }
-    Ok(rules.restrict_self()?.ruleset)
 }

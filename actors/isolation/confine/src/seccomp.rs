@@ -126,6 +126,8 @@ pub(crate) fn program() -> io::Result<()> {
         .add(SYS_socket, &[AF_UNIX, AF_INET, AF_INET6, AF_NETLINK].map(|family| (0, Ne, family)))?;
     calls.add(SYS_socket, &[(0, Eq, AF_NETLINK), (2, Ne, NETLINK_ROUTE)])?;
     calls.add(SYS_socketpair, &[(0, Ne, AF_UNIX)])?;
+    // Another line discipline of a terminal would load a rarely used driver of the kernel.
+    calls.add(SYS_ioctl, &[(1, Eq, TIOCSETD as c_int)])?;
     // A filter cannot read the flags of `clone3`. After `ENOSYS`, the C library uses an older call.
     let step = |code: u32, k, jt, jf| seccompiler::sock_filter { code: code as u16, k, jt, jf };
     let mut filter = vec![

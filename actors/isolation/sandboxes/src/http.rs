@@ -218,6 +218,9 @@ async fn create_template(
     api: State<Api>,
     Body(new): Body<NamedTemplate>,
 ) -> Result<StatusCode, Refusal> {
+    // A token for sandboxes must not open the host's files.
+    let rule = "readable cannot be set over REST: register the template in the program";
+    crate::error::require(new.template.readable.is_empty(), rule)?;
     api.sandboxes.templates().register(&new.name, new.template)?;
     Ok(StatusCode::CREATED)
 }

@@ -59,11 +59,7 @@ impl Instance {
             .iter()
             .map(|forward| format!("{} {}\n", forward.inside.ip(), forward.name))
             .collect();
-        if let Some(root) = &template.root {
-            spec.root = root
-                .canonicalize()
-                .map_err(|why| SandboxError::Invalid(format!("root {}: {why}", root.display())))?;
-        }
+        let env = template.furnish(&mut spec)?;
         image.map_or(Ok(()), Image::check)?;
         let memory = image.filter(|image| image.keep == Keep::Memory).map(Image::path);
         let launch = shared.support.launch(level, &mut spec, memory)?;
@@ -84,10 +80,7 @@ impl Instance {
             return instance.ask(Request::Ping).await.map(|()| instance);
         }
         let setup = Setup {
-            env: [("HOSTNAME".into(), hostname.clone())]
-                .into_iter()
-                .chain(template.env.clone())
-                .collect(),
+            env,
             forwards: (template.network != Network::None).then_some(forwards),
             processes: (level != Level::Process).then_some(quota.processes),
             memory_bytes: (level == Level::Vm).then_some(quota.memory_bytes),

@@ -1,6 +1,7 @@
 //! Templates: the isolation, limits and tools of sandboxes.
 
 mod library;
+mod system;
 pub(crate) mod tools;
 
 use std::collections::BTreeMap;
@@ -39,6 +40,12 @@ pub struct Template {
     /// A directory whose `usr`, `bin` and `lib` replace the host's.
     #[cfg_attr(feature = "http", schema(value_type = Option<String>))]
     pub root: Option<PathBuf>,
+    /// Further files and directories of the host that the sandbox can read, at the same paths. At most 100.
+    ///
+    /// The sandbox can also connect to the Unix sockets among them. The REST API refuses this field.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "http", schema(value_type = Vec<String>))]
+    pub readable: Vec<PathBuf>,
     /// The size of the warm pool that starts when the template is registered.
     pub pool: usize,
 }
@@ -82,10 +89,7 @@ impl Template {
                 ),
             )?;
         }
-        require(
-            self.root.as_ref().is_none_or(|root| root.is_absolute()),
-            "root must be an absolute path",
-        )?;
+        self.check_paths()?;
         check_env(&self.env)?;
         Policy::of(self).map(drop)
     }
@@ -154,6 +158,10 @@ mod tests {
             ("resources.disk_gb = 0", "resources.disk_gb"),
             ("tools = ['../sh']", "tools"),
             ("root = 'here'", "root"),
+            ("readable = ['data']", "readable"),
+            ("readable = ['/']", "readable"),
+            ("readable = ['/srv/../etc']", "readable"),
+            ("readable = ['/tmp/data']", "readable"),
             ("allow = ['a.test:80']", "network = \"restricted\""),
             ("network = 'restricted'\nallow = ['a.test']", "host:port"),
             ("network = 'open'\ndeny = ['10.0.0.0/33']", "deny"),

@@ -10,6 +10,8 @@ $b mount -t 9p -o ro,nosuid,trans=virtio,version=9p2000.L,cache=loose,msize=2621
 cd /new
 $b mount -t proc proc proc
 $b mount -t devtmpfs dev dev
+$b mkdir dev/pts
+$b mount -t devpts -o nosuid,noexec,ptmxmode=0666,mode=0620,max=64 devpts dev/pts
 $b mount -t tmpfs -o "nosuid,size=$DISK" tmp tmp
 $b mount -t tmpfs -o nosuid,size=4k run run/umbel
 $b ln -s /proc/self/fd dev/fd

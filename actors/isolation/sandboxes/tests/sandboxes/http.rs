@@ -107,6 +107,7 @@ async fn repeated_conflicting_and_invalid_requests_get_their_status() {
         ("POST /sandboxes", ADA.into(), 201, "running"),
         ("POST /sandboxes", ADA.into(), 429, "limit of 2"),
         ("POST /templates", template(json!({ "resources": { "cpu": 0 } })), 400, "resources.cpu"),
+        ("POST /templates", template(json!({ "readable": ["/srv"] })), 400, "over REST"),
         ("POST /templates", template(json!({})), 409, "exists"),
         ("POST @/run", r#"{"command": []}"#.into(), 400, "program"),
         ("GET /sandboxes?agent_id=ada", String::new(), 200, "running"),

@@ -15,3 +15,4 @@ mod limits;
 mod network;
 mod pools;
 mod support;
+mod system;

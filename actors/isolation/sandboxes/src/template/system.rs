@@ -1,0 +1,70 @@
+//! The files and the environment that a template gives to its sandboxes.
+
+use std::collections::BTreeMap;
+use std::path::{Component, Path, PathBuf};
+
+use umbel_confine::Spec;
+
+use crate::error::require;
+use crate::{Resources, SandboxError, Template};
+
+/// The directories that each sandbox has of its own.
+const OWN: [&str; 6] = ["/.umbel", "/dev", "/proc", "/run/umbel", "/sys", "/tmp"];
+
+impl Template {
+    pub(super) fn check_paths(&self) -> Result<(), SandboxError> {
+        require(
+            self.root.as_ref().is_none_or(|root| root.is_absolute()),
+            "root must be an absolute path",
+        )?;
+        require(self.readable.len() <= 100, "readable must have at most 100 entries")?;
+        self.readable.iter().try_for_each(|path| {
+            require(
+                path.is_absolute() && path.components().all(|part| part != Component::ParentDir),
+                format_args!("readable: {path:?} must be an absolute path without .."),
+            )?;
+            let overlaps = |own: &str| path.starts_with(own) || Path::new(own).starts_with(path);
+            require(
+                !OWN.into_iter().chain(["/etc/hosts"]).any(overlaps),
+                format_args!(
+                    "readable: {path:?} overlaps with files that a sandbox has of its own: \
+                     name paths outside /etc/hosts, {}",
+                    OWN.join(", ")
+                ),
+            )
+        })
+    }
+
+    /// Adds the template's files to the description of a process. Returns the environment of its commands.
+    pub(crate) fn furnish(
+        &self,
+        spec: &mut Spec,
+    ) -> Result<BTreeMap<String, String>, SandboxError> {
+        if let Some(root) = &self.root {
+            spec.root = resolve("root", root)?;
+        }
+        for path in &self.readable {
+            spec.readable.push((resolve("readable", path)?, path.clone()));
+        }
+        let defaults = [
+            ("HOSTNAME", spec.hostname.clone()),
+            // `/usr` is read-only, so pip cannot break it, and installs into the home directory.
+            ("PIP_BREAK_SYSTEM_PACKAGES", "1".into()),
+            ("NPM_CONFIG_PREFIX", "~/.local".into()),
+            // Libraries such as numpy would start a thread for each of the host's cores.
+            ("OMP_NUM_THREADS", threads(self.resources).to_string()),
+        ];
+        let defaults = defaults.into_iter().map(|(name, value)| (name.into(), value));
+        Ok(defaults.chain(self.env.clone()).collect())
+    }
+}
+
+fn resolve(field: &str, path: &Path) -> Result<PathBuf, SandboxError> {
+    path.canonicalize()
+        .map_err(|why| SandboxError::Invalid(format!("{field} {}: {why}", path.display())))
+}
+
+/// Returns the size of a library's thread pool. It leaves most of the processes for other uses.
+fn threads(resources: Resources) -> u32 {
+    (resources.cpu.ceil() as u32).min(resources.processes / 4).max(1)
+}
