@@ -165,6 +165,12 @@ impl Inside {
         self.role
     }
 
+    /// Returns the only writable directory.
+    #[must_use]
+    pub fn home(&self) -> &std::path::Path {
+        &self.home
+    }
+
     /// Returns the socket to the application, which is descriptor 3.
     ///
     /// # Errors

@@ -116,6 +116,12 @@ async fn create_sandbox(
 ) -> Result<impl IntoResponse, Refusal> {
     let create = Create {
         level: new.isolation_level,
+        allow: new.allow,
+        settings: crate::create::Settings {
+            env: new.env,
+            directory: new.directory,
+            lifetime: new.lifetime_ms.map(std::time::Duration::from_millis),
+        },
         ..Create::new(&new.agent_id).template(&new.template_name)
     };
     let view = api.sandboxes.create(create).await?.view().await?;

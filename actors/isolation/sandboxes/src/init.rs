@@ -6,9 +6,10 @@ mod proxy;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd, RawFd};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,6 +128,11 @@ impl Init {
             Request::Ping => {}
             Request::MaySleep => self.await_closed_sockets().await?,
             Request::Setup(setup) => self.set_up(setup, &stream.link)?,
+            Request::Assign { env, directory } => {
+                self.setup.borrow_mut().env.extend(env);
+                self.setup.borrow_mut().directory = directory;
+                self.working_directory()?;
+            }
             Request::Run(program) => return self.run(program, stream).await.map(Item::Exit),
             Request::Stop => self.signal_all(Signal::STOP),
             Request::Continue => self.signal_all(Signal::CONT),
@@ -171,6 +177,17 @@ impl Init {
         }
         self.setup.replace(setup);
         Ok(())
+    }
+
+    /// Returns the directory in which commands start. Creates it, because a command may have removed it.
+    fn working_directory(&self) -> io::Result<PathBuf> {
+        let Some(directory) = &self.setup.borrow().directory else {
+            return Ok(self.inside.home().into());
+        };
+        let path = self.inside.home().join(directory);
+        fs::create_dir_all(&path).map(|()| path).map_err(|why| {
+            io::Error::other(format!("cannot create the working directory {directory}: {why}"))
+        })
     }
 
     fn signal_all(&self, signal: Signal) {

@@ -1,6 +1,7 @@
 //! The live processes of a sandbox, from a start or resume to the next hibernation or the end.
 
 mod image;
+mod settings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,6 +85,7 @@ impl Instance {
             forwards: (template.network != Network::None).then_some(forwards),
             processes: (level != Level::Process).then_some(quota.processes),
             memory_bytes: (level == Level::Vm).then_some(quota.memory_bytes),
+            directory: None,
         };
         instance.ask_within(level.start_within(), Request::Setup(setup)).await?;
         if let Some(image) = image {

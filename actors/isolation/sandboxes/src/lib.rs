@@ -37,6 +37,7 @@
 
 mod audit;
 mod command;
+mod create;
 mod error;
 #[cfg(feature = "http")]
 mod http;
@@ -56,11 +57,12 @@ mod view;
 
 pub use audit::{AuditQuery, AuditRecord};
 pub use command::{Command, Done, Exit};
+pub use create::Create;
 pub use error::SandboxError;
 pub use init::enter;
 pub use level::{HostSupport, Level};
 pub use network::Network;
-pub use options::{Create, SandboxesOptions, Tools};
+pub use options::{SandboxesOptions, Tools};
 pub use pool::{PoolOptions, PoolView};
 pub use sandbox::{Keep, SandboxRef, State};
 pub use sandboxes::Sandboxes;

@@ -30,6 +30,11 @@ const NO_STREAM: u64 = 0;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
     Setup(Setup),
+    /// Adds the variables and the working directory of one sandbox to its setup.
+    Assign {
+        env: BTreeMap<String, String>,
+        directory: Option<String>,
+    },
     /// Also ends a `Sleep`.
     Ping,
     /// Fails if a checkpoint could destroy the sandbox.
@@ -54,6 +59,8 @@ pub(crate) struct Setup {
     pub(crate) processes: Option<u64>,
     /// The memory limit, if the sandbox's own kernel enforces it.
     pub(crate) memory_bytes: Option<u64>,
+    /// The working directory of commands, relative to their home.
+    pub(crate) directory: Option<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -51,6 +51,17 @@ impl Target {
             .filter(|(host, _)| host.starts_with('[') || !host.contains(':'))?;
         Some(Self { host: canonical(host)?, port: port.parse().ok().filter(|port| *port > 0)? })
     }
+
+    /// Returns whether the host is a name, and not an address or the end of one.
+    fn is_name(&self) -> bool {
+        let last = self.host.rsplit('.').next().unwrap_or_default();
+        !self.host.contains(':') && last.starts_with(|first: char| first.is_ascii_alphabetic())
+    }
+
+    fn is_below(&self, domain: &Self) -> bool {
+        self.port == domain.port
+            && self.host.strip_suffix(&domain.host).is_some_and(|rest| rest.ends_with('.'))
+    }
 }
 
 impl fmt::Display for Target {
@@ -117,6 +128,8 @@ impl Rule {
 pub(crate) struct Policy {
     network: Network,
     allow: Vec<Target>,
+    /// The entries of `allow` that begin with `*.`, without that beginning.
+    domains: Vec<Target>,
     deny: Vec<Rule>,
 }
 
@@ -138,27 +151,32 @@ impl Policy {
         let invalid = |list, entry, form| {
             SandboxError::Invalid(format!("{list}: {entry:?} must have the form {form}"))
         };
-        let allow = allow
-            .iter()
-            .map(|entry| Target::parse(entry).ok_or_else(|| invalid("allow", entry, "host:port")));
+        let (mut hosts, mut domains) = (Vec::new(), Vec::new());
+        for entry in allow {
+            let (list, target) = match entry.strip_prefix("*.") {
+                Some(domain) => (&mut domains, Target::parse(domain).filter(Target::is_name)),
+                None => (&mut hosts, Target::parse(entry)),
+            };
+            list.push(target.ok_or_else(|| invalid("allow", entry, "host:port or *.domain:port"))?);
+        }
         let deny = deny.iter().map(|entry| {
             Rule::parse(entry)
                 .ok_or_else(|| invalid("deny", entry, "host, host:port or address/bits"))
         });
-        Ok(Self {
-            network: *network,
-            allow: allow.collect::<Result<_, _>>()?,
-            deny: deny.collect::<Result<_, _>>()?,
-        })
+        Ok(Self { network: *network, allow: hosts, domains, deny: deny.collect::<Result<_, _>>()? })
     }
 
     /// Returns whether the target's name may be looked up.
     fn permits_name(&self, target: &Target) -> bool {
-        (self.network == Network::Open || self.allow.contains(target))
+        (self.network == Network::Open
+            || self.allow.contains(target)
+            || self.domains.iter().any(|domain| target.is_below(domain)))
             && !self.deny.iter().any(|rule| rule.matches(target))
     }
 
     /// Returns whether the target may be reached at an address to which its name has resolved.
+    ///
+    /// A wildcard leads only to public addresses, because strangers may own names below its domain.
     fn permits(&self, target: &Target, address: IpAddr) -> bool {
         let resolved = Target { host: address.to_canonical().to_string(), port: target.port };
         let is_in = |networks: &[&str]| {
@@ -227,6 +245,30 @@ mod tests {
         assert!(!permits(template, "db.test:22", "10.0.0.5"));
         let policy = Policy::of(&Template::from_toml(template).unwrap()).unwrap();
         assert!(!policy.permits_name(&Target::parse("secret.db.test:5432").unwrap()));
+    }
+
+    #[test]
+    fn a_wildcard_allows_the_public_addresses_of_the_names_below_its_domain() {
+        let template = "network = 'restricted'\nallow = ['*.Site.test:443', '10.0.0.5:443']\ndeny = ['bad.site.test']";
+        for (target, address, wanted) in [
+            ("a.site.test:443", "203.0.113.7", true),
+            ("a.b.SITE.test.:443", "203.0.113.7", true),
+            ("a.site.test:443", "10.0.0.5", true),
+            ("a.site.test:443", "10.0.0.6", false),
+            ("a.site.test:443", "127.0.0.1", false),
+            ("a.site.test:80", "203.0.113.7", false),
+            ("site.test:443", "203.0.113.7", false),
+            ("website.test:443", "203.0.113.7", false),
+            ("a.site.test.other.test:443", "203.0.113.7", false),
+            ("a.bad.site.test:443", "203.0.113.7", false),
+        ] {
+            assert_eq!(permits(template, target, address), wanted, "{target} at {address}");
+        }
+        for entry in ["*:443", "*.:443", "*.a.test", "a.*.test:443", "*a.test:443", "*.0.0.1:80"] {
+            let template = format!("network = 'restricted'\nallow = ['{entry}']");
+            let error = Template::from_toml(&template).unwrap_err().to_string();
+            assert!(error.contains("*.domain:port"), "{entry}: {error}");
+        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The options of all sandboxes, and the request for one.
+//! The options of all sandboxes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use umbel_actors::storage::Storage;
 use umbel_confine::HostOptions;
 
 use crate::error::require;
-use crate::{Level, SandboxError, Schedule};
+use crate::{SandboxError, Schedule};
 
 /// The options of [`Sandboxes`](crate::Sandboxes).
 #[derive(Clone, Debug)]
@@ -65,35 +65,6 @@ pub enum Tools {
     Required,
     /// The sandbox starts without them.
     Wanted,
-}
-
-/// A request for a new sandbox.
-#[derive(Clone, Debug)]
-pub struct Create {
-    pub(crate) agent_id: String,
-    pub(crate) template: String,
-    pub(crate) level: Option<Level>,
-}
-
-impl Create {
-    /// Creates a request for an agent, with the template `basic-agent`.
-    ///
-    /// The id is any text of 1 to 128 bytes without control characters.
-    pub fn new(agent_id: impl Into<String>) -> Self {
-        Self { agent_id: agent_id.into(), template: "basic-agent".into(), level: None }
-    }
-
-    /// Sets the template.
-    #[must_use]
-    pub fn template(self, name: impl Into<String>) -> Self {
-        Self { template: name.into(), ..self }
-    }
-
-    /// Sets another isolation level than the template's.
-    #[must_use]
-    pub fn level(self, level: Level) -> Self {
-        Self { level: Some(level), ..self }
-    }
 }
 
 pub(crate) fn check_agent_id(id: &str) -> Result<(), SandboxError> {

@@ -5,12 +5,15 @@ mod fill;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde::Serialize;
 use tokio::time::Instant;
 use umbel_actors::Message;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 
 pub(crate) use self::fill::Pool;
+use crate::sandbox::SandboxMessage;
+use crate::sandbox::actor::Event;
 use crate::sandboxes::Shared;
 use crate::table::Table;
 use crate::{AuditRecord, Create, SandboxError, SandboxRef, Template};
@@ -79,21 +82,24 @@ pub(crate) async fn filled(shared: &Shared, template: &str) -> Result<(), Sandbo
     }
 }
 
-/// Hands the oldest ready sandbox to an agent, if there is one of the wanted level.
+/// The wait until a sandbox from a pool has accepted its settings.
+type Assigning = BoxFuture<'static, Result<(), SandboxError>>;
+
+/// Hands the oldest ready sandbox to an agent, if there is one of the wanted level and network.
 pub(crate) fn take(
     shared: &Shared,
     create: &Create,
     by: &Arc<str>,
-) -> Result<Option<SandboxRef>, SandboxError> {
+) -> Result<Option<(SandboxRef, Assigning)>, SandboxError> {
     let Table { pools, entries, .. } = &mut *shared.table.lock();
     let Some(pool) = pools.get_mut(&create.template) else { return Ok(None) };
-    let is_alive = |id: &String| {
-        entries
-            .get(id)
-            .and_then(|entry| entry.instance.upgrade())
-            .is_some_and(|instance| instance.is_alive())
+    let alive = pool.ready.iter().enumerate().find_map(|(index, id)| {
+        let instance = entries.get(id)?.instance.upgrade()?;
+        instance.is_alive().then_some((index, instance))
+    });
+    let Some((index, instance)) = alive.filter(|_| create.allow.is_empty()) else {
+        return Ok(None);
     };
-    let Some(index) = pool.ready.iter().position(is_alive) else { return Ok(None) };
     let entry = entries.get_mut(&pool.ready[index]).expect("a live sandbox has an entry");
     if create.level.is_some_and(|level| level != entry.view.isolation_level) {
         return Ok(None);
@@ -105,8 +111,14 @@ pub(crate) fn take(
     })?;
     pool.ready.remove(index);
     (entry.view.agent_id, entry.assigned) = (agent_id, Some(Instant::now()));
+    entry.settings = create.settings.clone();
+    if entry.settings.lifetime.is_some() {
+        // The mailbox has room, because no caller has had its address.
+        let _ = entry.sandbox.address.try_tell(SandboxMessage::Event(Event::Assigned));
+    }
     shared.refill.notify_one();
-    Ok(Some(SandboxRef { by: by.clone(), ..entry.sandbox.clone() }))
+    let sandbox = SandboxRef { by: by.clone(), ..entry.sandbox.clone() };
+    Ok(Some((sandbox, Box::pin(instance.assign(&entry.settings)))))
 }
 
 /// The actor that fills all pools. They are in the table, and survive its restart.

@@ -12,7 +12,6 @@ use umbel_confine::Host;
 
 use crate::audit::Audit;
 use crate::error::require;
-use crate::options::check_agent_id;
 use crate::table::{Entry, Table};
 use crate::{
     AuditQuery, AuditRecord, Create, HostSupport, PoolOptions, PoolView, SandboxError, SandboxRef,
@@ -113,12 +112,17 @@ impl Sandboxes {
     ///
     /// # Errors
     /// Returns [`SandboxError::Unsupported`] if the host lacks the level. No weaker one is used.
+    /// Returns [`SandboxError::Invalid`] for an invalid setting, or a directory that cannot be created.
     pub async fn create(&self, create: Create) -> Result<SandboxRef, SandboxError> {
-        check_agent_id(&create.agent_id)?;
-        match pool::take(&self.shared, &create, &self.by)? {
-            Some(sandbox) => Ok(sandbox),
-            None => self.shared.start_sandbox(create, self.by.clone()).await,
+        create.check()?;
+        let Some((sandbox, assigned)) = pool::take(&self.shared, &create, &self.by)? else {
+            return self.shared.start_sandbox(create, self.by.clone()).await;
+        };
+        if let Err(why) = assigned.await {
+            sandbox.terminate().await?;
+            return Err(why);
         }
+        Ok(sandbox)
     }
 
     /// Returns a sandbox of a template, as [`Sandboxes::create`] does. With a warm pool, it never waits.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use umbel_actors::Restart;
 
+use crate::create::Settings;
 use crate::instance::{Instance, Plan};
 use crate::network::{Guard, Policy};
 use crate::pool::Pool;
@@ -32,6 +33,7 @@ pub(crate) struct Entry {
     guard: Arc<Guard>,
     /// The time at which an agent got the sandbox.
     pub(crate) assigned: Option<Instant>,
+    pub(crate) settings: Settings,
     /// Whether the sandbox has failed and holds nothing.
     pub(crate) is_lost: bool,
 }
@@ -111,6 +113,7 @@ impl Shared {
             instance: Weak::new(),
             guard,
             assigned,
+            settings: create.settings,
             is_lost: false,
         };
         self.table.lock().insert(entry, self.options.sandboxes_max)?;
@@ -123,8 +126,7 @@ impl Shared {
     }
 
     fn plan(self: &Arc<Self>, create: &Create) -> Result<Plan, SandboxError> {
-        let mut template = self.templates().get(&create.template)?;
-        template.isolation = create.level.unwrap_or(template.isolation);
+        let mut template = create.adapt(self.templates().get(&create.template)?)?;
         if template.resources.cpu > self.cores as f64 {
             self.cpu_warning.call_once(|| {
                 tracing::warn!(
@@ -183,6 +185,10 @@ impl Shared {
             refused,
             ..view
         })
+    }
+
+    pub(crate) fn settings(&self, id: &str) -> Settings {
+        self.table.lock().entries.get(id).map(|entry| entry.settings.clone()).unwrap_or_default()
     }
 
     /// Returns the record of a successful operation on a sandbox.

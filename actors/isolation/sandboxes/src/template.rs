@@ -31,7 +31,7 @@ pub struct Template {
     pub tools: Vec<String>,
     /// The kind of network access.
     pub network: Network,
-    /// The addresses that the sandbox may reach, each as `host:port`. At most 100.
+    /// The addresses that the sandbox may reach, each as `host:port` or `*.domain:port`. At most 100.
     pub allow: Vec<String>,
     /// The addresses that it may never reach: `host`, `host:port` or `address/bits`. At most 100.
     pub deny: Vec<String>,

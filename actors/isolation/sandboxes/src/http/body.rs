@@ -30,6 +30,16 @@ pub(super) struct NewSandbox {
     pub(super) template_name: String,
     /// Default: the template's level.
     pub(super) isolation_level: Option<Level>,
+    /// The environment variables of all commands, in addition to the template's.
+    #[serde(default)]
+    pub(super) env: BTreeMap<String, String>,
+    /// The addresses that it may reach, in addition to the template's: `host:port` or `*.domain:port`.
+    #[serde(default)]
+    pub(super) allow: Vec<String>,
+    /// The working directory of all commands. Default: `$HOME`.
+    pub(super) directory: Option<String>,
+    /// The age at which it is terminated. Default: none.
+    pub(super) lifetime_ms: Option<u64>,
 }
 
 #[derive(Deserialize, ToSchema)]

@@ -110,6 +110,8 @@ impl Init {
         };
         if !program.is_trusted {
             command.envs(&self.setup.borrow().env).envs(&program.env);
+            // If a file is in its way, a command must still be able to remove that file.
+            command.current_dir(self.working_directory().unwrap_or(self.inside.home().into()));
         }
         if let Some(agent_id) = &program.agent_id {
             command.env("UMBEL_AGENT", agent_id);

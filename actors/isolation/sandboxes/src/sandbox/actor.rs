@@ -26,6 +26,10 @@ pub(crate) enum Event {
     Died(Weak<Instance>, SandboxError),
     Ran(Box<(AuditRecord, Result<Done, SandboxError>, Answer<Done>)>),
     Pinged(Result<(), SandboxError>, Answer<()>),
+    /// An agent has got the sandbox from a pool.
+    Assigned,
+    /// The lifetime has ended.
+    Expired,
     Tick,
     Forget,
 }
@@ -82,6 +86,7 @@ impl Actor for Sandbox {
 
     async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
         self.begin(Work::Create, &self.creator.clone(), context);
+        self.watch_lifetime(context);
         if let Some(period) = self.plan.shared.options.schedule.period() {
             context.send_interval(period, || SandboxMessage::Event(Event::Tick));
         }
@@ -190,6 +195,8 @@ impl Sandbox {
                 self.commands -= 1;
                 reply.send(result);
             }
+            Event::Assigned => self.watch_lifetime(context),
+            Event::Expired => self.schedule(Goal::Terminated),
             Event::Tick => self.follow_schedule(),
             Event::Forget => context.stop(),
         }
@@ -335,6 +342,20 @@ impl Sandbox {
                 Some(State::Hibernated) => Goal::Hibernated(template.isolation.keeps()),
                 Some(_) => Goal::Terminated,
             };
+        self.schedule(goal);
+    }
+
+    fn watch_lifetime(&self, context: &Context<Self>) {
+        let Plan { shared, id, .. } = &*self.plan;
+        let rest = shared.table.lock().entries.get(id).and_then(|entry| {
+            Some(entry.settings.lifetime?.saturating_sub(entry.assigned?.elapsed()))
+        });
+        if let Some(rest) = rest {
+            context.send_after(rest, SandboxMessage::Event(Event::Expired));
+        }
+    }
+
+    fn schedule(&mut self, goal: Goal) {
         self.scheduled = Some(goal.state());
         self.waiting.push_back(Waiter { goal, by: "schedule".into(), then: Then::Nothing });
     }

@@ -86,7 +86,9 @@ async fn start(plan: &Plan, image: Option<&Image>) -> Result<Body, SandboxError>
             tools::check(&instance, &plan.template.tools).await?;
             shared.has_tools.lock().insert(plan.template_name.clone());
         }
-        Ok(Body::Live(Arc::new(instance)))
+        let instance = Arc::new(instance);
+        instance.assign(&shared.settings(&plan.id)).await?;
+        Ok(Body::Live(instance))
     });
     started.await.map_err(|_| {
         SandboxError::Failed(format!("the sandbox did not start within {} s", within.as_secs()))

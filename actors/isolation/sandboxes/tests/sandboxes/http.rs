@@ -84,11 +84,12 @@ async fn every_operation_of_the_openapi_page_answers_its_example_as_described() 
 #[tokio::test]
 async fn repeated_conflicting_and_invalid_requests_get_their_status() {
     let client = Client::start().await;
-    let with = |field: &str, value: &str| {
+    let own = |field: &str, value: Value| {
         let mut body: Value = ADA.parse().unwrap();
-        body[field] = value.into();
+        body[field] = value;
         body.to_string()
     };
+    let with = |field: &str, value: &str| own(field, value.into());
     let template = |template| json!({ "name": "small", "template": template }).to_string();
     let sandbox = client.create().await;
     for (route, body, status, text) in [
@@ -104,6 +105,10 @@ async fn repeated_conflicting_and_invalid_requests_get_their_status() {
         ("POST /sandboxes", with("template_name", "none"), 404, "web-navigator"),
         ("POST /sandboxes", with("isolation_level", "jail"), 400, "`process`, `container`, `vm`"),
         ("POST /sandboxes", with("isolation_level", "vm"), 501, "level vm needs"),
+        ("POST /sandboxes", with("directory", "/usr/work"), 400, "working directory /usr/work"),
+        ("POST /sandboxes", own("allow", json!(["a.test"])), 400, "host:port"),
+        ("POST /sandboxes", own("env", json!({ "a=": "" })), 400, "env: a name"),
+        ("POST /sandboxes", own("lifetime_ms", json!(0)), 400, "lifetime must be"),
         ("POST /sandboxes", ADA.into(), 201, "running"),
         ("POST /sandboxes", ADA.into(), 429, "limit of 2"),
         ("POST /templates", template(json!({ "resources": { "cpu": 0 } })), 400, "resources.cpu"),

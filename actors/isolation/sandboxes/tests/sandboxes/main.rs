@@ -14,5 +14,6 @@ mod lifecycle;
 mod limits;
 mod network;
 mod pools;
+mod settings;
 mod support;
 mod system;
