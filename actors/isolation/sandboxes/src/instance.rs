@@ -35,6 +35,8 @@ pub(crate) struct Plan {
     pub(crate) template_name: String,
     pub(crate) template: Template,
     pub(crate) guard: Arc<Guard>,
+    /// The place of its image, if there is a state directory.
+    pub(crate) slot: Option<Arc<crate::store::Slot>>,
 }
 
 /// A started sandbox. Dropping it kills all its processes.

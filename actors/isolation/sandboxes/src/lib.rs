@@ -28,6 +28,7 @@
 //! | [`Template`], [`Level`], [`Network`] | isolation, limits and network lists |
 //! | [`Sandboxes::pool`], [`Sandboxes::acquire`] | warm pools |
 //! | [`Schedule`] | cleaning up idle sandboxes |
+//! | [`SandboxesOptions::state_directory`] | sandboxes and templates that survive a restart |
 //! | [`Sandboxes::audit`] | the audit log |
 //! | `Sandboxes::mount`, with the feature `http` | the REST API |
 //!
@@ -48,9 +49,11 @@ mod link;
 mod network;
 mod options;
 mod pool;
+mod restart;
 mod sandbox;
 mod sandboxes;
 mod schedule;
+mod store;
 mod table;
 mod template;
 mod view;

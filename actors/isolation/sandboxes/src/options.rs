@@ -23,6 +23,9 @@ pub struct SandboxesOptions {
     pub tools: Tools,
     /// The storage of the audit log. Default: only the last 10,000 records, in memory.
     pub audit: Option<Arc<dyn Storage>>,
+    /// The directory in which hibernated sandboxes and registered templates survive a restart.
+    /// Only one application can use it at a time. Default: none, and nothing survives.
+    pub state_directory: Option<PathBuf>,
     /// The directory with `boot`, `lib/modules` and `bin/busybox` for virtual machines. Default: `/`.
     pub vm_files: PathBuf,
     /// Whether virtual machines use KVM if the host has it. Otherwise they are emulated. Default: true.
@@ -37,6 +40,7 @@ impl Default for SandboxesOptions {
             schedule: Schedule::default(),
             tools: Tools::Required,
             audit: None,
+            state_directory: None,
             vm_files: "/".into(),
             vm_uses_kvm: true,
         }

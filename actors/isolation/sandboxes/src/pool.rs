@@ -51,10 +51,19 @@ pub struct PoolView {
 }
 
 pub(crate) fn check(shared: &Shared, template: &Template, size: usize) -> Result<(), SandboxError> {
-    if size > SIZE_MAX {
-        return Err(SandboxError::full("sandboxes in a pool", SIZE_MAX));
-    }
+    check_size(size)?;
     shared.support.check(template).map(drop)
+}
+
+pub(crate) fn check_size(size: usize) -> Result<(), SandboxError> {
+    if size > SIZE_MAX { Err(SandboxError::full("sandboxes in a pool", SIZE_MAX)) } else { Ok(()) }
+}
+
+/// Ends the pool of a template that was replaced, including the sandboxes that are still starting.
+pub(crate) fn outdate(shared: &Shared, template: &str) {
+    if shared.table.lock().pools.get_mut(template).map(Pool::outdate).is_some() {
+        resize(shared, template, 0);
+    }
 }
 
 pub(crate) fn resize(shared: &Shared, template: &str, size: usize) {
@@ -128,7 +137,8 @@ pub(crate) struct Filler(pub(crate) Arc<Shared>);
 pub(crate) enum Fill {
     Woken,
     Retry,
-    Started(String, Result<SandboxRef, SandboxError>),
+    /// A start has ended, for a template in the given generation of its pool.
+    Started(String, u64, Result<SandboxRef, SandboxError>),
 }
 
 impl Actor for Filler {
@@ -151,14 +161,15 @@ impl Actor for Filler {
                 context.pipe_to_self(woken, |()| Fill::Woken);
             }
             Fill::Retry => {}
-            Fill::Started(template, Ok(sandbox)) => {
+            Fill::Started(template, generation, Ok(sandbox)) => {
                 // A sandbox that has died meanwhile has no entry.
                 let id = Some(sandbox.id().to_owned()).filter(|id| entries.contains_key(id));
-                if !pools.entry(template).or_default().succeed(id) {
+                let pool = pools.entry(template).or_default();
+                if !pool.succeed(id.filter(|_| generation == pool.generation)) {
                     sandbox.address.stop();
                 }
             }
-            Fill::Started(template, Err(why)) => {
+            Fill::Started(template, _, Err(why)) => {
                 if let Some(delay) =
                     pools.entry(template.clone()).or_default().fail(Instant::now(), why.clone())
                 {
@@ -170,10 +181,10 @@ impl Actor for Filler {
         for (template, pool) in pools {
             while pool.begin(Instant::now(), self.0.cores) {
                 let (shared, template) = (self.0.clone(), template.clone());
-                let create = Create::new("").template(&template);
+                let (create, generation) = (Create::new("").template(&template), pool.generation);
                 context.pipe_to_self(
                     async move { shared.start_sandbox(create, "pool".into()).await },
-                    |started| Fill::Started(template, started),
+                    move |started| Fill::Started(template, generation, started),
                 );
             }
         }

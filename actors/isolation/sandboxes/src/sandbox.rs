@@ -5,6 +5,7 @@ mod lifecycle;
 mod work;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -47,6 +48,9 @@ pub struct SandboxRef {
     pub(crate) id: Arc<str>,
     pub(crate) by: Arc<str>,
     pub(crate) address: Address<SandboxMessage>,
+    /// Whether the sandbox outlives its actor, in the state directory. Only its own node knows.
+    #[serde(skip)]
+    pub(crate) lasts: Arc<AtomicBool>,
 }
 
 impl SandboxRef {
@@ -95,8 +99,14 @@ impl SandboxRef {
     }
 
     /// Ends the sandbox in any state, and removes its files. Processes have 5 s after SIGTERM.
+    ///
+    /// # Errors
+    /// Returns an error if the state directory cannot be changed, as after a shutdown.
     pub async fn terminate(&self) -> Result<(), SandboxError> {
         match self.reach(Goal::Terminated).await {
+            Err(SandboxError::WrongState { .. }) if self.is_lasting() => Err(SandboxError::failed(
+                "the sandboxes were shut down: terminate this one after the next start",
+            )),
             Err(SandboxError::WrongState { state: State::Terminated, .. }) => Ok(()),
             result => result,
         }
@@ -110,6 +120,10 @@ impl SandboxRef {
     /// Checks that the init process of a running sandbox answers.
     pub async fn ping(&self) -> Result<(), SandboxError> {
         flatten(self.address.ask_within(CHANGE_WITHIN, SandboxMessage::Ping).await, State::Running)
+    }
+
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.lasts.load(Ordering::SeqCst)
     }
 
     async fn reach(&self, goal: Goal) -> Result<(), SandboxError> {

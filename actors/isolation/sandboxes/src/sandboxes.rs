@@ -12,6 +12,7 @@ use umbel_confine::Host;
 
 use crate::audit::Audit;
 use crate::error::require;
+use crate::store::Store;
 use crate::table::{Entry, Table};
 use crate::{
     AuditQuery, AuditRecord, Create, HostSupport, PoolOptions, PoolView, SandboxError, SandboxRef,
@@ -35,6 +36,7 @@ pub(crate) struct Shared {
     pub(crate) host: Host,
     pub(crate) support: HostSupport,
     pub(crate) audit: Audit,
+    pub(crate) store: Option<Arc<Store>>,
     pub(crate) children: SupervisorRef,
     pub(crate) table: Mutex<Table>,
     pub(crate) templates: Mutex<BTreeMap<String, Template>>,
@@ -59,8 +61,12 @@ impl Shared {
 impl Sandboxes {
     /// Finds the host's levels, removes the leftovers of dead applications, and opens the audit log.
     ///
+    /// Loads the templates and the hibernated sandboxes of the
+    /// [state directory](SandboxesOptions::state_directory). [`Sandboxes::problems`] names the damaged ones.
+    ///
     /// # Errors
-    /// Returns an error if the host lacks Landlock or seccomp, or the audit log cannot be opened.
+    /// Returns an error if the host lacks Landlock or seccomp, the audit log cannot be opened, or
+    /// the state directory is unusable or in use.
     pub async fn start(system: &System, options: SandboxesOptions) -> Result<Self, SandboxError> {
         Self::starting(system, options).await
     }
@@ -75,6 +81,11 @@ impl Sandboxes {
                 (1..=100_000).contains(&options.sandboxes_max),
                 "sandboxes_max must be from 1 to 100,000",
             )?;
+            let (store, content) = match &options.state_directory {
+                Some(root) => Some(Store::open(root).await?),
+                None => None,
+            }
+            .unzip();
             let host = Host::open(init::TASK, options.host.clone()).await?;
             let support = HostSupport::find(host.layers(), &options).await;
             let (audit, writer) = Audit::open(system, options.audit.clone()).await?;
@@ -91,6 +102,7 @@ impl Sandboxes {
                 host,
                 support,
                 audit,
+                store: store.clone(),
                 children: children.ok_or_else(|| SandboxError::failed("the system is stopping"))?,
                 table: Mutex::default(),
                 templates: Mutex::new(template::built_in()),
@@ -101,6 +113,15 @@ impl Sandboxes {
                 refill: Notify::new(),
                 filled: Notify::new(),
             });
+            if let Some((store, content)) = store.zip(content) {
+                shared.load(&store, content).await;
+                let supervisor = supervisor.clone();
+                // The shutdown of the system frees the directory, too.
+                tokio::spawn(async move {
+                    supervisor.ended().await;
+                    store.close().await;
+                });
+            }
             let for_pools = shared.clone();
             let pools = system.supervised("sandbox-pools", move || pool::Filler(for_pools.clone()));
             supervisor.start_child(pools).await.map_err(SandboxError::failed)?;
@@ -219,9 +240,23 @@ impl Sandboxes {
         Self { by: caller.into(), ..self.clone() }
     }
 
+    /// Returns the problems of the state directory, at most 10,000. Each is also in the log.
+    ///
+    /// They are the records that the start has skipped, and the sandboxes that the shutdown has lost.
+    #[must_use]
+    pub fn problems(&self) -> Vec<String> {
+        self.shared.store.as_ref().map(|store| store.problems.lock().clone()).unwrap_or_default()
+    }
+
     /// Kills all sandboxes, removes their images, and closes the audit log.
+    ///
+    /// With a [state directory](SandboxesOptions::state_directory), it hibernates the sandboxes of
+    /// agents instead, and keeps their images. It does not wait for their commands.
     pub async fn shutdown(&self) {
         self.supervisor.stop().await;
+        if let Some(store) = self.shared.store.clone() {
+            store.close().await;
+        }
     }
 
     fn reference(&self, entry: &Entry) -> SandboxRef {

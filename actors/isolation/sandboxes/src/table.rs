@@ -5,19 +5,25 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_actors::Restart;
+use umbel_actors::{Address, ChildSpec, Restart, Shutdown};
 
 use crate::create::Settings;
 use crate::instance::{Instance, Plan};
 use crate::network::{Guard, Policy};
 use crate::pool::Pool;
+use crate::sandbox::SandboxMessage;
 use crate::sandbox::actor::Sandbox;
 use crate::sandboxes::Shared;
-use crate::{AuditRecord, Create, SandboxError, SandboxRef, SandboxView, State, audit, template};
+use crate::store::Slot;
+use crate::{
+    AuditRecord, Create, SandboxError, SandboxRef, SandboxView, State, Template, audit, template,
+};
 
 /// The time for which the id of a terminated sandbox is remembered, and the number of such ids.
 const REMEMBERED_FOR: Duration = Duration::from_secs(600);
 const REMEMBERED_MAX: usize = 10_000;
+/// The time that a shutdown has for all hibernations, which take turns.
+const HIBERNATE_ALL: Shutdown = Shutdown::Timeout(Duration::from_secs(3_600));
 
 #[derive(Default)]
 pub(crate) struct Table {
@@ -34,8 +40,26 @@ pub(crate) struct Entry {
     /// The time at which an agent got the sandbox.
     pub(crate) assigned: Option<Instant>,
     pub(crate) settings: Settings,
+    /// A loss or a failure that no caller got as an error. The view shows it as the reason.
+    pub(crate) notice: Option<String>,
     /// Whether the sandbox has failed and holds nothing.
     pub(crate) is_lost: bool,
+}
+
+impl Entry {
+    pub(crate) fn new(view: SandboxView, plan: &Plan, address: Address<SandboxMessage>) -> Self {
+        let id = plan.id.as_str().into();
+        Self {
+            sandbox: SandboxRef { id, by: "umbel".into(), address, lasts: Arc::default() },
+            assigned: view.agent_id.is_some().then(Instant::now),
+            view,
+            instance: Weak::new(),
+            guard: plan.guard.clone(),
+            settings: Settings::default(),
+            notice: None,
+            is_lost: false,
+        }
+    }
 }
 
 impl Table {
@@ -73,7 +97,7 @@ impl Shared {
                 running.map(|()| sandbox)
             };
             if let Err(Ok(unwanted)) = answer.send(started.await) {
-                unwanted.address.stop();
+                let _ = unwanted.terminate().await;
             }
         });
         answered.await.map_err(SandboxError::failed)?
@@ -84,60 +108,87 @@ impl Shared {
         create: Create,
         by: Arc<str>,
     ) -> Result<SandboxRef, SandboxError> {
-        let plan = Arc::new(self.plan(&create)?);
-        let (id, guard) = (plan.id.clone(), plan.guard.clone());
+        let template = create.adapt(self.templates().get(&create.template)?)?;
+        let id = self.new_id();
+        let hostname = template::hostname(&create.template, self.system.random());
+        let plan = self.plan(id, (create.template, template), hostname)?;
         let view = SandboxView {
-            id: id.clone(),
             agent_id: Some(create.agent_id).filter(|id| !id.is_empty()),
-            template_name: create.template,
+            isolation_layers: self.support.check(&plan.template)?,
+            ..self.first_view(&plan)
+        };
+        let (for_actor, creator) = (plan.clone(), by.clone());
+        let child = self.system.supervised(format!("sandbox-{}", plan.id), move || {
+            Sandbox::new(for_actor.clone(), creator.clone())
+        });
+        let mut entry = Entry::new(view, &plan, child.handle().clone());
+        entry.settings = create.settings;
+        let sandbox = SandboxRef { by, ..entry.sandbox.clone() };
+        self.table.lock().insert(entry, self.options.sandboxes_max)?;
+        self.supervise(&plan.id, child).await.map(|()| sandbox)
+    }
+
+    /// Returns an unused id. A system with a fixed seed draws the ids of its earlier run again.
+    fn new_id(&self) -> String {
+        loop {
+            let id = format!("{:016x}", self.system.random());
+            let is_stored = self.store.as_ref().is_some_and(|it| it.sandbox_path(&id).exists());
+            if !is_stored && !self.table.lock().entries.contains_key(&id) {
+                return id;
+            }
+        }
+    }
+
+    /// Returns the view of a sandbox that is being created, without its agent and its layers.
+    pub(crate) fn first_view(&self, plan: &Plan) -> SandboxView {
+        SandboxView {
+            id: plan.id.clone(),
+            agent_id: None,
+            template_name: plan.template_name.clone(),
             isolation_level: plan.template.isolation,
             hostname: plan.hostname.clone(),
             status: State::Creating,
-            isolation_layers: self.support.check(&plan.template)?,
+            isolation_layers: Vec::new(),
             resources: plan.template.resources,
             created_at: audit::timestamp(self.system.clock().now()),
             reason: None,
             memory_bytes: 0,
             throttled_seconds: 0.0,
             refused: BTreeMap::new(),
-        };
-        let creator = by.clone();
-        let child = self.system.supervised(format!("sandbox-{id}"), move || {
-            Sandbox::new(plan.clone(), creator.clone())
-        });
-        let sandbox = SandboxRef { id: id.as_str().into(), by, address: child.handle().clone() };
-        let assigned = view.agent_id.is_some().then(Instant::now);
-        let entry = Entry {
-            sandbox: sandbox.clone(),
-            view,
-            instance: Weak::new(),
-            guard,
-            assigned,
-            settings: create.settings,
-            is_lost: false,
-        };
-        self.table.lock().insert(entry, self.options.sandboxes_max)?;
-        // A restart would be of no use, because the state was in the sandbox's processes.
-        if let Err(why) = self.children.start_child(child.restart(Restart::Temporary)).await {
-            self.remove(&id);
-            return Err(SandboxError::Failed(format!("cannot start a sandbox: {why}")));
         }
-        Ok(sandbox)
     }
 
-    fn plan(self: &Arc<Self>, create: &Create) -> Result<Plan, SandboxError> {
-        let mut template = create.adapt(self.templates().get(&create.template)?)?;
+    /// Starts the actor of a sandbox that has an entry. Removes the entry after an error.
+    pub(crate) async fn supervise(
+        &self,
+        id: &str,
+        child: ChildSpec<Address<SandboxMessage>>,
+    ) -> Result<(), SandboxError> {
+        let shutdown = self.store.as_ref().map_or(Shutdown::DEFAULT, |_| HIBERNATE_ALL);
+        // A restart would be of no use, because the state was in the sandbox's processes.
+        let child = child.restart(Restart::Temporary).shutdown(shutdown);
+        self.children.start_child(child).await.map(drop).map_err(|why| {
+            self.remove(id);
+            SandboxError::Failed(format!("cannot start a sandbox: {why}"))
+        })
+    }
+
+    pub(crate) fn plan(
+        self: &Arc<Self>,
+        id: String,
+        (template_name, mut template): (String, Template),
+        hostname: String,
+    ) -> Result<Arc<Plan>, SandboxError> {
         if template.resources.cpu > self.cores as f64 {
             self.cpu_warning.call_once(|| {
                 tracing::warn!(
-                    template = create.template,
+                    template = template_name,
                     self.cores,
                     "resources.cpu is capped at the host's cores"
                 )
             });
             template.resources.cpu = self.cores as f64;
         }
-        let id = format!("{:016x}", self.system.random());
         let (shared, sandbox) = (Arc::downgrade(self), id.clone());
         let guard = Guard::new(Policy::of(&template)?, move |address| {
             if let Some(shared) = shared.upgrade() {
@@ -149,15 +200,9 @@ impl Shared {
                 });
             }
         });
-        let hostname = template::hostname(&create.template, self.system.random());
-        Ok(Plan {
-            shared: self.clone(),
-            id,
-            hostname,
-            template_name: create.template.clone(),
-            template,
-            guard: Arc::new(guard),
-        })
+        let slot = self.store.as_ref().map(|store| Slot::new(store, &id));
+        let (shared, guard) = (self.clone(), Arc::new(guard));
+        Ok(Arc::new(Plan { shared, id, hostname, template_name, template, guard, slot }))
     }
 
     pub(crate) fn remove(&self, id: &str) {
@@ -166,10 +211,12 @@ impl Shared {
         if let Some(pool) = table.pools.get_mut(&entry.view.template_name) {
             pool.ready.retain(|ready| ready != id);
         }
-        if table.terminated.len() >= REMEMBERED_MAX {
-            table.terminated.pop_front();
+        if !entry.sandbox.is_lasting() {
+            if table.terminated.len() >= REMEMBERED_MAX {
+                table.terminated.pop_front();
+            }
+            table.terminated.push_back((Instant::now(), entry.view.id));
         }
-        table.terminated.push_back((Instant::now(), entry.view.id));
         self.refill.notify_one();
     }
 
@@ -189,6 +236,19 @@ impl Shared {
 
     pub(crate) fn settings(&self, id: &str) -> Settings {
         self.table.lock().entries.get(id).map(|entry| entry.settings.clone()).unwrap_or_default()
+    }
+
+    pub(crate) fn notice(&self, id: &str) -> Option<String> {
+        self.table.lock().entries.get(id)?.notice.clone()
+    }
+
+    pub(crate) fn set_notice(&self, id: &str, notice: Option<String>) {
+        if let Some(notice) = &notice {
+            tracing::warn!(sandbox = id, "{notice}");
+        }
+        if let Some(entry) = self.table.lock().entries.get_mut(id) {
+            entry.notice = notice;
+        }
     }
 
     /// Returns the record of a successful operation on a sandbox.

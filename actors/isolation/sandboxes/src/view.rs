@@ -29,7 +29,8 @@ pub struct SandboxView {
     pub resources: Resources,
     /// The time of its creation, by RFC 3339.
     pub created_at: String,
-    /// The reason why it has failed.
+    /// The reason why it has failed, why its last hibernation has lost its processes, or why the
+    /// schedule cannot hibernate it.
     pub reason: Option<String>,
     /// The host's memory that it uses. Zero without a cgroup.
     pub memory_bytes: u64,

@@ -1,8 +1,10 @@
 //! Hibernation: the state of a sandbox in files of the host.
 
+mod kept;
+
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 use tokio::fs::File;
@@ -21,22 +23,31 @@ const VERSION: &str = "umbel-image 1\n";
 /// The flag with which tar goes on after files that change, vanish or cannot be read.
 const LENIENT: &str = " --ignore-failed-read";
 
-/// The state of a hibernated sandbox. Dropping it removes its files.
-///
-/// An image does not outlive its application. Only the sandbox and `runsc` parse its content.
+/// The state of a hibernated sandbox. Only the sandbox and `runsc` parse its content.
 pub(crate) struct Image {
     pub(super) keep: Keep,
     /// The reason why it has only the files, although the memory was wanted.
     pub(crate) loss: Option<SandboxError>,
-    directory: TempDir,
+    path: PathBuf,
+    /// The owner of its files, which removes them. An image in the state directory has none.
+    temporary: Option<TempDir>,
+    /// The size that the archive must have, if it is known.
+    archive_bytes: Option<u64>,
 }
 
 impl Image {
     pub(super) fn path(&self) -> &Path {
-        self.directory.path()
+        &self.path
     }
 
     pub(super) fn check(&self) -> Result<(), SandboxError> {
+        let archive = self.path.join(ARCHIVE);
+        if let Some(bytes) = self.archive_bytes.filter(|_| self.keep == Keep::Files)
+            && !archive.metadata().is_ok_and(|found| found.len() == bytes)
+        {
+            let why = format!("cannot resume: {} must have {bytes} bytes", archive.display());
+            return Err(SandboxError::Failed(why));
+        }
         let path = self.path().join(VERSION_FILE);
         let why = match fs::read(&path) {
             Ok(version) if version == VERSION.as_bytes() => return Ok(()),
@@ -65,14 +76,28 @@ impl Instance {
     pub(crate) async fn hibernate(&self, plan: &Plan, keep: Keep) -> Result<Image, SandboxError> {
         let mut builder = tempfile::Builder::new();
         builder.prefix("image-").permissions(Permissions::from_mode(0o700));
-        let directory = builder.tempdir_in(plan.shared.host.directory())?;
+        let base = plan.slot.as_ref().map(|slot| slot.store.unfinished());
+        let directory = builder.tempdir_in(base.unwrap_or(plan.shared.host.directory().into()))?;
         fs::write(directory.path().join(VERSION_FILE), VERSION)?;
-        let mut image = Image { keep, loss: None, directory };
+        let (path, temporary) = (directory.path().into(), Some(directory));
+        let mut image = Image { keep, loss: None, path, temporary, archive_bytes: None };
         let disk_bytes = plan.template.resources.quota().disk_bytes;
-        let (saved, undo) = match keep {
+        let (mut saved, undo) = match keep {
             Keep::Files => (self.save_files(&image, disk_bytes).await, Request::Continue),
             Keep::Memory => (self.save_memory(&mut image, disk_bytes).await, Request::Ping),
         };
+        if let (Ok(()), Some(slot)) = (&saved, &plan.slot) {
+            (image, saved) = image.store(plan, slot).await;
+            // The checkpoint has ended the processes, so the image is all that is left.
+            if let (Keep::Memory, Err(why)) = (keep, &saved) {
+                let loss =
+                    format!("the image can be resumed, but will not survive a restart: {why}");
+                (image.loss, saved) = (Some(SandboxError::Failed(loss)), Ok(()));
+            }
+        } else if saved.is_ok() && image.keep == Keep::Memory {
+            // The same binary will restore the memory, and so it does not need the files.
+            let _ = tokio::fs::remove_file(image.path().join(ARCHIVE)).await;
+        }
         if let Err(why) = saved {
             let _ = self.ask(undo).await;
             return Err(SandboxError::Failed(format!("cannot hibernate: {why}")));
@@ -96,7 +121,7 @@ impl Instance {
         self.ask(Request::MaySleep).await?;
         self.pack(image, disk_bytes).await?;
         match self.checkpoint(image).await {
-            Ok(()) => _ = tokio::fs::remove_file(image.path().join(ARCHIVE)).await,
+            Ok(()) => {}
             Err(why) if self.ask(Request::Ping).await.is_ok() || self.is_alive() => {
                 return Err(why);
             }

@@ -46,6 +46,10 @@ impl Guard {
         (self.connections.available_permits() == STREAMS_MAX).then(|| *self.last_closed.lock())
     }
 
+    pub(crate) fn set_idle_since(&self, since: Instant) {
+        *self.last_closed.lock() = since;
+    }
+
     pub(crate) async fn serve(self: Arc<Self>, mut incoming: Incoming) {
         let mut tasks = JoinSet::new();
         while let Some((request, stream)) = incoming.recv().await {

@@ -18,6 +18,8 @@ const BACKOFF: Backoff = Backoff::exponential(Duration::from_secs(1), Duration::
 pub(crate) struct Pool {
     /// The ids of the ready sandboxes, the oldest first.
     pub(crate) ready: VecDeque<String>,
+    /// The number of times that its template was replaced.
+    pub(super) generation: u64,
     size: usize,
     starting: usize,
     /// The number of starts that the last change of size still needs.
@@ -33,6 +35,11 @@ impl Pool {
         (self.size, self.owed) = (size, size.saturating_sub(self.ready.len()));
         self.forget_failures();
         self.ready.split_off(size.min(self.ready.len()))
+    }
+
+    /// Marks the sandboxes that are starting as unwanted. The ready ones leave with the next change of size.
+    pub(super) fn outdate(&mut self) {
+        self.generation += 1;
     }
 
     /// Forgets the starts and the timer of the actor's previous incarnation.

@@ -1,10 +1,14 @@
 //! The actor of a sandbox. It owns the sandbox's resources, so they end however the actor does.
 
+mod hibernation;
+
 use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use futures_util::future::{AbortHandle, abortable};
+use futures_util::FutureExt;
+use futures_util::future::{self, AbortHandle, BoxFuture, abortable};
 use tokio::time::Instant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 
@@ -31,6 +35,8 @@ pub(crate) enum Event {
     /// The lifetime has ended.
     Expired,
     Tick,
+    /// The schedule may ask again for a state that it has not reached.
+    Reschedule,
     Forget,
 }
 
@@ -60,6 +66,7 @@ impl Waiter {
 /// The work in progress.
 struct Step {
     abort: AbortHandle,
+    outcome: future::Shared<BoxFuture<'static, Result<Body, SandboxError>>>,
     record: AuditRecord,
     began: Instant,
 }
@@ -85,7 +92,10 @@ impl Actor for Sandbox {
     type Message = SandboxMessage;
 
     async fn started(&mut self, context: &mut Context<Self>) -> ActorResult {
-        self.begin(Work::Create, &self.creator.clone(), context);
+        match self.lifecycle.work {
+            Some(work) => self.begin(work, &self.creator.clone(), context),
+            None => self.publish(context),
+        }
         self.watch_lifetime(context);
         if let Some(period) = self.plan.shared.options.schedule.period() {
             context.send_interval(period, || SandboxMessage::Event(Event::Tick));
@@ -123,8 +133,9 @@ impl Actor for Sandbox {
         Ok(())
     }
 
-    async fn stopped(&mut self, _: &mut Context<Self>) -> ActorResult {
-        if self.lifecycle.state() != State::Terminated {
+    async fn stopped(&mut self, context: &mut Context<Self>) -> ActorResult {
+        self.close(context).await;
+        if self.lifecycle.state() != State::Terminated && !self.is_kept() {
             let record =
                 AuditRecord { to: Some(State::Terminated), ..self.record("terminate", "umbel") };
             self.plan.shared.audit.note(record);
@@ -139,6 +150,7 @@ impl Actor for Sandbox {
 
 impl Drop for Sandbox {
     fn drop(&mut self) {
+        self.report_loss();
         self.plan.shared.remove(&self.plan.id);
     }
 }
@@ -177,7 +189,7 @@ impl Sandbox {
 
     fn note(&mut self, event: Event, context: &Context<Self>) {
         match event {
-            Event::Worked(step, result) if step == self.steps => self.finish(result, context),
+            Event::Worked(step, result) if step == self.steps => _ = self.finish(result, context),
             Event::Overdue(step) if step == self.steps => self.lifecycle.expire(),
             Event::Died(dead, why)
                 if self.body.instance().is_some_and(|live| Arc::as_ptr(live) == dead.as_ptr()) =>
@@ -198,6 +210,7 @@ impl Sandbox {
             Event::Assigned => self.watch_lifetime(context),
             Event::Expired => self.schedule(Goal::Terminated),
             Event::Tick => self.follow_schedule(),
+            Event::Reschedule => self.scheduled = None,
             Event::Forget => context.stop(),
         }
     }
@@ -220,6 +233,9 @@ impl Sandbox {
             match self.lifecycle.request(waiter.goal) {
                 Decision::Reached => self.serve(waiter, context),
                 Decision::Begin(work) => {
+                    if let Work::Hibernate(_) = work {
+                        self.plan.shared.set_notice(&self.plan.id, None);
+                    }
                     self.begin(work, &waiter.by, context);
                     self.waiting.push_back(waiter);
                 }
@@ -270,13 +286,15 @@ impl Sandbox {
         let record = AuditRecord { to: Some(work.target()), ..self.record(work.name(), by) };
         let (working, abort) =
             abortable(work.perform(self.plan.clone(), self.body.clone(), record.clone()));
-        if let Some(abandoned) = self.step.replace(Step { abort, record, began: Instant::now() }) {
+        let outcome = working.map(|result| result.unwrap_or(Ok(Body::Nothing))).boxed().shared();
+        let step = Step { abort, outcome: outcome.clone(), record, began: Instant::now() };
+        if let Some(abandoned) = self.step.replace(step) {
             abandoned.abort.abort();
         }
         self.steps += 1;
         let step = self.steps;
-        context.pipe_to_self(working, move |result| {
-            SandboxMessage::Event(Event::Worked(step, result.unwrap_or(Ok(Body::Nothing))))
+        context.pipe_to_self(outcome, move |result| {
+            SandboxMessage::Event(Event::Worked(step, result))
         });
         if let Work::Hibernate(_) = work {
             context.send_after(STEP_WITHIN, SandboxMessage::Event(Event::Overdue(step)));
@@ -284,8 +302,13 @@ impl Sandbox {
         self.publish(context);
     }
 
-    fn finish(&mut self, result: Result<Body, SandboxError>, context: &Context<Self>) {
-        let (Some(step), Some(work)) = (self.step.take(), self.lifecycle.work) else { return };
+    /// Ends the work in progress, and returns its error.
+    fn finish(
+        &mut self,
+        result: Result<Body, SandboxError>,
+        context: &Context<Self>,
+    ) -> Option<SandboxError> {
+        let (step, work) = (self.step.take()?, self.lifecycle.work?);
         let is_start = matches!(work, Work::Create | Work::Restore);
         let mut failure = result.map(|body| self.body = body).err();
         if failure.is_some() {
@@ -309,12 +332,17 @@ impl Sandbox {
                 });
             }
         }
+        let notice = self.plan.shared.notice(&self.plan.id);
         let record = AuditRecord {
             to: Some(self.lifecycle.state()),
             duration_ms: step.began.elapsed().as_millis() as u64,
+            reason: notice.filter(|_| matches!(work, Work::Hibernate(_) | Work::Restore)),
             ..step.record
         };
         self.plan.shared.audit.note(record.after(failure.as_ref()));
+        if let (Work::Hibernate(keep), Some(why), Body::Live(_)) = (work, &failure, &self.body) {
+            self.recover(keep, why, context);
+        }
         self.publish(context);
         // All callers that have waited for this step share its failure.
         for waiter in std::mem::take(&mut self.waiting) {
@@ -323,6 +351,7 @@ impl Sandbox {
                 _ => self.waiting.push_back(waiter),
             }
         }
+        failure
     }
 
     fn follow_schedule(&mut self) {
@@ -362,15 +391,19 @@ impl Sandbox {
 
     /// Copies the state to the table. Callers are answered only after this.
     fn publish(&self, context: &Context<Self>) {
-        let Plan { shared, id, .. } = &*self.plan;
-        if self.lifecycle.state() == State::Terminated {
-            return shared.remove(id);
-        }
+        let Plan { shared, id, slot, .. } = &*self.plan;
         let mut table = shared.table.lock();
         let Some(entry) = table.entries.get_mut(id) else { return };
+        let is_terminated = self.lifecycle.state() == State::Terminated;
+        let lasts = slot.is_some() && self.has_run && !is_terminated && !self.lifecycle.is_lost();
+        entry.sandbox.lasts.store(lasts, Ordering::SeqCst);
+        if is_terminated {
+            drop(table);
+            return shared.remove(id);
+        }
         let was_pooled = entry.assigned.is_none() && entry.view.status == State::Running;
         entry.view.status = self.lifecycle.state();
-        entry.view.reason = self.reason().map(ToString::to_string);
+        entry.view.reason = self.reason().map(ToString::to_string).or(entry.notice.clone());
         entry.instance = self.body.instance().map(Arc::downgrade).unwrap_or_default();
         entry.is_lost = self.lifecycle.is_lost();
         if entry.is_lost {

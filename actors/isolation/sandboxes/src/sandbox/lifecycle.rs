@@ -125,6 +125,10 @@ impl Lifecycle {
         }
     }
 
+    pub(super) fn hibernated() -> Self {
+        Self { settled: State::Hibernated, work: None, has_image: true, is_overdue: false }
+    }
+
     pub(super) fn state(&self) -> State {
         match self.work {
             Some(Work::Hibernate(_)) => State::Hibernating,
@@ -263,5 +267,6 @@ mod tests {
         }
         explore(&Lifecycle::new(), 6);
         explore(&hibernating(), 6);
+        explore(&Lifecycle::hibernated(), 5);
     }
 }

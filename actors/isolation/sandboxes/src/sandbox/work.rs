@@ -6,6 +6,7 @@ use tokio::time::timeout;
 
 use super::lifecycle::Work;
 use crate::instance::{Image, Instance, Plan};
+use crate::restart::without_memory;
 use crate::template::tools;
 use crate::{AuditRecord, SandboxError, State, Tools};
 
@@ -49,7 +50,7 @@ impl Work {
         }
         match (self, &body) {
             (Self::Create, _) => start(&plan, None).await,
-            (Self::Restore, Body::Stored(image)) => start(&plan, Some(image)).await,
+            (Self::Restore, Body::Stored(image)) => restore(&plan, image).await,
             (Self::Pause, Body::Live(instance)) => instance.pause().await.map(|()| body),
             (Self::Thaw, Body::Live(instance)) => instance.thaw().await.map(|()| body),
             (Self::Hibernate(keep), Body::Live(instance)) => {
@@ -63,6 +64,9 @@ impl Work {
                 Ok(Body::Stored(Arc::new(image?)))
             }
             (Self::Terminate, body) => {
+                if let Some(slot) = &plan.slot {
+                    slot.close().await?;
+                }
                 if let Some(instance) = body.instance() {
                     instance.terminate().await;
                 }
@@ -73,6 +77,23 @@ impl Work {
     }
 }
 
+/// Starts a sandbox from its image: with its memory if that can be restored, or else with its files.
+async fn restore(plan: &Plan, image: &Image) -> Result<Body, SandboxError> {
+    plan.shared.support.check(&plan.template)?;
+    let body = match (start(plan, Some(image)).await, image.without_memory()) {
+        (Err(why), Some(files)) => {
+            let body = start(plan, Some(&files)).await?;
+            plan.shared.set_notice(&plan.id, Some(without_memory(why)));
+            body
+        }
+        (started, _) => started?,
+    };
+    if let Some(slot) = &plan.slot {
+        slot.empty().await?;
+    }
+    Ok(body)
+}
+
 async fn start(plan: &Plan, image: Option<&Image>) -> Result<Body, SandboxError> {
     let shared = &plan.shared;
     // Slow levels have their own permits, so that they do not delay processes.
@@ -81,6 +102,7 @@ async fn start(plan: &Plan, image: Option<&Image>) -> Result<Body, SandboxError>
     let started = timeout(within, async {
         let instance = Instance::start(plan, image).await?;
         if shared.options.tools == Tools::Required
+            && image.is_none()
             && !shared.has_tools.lock().contains(&plan.template_name)
         {
             tools::check(&instance, &plan.template.tools).await?;

@@ -16,8 +16,13 @@ pub struct Templates<'a>(pub(crate) &'a Shared);
 impl Templates<'_> {
     /// Adds a template, and begins to fill its pool if it has one.
     ///
+    /// With a [state directory](crate::SandboxesOptions::state_directory), the call blocks until the
+    /// template is stored. The first call for a name after a restart replaces the stored template.
+    /// Existing sandboxes keep the template with which they were created.
+    ///
     /// # Errors
-    /// Returns an error if the template is invalid, the name is taken, or there are 100 templates.
+    /// Returns an error if the template is invalid or cannot be stored, the name is taken, or there
+    /// are 100 templates.
     pub fn register(&self, name: &str, template: Template) -> Result<(), SandboxError> {
         require(
             is_name(name),
@@ -29,14 +34,22 @@ impl Templates<'_> {
             pool::check(self.0, &template, size)?;
         }
         let mut templates = self.0.templates.lock();
-        if templates.contains_key(name) {
+        let replaces = self.0.store.as_ref().is_some_and(|store| store.is_inherited(name));
+        if templates.contains_key(name) && !replaces {
             return Err(SandboxError::NameTaken(name.into()));
         }
-        if templates.len() >= TEMPLATES_MAX {
+        if templates.len() >= TEMPLATES_MAX && !replaces {
             return Err(SandboxError::full("templates", TEMPLATES_MAX));
         }
-        templates.insert(name.into(), template);
+        if let Some(store) = &self.0.store {
+            store.save_template(name, &template)?;
+        }
+        let earlier = templates.insert(name.into(), template.clone());
         drop(templates);
+        if earlier.is_some_and(|earlier| earlier != template) {
+            self.0.has_tools.lock().remove(name);
+            pool::outdate(self.0, name);
+        }
         if size > 0 {
             pool::resize(self.0, name, size);
         }

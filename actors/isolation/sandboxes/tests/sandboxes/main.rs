@@ -14,6 +14,7 @@ mod lifecycle;
 mod limits;
 mod network;
 mod pools;
+mod restart;
 mod settings;
 mod support;
 mod system;

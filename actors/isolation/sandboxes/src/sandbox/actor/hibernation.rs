@@ -1,0 +1,110 @@
+//! The hibernations that no caller waits for: those of the schedule, and the one at the shutdown.
+//!
+//! They keep the files if they cannot keep the memory, and the sandbox's view then has the reason.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+use umbel_actors::simple::Context;
+
+use super::{Event, Sandbox};
+use crate::instance::{Image, Plan};
+use crate::restart::without_memory;
+use crate::sandbox::SandboxMessage;
+use crate::sandbox::lifecycle::{Decision, Goal, Lifecycle};
+use crate::sandbox::work::Body;
+use crate::{Keep, SandboxError, State};
+
+/// The time after which the schedule repeats a hibernation that has failed.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+
+impl Sandbox {
+    /// Creates the actor of a sandbox that an earlier application has hibernated.
+    pub(crate) fn kept(plan: Arc<Plan>, image: Arc<Image>, used: Instant) -> Self {
+        let mut sandbox = Self::new(plan, "umbel".into());
+        (sandbox.lifecycle, sandbox.body) = (Lifecycle::hibernated(), Body::Stored(image));
+        (sandbox.has_run, sandbox.used) = (true, used);
+        sandbox
+    }
+
+    /// Continues after a hibernation that has failed and left the sandbox unchanged.
+    pub(super) fn recover(&mut self, keep: Keep, why: &SandboxError, context: &Context<Self>) {
+        if self.scheduled != Some(State::Hibernated) {
+            return;
+        }
+        let Plan { shared, id, .. } = &*self.plan;
+        if keep == Keep::Memory {
+            shared.set_notice(id, Some(without_memory(why)));
+            self.begin_hibernation(Keep::Files, "schedule", context);
+        } else {
+            shared.set_notice(id, Some(format!("the sandbox is idle and stays in memory: {why}")));
+            context.send_after(RETRY_AFTER, SandboxMessage::Event(Event::Reschedule));
+        }
+    }
+
+    /// Finishes the work in progress, and hibernates the sandbox for the next application.
+    pub(super) async fn close(&mut self, context: &Context<Self>) {
+        if !self.is_owed() {
+            return;
+        }
+        for waiter in std::mem::take(&mut self.waiting) {
+            waiter.refuse(SandboxError::failed("the sandboxes are shutting down"));
+        }
+        self.scheduled = None;
+        self.complete_step(context).await;
+        if self.body.instance().is_none() {
+            return;
+        }
+        let plan = self.plan.clone();
+        let Plan { shared, id, template, .. } = &*plan;
+        let _permit = shared.starts[template.isolation as usize].acquire().await;
+        let (mut keep, mut notice) = (template.isolation.keeps(), None);
+        if self.commands > 0 {
+            (keep, notice) = (Keep::Files, Some(without_memory("a shutdown has ended a command")));
+        }
+        loop {
+            shared.set_notice(id, notice);
+            self.begin_hibernation(keep, "umbel", context);
+            match self.complete_step(context).await {
+                Some(why) if keep == Keep::Memory && self.body.instance().is_some() => {
+                    (keep, notice) = (Keep::Files, Some(without_memory(why)));
+                }
+                failure => return self.failure = failure,
+            }
+        }
+    }
+
+    /// Returns whether the next application should find the sandbox.
+    fn is_owed(&self) -> bool {
+        let table = self.plan.shared.table.lock();
+        let entry = table.entries.get(&self.plan.id);
+        entry.is_some_and(|entry| entry.assigned.is_some() && entry.sandbox.is_lasting())
+    }
+
+    pub(super) fn is_kept(&self) -> bool {
+        matches!(&self.body, Body::Stored(image) if image.is_kept())
+    }
+
+    /// Reports a sandbox that ends with its actor, although the next application should find it.
+    pub(super) fn report_loss(&self) {
+        let Plan { slot: Some(slot), id, .. } = &*self.plan else { return };
+        if self.is_owed() && !self.is_kept() && self.lifecycle.state() != State::Terminating {
+            let late = "it was stopped before it had hibernated; await Sandboxes::shutdown";
+            let why = self.failure.as_ref().map_or(late.into(), ToString::to_string);
+            slot.store.report(format!("the sandbox {id} is lost: {why}"));
+        }
+    }
+
+    fn begin_hibernation(&mut self, keep: Keep, by: &str, context: &Context<Self>) {
+        if let Decision::Begin(work) = self.lifecycle.request(Goal::Hibernated(keep)) {
+            self.begin(work, by, context);
+        }
+    }
+
+    /// Waits for the work in progress, whose message an actor that is stopping no longer gets. Returns its error.
+    async fn complete_step(&mut self, context: &Context<Self>) -> Option<SandboxError> {
+        let result = self.step.as_ref()?.outcome.clone().await;
+        self.finish(result, context)
+    }
+}
