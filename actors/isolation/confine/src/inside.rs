@@ -9,66 +9,18 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use rustix::process::{self, DumpableBehavior, Gid, Pid, Resource, Rlimit, Signal, Uid};
-use rustix::thread::{self, CapabilitySet, CapabilitySets};
+use rustix::process::{self, Pid, Resource, Rlimit, Signal};
 
 use crate::error::At;
 use crate::keeper::{NO_CGROUP, NO_NAMESPACES, Order};
+use crate::user::User;
 use crate::{Role, access, root, seccomp, sys};
 
 const PATH: &str = "/usr/local/bin:/usr/bin:/bin";
-const NOBODY: u32 = 65_534;
-/// The first of the user ids for workers of root. It is above the ranges that systemd gives to containers.
-const FIRST_USER: u32 = 1_900_000_000;
 /// The base of the values of `RLIMIT_RSS` that mark commands. Linux inherits this limit and ignores it.
 const FIRST_MARK: u64 = 1 << 60;
 /// The address space that an engine gets beyond its limit, so that it can report the failure.
 const ENGINE_RESERVE_BYTES: u64 = 32 << 20;
-
-/// The user of a worker.
-#[derive(Clone, Copy)]
-pub(crate) struct User {
-    pub(crate) was_root: bool,
-    pub(crate) uid: u32,
-    pub(crate) gid: u32,
-}
-
-impl User {
-    /// Chooses the user. Root gives each worker its own, because many kernel limits are per user.
-    pub(crate) fn choose() -> Self {
-        let (uid, gid) = (process::geteuid().as_raw(), process::getegid().as_raw());
-        if uid != 0 {
-            return Self { was_root: false, uid, gid };
-        }
-        let has_all =
-            fs::read_to_string("/proc/self/uid_map").is_ok_and(|map| map.contains("4294967295"));
-        let uid = if has_all { FIRST_USER + std::process::id() } else { NOBODY };
-        Self { was_root: true, uid, gid: uid }
-    }
-
-    fn map(self) -> io::Result<()> {
-        fs::write("/proc/self/setgroups", "deny")?;
-        fs::write("/proc/self/uid_map", format!("{0} {0} 1", self.uid))?;
-        fs::write("/proc/self/gid_map", format!("{0} {0} 1", self.gid))
-    }
-
-    fn drop_privileges(self) -> io::Result<()> {
-        if self.was_root {
-            let (uid, gid) = (Uid::from_raw(self.uid), Gid::from_raw(self.gid));
-            thread::set_thread_groups(&[])?;
-            thread::set_thread_res_gid(gid, gid, gid)?;
-            thread::set_thread_res_uid(uid, uid, uid)?;
-        }
-        let none = CapabilitySet::empty();
-        thread::set_capabilities(
-            None,
-            CapabilitySets { effective: none, permitted: none, inheritable: none },
-        )?;
-        thread::set_no_new_privs(true)?;
-        // Programs of the same user must not open this process's memory or descriptors.
-        Ok(process::set_dumpable_behavior(DumpableBehavior::NotDumpable)?)
-    }
-}
 
 /// The view of a [`Task`](crate::Task) on its isolated process.
 #[derive(Debug)]
@@ -134,7 +86,7 @@ impl Inside {
             lower(Resource::Fsize, quota.disk_bytes)?;
         }
         // This limit counts all processes of a user in a user namespace, so it needs one of its own.
-        let is_alone = if user.was_root { user.uid != NOBODY } else { order.namespaces };
+        let is_alone = if user.was_root { user.is_unique() } else { order.namespaces };
         lower(Resource::Nproc, if is_alone { quota.processes } else { processes_of_user() / 2 })?;
         access::restrict(order).at("Landlock")?;
         user.drop_privileges().at("dropping privileges")?;
@@ -146,9 +98,7 @@ impl Inside {
 
     /// Prepares the init process of a container or a virtual machine.
     pub(crate) fn guest() -> io::Result<Self> {
-        User { uid: NOBODY, gid: NOBODY, ..User::choose() }
-            .drop_privileges()
-            .at("dropping privileges")?;
+        User::guest().drop_privileges().at("dropping privileges")?;
         seccomp::program().at("seccomp")?;
         Ok(Self {
             role: Role::Program,

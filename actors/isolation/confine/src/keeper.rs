@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cgroup::Cgroup;
 use crate::error::At;
-use crate::inside::User;
+use crate::user::User;
 use crate::{Inside, Role, Spec, Status, frame, leftovers, sys};
 
 /// The environment variable that makes the application's binary a keeper. It names the task.
@@ -144,6 +144,7 @@ fn receive_descriptors() -> io::Result<[OwnedFd; 2]> {
 }
 
 fn fork(order: &Order, user: User) -> io::Result<Option<Pid>> {
+    user.check_capabilities()?;
     process::umask(0o022.into());
     process::set_child_subreaper(Some(process::getpid()))?;
     if order.spec.role != Role::Engine {

@@ -44,6 +44,7 @@ mod root;
 mod seccomp;
 mod spec;
 mod sys;
+mod user;
 
 pub use cgroup::Usage;
 pub use error::StartError;

@@ -9,8 +9,8 @@ use rustix::mount::{self, MountFlags, MountPropagationFlags, UnmountFlags};
 
 use crate::access::{DEVICES, system_paths};
 use crate::error::At;
-use crate::inside::User;
 use crate::keeper::Order;
+use crate::user::User;
 use crate::{Role, Spec, sys};
 
 const LINKS: [(&str, &str); 6] = [
