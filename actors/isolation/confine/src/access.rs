@@ -8,8 +8,8 @@ use landlock::{
     Scope, path_beneath_rules,
 };
 
-use crate::Role;
 use crate::keeper::Order;
+use crate::{Role, sys};
 
 const SYSTEM: [&str; 5] = ["usr", "bin", "sbin", "lib", "lib64"];
 
@@ -43,10 +43,20 @@ pub(crate) fn system_paths(root: &Path) -> Vec<PathBuf> {
 
 /// Restricts the worker's files by Landlock. From Linux 6.12 on, this confines its signals as well.
 pub(crate) fn restrict(order: &Order) -> io::Result<()> {
+    if !needs_rules(order.namespaces, order.spec.role, sys::landlock_version()?) {
+        return Ok(());
+    }
     match apply_rules(order).map_err(io::Error::other)? {
         RulesetStatus::NotEnforced => Err(io::Error::other("the kernel does not enforce it")),
         _ => Ok(()),
     }
+}
+
+/// Returns whether Landlock applies. Its version 1 refuses to move a file between directories.
+///
+/// A program with namespaces does without that version, because its mounts permit no more than the rules.
+fn needs_rules(namespaces: bool, role: Role, landlock: u32) -> bool {
+    landlock > 1 || !namespaces || role != Role::Program
 }
 
 fn apply_rules(order: &Order) -> Result<RulesetStatus, RulesetError> {
@@ -75,4 +85,17 @@ fn apply_rules(order: &Order) -> Result<RulesetStatus, RulesetError> {
             .add_rules(path_beneath_rules([&order.directory], all))?;
     }
     Ok(rules.restrict_self()?.ruleset)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_program_with_namespaces_does_without_the_first_version_of_landlock() {
+        assert!(!needs_rules(true, Role::Program, 1));
+        assert!(needs_rules(true, Role::Program, 2));
+        assert!(needs_rules(false, Role::Program, 1));
+        assert!(needs_rules(true, Role::Engine, 1));
+    }
 }

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::{Pid, PidfdFlags, Signal, getpid, pidfd_open, pidfd_send_signal};
 use serde::{Deserialize, Serialize};
 
 use crate::error::At;
@@ -96,7 +96,14 @@ impl Cgroup {
     }
 
     /// Enables the controllers in a group of version 2 that was delegated to the application.
+    ///
+    /// The kernel refuses that for a group with processes, so the application first moves into a child.
     pub(crate) fn delegated(path: &Path) -> io::Result<Self> {
+        // Only the root of all groups has no type, and it may keep its processes.
+        if path.join("cgroup.type").exists() && members(path).contains(&getpid()) {
+            let child = Self::V2(path.join("application"));
+            child.create_directories().and_then(|()| child.join())?;
+        }
         set(path, "cgroup.subtree_control", CONTROLLERS).map(|()| Self::V2(path.into()))
     }
 
@@ -137,7 +144,7 @@ impl Cgroup {
         }
     }
 
-    /// Moves the calling process, which has one thread, into the group.
+    /// Moves the calling process into the group. For version 1, it must have only one thread.
     pub(crate) fn join(&self) -> io::Result<()> {
         if let Self::V1 { memory, pids, cpu, .. } = self {
             // Unlike `cgroup.procs`, this file takes no lock that waits for all processors.
@@ -192,16 +199,17 @@ impl Cgroup {
     }
 }
 
+fn members(group: &Path) -> Vec<Pid> {
+    let text = fs::read_to_string(group.join("cgroup.procs")).unwrap_or_default();
+    text.lines().filter_map(|line| Pid::from_raw(line.parse().ok()?)).collect()
+}
+
 /// Kills the processes of a group.
 fn kill(path: &Path) {
-    let members = || -> Vec<Pid> {
-        let text = fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
-        text.lines().filter_map(|line| Pid::from_raw(line.parse().ok()?)).collect()
-    };
-    for pid in members() {
+    for pid in members(path) {
         // The second look shows that the id has not passed to a process outside the group.
         if let Ok(process) = pidfd_open(pid, PidfdFlags::empty())
-            && members().contains(&pid)
+            && members(path).contains(&pid)
         {
             let _ = pidfd_send_signal(process, Signal::KILL);
         }

@@ -21,7 +21,8 @@ pub struct HostOptions {
     pub isolation: Isolation,
     /// The directory for temporary files and images. It should be on a disk. Default: `/var/tmp`.
     pub directory: PathBuf,
-    /// A cgroup of version 2 without processes, which is delegated to the application.
+    /// A cgroup of version 2 that is delegated to the application, and has no other process.
+    /// If the application is in it, the application moves into the child group `application`.
     /// Default: the application's own group.
     pub cgroup: Option<PathBuf>,
     /// The part of the machine's memory for all processes together. Needs a cgroup. Default: 0.8.
@@ -129,7 +130,7 @@ impl Host {
             Ok(cgroup) => cgroup,
             Err(why) if options.cgroup.is_some() => {
                 return Err(StartError::Invalid(format!(
-                    "cannot use the cgroup: {why}; name an empty group of version 2"
+                    "cannot use the cgroup: {why}; name a delegated group of version 2 without other processes"
                 )));
             }
             Err(why) => {

@@ -27,6 +27,7 @@ const ENGINE_RESERVE_BYTES: u64 = 32 << 20;
 pub struct Inside {
     role: Role,
     channel: Option<File>,
+    user: User,
     home: PathBuf,
     has_namespaces: bool,
     /// The address space of each program, if no cgroup limits memory.
@@ -55,6 +56,7 @@ impl Inside {
         let inside = Self {
             role,
             channel: Some(channel),
+            user,
             home: if order.namespaces { "/tmp".into() } else { order.directory.clone() },
             has_namespaces: order.namespaces,
             address_bytes: order.cgroup.is_none().then_some(quota.memory_bytes),
@@ -98,11 +100,13 @@ impl Inside {
 
     /// Prepares the init process of a container or a virtual machine.
     pub(crate) fn guest() -> io::Result<Self> {
-        User::guest().drop_privileges().at("dropping privileges")?;
+        let user = User::guest();
+        user.drop_privileges().at("dropping privileges")?;
         seccomp::program().at("seccomp")?;
         Ok(Self {
             role: Role::Program,
             channel: None,
+            user,
             home: "/tmp".into(),
             has_namespaces: true,
             address_bytes: None,
@@ -147,7 +151,11 @@ impl Inside {
         let mut command = self.trusted_command(program);
         // pip and npm install programs there.
         command.env("PATH", format!("{}/.local/bin:{PATH}", self.home.display()));
-        let (address_bytes, has_namespaces) = (self.address_bytes, self.has_namespaces);
+        let Self { address_bytes, has_namespaces, user, .. } = *self;
+        if !has_namespaces {
+            // git ends if it finds its settings in `/etc` and cannot read them.
+            command.env("GIT_CONFIG_NOSYSTEM", "1");
+        }
         if address_bytes.is_some() {
             // Each further arena of glibc would reserve 64 MiB of the address space.
             command.env("MALLOC_ARENA_MAX", "1");
@@ -155,9 +163,12 @@ impl Inside {
         sys::before_exec(&mut command, move || {
             if !has_namespaces {
                 process::set_parent_process_death_signal(Some(Signal::KILL))?;
-                seccomp::without_namespaces()?;
+                seccomp::without_namespaces(user)?;
             }
-            address_bytes.map_or(Ok(()), |bytes| lower(Resource::As, bytes))
+            let Some(bytes) = address_bytes else { return Ok(()) };
+            // glibc then reserves 2 MiB for a thread instead of 8. The address space still limits the stack.
+            let _ = process::setrlimit(Resource::Stack, Rlimit { current: None, maximum: None });
+            lower(Resource::As, bytes)
         });
         command
     }

@@ -6,8 +6,11 @@ use std::io;
 use libc::*;
 use seccompiler::SeccompCmpOp::{self, Eq, MaskedEq, Ne};
 use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCondition, SeccompFilter, SeccompRule,
+    BackendError, BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCondition, SeccompFilter,
+    SeccompRule,
 };
+
+use crate::user::User;
 
 const REFUSE: SeccompAction = SeccompAction::Errno(EPERM as u32);
 
@@ -72,6 +75,18 @@ const OPENING: &[(c_long, u8)] = &[
     (SYS_open, 1),
 ];
 
+/// The calls that read extended attributes, which Landlock does not check.
+const ATTRIBUTES: &[c_long] =
+    &[SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr, SYS_listxattr, SYS_llistxattr, SYS_flistxattr];
+
+/// The calls that change a mode, each with the position of that mode.
+const CHANGING_MODES: &[(c_long, u8)] = &[
+    (SYS_fchmod, 1),
+    (SYS_fchmodat, 2),
+    #[cfg(target_arch = "x86_64")]
+    (SYS_chmod, 1),
+];
+
 /// A list of calls. A call with rules matches if one of them does.
 struct Calls(BTreeMap<c_long, Vec<SeccompRule>>);
 
@@ -90,6 +105,20 @@ impl Calls {
                 value.cast_unsigned().into(),
             )
         });
+        self.add_rule(call, conditions)
+    }
+
+    /// Adds a call for the case that some of its arguments are null pointers.
+    fn add_for_null(&mut self, call: c_long, arguments: &[u8]) -> io::Result<()> {
+        let is_null = |at: &u8| SeccompCondition::new(*at, SeccompCmpArgLen::Qword, Eq, 0);
+        self.add_rule(call, arguments.iter().map(is_null))
+    }
+
+    fn add_rule(
+        &mut self,
+        call: c_long,
+        conditions: impl Iterator<Item = Result<SeccompCondition, BackendError>>,
+    ) -> io::Result<()> {
         let rule = conditions.collect::<Result<_, _>>().and_then(SeccompRule::new);
         self.0.entry(call).or_default().push(rule.map_err(io::Error::other)?);
         Ok(())
@@ -141,8 +170,25 @@ pub(crate) fn program() -> io::Result<()> {
 }
 
 /// Installs the second filter of a program that shares the host's processes, network and mounts.
-pub(crate) fn without_namespaces() -> io::Result<()> {
-    let mut calls = Calls::of(&[ENGINE, CONTAINED, CONTAINED_ON_THIS_PROCESSOR]);
+pub(crate) fn without_namespaces(user: User) -> io::Result<()> {
+    // `ls` and `cp` accept in silence that a file system has no attributes.
+    let unsupported = SeccompAction::Errno(EOPNOTSUPP as u32);
+    seccompiler::apply_filter(
+        &Calls::of(&[ATTRIBUTES]).compile(unsupported, SeccompAction::Allow)?,
+    )
+    .map_err(io::Error::other)?;
+    let mut calls = Calls::of(&[ENGINE, CONTAINED, CONTAINED_ON_THIS_PROCESSOR, ATTRIBUTES]);
+    if user.is_unique() {
+        // Only the owner can change a mode, and this user owns only the program's files.
+        for &(call, mode) in CHANGING_MODES {
+            calls.add(call, &[(mode, MaskedEq((S_ISUID | S_ISGID).into()), 0)])?;
+        }
+        // Without a path, the call changes an open file, which Landlock has checked.
+        calls.add_for_null(SYS_utimensat, &[1])?;
+    } else {
+        // The user may own files that are only readable here, so it can set only the current time.
+        calls.add_for_null(SYS_utimensat, &[1, 2])?;
+    }
     // Landlock ignores an open for neither reading nor writing, and before Linux 6.2 also `O_TRUNC`.
     // Together they would empty any file of the user.
     let mode = O_WRONLY | O_RDWR;

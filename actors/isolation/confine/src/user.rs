@@ -18,7 +18,7 @@ const CAPABILITIES: CapabilitySet = CapabilitySet::CHOWN
     .union(CapabilitySet::FOWNER);
 
 /// The user of a worker.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(crate) struct User {
     pub(crate) was_root: bool,
     pub(crate) uid: u32,

@@ -26,8 +26,11 @@ pub(super) struct Runsc {
 impl Runsc {
     pub(super) async fn find(layers: &IsolationLayers) -> Result<Self, String> {
         let program = find_program("runsc").ok_or("runsc: apt-get install runsc")?;
-        if !rustix::process::geteuid().is_root() || layers.cgroup.is_none() {
+        if !rustix::process::geteuid().is_root() {
             return Err("root and a cgroup: run as root, or use level vm".into());
+        }
+        if layers.cgroup.is_none() {
+            return Err("a cgroup: delegate one of version 2, and name it in UMBEL_CGROUP".into());
         }
         let output = Command::new(&program).args(["help", "platforms"]).kill_on_drop(true).output();
         let Ok(Ok(output)) = tokio::time::timeout(Duration::from_secs(30), output).await else {
