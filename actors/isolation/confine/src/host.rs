@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::cgroup::Cgroup;
 use crate::keeper::{self, Order, Task};
 use crate::leftovers::{self, Record};
-use crate::{Isolation, IsolationLayers, Process, Role, Spec, StartError, Started, sys};
+use crate::{Binary, Isolation, IsolationLayers, Process, Role, Spec, StartError, Started, sys};
 
 /// The options of a [`Host`].
 #[derive(Clone, Debug)]
@@ -198,6 +198,16 @@ impl Host {
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.resources.record.directory
+    }
+
+    /// Returns the files of the running program, even after an upgrade has replaced its file.
+    ///
+    /// # Errors
+    /// Returns an error if a copy of the replaced file does not fit into [`Host::directory`].
+    pub async fn binary(&self) -> Result<Binary, StartError> {
+        let host = self.clone();
+        let found = tokio::task::spawn_blocking(move || Binary::find(host.directory()));
+        Ok(found.await.map_err(io::Error::other)??)
     }
 
     /// Waits until all clones and processes are dropped, and their resources are removed.

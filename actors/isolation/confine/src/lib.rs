@@ -31,6 +31,7 @@
 #![cfg(target_os = "linux")]
 
 mod access;
+mod binary;
 mod cgroup;
 mod error;
 pub mod frame;
@@ -46,6 +47,7 @@ mod spec;
 mod sys;
 mod user;
 
+pub use binary::Binary;
 pub use cgroup::Usage;
 pub use error::StartError;
 pub use host::{Host, HostOptions};

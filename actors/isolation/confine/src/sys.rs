@@ -3,12 +3,12 @@
 // All unsafe code of isolation is in this file. Each block gives its reason.
 #![allow(unsafe_code)]
 
-use std::ffi::CString;
+use std::ffi::{CStr, CString, OsStr, c_void};
 use std::io;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use libc::{c_int, c_long};
@@ -137,4 +137,31 @@ pub(crate) fn peak_memory_bytes() -> u64 {
         libc::getrusage(libc::RUSAGE_SELF, &raw mut usage);
         usage.ru_maxrss as u64 * 1024
     }
+}
+
+/// A shared library of this process, by the path under which it was loaded.
+pub(crate) struct Library {
+    pub(crate) path: PathBuf,
+    pub(crate) is_loader: bool,
+}
+
+/// Returns the shared libraries of this process that have a file.
+pub(crate) fn shared_libraries() -> Vec<Library> {
+    unsafe extern "C" fn add(info: *mut libc::dl_phdr_info, _: usize, list: *mut c_void) -> c_int {
+        // SAFETY: the C library passes a valid description, and the pointer to the list below.
+        let (info, list) = unsafe { (&*info, &mut *list.cast::<Vec<Library>>()) };
+        if !info.dlpi_name.is_null() {
+            // SAFETY: the name ends with a zero byte, and `getauxval` takes no pointer.
+            let (name, loader) =
+                unsafe { (CStr::from_ptr(info.dlpi_name), libc::getauxval(libc::AT_BASE)) };
+            let path = OsStr::from_bytes(name.to_bytes()).into();
+            list.push(Library { path, is_loader: info.dlpi_addr == loader });
+        }
+        0
+    }
+    let mut list = Vec::<Library>::new();
+    // SAFETY: the list outlives the call, and only `add` uses it meanwhile.
+    unsafe { libc::dl_iterate_phdr(Some(add), (&raw mut list).cast()) };
+    // The first entry is the program itself. The kernel's own library has no file.
+    list.into_iter().skip(1).filter(|library| library.path.is_file()).collect()
 }

@@ -65,7 +65,7 @@ impl Instance {
         let env = template.furnish(&mut spec)?;
         image.map_or(Ok(()), Image::check)?;
         let memory = image.filter(|image| image.keep == Keep::Memory).map(Image::path);
-        let launch = shared.support.launch(level, &mut spec, memory)?;
+        let launch = shared.launch(level, &mut spec, memory).await?;
         let Started { process, mut channel, stdin, stdout, stderr } =
             shared.host.start(spec).await?;
         if let Some(launch) = &launch {

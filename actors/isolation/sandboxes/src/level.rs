@@ -9,16 +9,19 @@ use std::time::Duration;
 use std::{env, fmt};
 
 use serde::{Deserialize, Serialize};
-use umbel_confine::{IsolationLayers, Role, Spec};
+use umbel_confine::{Binary, IsolationLayers, Role, Spec};
 
 use self::container::Runsc;
 use self::launcher::Launch;
 use self::vm::Qemu;
+use crate::sandboxes::Shared;
 use crate::template::tools::NEED_A_CGROUP;
 use crate::{Keep, Network, SandboxError, SandboxesOptions, Template};
 
 /// The path of the application's binary in a container or virtual machine.
 const INIT: &str = "/.umbel/init";
+/// The directory with its shared libraries, if the guest has other files than the host.
+const LIBRARIES: &str = "/.umbel/lib";
 
 /// The boundary between a sandbox and its host.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -119,27 +122,39 @@ impl HostSupport {
             _ => Ok(names),
         }
     }
+}
 
+impl Shared {
     /// Adapts a process to a level. Returns what its launcher starts, if the level has one.
-    pub(crate) fn launch(
+    pub(crate) async fn launch(
         &self,
         level: Level,
         spec: &mut Spec,
         image: Option<&Path>,
     ) -> Result<Option<Launch>, SandboxError> {
-        let launch = match level {
-            Level::Process => return Ok(None),
-            Level::Container => self.container.clone()?.launch(spec, image),
-            Level::Vm => self.vm.clone()?.launch(spec),
-        };
-        let binary = env::current_exe().ok().filter(|path| path.exists());
-        let binary = binary.ok_or_else(|| {
-            SandboxError::failed("the program's file was replaced or removed: restart the program")
-        })?;
+        if level == Level::Process {
+            return Ok(None);
+        }
         spec.role = Role::Runtime;
-        spec.readable.push((binary, INIT.into()));
-        Ok(Some(launch))
+        let init = share_binary(self.host.binary().await?, spec);
+        Ok(Some(match level {
+            Level::Vm => self.support.vm.clone()?.launch(spec, &init),
+            _ => self.support.container.clone()?.launch(spec, &init, image),
+        }))
     }
+}
+
+/// Makes the application's binary readable in a guest, and returns the command that starts it there.
+fn share_binary(binary: Binary, spec: &mut Spec) -> Vec<String> {
+    spec.readable.push((binary.file, INIT.into()));
+    let Some(loader) = binary.loader.filter(|_| spec.root != Path::new("/")) else {
+        return vec![INIT.into()];
+    };
+    // Another root directory may have another C library, or none.
+    let inside = |path: &Path| Path::new(LIBRARIES).join(path.file_name().unwrap_or_default());
+    spec.readable.extend(binary.libraries.iter().map(|path| (path.clone(), inside(path))));
+    let loader = inside(&loader).display().to_string();
+    vec![loader, "--library-path".into(), LIBRARIES.into(), INIT.into()]
 }
 
 impl fmt::Display for HostSupport {

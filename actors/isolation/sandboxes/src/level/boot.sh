@@ -25,4 +25,5 @@ echo 0 >proc/sys/net/ipv4/ip_unprivileged_port_start
 # As at the other levels, only memory that is used counts.
 echo 1 >proc/sys/vm/overcommit_memory
 until set -- dev/vport*p1 && [ -e "$1" ]; do $b usleep 10000; done
-exec $b chroot . "$INIT" <>"$1" >&0
+# shellcheck disable=SC2086 # The command has several words.
+exec $b chroot . $INIT <>"$1" >&0

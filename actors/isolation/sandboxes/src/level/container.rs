@@ -7,8 +7,8 @@ use serde_json::json;
 use tokio::process::Command;
 use umbel_confine::{IsolationLayers, Spec, Task};
 
+use super::find_program;
 use super::launcher::{Input, Launch};
-use super::{INIT, find_program};
 use crate::init::TASK;
 
 /// The id of every container. Each has its own state directory and namespaces.
@@ -40,14 +40,14 @@ impl Runsc {
         Ok(Self { program, platform: if has_systrap { "systrap" } else { "ptrace" } })
     }
 
-    pub(super) fn launch(self, spec: &mut Spec, image: Option<&Path>) -> Launch {
+    pub(super) fn launch(self, spec: &mut Spec, init: &[String], image: Option<&Path>) -> Launch {
         let tmpfs = |path, bytes: u64| json!({ "destination": path, "type": "tmpfs", "source": "tmpfs", "options": ["mode=1777", format!("size={bytes}")] });
         let config = json!({
             "ociVersion": "1.0.2",
             "hostname": spec.hostname,
             "root": { "path": "root", "readonly": true },
             "process": {
-                "args": [INIT],
+                "args": init,
                 "env": [format!("{}={}", Task::GUEST_VARIABLE, TASK.name), "HOME=/tmp"],
                 "cwd": "/",
                 "user": { "uid": 65_534, "gid": 65_534 },

@@ -8,8 +8,8 @@ use std::{fs, io};
 use serde::{Deserialize, Serialize};
 use umbel_confine::{Spec, Task};
 
+use super::find_program;
 use super::launcher::{Input, Launch};
-use super::{INIT, find_program};
 use crate::SandboxesOptions;
 use crate::init::TASK;
 
@@ -88,7 +88,7 @@ impl Qemu {
         }
     }
 
-    pub(super) fn launch(self, spec: &mut Spec) -> Launch {
+    pub(super) fn launch(self, spec: &mut Spec, init: &[String]) -> Launch {
         let quota = spec.quota;
         let guest_bytes = quota.memory_bytes + quota.memory_bytes / 32 + KERNEL_BYTES;
         let mut flags = format!("{DEVICES} -m {}M -smp {}", guest_bytes >> 20, quota.cpu.ceil());
@@ -100,10 +100,11 @@ impl Qemu {
         };
         // The kernel passes settings that it does not know to the script, as environment variables.
         let settings = format!(
-            "console=ttyS0 loglevel=1 panic=-1 no_timer_check cryptomgr.notests {} NAME={} DISK={} INIT={INIT} {}={}",
+            "console=ttyS0 loglevel=1 panic=-1 no_timer_check cryptomgr.notests {} NAME={} DISK={} INIT=\"{}\" {}={}",
             if has_kvm { "" } else { EMULATED },
             spec.hostname,
             quota.disk_bytes,
+            init.join(" "),
             Task::GUEST_VARIABLE,
             TASK.name,
         );
