@@ -7,6 +7,7 @@
 mod audit;
 mod escape;
 mod hibernation;
+mod hosts;
 #[cfg(feature = "http")]
 mod http;
 mod leftovers;
