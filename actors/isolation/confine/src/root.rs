@@ -41,7 +41,10 @@ pub(crate) fn enter(order: &Order, user: User) -> io::Result<()> {
     if spec.role == Role::Runtime {
         fill(spec, User { uid: 65_534, gid: 65_534, ..user })?;
         mount::mount("proc", "/proc", "proc", PLAIN, None).at("/proc")?;
-        return env::set_current_dir(&order.directory);
+        env::set_current_dir(&order.directory)?;
+        // `runsc` reports this amount as its guest's memory.
+        write("meminfo", format!("MemTotal: {} kB\n", spec.quota.memory_bytes >> 10))?;
+        return bind(Path::new("meminfo"), Path::new("/proc/meminfo"));
     }
     // A size of zero would mean no limit.
     let bytes = spec.quota.disk_bytes.max(1);

@@ -1,7 +1,9 @@
 //! The level `container`: gVisor's `runsc`.
 
+use std::fs::{self, File};
+use std::io::{self, Write};
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::json;
 use tokio::process::Command;
@@ -16,6 +18,10 @@ pub(super) const ID: &str = "sandbox";
 
 /// The memory for gVisor itself, in addition to the sandbox's limit.
 const OWN_MEMORY_BYTES: u64 = 128 << 20;
+
+/// The library of `preload.rs`, and its path in a container. It is empty if it could not be built.
+const PRELOAD: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/preload.so"));
+const PRELOAD_PATH: &str = "/.umbel/preload.so";
 
 #[derive(Clone, Debug)]
 pub(super) struct Runsc {
@@ -37,6 +43,11 @@ impl Runsc {
             return Err(format!("a working {program}: apt-get install --reinstall runsc"));
         };
         let has_systrap = String::from_utf8_lossy(&output.stdout).contains("systrap");
+        if PRELOAD.is_empty() && !has_systrap {
+            tracing::warn!(
+                "with this runsc, ls -l and stat fail in containers: install a newer one"
+            );
+        }
         Ok(Self { program, platform: if has_systrap { "systrap" } else { "ptrace" } })
     }
 
@@ -54,7 +65,11 @@ impl Runsc {
                 "capabilities": {},
                 "noNewPrivileges": true,
             },
-            "mounts": [tmpfs("/tmp", spec.quota.disk_bytes), tmpfs("/run/umbel", 4096)],
+            "mounts": [
+                tmpfs("/tmp", spec.quota.disk_bytes),
+                tmpfs("/dev/shm", spec.quota.disk_bytes),
+                tmpfs("/run/umbel", 4096),
+            ],
             "linux": {},
         });
         spec.quota.memory_bytes += OWN_MEMORY_BYTES;
@@ -75,4 +90,18 @@ impl Runsc {
             input: Input::Config(config.to_string()),
         }
     }
+}
+
+/// Writes the files of a container into the launcher's working directory.
+pub(super) fn write_files(config: &str) -> io::Result<()> {
+    if !PRELOAD.is_empty() {
+        let list = ("/etc/ld.so.preload", PRELOAD_PATH.as_bytes());
+        for (path, bytes) in [(PRELOAD_PATH, PRELOAD), list] {
+            let mut file = File::create_new(format!("root{path}"))?;
+            file.write_all(bytes)?;
+            // A container is not restored if the time of one of its files has changed.
+            file.set_modified(UNIX_EPOCH)?;
+        }
+    }
+    fs::write("config.json", config)
 }

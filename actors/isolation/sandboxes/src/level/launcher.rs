@@ -2,9 +2,9 @@
 //!
 //! It is the first process of a PID namespace, so no process of these programs can outlive it.
 
+use std::io;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::{fs, io};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
@@ -35,7 +35,7 @@ pub(crate) fn work(inside: &Inside) -> io::Result<()> {
     let channel = inside.channel()?;
     let mut launch: Launch = frame::read(channel)?;
     match &launch.input {
-        Input::Config(text) => fs::write("config.json", text)?,
+        Input::Config(text) => super::container::write_files(text)?,
         Input::Boot(files) => {
             files.write()?;
             launch.start.extend(vm::user_flags(&launch.program)?);

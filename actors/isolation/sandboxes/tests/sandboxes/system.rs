@@ -71,3 +71,25 @@ async fn numerical_libraries_get_no_more_threads_than_the_limits_allow() {
         assert_eq!(shell(&place.create(name).await, "echo $OMP_NUM_THREADS").await, threads);
     }
 }
+
+#[test]
+fn ls_stat_and_shared_memory_work() {
+    everywhere(async |place, sandbox| {
+        if place.has_namespaces() {
+            let script = "echo tea >listed; ls -l /tmp >/dev/null; env -i stat -c %s listed";
+            assert_eq!(shell(sandbox, script).await, "4");
+            let done = python(sandbox, "import multiprocessing as m; m.Lock()").await;
+            assert_eq!(done.exit, Exit::Code(0), "{done:?}");
+        }
+    });
+}
+
+#[test]
+fn a_container_reports_its_own_memory_instead_of_the_hosts() {
+    everywhere(async |place, sandbox| {
+        if place.level == Level::Container {
+            let total = shell(sandbox, "grep MemTotal /proc/meminfo | tr -dc 0-9").await;
+            assert!((128 << 10..=256 << 10).contains(&total.parse().unwrap()), "{total}");
+        }
+    });
+}
