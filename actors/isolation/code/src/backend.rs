@@ -4,6 +4,7 @@ mod embedded;
 mod execution;
 mod faas;
 mod python;
+mod wrapper;
 
 use futures_util::future::BoxFuture;
 

@@ -88,4 +88,9 @@ impl SyntaxError {
     pub(crate) fn at_start(message: impl Into<String>) -> Self {
         Self { line: 1, column: 1, message: message.into() }
     }
+
+    /// Returns the line of the standard error that reports this error in the file `name`.
+    pub(crate) fn line_for(&self, name: &str) -> String {
+        format!("{name}:{}:{}: SyntaxError: {}\n", self.line, self.column, self.message)
+    }
 }

@@ -36,6 +36,10 @@ pub(crate) struct Metadata {
 }
 
 impl RunAnswer {
+    pub(crate) fn is_from_umbel(&self) -> bool {
+        self.metadata.ended.is_some()
+    }
+
     pub(crate) fn done(self) -> Option<Done> {
         let Metadata { runtime, duration, status, exit_code, timed_out, ended, has_ret_val } =
             self.metadata;

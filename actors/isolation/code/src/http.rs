@@ -1,11 +1,15 @@
 //! The HTTP service.
 
+mod evaluator;
+
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::extract::{DefaultBodyLimit, FromRequest, Request, State};
+use axum::extract::{ConnectInfo, DefaultBodyLimit, FromRequest, Request, State};
 use axum::http::{StatusCode, header};
+use axum::middleware::map_request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
@@ -19,7 +23,7 @@ use umbel_secret::Secret;
 
 use crate::code::QUEUE_WAIT;
 use crate::format::{self, Validation};
-use crate::{Code, Ended, Run, RunError};
+use crate::{Code, Run, RunError};
 
 const BODY_BYTES_MAX: usize = 4 << 20;
 
@@ -31,7 +35,7 @@ const HEALTH_LASTS: Duration = Duration::from_secs(1);
 pub struct ServeOptions {
     /// The address to listen on. Default: `127.0.0.1:8000`.
     pub listen: String,
-    /// The bearer token for running and validating code. Required except on loopback.
+    /// The bearer token for running and validating code. [`Code::serve`] requires it except on loopback.
     pub token: Option<Secret>,
     /// The content of `/metrics`. Default: the server installs a recorder, unless the process has one.
     pub metrics: Option<Metrics>,
@@ -61,6 +65,15 @@ pub enum ServeError {
     Listen(#[from] StartError),
 }
 
+/// The peers that may run code.
+#[derive(Clone, Copy, PartialEq)]
+enum Peers {
+    /// Holders of the token, or else the users of this machine.
+    Authorized,
+    /// Peers in a private network. They need the token only if there is one.
+    Private,
+}
+
 struct Service {
     code: Code,
     health: Mutex<Option<(Instant, StatusCode, Value)>>,
@@ -72,16 +85,31 @@ impl Code {
     /// # Errors
     /// Returns an error if the address is unusable, or needs a token.
     pub async fn serve(&self, options: ServeOptions) -> Result<HttpServer, ServeError> {
+        self.listen(options, Peers::Authorized).await
+    }
+
+    /// Serves the routes of [`Code::serve`] to a private network, for clients that cannot send a token.
+    ///
+    /// Without a token, every peer with a private, link-local or loopback address can run code. Other
+    /// peers get the status 403. Behind a proxy, the peer is that proxy.
+    ///
+    /// # Errors
+    /// Returns an error if the address is unusable.
+    pub async fn serve_private_network(
+        &self,
+        options: ServeOptions,
+    ) -> Result<HttpServer, ServeError> {
+        self.listen(options, Peers::Private).await
+    }
+
+    async fn listen(&self, options: ServeOptions, peers: Peers) -> Result<HttpServer, ServeError> {
         if !options.listen.contains(':') {
             return Err(ServeError::Address(options.listen));
         }
         let bearer = options.token.map(Bearer::new).transpose()?;
         let is_local = options.listen.starts_with("localhost:")
-            || options
-                .listen
-                .parse()
-                .is_ok_and(|address: std::net::SocketAddr| address.ip().is_loopback());
-        if bearer.is_none() && !is_local {
+            || options.listen.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback());
+        if bearer.is_none() && !is_local && peers == Peers::Authorized {
             return Err(ServeError::NoToken(options.listen));
         }
         let service = Arc::new(Service { code: self.clone(), health: Mutex::default() });
@@ -95,6 +123,9 @@ impl Code {
                 Router::new().route("/", handler).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
             if let Some(bearer) = bearer {
                 router = router.layer(bearer.clone());
+            }
+            if peers == Peers::Private {
+                router = router.layer(map_request(admit_private));
             }
             routes
                 .mount(path, router.with_state(service.clone()))
@@ -112,18 +143,41 @@ impl Code {
     }
 }
 
-async fn run(State(service): State<Arc<Service>>, request: Request) -> Result<Response, Refusal> {
+async fn admit_private(
+    ConnectInfo(peer): ConnectInfo<SocketAddr>,
+    request: Request,
+) -> Result<Request, Refusal> {
+    let details = "only peers in a private network are served";
+    let refusal = || Refusal(StatusCode::FORBIDDEN, "Forbidden", details.into());
+    is_private(peer.ip()).then_some(request).ok_or_else(refusal)
+}
+
+fn is_private(address: IpAddr) -> bool {
+    match address.to_canonical() {
+        // Kubernetes and VPNs often use 100.64.0.0/10.
+        IpAddr::V4(ip) if matches!(ip.octets(), [100, 64..128, ..]) => true,
+        IpAddr::V4(ip) => ip.is_loopback() || ip.is_private() || ip.is_link_local(),
+        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),
+    }
+}
+
+/// Answers each executed run with the status 200, because coze-loop would execute it again otherwise.
+async fn run(
+    State(service): State<Arc<Service>>,
+    request: Request,
+) -> Result<Json<Value>, Refusal> {
     let run = parse(request).await?;
     let language = run.language.trim().to_ascii_lowercase();
-    let done = service.code.run(run).await?;
-    let mut answer = format::answer(service.code.system().random(), &language, &done);
-    if done.ended != Ended::TimedOut {
-        return Ok(Json(answer).into_response());
+    let prints_its_value = evaluator::prints_its_value(&run.code);
+    let mut done = service.code.run(run).await?;
+    if prints_its_value {
+        evaluator::recover_value(&mut done, language.parse()?);
     }
-    answer["error"] = "Execution timeout".into();
-    answer["details"] =
-        format!("the code was stopped after {} ms", done.duration.as_millis()).into();
-    Ok((StatusCode::REQUEST_TIMEOUT, Json(answer)).into_response())
+    let mut answer = format::answer(service.code.system().random(), &language, &done);
+    if let Some((error, details)) = evaluator::failure(&done) {
+        (answer["error"], answer["details"]) = (error.into(), details.into());
+    }
+    Ok(Json(answer))
 }
 
 async fn validate(
@@ -202,5 +256,24 @@ impl IntoResponse for Refusal {
         let retry =
             (status == StatusCode::TOO_MANY_REQUESTS).then_some([(header::RETRY_AFTER, "1")]);
         (status, retry, Json(json!({ "error": error, "details": details }))).into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_server_for_a_private_network_refuses_peers_with_public_addresses() {
+        let admits = async |ip: &str| {
+            let peer = ConnectInfo(SocketAddr::new(ip.parse().unwrap(), 1));
+            admit_private(peer, Request::default()).await.is_ok()
+        };
+        for ip in ["127.0.0.1", "172.18.0.2", "100.64.0.1", "::ffff:10.0.0.1", "fd00::1"] {
+            assert!(admits(ip).await, "{ip}");
+        }
+        for ip in ["203.0.113.1", "172.32.0.1", "100.128.0.1", "::ffff:192.0.2.1", "2001:db8::1"] {
+            assert!(!admits(ip).await, "{ip}");
+        }
     }
 }

@@ -92,8 +92,8 @@ impl Execution {
                 .and_then(|pipe| File::from(pipe).take(room + 1).read_to_end(&mut rest));
             this.print(stream, &rest);
         }
-        if let Some(Err(SyntaxError { line, column, message })) = &this.parsed {
-            let text = format!("{}:{line}:{column}: SyntaxError: {message}\n", job.name);
+        if let Some(Err(error)) = &this.parsed {
+            let text = error.line_for(&job.name);
             this.print(Stream::Stderr, text.as_bytes());
         }
         this

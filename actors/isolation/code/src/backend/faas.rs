@@ -3,26 +3,35 @@
 use std::error::Error;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use reqwest::{Client, StatusCode, Url};
 use serde::de::DeserializeOwned;
+use tokio::time::Instant;
 use umbel_secret::Secret;
 use umbel_services::Executed;
 
-use super::{Answer, Backend};
+use super::{Answer, Backend, wrapper};
 use crate::code::QUEUE_WAIT;
 use crate::format::{RunAnswer, Validation};
-use crate::{CodeOptions, Done, Language, Output, Run, RunError, Streams, SyntaxError};
+use crate::worker::Job;
+use crate::{
+    CodeOptions, Done, Ended, Language, Limits, Output, Run, RunError, Streams, SyntaxError,
+};
 
 const RETRIES: u32 = 3;
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 const CONNECT_WITHIN: Duration = Duration::from_secs(5);
 const ANSWER_BYTES_MAX: usize = 5 << 20;
+const REPLACED: &str = "a server of another kind has replaced it";
 
 pub(crate) struct Faas {
     client: Client,
     url: Url,
     token: Option<Secret>,
-    time: Duration,
+    language: Language,
+    limits: Limits,
+    /// Whether the server is Umbel's, according to its last answer.
+    is_umbel: Mutex<Option<bool>>,
 }
 
 impl Faas {
@@ -45,8 +54,46 @@ impl Faas {
             client: client.build().map_err(lost)?,
             url,
             token: options.faas_token.clone(),
-            time: options.limits.time,
+            language,
+            limits: options.limits,
+            is_umbel: Mutex::default(),
         })
+    }
+
+    /// Returns whether the server is Umbel's. The first call finds that out by a run that does nothing.
+    async fn is_umbel(&self) -> Result<bool, RunError> {
+        if let Some(known) = *self.is_umbel.lock() {
+            return Ok(known);
+        }
+        match self.send(Run::new(self.language.name(), "0")).await {
+            Ok((_, is_umbel)) => Ok(is_umbel),
+            Err(RunError::Unreachable { reason, .. }) => {
+                Err(RunError::Unreachable { reason, executed: Executed::No })
+            }
+            Err(why) => Err(why),
+        }
+    }
+
+    /// Returns the outcome of a run as the server reports it, and whether that server is Umbel's.
+    async fn send(&self, run: Run) -> Result<(Done, bool), RunError> {
+        let (status, mut answer) = self.post::<RunAnswer>("run_code", run).await?;
+        answer.metadata.timed_out |= status == StatusCode::REQUEST_TIMEOUT;
+        let is_umbel = answer.is_from_umbel();
+        let done = answer.done().ok_or_else(|| unusable("its answer has no `output`"))?;
+        if done.ended != Ended::TimedOut {
+            *self.is_umbel.lock() = Some(is_umbel);
+        }
+        Ok((done, is_umbel))
+    }
+
+    /// Carries out a job on a server that is not Umbel's.
+    async fn send_wrapped(&self, job: Job) -> Result<(Done, Option<SyntaxError>), RunError> {
+        let run = Run::new(self.language.name(), wrapper::wrap(self.language, &job));
+        let began = Instant::now();
+        match self.send(run.timeout(job.time)).await? {
+            (done, false) => Ok(wrapper::unwrap(done, &job, began.elapsed())),
+            (_, true) => Err(unusable(REPLACED)),
+        }
     }
 
     /// Posts a request. Repeats it only if the server has certainly not executed it.
@@ -55,7 +102,7 @@ impl Faas {
         route: &str,
         run: Run,
     ) -> Result<(StatusCode, T), RunError> {
-        let time = run.time(self.time);
+        let time = run.time(self.limits.time);
         let (run, mut url) = (run.timeout(time), self.url.clone());
         url.set_path(&format!(
             "{}/{route}",
@@ -106,12 +153,15 @@ impl Faas {
 impl Backend for Faas {
     fn run(&self, run: Run, streams: Streams) -> Answer<'_, Done> {
         Box::pin(async {
-            let (status, mut answer) = self.post::<RunAnswer>("run_code", run).await?;
-            answer.metadata.timed_out |= status == StatusCode::REQUEST_TIMEOUT;
-            let done = answer.done().ok_or_else(|| RunError::Unreachable {
-                reason: "its answer has no `output`".into(),
-                executed: Executed::Unknown,
-            })?;
+            let done = if self.is_umbel().await? {
+                let (done, is_umbel) = self.send(run).await?;
+                // A proxy's report of a timeout does not look like Umbel's.
+                let is_trusted = is_umbel || done.ended == Ended::TimedOut;
+                is_trusted.then_some(done).ok_or_else(|| unusable(REPLACED))?
+            } else {
+                let limits = Limits { time: run.time(self.limits.time), ..self.limits };
+                self.send_wrapped(Job::new(run, limits)).await?.0
+            };
             if let Some(live) = streams.output {
                 let _ = live.send(Output::Stdout(done.stdout.clone().into()));
                 let _ = live.send(Output::Stderr(done.stderr.clone().into()));
@@ -121,8 +171,23 @@ impl Backend for Faas {
     }
 
     fn validate(&self, run: Run) -> Answer<'_, Option<SyntaxError>> {
-        Box::pin(async { Ok(self.post::<Validation>("validate_code", run).await?.1.syntax_error) })
+        Box::pin(async {
+            if self.is_umbel().await? {
+                return Ok(self.post::<Validation>("validate_code", run).await?.1.syntax_error);
+            }
+            match self.send_wrapped(Job { executes: false, ..Job::new(run, self.limits) }).await? {
+                (done, None) if done.ended != Ended::Finished => Err(unusable(format!(
+                    "its check ended as {}: {:.300}",
+                    done.ended, done.stderr
+                ))),
+                (_, error) => Ok(error),
+            }
+        })
     }
+}
+
+fn unusable(reason: impl Into<String>) -> RunError {
+    RunError::Unreachable { reason: reason.into(), executed: Executed::Unknown }
 }
 
 fn lost(why: reqwest::Error) -> RunError {

@@ -10,7 +10,7 @@ use umbel_code::{Ended, Language, Run, RunError, ServeError, ServeOptions};
 use umbel_http::{HttpServer, Routes};
 use umbel_services::Executed;
 
-use crate::{occupy, start};
+use crate::{occupy, serving, start};
 
 #[tokio::test]
 async fn the_service_answers_in_the_formats_of_coze_loop() {
@@ -54,7 +54,7 @@ async fn the_service_answers_in_the_formats_of_coze_loop() {
         ("{", 400, "Invalid JSON format"),
         (r#"{"language": "js"}"#, 400, "Missing required parameter: code"),
         (r#"{"language": "c", "code": "1"}"#, 400, "Unsupported language"),
-        (r#"{"language": "js", "code": "for (;;);", "timeout": 50}"#, 408, "Execution timeout"),
+        (r#"{"language": "js", "code": "for (;;);", "timeout": 50}"#, 200, "Execution timeout"),
         (
             &json!({ "language": "js", "code": "1".repeat(1_100_000) }).to_string(),
             413,
@@ -82,6 +82,19 @@ async fn the_service_answers_in_the_formats_of_coze_loop() {
 }
 
 #[tokio::test]
+async fn a_server_for_a_private_network_needs_no_token() {
+    let code = start(|_| {}).await;
+    // This address is on loopback, but only the resolver knows that.
+    let options = || serving("127.1:0");
+    assert!(matches!(code.serve(options()).await, Err(ServeError::NoToken(_))));
+    let server = code.serve_private_network(options()).await.unwrap();
+    let url = format!("http://{}", server.addresses()[0]);
+    let client = start(|options| *options = options.clone().faas(Language::JavaScript, url)).await;
+    let done = client.run(Run::new("js", "return_val(1)")).await.unwrap();
+    assert_eq!(done.ret_val.as_deref(), Some("1"));
+}
+
+#[tokio::test]
 async fn the_client_repeats_a_request_only_if_it_was_not_executed() {
     let (routes, script) =
         (Routes::new(), Arc::new(Mutex::new(Vec::<(StatusCode, String)>::new())));
@@ -105,8 +118,10 @@ async fn the_client_repeats_a_request_only_if_it_was_not_executed() {
         assert_eq!(script.lock().len(), 1);
         result
     };
-    let done =
-        run(&[(503, ""), (200, r#"{"output": {"stdout": "a", "ret_val": ""}}"#)]).await.unwrap();
+    // The first request finds out which kind of server this is. It does not contain the code.
+    assert_eq!(run(&[(500, "")]).await.unwrap_err().executed(), Executed::No);
+    let finished = r#"{"output": {"stdout": "a"}, "metadata": {"ended": "finished"}}"#;
+    let done = run(&[(200, finished), (503, ""), (200, finished)]).await.unwrap();
     assert_eq!((done.ended, done.stdout.as_str(), done.ret_val), (Ended::Finished, "a", None));
     assert_eq!(run(&[(429, ""); 4]).await, Err(RunError::Busy));
     assert_eq!(
@@ -114,7 +129,8 @@ async fn the_client_repeats_a_request_only_if_it_was_not_executed() {
         Ended::TimedOut
     );
     let huge = json!({ "output": { "stdout": "x".repeat(5 << 20) } }).to_string();
-    for answer in [(500, "{}"), (200, "{}"), (200, "<html>"), (200, &huge)] {
+    let foreign = r#"{"output": {}, "metadata": {"status": "success"}}"#;
+    for answer in [(500, "{}"), (200, "{}"), (200, "<html>"), (200, &huge), (200, foreign)] {
         assert_eq!(run(&[answer]).await.unwrap_err().executed(), Executed::Unknown);
     }
 }

@@ -6,6 +6,8 @@
 #![cfg(all(target_os = "linux", feature = "before-main"))]
 
 #[cfg(feature = "http")]
+mod coze;
+#[cfg(feature = "http")]
 mod http;
 mod limits;
 mod messages;
@@ -22,6 +24,13 @@ async fn start(change: impl FnOnce(&mut CodeOptions)) -> Code {
         (0, 64 << 20, 4 * options.limits.time);
     change(&mut options);
     Code::start(&System::new("test"), options).await.unwrap()
+}
+
+/// Returns options that leave the process's only recorder to the test of `/metrics`.
+#[cfg(feature = "http")]
+fn serving(listen: &str) -> umbel_code::ServeOptions {
+    let metrics = Some(umbel_http::Metrics::rendered(String::new));
+    umbel_code::ServeOptions { listen: listen.into(), token: None, metrics }
 }
 
 /// Starts a run that lasts until its task is aborted.
