@@ -11,6 +11,7 @@ mod coze;
 mod http;
 mod limits;
 mod messages;
+mod python;
 
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
