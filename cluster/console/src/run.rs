@@ -57,6 +57,18 @@ pub(crate) struct RunArgs {
     /// Run the code of HTTP requests instead of a script, until Ctrl-C or SIGTERM
     #[arg(long, value_name = "ADDRESS", conflicts_with_all = ["file", "language", "input", "check", "json"])]
     serve: Option<String>,
+    /// With --serve: need no token, and serve only peers with private addresses
+    #[arg(long, requires = "serve", conflicts_with = "file")]
+    private_network: bool,
+    /// With --serve: the most runs at a time [default: 32]
+    #[arg(long, value_name = "N", requires = "serve", conflicts_with = "file")]
+    runs_max: Option<usize>,
+    /// With --serve: the most runs that wait [default: 1000]
+    #[arg(long, value_name = "N", requires = "serve", conflicts_with = "file")]
+    queue: Option<usize>,
+    /// With --serve: the workers that wait for a run, for each language [default: 2]
+    #[arg(long, value_name = "N", requires = "serve", conflicts_with = "file")]
+    warm: Option<usize>,
 }
 
 /// Reports how to get a program that has this command.

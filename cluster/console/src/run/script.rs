@@ -35,7 +35,7 @@ pub(crate) async fn run(args: RunArgs) -> Result<ExitCode, Failure> {
     let mut options = CodeOptions::from_env()?.limits(limits);
     let system = System::new("run");
     let Some(file) = &args.file else {
-        return serve(&system, options, args.serve.unwrap_or_default()).await;
+        return serve(&system, options, &args).await;
     };
     let (language, text) = read(file, args.language.as_deref())?;
     options.warm = 0;
@@ -81,18 +81,27 @@ pub(crate) async fn run(args: RunArgs) -> Result<ExitCode, Failure> {
 async fn serve(
     system: &System,
     from_env: CodeOptions,
-    listen: String,
+    args: &RunArgs,
 ) -> Result<ExitCode, Failure> {
     // The FaaS URLs of the environment are left out, because they may lead to this very server.
     let mut options = CodeOptions::default().limits(from_env.limits);
     (options.host, options.python) = (from_env.host, from_env.python);
+    options.runs_max = args.runs_max.unwrap_or(options.runs_max);
+    options.queue = args.queue.unwrap_or(options.queue);
+    options.warm = args.warm.unwrap_or(options.warm);
     let code = Code::start(system, options).await?;
-    let server =
-        code.serve(ServeOptions { listen, token: from_env.faas_token, metrics: None }).await;
+    let listen = args.serve.clone().unwrap_or_default();
+    let serving = ServeOptions { listen, token: from_env.faas_token, metrics: None };
+    let server = if args.private_network {
+        code.serve_private_network(serving).await
+    } else {
+        code.serve(serving).await
+    };
     let server = server.map_err(|why| match why {
-        ServeError::NoToken(_) => {
-            Failure::new(why.to_string(), "the token is read from UMBEL_FAAS_TOKEN")
-        }
+        ServeError::NoToken(_) => Failure::new(
+            why.to_string(),
+            "the token is read from UMBEL_FAAS_TOKEN; --private-network needs none",
+        ),
         why => Failure::unexpected(why),
     })?;
     for address in server.addresses() {
