@@ -2,7 +2,9 @@
 
 mod child;
 mod descriptor;
+pub(crate) mod modes;
 mod proxy;
+mod sockets;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -68,11 +70,8 @@ fn work(inside: Inside) -> io::Result<()> {
         let serving = serve(&init, from.try_clone()?, to.try_clone()?);
         let Some(sleep) = LocalSet::new().block_on(&runtime, serving)? else { return Ok(()) };
         drop(runtime);
-        let answer = init
-            .ports
-            .borrow()
-            .check_alone()
-            .map_or_else(|why| Item::Failed(why.to_string()), |()| Item::Done);
+        let answer =
+            sockets::check().map_or_else(|why| Item::Failed(why.to_string()), |()| Item::Done);
         rustix::io::ioctl_fionbio(&to, false)?;
         sleep.answer_directly(File::from(to.try_clone()?), answer)?;
         rustix::io::retry_on_intr(|| poll(&mut [PollFd::new(&from, PollFlags::IN)], None))?;
@@ -134,6 +133,8 @@ impl Init {
                 self.working_directory()?;
             }
             Request::Run(program) => return self.run(program, stream).await.map(Item::Exit),
+            Request::Unlock => stream.write(Item::Data, &modes::unlock(self.inside.home())).await?,
+            Request::Relock(list) => modes::relock(self.inside.home(), &list),
             Request::Stop => self.signal_all(Signal::STOP),
             Request::Continue => self.signal_all(Signal::CONT),
             Request::Terminate => {
@@ -152,12 +153,12 @@ impl Init {
     /// Waits a second for the connections that are just closing.
     async fn await_closed_sockets(&self) -> io::Result<()> {
         for _ in 0..50 {
-            if self.ports.borrow().check_alone().is_ok() {
+            if sockets::check().is_ok() {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        self.ports.borrow().check_alone()
+        sockets::check()
     }
 
     fn set_up(&self, mut setup: Setup, link: &Arc<Link>) -> io::Result<()> {

@@ -42,6 +42,10 @@ pub(crate) enum Request {
     /// Closes all other streams and opens none, so that no frame is in a pipe during a checkpoint.
     Sleep,
     Run(Program),
+    /// Makes all files readable, and answers with the list of their earlier modes.
+    Unlock,
+    /// Restores the modes of such a list.
+    Relock(Vec<u8>),
     Stop,
     Continue,
     /// Asks all processes to end, and answers when they have.

@@ -1,9 +1,9 @@
 //! The ports inside a sandbox that lead to the network guard. They decide nothing themselves.
 
+use std::io;
 use std::net::{self, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fs, io};
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
@@ -41,20 +41,6 @@ impl Ports {
             listener.set_nonblocking(true)?;
             let listener = TcpListener::from_std(listener.try_clone()?)?;
             spawn_local(accept(listener, link.clone(), permits.clone(), target.clone()));
-        }
-        Ok(())
-    }
-
-    /// Checks that a container has no other TCP sockets.
-    ///
-    /// gVisor dies if it saves one that epoll watches, and does not show which ones these are.
-    pub(super) fn check_alone(&self) -> io::Result<()> {
-        let count =
-            |table| fs::read_to_string(table).map_or(0, |text| text.lines().skip(1).count());
-        if count("/proc/net/tcp") + count("/proc/net/tcp6") > self.listeners.len() {
-            return Err(io::Error::other(
-                "a process has an open TCP socket: close it, or keep only the files",
-            ));
         }
         Ok(())
     }

@@ -13,10 +13,13 @@ use tokio::time::timeout;
 use umbel_confine::frame;
 
 use super::{Instance, Output, Plan, STEP_WITHIN};
-use crate::link::{Program, Request};
+use crate::init::modes::LIST_BYTES_MAX;
+use crate::link::{Item, Program, Request};
 use crate::{Exit, Keep, SandboxError};
 
 const ARCHIVE: &str = "files.tar";
+/// The list of the files that are more readable in the archive than they were in the sandbox.
+const MODES: &str = "modes";
 /// The file that names the layout of an image, and its content.
 const VERSION_FILE: &str = "version";
 const VERSION: &str = "umbel-image 1\n";
@@ -60,7 +63,7 @@ impl Image {
     /// Removes a checkpoint that has failed, and leaves the archive.
     fn fall_back(&mut self, why: &SandboxError) {
         for entry in fs::read_dir(self.path()).into_iter().flatten().flatten() {
-            if entry.file_name() != ARCHIVE && entry.file_name() != VERSION_FILE {
+            if ![ARCHIVE, MODES, VERSION_FILE].iter().any(|name| entry.file_name() == *name) {
                 let _ = fs::remove_file(entry.path());
             }
         }
@@ -152,18 +155,36 @@ impl Instance {
             Output { stdout, stderr: Vec::new(), room: 2 * disk_bytes as usize + (1 << 20) };
         // Before a checkpoint the processes go on, because they would notice a stop.
         let lenience = if image.keep == Keep::Memory { LENIENT } else { "" };
-        self.tar(
-            &format!("--create --sparse --format=posix{lenience} ."),
-            tokio::io::empty(),
-            output,
-        )
-        .await
+        let flags = format!("--create --sparse --format=posix{lenience} .");
+        let modes = timeout(STEP_WITHIN, self.unlock()).await.map_err(SandboxError::failed)??;
+        let packed = self.tar(&flags, tokio::io::empty(), output).await;
+        if !modes.is_empty() {
+            self.ask(Request::Relock(modes.clone())).await?;
+            tokio::fs::write(image.path().join(MODES), modes).await?;
+        }
+        packed
+    }
+
+    /// Makes all files readable, and returns the list of their earlier modes.
+    async fn unlock(&self) -> Result<Vec<u8>, SandboxError> {
+        let (stream, mut modes) = (self.link.open(Request::Unlock), Vec::new());
+        loop {
+            match stream.receive().await {
+                Some(Item::Data(bytes)) if modes.len() < LIST_BYTES_MAX => modes.extend(bytes),
+                Some(Item::Done) => return Ok(modes),
+                other => return Err(self.failure(other).await),
+            }
+        }
     }
 
     pub(super) async fn unpack(&self, image: &Image) -> Result<(), SandboxError> {
         let archive = File::open(image.path().join(ARCHIVE)).await?;
         let output = Output { stdout: tokio::io::sink(), stderr: Vec::new(), room: usize::MAX };
-        self.tar("--extract --same-permissions --strip-components=1", archive, output).await
+        self.tar("--extract --same-permissions --strip-components=1", archive, output).await?;
+        match tokio::fs::read(image.path().join(MODES)).await {
+            Err(why) if why.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            modes => self.ask(Request::Relock(modes?)).await,
+        }
     }
 
     async fn tar(
