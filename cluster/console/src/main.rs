@@ -7,6 +7,7 @@ mod logging;
 mod manual;
 mod node;
 mod run;
+mod sandboxes;
 mod voters;
 
 use std::path::PathBuf;
@@ -163,6 +164,9 @@ enum Command {
     Certs(certs::CertsCommand),
     /// Run an untrusted Python, JavaScript or TypeScript script in isolation
     Run(run::RunArgs),
+    /// Serve sandboxes for untrusted commands over HTTP
+    #[command(subcommand, after_help = sandboxes::HELP)]
+    Sandboxes(sandboxes::SandboxesCommand),
     /// The name does not resemble `demo`, or it would be suggested for a mistyped `demo`.
     #[command(name = demo::worker::COMMAND, hide = true)]
     DemoWorker(demo::worker::WorkerArgs),
@@ -196,7 +200,9 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
         // The demo breaks links on purpose and reports that itself, so warnings would only
         // distract.
         Command::Demo(_) | Command::DemoWorker(_) => logging::start("error", None)?,
-        Command::Voters(_) | Command::Certs(_) | Command::Run(_) => logging::start("warn", None)?,
+        Command::Voters(_) | Command::Certs(_) | Command::Run(_) | Command::Sandboxes(_) => {
+            logging::start("warn", None)?
+        }
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -224,6 +230,7 @@ fn run(command: Command) -> Result<ExitCode, Failure> {
             Command::Node(args) => node::run(args).await.map(done),
             Command::Certs(command) => certs::run(command).map(done),
             Command::Run(args) => run::run(args).await,
+            Command::Sandboxes(command) => sandboxes::run(command).await,
         }
     });
     // Do not wait for a thread that is reading from a slow file.

@@ -81,7 +81,7 @@ pub(crate) async fn run(_: RunArgs) -> Result<std::process::ExitCode, crate::fai
 }
 
 /// Parses a duration. A plain number means seconds, as for the program `timeout`.
-fn time(text: &str) -> Result<Duration, &'static str> {
+pub(crate) fn time(text: &str) -> Result<Duration, &'static str> {
     let time = match text.parse() {
         Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
         Err(_) => umbel_config::duration(StrDeserializer::<Error>::new(text)).ok(),

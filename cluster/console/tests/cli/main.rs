@@ -12,6 +12,7 @@ mod node;
 mod ownership;
 mod production;
 mod run;
+mod sandboxes;
 mod shop;
 mod support;
 mod terminal;

@@ -387,6 +387,8 @@ pub(super) const TABLE: &[Member] = &[
             "umbel-grants",
             "umbel-cluster",
             "umbel-code",
+            "umbel-sandboxes",
+            "umbel-http",
             "umbel-config",
             "umbel-protocol",
             "umbel-actors",
