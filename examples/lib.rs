@@ -106,6 +106,9 @@ pub mod pages {
     #[cfg(target_os = "linux")]
     #[doc = include_str!("../docs/guides/sandboxes.md")]
     pub mod sandboxes {}
+    #[cfg(target_os = "linux")]
+    #[doc = include_str!("../docs/guides/sandbox-restarts.md")]
+    pub mod sandbox_restarts {}
     #[doc = include_str!("../docs/guides/services.md")]
     pub mod services {}
     #[doc = include_str!("../docs/guides/simulating-operations.md")]
