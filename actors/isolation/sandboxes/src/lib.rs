@@ -27,6 +27,7 @@
 //! | [`SandboxRef`], [`Command`], [`State`] | running commands, pausing, hibernating |
 //! | [`Template`], [`Level`], [`Network`] | isolation, limits and network lists |
 //! | [`Sandboxes::pool`], [`Sandboxes::acquire`] | warm pools |
+//! | [`Sandboxes::check_host`] | what a host lacks |
 //! | [`Schedule`] | cleaning up idle sandboxes |
 //! | [`SandboxesOptions::state_directory`] | sandboxes and templates that survive a restart |
 //! | [`Sandboxes::audit`] | the audit log |
@@ -37,6 +38,7 @@
 #![cfg(target_os = "linux")]
 
 mod audit;
+mod check;
 mod command;
 mod create;
 mod error;
@@ -59,6 +61,7 @@ mod template;
 mod view;
 
 pub use audit::{AuditQuery, AuditRecord};
+pub use check::HostCheck;
 pub use command::{Command, Done, Exit};
 pub use create::Create;
 pub use error::SandboxError;

@@ -105,7 +105,7 @@ async fn start(plan: &Plan, image: Option<&Image>) -> Result<Body, SandboxError>
             && image.is_none()
             && !shared.has_tools.lock().contains(&plan.template_name)
         {
-            tools::check(&instance, &plan.template.tools).await?;
+            tools::check(&plan.template.tools, |command| instance.run(command, None)).await?;
             shared.has_tools.lock().insert(plan.template_name.clone());
         }
         let instance = Arc::new(instance);

@@ -9,12 +9,14 @@ use crate::{Level, Network, Resources, SandboxError, Template, pool};
 
 const TEMPLATES_MAX: usize = 100;
 
-/// The templates of one [`Sandboxes`](crate::Sandboxes). A template never changes once it is registered.
+/// The templates of one [`Sandboxes`](crate::Sandboxes). A name can be registered only once.
 #[derive(Clone, Copy)]
 pub struct Templates<'a>(pub(crate) &'a Shared);
 
 impl Templates<'_> {
     /// Adds a template, and begins to fill its pool if it has one.
+    ///
+    /// The first call with the name of a built-in template replaces that template.
     ///
     /// With a [state directory](crate::SandboxesOptions::state_directory), the call blocks until the
     /// template is stored. The first call for a name after a restart replaces the stored template.
@@ -34,7 +36,8 @@ impl Templates<'_> {
             pool::check(self.0, &template, size)?;
         }
         let mut templates = self.0.templates.lock();
-        let replaces = self.0.store.as_ref().is_some_and(|store| store.is_inherited(name));
+        let replaces = self.0.store.as_ref().is_some_and(|store| store.is_inherited(name))
+            || built_in().get(name).is_some_and(|original| templates.get(name) == Some(original));
         if templates.contains_key(name) && !replaces {
             return Err(SandboxError::NameTaken(name.into()));
         }
@@ -76,21 +79,22 @@ impl Templates<'_> {
 }
 
 pub(crate) fn built_in() -> BTreeMap<String, Template> {
+    use Level::{Container, Process};
     let rows = [
-        ("basic-agent", Level::Process, 1.0, 2.0, "python3 pip", Network::None),
-        ("code-executor", Level::Container, 2.0, 4.0, "python3 node git", Network::Restricted),
-        ("data-analyst", Level::Process, 4.0, 8.0, "jupyter pandas numpy", Network::None),
+        ("basic-agent", Process, (1.0, 2.0, 64), "python3 pip", Network::None),
+        ("code-executor", Container, (2.0, 4.0, 64), "python3 node git", Network::Restricted),
+        ("data-analyst", Process, (4.0, 8.0, 64), "jupyter pandas numpy", Network::None),
+        // Threads count as processes, and Chromium starts about a hundred.
         (
             "web-navigator",
-            Level::Container,
-            2.0,
-            4.0,
-            "playwright selenium chromium",
+            Container,
+            (2.0, 4.0, 512),
+            "playwright selenium chromium chromedriver",
             Network::None,
         ),
     ];
-    BTreeMap::from(rows.map(|(name, isolation, cpu, memory_gb, tools, network)| {
-        let resources = Resources { cpu, memory_gb, ..Resources::default() };
+    BTreeMap::from(rows.map(|(name, isolation, (cpu, memory_gb, processes), tools, network)| {
+        let resources = Resources { cpu, memory_gb, processes, ..Resources::default() };
         let tools = tools.split(' ').map(String::from).collect();
         (name.into(), Template { isolation, resources, tools, network, ..Template::default() })
     }))

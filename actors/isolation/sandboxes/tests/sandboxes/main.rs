@@ -19,3 +19,4 @@ mod restart;
 mod settings;
 mod support;
 mod system;
+mod templates;
