@@ -9,7 +9,9 @@ use umbel::code::{
     Code, CodeOptions, Done, Ended, Isolation, Language, Run, RunCode, ServeOptions, SyntaxError,
     ValidateCode,
 };
-use umbel::sandboxes::{Keep, SandboxRef, Sandboxes, SandboxesOptions, State, Template};
+use umbel::sandboxes::{
+    Exit, Keep, SandboxError, SandboxRef, Sandboxes, SandboxesOptions, Start, State, Template,
+};
 use umbel::services::ServiceManager;
 use umbel::{Actor, ActorResult, Context, Message, Node, Reply, System};
 
@@ -205,6 +207,15 @@ async fn a_sandbox_can_be_used_from_another_node() {
     sandbox.hibernate(Keep::Files).await.unwrap();
     assert_eq!(sandbox.view().await.unwrap().status, State::Hibernated);
     assert_eq!(sandbox.run(["echo", "far"]).await.unwrap().stdout, "far\n");
+    let bytes = Vec::from_iter((0..=255).cycle().take(200_000));
+    sandbox.upload("in/data", &*bytes).await.unwrap();
+    let job = sandbox.start(Start::new(["cp", "data", "copy"]).directory("in")).await.unwrap();
+    assert_eq!(job.wait().await, Ok(Exit::Code(0)));
+    assert!(sandbox.download("in/copy").await.unwrap().bytes(1 << 20).await.unwrap() == bytes);
+    drop(sandbox.download("in/data").await.unwrap());
+    assert!(matches!(sandbox.list("none").await, Err(SandboxError::NotFound(_))));
+    sandbox.hibernate(Keep::Files).await.unwrap();
+    assert_eq!(sandbox.jobs().await.unwrap()[0].id, job.id());
     assert_eq!(
         (sandbox.terminate().await, sandbox.terminate().await, sandboxes.list()),
         (Ok(()), Ok(()), vec![])

@@ -194,6 +194,23 @@ impl Inside {
         sys::before_exec(command, move || lower(Resource::Rss, FIRST_MARK | mark));
     }
 
+    /// Marks a command as [`Inside::mark`] does, and makes its standard input its controlling terminal.
+    pub fn mark_in_terminal(&self, command: &mut Command, mark: u64) {
+        sys::before_exec(command, move || {
+            sys::start_session()?;
+            process::ioctl_tiocsctty(io::stdin())?;
+            lower(Resource::Rss, FIRST_MARK | mark)
+        });
+    }
+
+    /// Lowers a command's limit of processes, so that the task can always start this many more.
+    pub fn leave_room(&self, command: &mut Command, processes: u64) {
+        if let Some(limit) = process::getrlimit(Resource::Nproc).current {
+            let limit = limit.saturating_sub(processes);
+            sys::before_exec(command, move || lower(Resource::Nproc, limit));
+        }
+    }
+
     /// Kills the processes with a mark. Needs namespaces.
     pub fn kill_marked(&self, mark: u64) {
         let mut killed = std::collections::BTreeSet::new();

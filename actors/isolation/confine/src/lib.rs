@@ -45,6 +45,7 @@ mod root;
 mod seccomp;
 mod spec;
 mod sys;
+pub mod terminal;
 mod user;
 
 pub use binary::Binary;

@@ -5,7 +5,7 @@
 
 use std::ffi::{CStr, CString, OsStr, c_void};
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -100,6 +100,30 @@ pub(crate) fn loopback_up() -> io::Result<()> {
         check(libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS as _, &raw const request))
             .map(drop)
     }
+}
+
+/// Starts a session. Unlike rustix, this accepts the id 0 that gVisor returns.
+pub(crate) fn start_session() -> io::Result<()> {
+    // SAFETY: the call takes no pointer.
+    check(unsafe { libc::setsid() }).map(drop)
+}
+
+/// Unlocks a new pseudo-terminal, and returns its number.
+pub(crate) fn unlock_terminal(terminal: &OwnedFd) -> io::Result<u32> {
+    let (unlocked, mut number): (c_int, libc::c_uint) = (0, 0);
+    // SAFETY: each request gets a pointer to a live value of the type that it takes.
+    unsafe {
+        check(libc::ioctl(terminal.as_raw_fd(), libc::TIOCSPTLCK, &raw const unlocked))?;
+        check(libc::ioctl(terminal.as_raw_fd(), libc::TIOCGPTN, &raw mut number))?;
+    }
+    Ok(number)
+}
+
+/// Sets the size of a terminal.
+pub(crate) fn resize_terminal(terminal: &OwnedFd, rows: u16, columns: u16) -> io::Result<()> {
+    let size = libc::winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
+    // SAFETY: the request takes a pointer to a `winsize`, which outlives the call.
+    check(unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSWINSZ, &raw const size) }).map(drop)
 }
 
 /// Runs `prepare` just before the command's program. Only for workers, which have one thread.

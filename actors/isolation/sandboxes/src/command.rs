@@ -10,6 +10,10 @@ use crate::error::{SandboxError, require};
 pub(crate) const OUTPUT_BYTES_MAX: usize = 2 << 20;
 const INPUT_BYTES_MAX: usize = 2 << 20;
 const TEXT_BYTES_MAX: usize = 128 << 10;
+/// The entry of `env` that holds the working directory, because the encoding of a command is fixed.
+///
+/// No variable can have this name, so an older node refuses the command instead of running it elsewhere.
+pub(crate) const DIRECTORY: &str = "=directory";
 
 /// A program with its arguments. No shell interprets them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -39,6 +43,12 @@ impl Command {
         self
     }
 
+    /// Sets the working directory, relative to the sandbox's. If it is missing, the status is 126.
+    #[must_use]
+    pub fn directory(self, path: impl Into<String>) -> Self {
+        self.env(DIRECTORY, path)
+    }
+
     /// Sets the standard input, at most 2 MiB.
     #[must_use]
     pub fn stdin(self, bytes: impl Into<Vec<u8>>) -> Self {
@@ -62,7 +72,9 @@ impl Command {
             "the time limit must be from 1 ms to one day",
         )?;
         check_texts("the command", self.arguments.iter())?;
-        check_env(&self.env)
+        let mut env = self.env.clone();
+        check_texts("the directory", env.remove(DIRECTORY).iter())?;
+        check_env(&env)
     }
 }
 

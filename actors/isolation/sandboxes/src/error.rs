@@ -44,8 +44,8 @@ pub enum SandboxError {
         /// The requested state.
         wanted: State,
     },
-    /// The sandbox cannot hibernate while a caller waits for a command.
-    #[error("a command is running: hibernate the sandbox after its end")]
+    /// The sandbox cannot hibernate during a command, a job, a transfer or a connection.
+    #[error("a command is running, or a stream is open: hibernate the sandbox after its end")]
     InUse,
     /// The operation cannot be recorded.
     #[error("refused, because the audit log fails: {0}")]
@@ -56,11 +56,22 @@ pub enum SandboxError {
     /// The sandbox's actor did not answer. The text says whether it got the request.
     #[error("the sandbox did not answer: {0}")]
     Unreachable(String),
+    /// The sandbox has no such file or job, or nothing listens on the port.
+    #[error("{0}")]
+    NotFound(String),
 }
 
 impl SandboxError {
     pub(crate) fn full(what: &str, limit: usize) -> Self {
         Self::Full { what: what.into(), limit }
+    }
+
+    pub(crate) fn unexpected() -> Self {
+        Self::failed("the sandbox gave no valid answer")
+    }
+
+    pub(crate) fn no_such_job() -> Self {
+        Self::NotFound("the sandbox has no such job".into())
     }
 
     pub(crate) fn failed(why: impl ToString) -> Self {

@@ -1,7 +1,11 @@
 //! The REST API.
 
 mod body;
+mod files;
+mod jobs;
+mod late;
 mod openapi;
+mod ports;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,19 +13,18 @@ use std::time::Duration;
 
 use axum::extract::{DefaultBodyLimit, Path, Query, State};
 use axum::http::{StatusCode, header};
-use axum::response::IntoResponse;
+use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
 use axum::{Json, Router};
 use parking_lot::Mutex;
 use umbel_http::{Bearer, Mounted, Problem, Routes, Secret};
 
 use self::body::{
-    Agent, Body, Hibernation, NamedTemplate, NewCommand, NewSandbox, Refusal, Selection,
+    Agent, Body, Hibernation, NamedTemplate, NewCommand, NewSandbox, Ran, Refusal, Selection,
 };
 use crate::options::check_agent_id;
 use crate::{
-    AuditQuery, AuditRecord, Command, Create, Done, SandboxError, SandboxRef, SandboxView,
-    Sandboxes,
+    AuditQuery, AuditRecord, Command, Create, SandboxError, SandboxRef, SandboxView, Sandboxes,
 };
 
 const PREFIX: &str = "/api/runtime";
@@ -58,6 +61,9 @@ impl Sandboxes {
             .route("/templates", get(list_templates).post(create_template))
             .route("/audit", get(audit))
             .route("/openapi.json", get(openapi::page))
+            .merge(files::routes())
+            .merge(jobs::routes())
+            .merge(ports::routes())
             .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
             .layer(Bearer::new(token).map_err(|why| SandboxError::Invalid(why.to_string()))?)
             .with_state(Api { sandboxes: self.by("http"), agents: Arc::default() });
@@ -186,13 +192,27 @@ async fn hibernate(
 /// Runs a command to its end.
 #[utoipa::path(post, path = "/sandboxes/{id}/run", params(("id" = String, Path)),
     request_body = NewCommand,
-    responses((status = 200, description = "The outcome", body = Done)))]
-async fn run(api: State<Api>, id: Path<String>, Body(new): Body<NewCommand>) -> Answer<Done> {
-    // The default is below the default deadline of the server, so that the caller gets the output.
+    responses((status = 200, description = "The outcome", body = Ran)))]
+async fn run(
+    api: State<Api>,
+    id: Path<String>,
+    Body(new): Body<NewCommand>,
+) -> Result<Response, Refusal> {
     let timeout = Duration::from_millis(new.timeout_ms.unwrap_or(25_000));
-    let command =
+    let mut command =
         Command { arguments: new.command, env: new.env, stdin: new.stdin.into(), timeout };
-    Ok(Json(api.find(&id)?.run(command).await?))
+    if let Some(directory) = new.directory {
+        command = command.directory(directory);
+    }
+    let sandbox = api.find(&id)?;
+    let running = async move {
+        Ok(match new.files {
+            Some(directory) => sandbox.run_for_files(command, &directory).await?.into(),
+            None => Ran::from(sandbox.run(command).await?),
+        })
+    };
+    let ran: Result<Ran, SandboxError> = running.await;
+    Ok(Json(ran?).into_response())
 }
 
 /// Terminates a sandbox. The request can be repeated for ten minutes.

@@ -2,9 +2,12 @@
 
 mod child;
 mod descriptor;
+mod files;
 pub(crate) mod modes;
+mod port;
 mod proxy;
 mod sockets;
+mod terminal;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -12,7 +15,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::{AsFd, OwnedFd, RawFd};
 use std::path::PathBuf;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,7 +27,9 @@ use tokio::task::{LocalSet, spawn_local};
 use umbel_confine::{Inside, Role, Task};
 
 use self::descriptor::Descriptor;
+use self::files::Depth;
 use crate::Exit;
+use crate::access::Source;
 use crate::level::launcher;
 use crate::link::{Item, Link, Request, Setup, Side, Stream};
 
@@ -60,6 +65,7 @@ fn work(inside: Inside) -> io::Result<()> {
         ports: RefCell::default(),
         children: RefCell::default(),
         outputs: RefCell::default(),
+        terminals: RefCell::default(),
         started: Cell::new(0),
         is_named: Cell::new(false),
     });
@@ -84,6 +90,8 @@ async fn serve(init: &Rc<Init>, from: OwnedFd, to: OwnedFd) -> io::Result<Option
         Link::new(Side::Init, Descriptor::new(from)?, Descriptor::new(to)?);
     spawn_local(carrying);
     let (mut endings, _broken_pipes) = (signal(SignalKind::child())?, signal(SignalKind::pipe())?);
+    // Without namespaces, this signal follows an upload beyond the limit of the disk.
+    let _large_files = signal(SignalKind::from_raw(Signal::XFSZ.as_raw()))?;
     init.reap();
     init.ports.borrow().accept(&link)?;
     init.outputs.take().into_values().try_for_each(|pipe| init.discard(pipe))?;
@@ -110,6 +118,8 @@ struct Init {
     children: RefCell<BTreeMap<i32, watch::Sender<Option<Exit>>>>,
     /// The outputs of ended commands that background processes still hold.
     outputs: RefCell<BTreeMap<RawFd, OwnedFd>>,
+    /// The terminals of jobs, by their ids.
+    terminals: RefCell<BTreeMap<String, Weak<OwnedFd>>>,
     started: Cell<u64>,
     /// Whether the agent's id is written to its file.
     is_named: Cell<bool>,
@@ -135,6 +145,17 @@ impl Init {
             Request::Run(program) => return self.run(program, stream).await.map(Item::Exit),
             Request::Unlock => stream.write(Item::Data, &modes::unlock(self.inside.home())).await?,
             Request::Relock(list) => modes::relock(self.inside.home(), &list),
+            Request::Access(source) => return self.access(source, stream).await,
+            Request::Resize(job, size) => self.resize(&job, size)?,
+            Request::Kill => {
+                let mut endings = signal(SignalKind::child())?;
+                self.signal_all(Signal::KILL);
+                while self.reap() {
+                    endings.recv().await;
+                    // Another caller may have started a command meanwhile.
+                    self.signal_all(Signal::KILL);
+                }
+            }
             Request::Stop => self.signal_all(Signal::STOP),
             Request::Continue => self.signal_all(Signal::CONT),
             Request::Terminate => {
@@ -148,6 +169,17 @@ impl Init {
             Request::Sleep | Request::Connect(_) => return Ok(Item::Refused),
         }
         Ok(Item::Done)
+    }
+
+    async fn access(&self, source: Source, stream: &Stream) -> io::Result<Item> {
+        let end = match source {
+            Source::Upload(path) => self.upload(&path, stream).await,
+            Source::Download(path) => self.download(&path, stream).await,
+            Source::List(path) => self.list(&path, Depth::Directory, stream).await,
+            Source::Tree(path) => self.list(&path, Depth::Tree(0), stream).await,
+            Source::Port(number) => port::connect(number, stream).await,
+        };
+        end.or_else(|why| why.raw_os_error().map(Item::Errno).ok_or(why))
     }
 
     /// Waits a second for the connections that are just closing.

@@ -16,7 +16,7 @@ use umbel_confine::{Process, Role, Spec, Started, Status, Usage, frame};
 
 pub(crate) use self::image::Image;
 use crate::command::OUTPUT_BYTES_MAX;
-use crate::link::{Item, Link, Program, Request, Setup, Side};
+use crate::link::{Item, Link, Program, Request, Setup, Side, Stream};
 use crate::network::Guard;
 use crate::sandboxes::Shared;
 use crate::{Command, Done, Exit, Keep, Level, Network, SandboxError, Template};
@@ -96,6 +96,10 @@ impl Instance {
         Ok(instance)
     }
 
+    pub(crate) fn open(&self, request: Request) -> Stream {
+        self.link.open(request)
+    }
+
     pub(crate) async fn ask(&self, request: Request) -> Result<(), SandboxError> {
         self.ask_within(STEP_WITHIN, request).await
     }
@@ -111,7 +115,7 @@ impl Instance {
         }
     }
 
-    async fn failure(&self, item: Option<Item>) -> SandboxError {
+    pub(crate) async fn failure(&self, item: Option<Item>) -> SandboxError {
         match item {
             Some(Item::Failed(why)) => SandboxError::Failed(why),
             _ if self.link.is_closed() => self.death().await,
@@ -143,32 +147,14 @@ impl Instance {
 
     pub(crate) async fn run(
         &self,
-        command: Command,
+        mut command: Command,
         agent_id: Option<String>,
     ) -> Result<Done, SandboxError> {
-        let program =
-            Program { arguments: command.arguments, env: command.env, agent_id, is_trusted: false };
-        let (began, kills) = (Instant::now(), self.process.memory_kills());
+        let (began, limit, stdin) =
+            (Instant::now(), command.timeout, std::mem::take(&mut command.stdin));
         let mut output = Output { stdout: Vec::new(), stderr: Vec::new(), room: OUTPUT_BYTES_MAX };
-        let out_of_memory = Exit::OutOfMemory { limit_bytes: self.limit_bytes };
-        let exit =
-            match timeout(command.timeout, self.execute(program, &*command.stdin, &mut output))
-                .await
-            {
-                Ok(Ok(Exit::Code(1..) | Exit::Signal(_)))
-                    if self.process.memory_kills() > kills =>
-                {
-                    out_of_memory
-                }
-                Ok(Err(_))
-                    if self.process.has_ended()
-                        && self.process.ended().await == Status::OutOfMemory =>
-                {
-                    out_of_memory
-                }
-                Ok(exit) => exit?,
-                Err(_) => Exit::TimedOut,
-            };
+        let running = self.execute(Program::of(command, agent_id), &*stdin, &mut output);
+        let exit = self.supervise(limit, running).await?;
         let [stdout, stderr] = [output.stdout, output.stderr]
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
         Ok(Done {
@@ -178,6 +164,29 @@ impl Instance {
             cut: exit == Exit::OutputCut,
             duration_ms: began.elapsed().as_millis() as u64,
         })
+    }
+
+    /// Waits for a command within its time limit, and recognizes a lack of memory.
+    pub(crate) async fn supervise(
+        &self,
+        limit: Duration,
+        running: impl Future<Output = Result<Exit, SandboxError>>,
+    ) -> Result<Exit, SandboxError> {
+        let kills = self.process.memory_kills();
+        let out_of_memory = Ok(Exit::OutOfMemory { limit_bytes: self.limit_bytes });
+        match timeout(limit, running).await {
+            Ok(Ok(Exit::Code(1..) | Exit::Signal(_))) if self.process.memory_kills() > kills => {
+                out_of_memory
+            }
+            Ok(Err(_))
+                if self.process.has_ended()
+                    && self.process.ended().await == Status::OutOfMemory =>
+            {
+                out_of_memory
+            }
+            Ok(exit) => exit,
+            Err(_) => Ok(Exit::TimedOut),
+        }
     }
 
     /// Runs a program. Dropping the future kills it.

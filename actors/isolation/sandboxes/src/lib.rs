@@ -25,6 +25,9 @@
 //! |---|---|
 //! | [`Sandboxes`], [`Create`], [`SandboxesOptions`] | creating and finding sandboxes |
 //! | [`SandboxRef`], [`Command`], [`State`] | running commands, pausing, hibernating |
+//! | [`SandboxRef::upload`], [`Download`], [`FileEntry`] | files |
+//! | [`Start`], [`JobRef`] | commands in the background, their output, and terminals |
+//! | [`SandboxRef::connect`], [`SandboxRef::forward`] | servers inside a sandbox |
 //! | [`Template`], [`Level`], [`Network`] | isolation, limits and network lists |
 //! | [`Sandboxes::pool`], [`Sandboxes::acquire`] | warm pools |
 //! | [`Sandboxes::check_host`] | what a host lacks |
@@ -37,20 +40,25 @@
 
 #![cfg(target_os = "linux")]
 
+mod access;
 mod audit;
+mod channel;
 mod check;
 mod command;
 mod create;
 mod error;
+mod files;
 #[cfg(feature = "http")]
 mod http;
 mod init;
 mod instance;
+mod job;
 mod level;
 mod link;
 mod network;
 mod options;
 mod pool;
+mod port;
 mod restart;
 mod sandbox;
 mod sandboxes;
@@ -65,11 +73,14 @@ pub use check::HostCheck;
 pub use command::{Command, Done, Exit};
 pub use create::Create;
 pub use error::SandboxError;
+pub use files::{DoneWithFiles, Download, FileEntry, FileKind};
 pub use init::enter;
+pub use job::{Chunk, JobOutput, JobRef, JobView, Start, TerminalSize};
 pub use level::{HostSupport, Level};
 pub use network::Network;
 pub use options::{SandboxesOptions, Tools};
 pub use pool::{PoolOptions, PoolView};
+pub use port::Connection;
 pub use sandbox::{Keep, SandboxRef, State};
 pub use sandboxes::Sandboxes;
 pub use schedule::Schedule;

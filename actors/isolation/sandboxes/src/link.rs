@@ -13,8 +13,10 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use umbel_confine::frame;
 
-use crate::Exit;
+use crate::access::Source;
+use crate::command::DIRECTORY;
 use crate::network::Forward;
+use crate::{Command, Exit, TerminalSize};
 
 /// Maximum number of commands of a sandbox at a time, and of its connections.
 pub(crate) const STREAMS_MAX: usize = 64;
@@ -22,7 +24,7 @@ pub(crate) const CHUNK_BYTES: usize = 32 << 10;
 /// The number of chunks that a stream may send before the receiver has taken one.
 const WINDOW: usize = 2;
 /// Maximum number of unsent frames. Streams that keep to their windows never reach it.
-const OUTBOX: usize = 1024;
+const OUTBOX: usize = 4096;
 /// The id that marks the end of the outbox.
 const NO_STREAM: u64 = 0;
 
@@ -46,6 +48,11 @@ pub(crate) enum Request {
     Unlock,
     /// Restores the modes of such a list.
     Relock(Vec<u8>),
+    Access(Source),
+    /// Resizes the terminal of a job.
+    Resize(String, TerminalSize),
+    /// Kills all processes, and answers when they have ended.
+    Kill,
     Stop,
     Continue,
     /// Asks all processes to end, and answers when they have.
@@ -74,6 +81,16 @@ pub(crate) struct Program {
     pub(crate) agent_id: Option<String>,
     /// Whether Umbel itself has chosen the program.
     pub(crate) is_trusted: bool,
+    pub(crate) directory: Option<String>,
+    /// The id of the job, and the size of its terminal.
+    pub(crate) terminal: Option<(String, TerminalSize)>,
+}
+
+impl Program {
+    pub(crate) fn of(command: Command, agent_id: Option<String>) -> Self {
+        let Command { arguments, mut env, .. } = command;
+        Self { directory: env.remove(DIRECTORY), arguments, env, agent_id, ..Self::default() }
+    }
 }
 
 /// An element of a stream. Bytes follow their frame instead of being JSON.
@@ -88,6 +105,10 @@ pub(crate) enum Item {
     End,
     Done,
     Exit(Exit),
+    /// A file or a port is open. This many bytes follow, if their number is known.
+    Opened(Option<u64>),
+    /// The system has refused an access with this error number.
+    Errno(i32),
     Refused,
     Failed(String),
     Close,
@@ -313,7 +334,7 @@ impl Stream {
     }
 
     /// Copies between the stream and a socket, until both directions have ended or one side is gone.
-    pub(crate) async fn relay(self, socket: impl AsyncRead + AsyncWrite) {
+    pub(crate) async fn relay(&self, socket: impl AsyncRead + AsyncWrite) {
         let (from, mut to) = tokio::io::split(socket);
         let outward = async {
             tokio::select! {
@@ -333,15 +354,20 @@ impl Stream {
         };
         let _ = tokio::try_join!(outward, inward);
     }
-}
 
-impl Drop for Stream {
-    fn drop(&mut self) {
+    /// Closes the stream, and so ends all waits on it.
+    pub(crate) fn close(&self) {
         let mut streams = self.link.streams.lock();
         if !self.credit.is_closed() && streams.open.remove(&self.id).is_some() && !streams.is_asleep
         {
             self.link.post(self.id, Item::Close);
         }
+    }
+}
+
+impl Drop for Stream {
+    fn drop(&mut self) {
+        self.close();
     }
 }
 

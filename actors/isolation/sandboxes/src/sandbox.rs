@@ -2,6 +2,7 @@
 
 pub(crate) mod actor;
 mod lifecycle;
+mod message;
 mod work;
 
 use std::sync::Arc;
@@ -9,36 +10,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use umbel_actors::{Address, AskError, Message, Reply};
+use umbel_actors::{Address, AskError, Reply};
 
 use self::lifecycle::Goal;
 pub use self::lifecycle::{Keep, State};
+pub(crate) use self::message::SandboxMessage;
+use crate::access::{Call, Outcome};
 use crate::{Command, Done, SandboxError, SandboxView};
 
 /// Maximum wait for a change of state, which may be behind the starts of all other sandboxes.
 const CHANGE_WITHIN: Duration = Duration::from_secs(3_600);
 
-type Answer<T> = Reply<Result<T, SandboxError>>;
-
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote)]
-pub(crate) enum SandboxMessage {
-    Reach {
-        goal: Goal,
-        by: Arc<str>,
-        reply: Answer<()>,
-    },
-    Run {
-        command: Command,
-        by: Arc<str>,
-        reply: Answer<Done>,
-    },
-    View(Answer<SandboxView>),
-    Ping(Answer<()>),
-    /// Must stay last, because it has no number on the wire.
-    #[serde(skip)]
-    Event(actor::Event),
-}
+pub(crate) type Answer<T> = Reply<Result<T, SandboxError>>;
 
 /// A reference to a sandbox. It is cheap to clone, and can be sent to other nodes in a message.
 ///
@@ -92,8 +75,9 @@ impl SandboxRef {
     /// Moves the sandbox to the disk, and frees its memory.
     ///
     /// # Errors
-    /// Returns [`SandboxError::InUse`] during a command, and [`SandboxError::Unsupported`] if the
-    /// level cannot keep memory. [`Keep::Memory`] fails while a process has an open TCP socket.
+    /// Returns [`SandboxError::InUse`] during a command, a job, a transfer or a connection, and
+    /// [`SandboxError::Unsupported`] if the level cannot keep memory. [`Keep::Memory`] fails while a
+    /// process has an open TCP socket.
     pub async fn hibernate(&self, keep: Keep) -> Result<(), SandboxError> {
         self.reach(Goal::Hibernated(keep)).await
     }
@@ -124,6 +108,21 @@ impl SandboxRef {
 
     pub(crate) fn is_lasting(&self) -> bool {
         self.lasts.load(Ordering::SeqCst)
+    }
+
+    /// Makes a call, and repeats it until it has an outcome.
+    pub(crate) async fn call(&self, call: Call) -> Result<Outcome, SandboxError> {
+        loop {
+            match self.call_once(call.clone()).await? {
+                Outcome::Again => {}
+                outcome => return Ok(outcome),
+            }
+        }
+    }
+
+    pub(crate) async fn call_once(&self, call: Call) -> Result<Outcome, SandboxError> {
+        let message = |reply| SandboxMessage::Call(call, self.by.clone(), reply);
+        flatten(self.address.ask_within(CHANGE_WITHIN, message).await, State::Running)
     }
 
     async fn reach(&self, goal: Goal) -> Result<(), SandboxError> {

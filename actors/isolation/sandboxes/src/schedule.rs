@@ -6,8 +6,8 @@ use crate::State;
 
 /// The times after which a sandbox changes its state by itself. Each is off by default.
 ///
-/// A sandbox is idle while it has no command, no connection and no request to change its state.
-/// Processes in its background do not count. Its times begin when an agent gets it.
+/// A sandbox is idle while it has no command, job, transfer or connection, and no request to change
+/// its state. Processes that a command has left behind do not count. Its times begin when an agent gets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Schedule {
     /// The idle time after which it is paused.

@@ -16,7 +16,8 @@ pub struct AuditRecord {
     pub at: String,
     /// The caller: `program`, `http`, `pool`, `schedule`, `sandbox`, `umbel`, or a name that the program set.
     pub by: String,
-    /// `create`, `acquire`, `run`, `connect`, `pause`, `resume`, `hibernate`, `fail` or `terminate`.
+    /// `create`, `acquire`, `run`, `connect`, `pause`, `resume`, `hibernate`, `fail`, `terminate`,
+    /// `upload`, `download`, `list`, `port`, `start` or `kill`.
     pub operation: String,
     /// The sandbox's agent.
     pub agent_id: Option<String>,
@@ -28,7 +29,7 @@ pub struct AuditRecord {
     pub to: Option<State>,
     /// `begun`, `ok`, `failed` or `refused`.
     pub outcome: String,
-    /// The error, the refused address, or the exit of a command as JSON.
+    /// The error, the refused address, the exit of a command as JSON, or the file, port or job.
     pub reason: Option<String>,
     /// The time that the operation took.
     pub duration_ms: u64,

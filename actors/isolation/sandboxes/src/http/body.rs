@@ -12,7 +12,7 @@ use serde_json::json;
 use umbel_http::Problem;
 use utoipa::{IntoParams, ToSchema};
 
-use crate::{Keep, Level, SandboxError, Template};
+use crate::{Done, DoneWithFiles, FileEntry, Keep, Level, SandboxError, Template};
 
 #[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
@@ -62,6 +62,36 @@ pub(super) struct NewCommand {
     pub(super) stdin: String,
     /// Default: 25,000.
     pub(super) timeout_ms: Option<u64>,
+    /// The working directory.
+    pub(super) directory: Option<String>,
+    /// A directory. The answer lists the files below it that were written during the command.
+    pub(super) files: Option<String>,
+}
+
+/// The outcome of a command.
+#[derive(Serialize, ToSchema)]
+pub(super) struct Ran {
+    #[serde(flatten)]
+    done: Done,
+    /// The files that are new or changed, if the request has asked for them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    files: Option<Vec<FileEntry>>,
+    /// The reason why they could not be listed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    files_failure: Option<String>,
+}
+
+impl From<Done> for Ran {
+    fn from(done: Done) -> Self {
+        Self { done, files: None, files_failure: None }
+    }
+}
+
+impl From<DoneWithFiles> for Ran {
+    fn from(DoneWithFiles { done, files }: DoneWithFiles) -> Self {
+        let files_failure = files.as_ref().err().map(ToString::to_string);
+        Self { done, files: files.ok(), files_failure }
+    }
 }
 
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -115,6 +145,7 @@ impl From<SandboxError> for Refusal {
             SandboxError::UnknownTemplate { known, .. } => {
                 Problem::new(StatusCode::NOT_FOUND).with("templates", json!(known))
             }
+            SandboxError::NotFound(_) => Problem::new(StatusCode::NOT_FOUND),
             SandboxError::WrongState { state, .. } => {
                 Problem::new(StatusCode::CONFLICT).with("state", json!(state))
             }

@@ -26,7 +26,13 @@ struct Description;
 
 /// Returns the description, with the parts that all operations have in common.
 pub(super) async fn page() -> Json<Value> {
-    let mut page = json!(Description::openapi());
+    let parts = [
+        super::files::Description::openapi(),
+        super::jobs::Description::openapi(),
+        super::ports::Description::openapi(),
+    ];
+    let mut page =
+        json!(parts.into_iter().fold(Description::openapi(), |all, part| all.merge_from(part)));
     page["servers"] = json!([{ "url": super::PREFIX }]);
     page["security"] = json!([{ "token": [] }]);
     page["components"]["securitySchemes"] =

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::{fs, future, io};
 
 use rustix::process::Signal;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::unix::pipe;
 use tokio::sync::watch;
 use tokio::task::spawn_local;
@@ -15,7 +15,7 @@ use super::Init;
 use crate::Exit;
 use crate::link::{CHUNK_BYTES, Item, Program, Stream};
 
-type Ending = watch::Receiver<Option<Exit>>;
+pub(super) type Ending = watch::Receiver<Option<Exit>>;
 
 impl Init {
     /// Runs a command to its end. Kills it and its descendants if the application closes the stream.
@@ -24,6 +24,9 @@ impl Init {
         program: Program,
         stream: &Stream,
     ) -> io::Result<Exit> {
+        if let Some(terminal) = &program.terminal {
+            return self.run_in_terminal(&program, terminal, stream).await;
+        }
         let ((their_stdin, stdin), (stdout, their_stdout), (stderr, their_stderr)) =
             (io::pipe()?, io::pipe()?, io::pipe()?);
         let stdin = pipe::Sender::from_owned_fd(stdin.into())?;
@@ -31,37 +34,50 @@ impl Init {
             pipe::Receiver::from_owned_fd(stdout.into())?,
             pipe::Receiver::from_owned_fd(stderr.into())?,
         );
+        let carry = async |ending: Ending| {
+            let outputs = async {
+                tokio::try_join!(
+                    forward(&mut stdout, stream, Item::Data, ending.clone()),
+                    forward(&mut stderr, stream, Item::Stderr, ending.clone())
+                )
+            };
+            tokio::select! {
+                sent = outputs => sent.map(drop),
+                never = feed(stdin, stream) => never,
+            }
+        };
+        let ends = [their_stdin.into(), their_stdout.into(), their_stderr.into()];
+        let exit = self.attend(&program, ends, stream, carry).await?;
+        for pipe in [stdout, stderr] {
+            self.discard(pipe.into_nonblocking_fd()?)?;
+        }
+        Ok(exit)
+    }
+
+    /// Starts a command, and waits until `carry` has sent its last output.
+    pub(super) async fn attend(
+        &self,
+        program: &Program,
+        ends: [OwnedFd; 3],
+        stream: &Stream,
+        carry: impl AsyncFnOnce(Ending) -> io::Result<()>,
+    ) -> io::Result<Exit> {
         let (mark, kills) = (self.started.replace(self.started.get() + 1), self.memory_kills());
-        let pid = match self.spawn(
-            &program,
-            mark,
-            [their_stdin.into(), their_stdout.into(), their_stderr.into()],
-        ) {
+        let pid = match self.spawn(program, mark, ends) {
             Ok(child) => child.id().cast_signed(),
             Err(why) => {
-                stream
-                    .write(Item::Stderr, format!("{}: {why}\n", program.arguments[0]).as_bytes())
-                    .await?;
-                return Ok(Exit::Code(if why.kind() == io::ErrorKind::NotFound {
-                    127
-                } else {
-                    126
-                }));
+                let kind = if program.terminal.is_some() { Item::Data } else { Item::Stderr };
+                stream.write(kind, format!("{}: {why}\n", program.arguments[0]).as_bytes()).await?;
+                let is_missing = why.kind() == io::ErrorKind::NotFound;
+                return Ok(Exit::Code(if is_missing { 127 } else { 126 }));
             }
         };
         // The kernel should kill a command for lack of memory, not the init process.
         let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), "1000");
         let (exit, ending) = watch::channel(None);
         self.children.borrow_mut().insert(pid, exit);
-        let outputs = async {
-            tokio::try_join!(
-                forward(&mut stdout, stream, Item::Data, ending.clone()),
-                forward(&mut stderr, stream, Item::Stderr, ending.clone())
-            )
-        };
         let exit = tokio::select! {
-            sent = outputs => sent.ok().and(*ending.borrow()),
-            () = feed(stdin, stream) => None,
+            sent = carry(ending.clone()) => sent.ok().and(*ending.borrow()),
             () = stream.closed() => None,
         };
         let Some(exit) = exit else {
@@ -69,9 +85,6 @@ impl Init {
             self.inside.kill_marked(mark);
             return Ok(Exit::Signal(Signal::KILL.as_raw()));
         };
-        for pipe in [stdout, stderr] {
-            self.discard(pipe.into_nonblocking_fd()?)?;
-        }
         Ok(match self.setup.borrow().memory_bytes {
             Some(limit_bytes) if exit != Exit::Code(0) && self.memory_kills() > kills => {
                 Exit::OutOfMemory { limit_bytes }
@@ -108,6 +121,12 @@ impl Init {
         } else {
             self.inside.command(name)
         };
+        if program.terminal.is_some() {
+            command.env("TERM", "xterm-256color");
+            self.inside.mark_in_terminal(&mut command, mark);
+        } else {
+            self.inside.mark(&mut command, mark);
+        }
         if !program.is_trusted {
             command.envs(&self.setup.borrow().env).envs(&program.env);
             // If a file is in its way, a command must still be able to remove that file.
@@ -120,7 +139,13 @@ impl Init {
                 let _ = fs::write("/run/umbel/agent", format!("{agent_id}\n"));
             }
         }
-        self.inside.mark(&mut command, mark);
+        if let Some(directory) = &program.directory {
+            let path = command.get_current_dir().unwrap_or(self.inside.home()).join(directory);
+            if !path.is_dir() {
+                return Err(io::Error::other(format!("there is no directory {directory}")));
+            }
+            command.current_dir(path);
+        }
         command.args(arguments).stdin(stdin).stdout(stdout).stderr(stderr).spawn()
     }
 
@@ -135,7 +160,7 @@ impl Init {
 }
 
 /// Writes the standard input and closes it. Never returns.
-async fn feed(mut stdin: pipe::Sender, stream: &Stream) {
+pub(super) async fn feed(mut stdin: impl AsyncWrite + Unpin, stream: &Stream) -> io::Result<()> {
     while let Some(Item::Data(bytes)) = stream.receive().await
         && stdin.write_all(&bytes).await.is_ok()
     {}

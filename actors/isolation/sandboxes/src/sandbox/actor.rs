@@ -15,6 +15,7 @@ use umbel_actors::simple::{Actor, ActorResult, Context};
 use super::lifecycle::{Decision, Goal, Lifecycle, Work};
 use super::work::Body;
 use super::{Answer, SandboxMessage};
+use crate::access::{Access, Call, Outcome};
 use crate::instance::{Instance, Plan, STEP_WITHIN};
 use crate::link::{Request, STREAMS_MAX};
 use crate::{AuditRecord, Command, Done, Keep, SandboxError, State};
@@ -50,6 +51,7 @@ struct Waiter {
 enum Then {
     Answer(Answer<()>),
     Run(Command, Answer<Done>),
+    Call(Call, Answer<Outcome>),
     Nothing,
 }
 
@@ -58,6 +60,7 @@ impl Waiter {
         match self.then {
             Then::Answer(reply) => reply.send(Err(why)),
             Then::Run(_, reply) => reply.send(Err(why)),
+            Then::Call(_, reply) => reply.send(Err(why)),
             Then::Nothing => {}
         }
     }
@@ -80,6 +83,7 @@ pub(crate) struct Sandbox {
     steps: u64,
     waiting: VecDeque<Waiter>,
     commands: usize,
+    access: Access,
     /// The reason why the current instance has died, or why the last one did not start.
     failure: Option<SandboxError>,
     has_run: bool,
@@ -124,6 +128,11 @@ impl Actor for Sandbox {
                 ),
                 Err(why) => reply.send(Err(why)),
             },
+            SandboxMessage::Call(call, by, reply) if self.access.needs_processes(&call) => {
+                self.admit(Waiter { goal: Goal::Running, by, then: Then::Call(call, reply) })
+            }
+            SandboxMessage::Call(call, by, reply) => self.access.answer(call, &by, None, reply),
+            SandboxMessage::Notice(notice) => self.access.note(&notice),
             SandboxMessage::Event(event) => self.note(event, context),
         }
         self.advance(context);
@@ -158,6 +167,7 @@ impl Drop for Sandbox {
 impl Sandbox {
     pub(crate) fn new(plan: Arc<Plan>, creator: Arc<str>) -> Self {
         Self {
+            access: Access::new(plan.clone()),
             plan,
             creator,
             lifecycle: Lifecycle::new(),
@@ -226,7 +236,8 @@ impl Sandbox {
             self.publish(context);
         }
         for waiter in std::mem::take(&mut self.waiting) {
-            if matches!(waiter.goal, Goal::Hibernated(_)) && self.commands > 0 {
+            let is_in_use = self.commands > 0 || self.access.idle_since().is_none();
+            if matches!(waiter.goal, Goal::Hibernated(_)) && is_in_use {
                 waiter.refuse(SandboxError::InUse);
                 continue;
             }
@@ -257,6 +268,9 @@ impl Sandbox {
         let (command, reply) = match waiter.then {
             Then::Answer(reply) => return reply.send(Ok(())),
             Then::Run(command, reply) => (command, reply),
+            Then::Call(call, reply) => {
+                return self.access.answer(call, &waiter.by, self.body.instance(), reply);
+            }
             Then::Nothing => return,
         };
         let instance = match command.check().and_then(|()| self.occupy()) {
@@ -362,6 +376,7 @@ impl Sandbox {
         };
         let idle_since =
             guard.idle_since().filter(|_| self.commands == 0 && self.lifecycle.work.is_none());
+        let idle_since = idle_since.zip(self.access.idle_since()).map(|(a, b)| a.max(b));
         let idle = idle_since.map(|since| since.max(self.used).max(assigned).elapsed());
         let goal =
             match shared.options.schedule.due(self.lifecycle.state(), assigned.elapsed(), idle) {

@@ -55,8 +55,25 @@ async fn every_operation_of_the_openapi_page_answers_its_example_as_described() 
     let mut operations = 0;
     for (path, methods) in page["paths"].as_object().unwrap() {
         let sandbox = client.create().await;
+        let job = client.send(&format!("POST {sandbox}/jobs"), r#"{"command": ["cat"]}"#).await;
+        let job: Value = job.json().await.unwrap();
+        let job = job["id"].as_str().unwrap();
+        if !path.ends_with("/input") {
+            client.send(&format!("DELETE {sandbox}/jobs/{job}"), "").await;
+        }
+        client.send(&format!("PUT {sandbox}/files?path=notes"), "tea").await;
+        let path = path
+            .replace("/sandboxes/{id}", &sandbox)
+            .replace("{job}", job)
+            .replace("/files", "/files?path=notes")
+            .replace("/directory", "/directory?path=.");
+        // These routes need namespaces, and have tests of their own.
+        if path.contains("/ports/") || path.ends_with("/size") {
+            client.send(&format!("DELETE {sandbox}"), "").await;
+            continue;
+        }
         for method in ["get", "put", "post", "patch", "delete"] {
-            let route = format!("{method} {}", path.replace("/sandboxes/{id}", &sandbox));
+            let route = format!("{method} {path}");
             assert_eq!(client.request(&route).send().await.unwrap().status(), 401);
             let example =
                 schema(&methods[method]["requestBody"])["examples"].get(0).map(Value::to_string);
@@ -66,19 +83,26 @@ async fn every_operation_of_the_openapi_page_answers_its_example_as_described() 
                 continue;
             };
             let described = &operation["responses"][response.status().as_str()];
-            let answer: Value = response.json().await.unwrap_or_default();
+            let is_json = response
+                .headers()
+                .get("content-type")
+                .is_some_and(|kind| kind == "application/json");
+            let answer: Value = if is_json { response.json().await.unwrap() } else { Value::Null };
             assert!(described.is_object(), "{route}: {answer}");
             let keys = |object: &Value| {
                 object
                     .as_object()
                     .map(|object| std::collections::BTreeSet::from_iter(object.keys().cloned()))
             };
-            assert_eq!(keys(&answer), keys(&schema(described)["properties"]), "{route}");
+            // The schema of a run extends that of its outcome by optional fields.
+            let base = schema(described)["allOf"][0]["$ref"].as_str();
+            let schema = base.map_or(schema(described), |name| page.pointer(&name[1..]).unwrap());
+            assert_eq!(keys(&answer), keys(&schema["properties"]), "{route}");
             operations += 1;
         }
         client.send(&format!("DELETE {sandbox}"), "").await;
     }
-    assert_eq!(operations, 12);
+    assert_eq!(operations, 22);
 }
 
 #[tokio::test]
@@ -115,6 +139,12 @@ async fn repeated_conflicting_and_invalid_requests_get_their_status() {
         ("POST /templates", template(json!({ "readable": ["/srv"] })), 400, "over REST"),
         ("POST /templates", template(json!({})), 409, "exists"),
         ("POST @/run", r#"{"command": []}"#.into(), 400, "program"),
+        ("POST @/jobs", r#"{"command": ["ls"], "timeout_ms": 0}"#.into(), 400, "time limit"),
+        ("GET @/jobs/none/output", String::new(), 404, "no such job"),
+        ("PUT @/files?path=../x", String::new(), 400, "leaves"),
+        ("GET @/files?path=none", String::new(), 404, "does not exist"),
+        ("GET @/files", String::new(), 400, "path"),
+        ("GET @/ports/80/", String::new(), 501, "namespaces"),
         ("GET /sandboxes?agent_id=ada", String::new(), 200, "running"),
         ("GET /sandboxes?agent_id=zed", String::new(), 200, "[]"),
         ("GET /sandboxes?agent=ada", String::new(), 400, "agent_id"),

@@ -6,15 +6,20 @@
 
 mod audit;
 mod escape;
+mod files;
 mod hibernation;
 mod hosts;
 #[cfg(feature = "http")]
 mod http;
+#[cfg(feature = "http")]
+mod http_streams;
+mod jobs;
 mod leftovers;
 mod lifecycle;
 mod limits;
 mod network;
 mod pools;
+mod ports;
 mod restart;
 mod settings;
 mod support;

@@ -196,3 +196,8 @@ pub(crate) async fn passes(mut tests: tokio::process::Command) {
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.status.success() && !text.contains(" 0 passed"), "{text}");
 }
+
+/// Returns bytes of all values, in a pattern that does not repeat with the size of a chunk.
+pub(crate) fn all_bytes(size: usize) -> Vec<u8> {
+    (0..size).map(|index| (index + index / 251) as u8).collect()
+}

@@ -52,6 +52,7 @@ impl Sandbox {
             waiter.refuse(SandboxError::failed("the sandboxes are shutting down"));
         }
         self.scheduled = None;
+        let has_jobs = self.access.close();
         self.complete_step(context).await;
         if self.body.instance().is_none() {
             return;
@@ -60,7 +61,7 @@ impl Sandbox {
         let Plan { shared, id, template, .. } = &*plan;
         let _permit = shared.starts[template.isolation as usize].acquire().await;
         let (mut keep, mut notice) = (template.isolation.keeps(), None);
-        if self.commands > 0 {
+        if self.commands > 0 || has_jobs {
             (keep, notice) = (Keep::Files, Some(without_memory("a shutdown has ended a command")));
         }
         loop {
