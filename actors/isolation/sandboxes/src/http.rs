@@ -31,6 +31,8 @@ const PREFIX: &str = "/api/runtime";
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// The number of agents beyond which those without a sandbox are forgotten.
 const AGENTS_MAX: usize = 200_000;
+/// The time for which the failure of a run gets its own status. The server's deadline is unknown here.
+const PATIENCE: Duration = Duration::from_secs(1);
 
 type Answer<T> = Result<Json<T>, Refusal>;
 
@@ -45,7 +47,7 @@ impl Sandboxes {
     /// Mounts the REST API at `/api/runtime`, until the returned handle is dropped.
     ///
     /// Every request needs the bearer token. The server's [deadline](umbel_http::HttpOptions::deadline)
-    /// should exceed the longest time limit of a command.
+    /// must be above 1 s. It does not limit a command, whose response begins before that.
     ///
     /// # Errors
     /// Returns [`SandboxError::Invalid`] if the token is unusable, or the prefix is taken.
@@ -190,6 +192,8 @@ async fn hibernate(
 }
 
 /// Runs a command to its end.
+///
+/// After 1 s the response begins, and its JSON follows later. If the sandbox then fails, it breaks off.
 #[utoipa::path(post, path = "/sandboxes/{id}/run", params(("id" = String, Path)),
     request_body = NewCommand,
     responses((status = 200, description = "The outcome", body = Ran)))]
@@ -211,8 +215,7 @@ async fn run(
             None => Ran::from(sandbox.run(command).await?),
         })
     };
-    let ran: Result<Ran, SandboxError> = running.await;
-    Ok(Json(ran?).into_response())
+    late::answer(PATIENCE, running).await
 }
 
 /// Terminates a sandbox. The request can be repeated for ten minutes.

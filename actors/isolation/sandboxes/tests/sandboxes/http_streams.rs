@@ -91,6 +91,17 @@ async fn transfers_that_break_off_leave_no_file_and_never_look_whole() {
 }
 
 #[tokio::test]
+async fn a_run_beyond_the_deadline_of_the_server_returns_its_outcome_or_breaks_off() {
+    let client = Client::start(Duration::from_secs(2)).await;
+    let run = |script| json!({ "command": ["sh", "-c", script], "timeout_ms": 900_000 });
+    let ran = client.json("POST /run", run("sleep 2.2; echo built")).await;
+    assert_eq!(ran["stdout"], "built\n", "{ran}");
+    let pending = client.send("POST /run", run("exec sleep 900").to_string()).await;
+    client.place.sandboxes.shutdown().await;
+    assert!(pending.bytes().await.is_err());
+}
+
+#[tokio::test]
 async fn a_job_streams_its_output_and_takes_input() {
     let client = Client::new().await;
     let started = client.json("POST /jobs", json!({ "command": ["cat"] })).await;
