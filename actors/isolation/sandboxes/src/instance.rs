@@ -25,6 +25,8 @@ use crate::{Command, Done, Exit, Keep, Level, Network, SandboxError, Template};
 pub(crate) const STEP_WITHIN: Duration = Duration::from_secs(60);
 /// The time between SIGTERM and SIGKILL, and the longest wait for the kill.
 const GRACE: Duration = Duration::from_secs(5);
+/// The number of processes beyond a sandbox's limit that only its init process can start.
+pub(crate) const OWN_PROCESSES: u64 = 4;
 const LOG_BYTES_MAX: u64 = 2048;
 
 /// The parts of a sandbox that all its instances have in common.
@@ -54,8 +56,9 @@ impl Instance {
     /// Starts a sandbox, anew or from an image, and returns when its init process has answered.
     pub(crate) async fn start(plan: &Plan, image: Option<&Image>) -> Result<Self, SandboxError> {
         let Plan { shared, template, guard, hostname, .. } = plan;
-        let (level, quota, forwards) =
+        let (level, mut quota, forwards) =
             (template.isolation, template.resources.quota(), guard.policy.forwards());
+        quota.processes += OWN_PROCESSES;
         let mut spec = Spec::new(Role::Program);
         (spec.quota, spec.hostname, spec.is_freezable) = (quota, hostname.clone(), true);
         spec.hosts = forwards

@@ -13,6 +13,7 @@ use tokio::task::spawn_local;
 
 use super::Init;
 use crate::Exit;
+use crate::instance::OWN_PROCESSES;
 use crate::link::{CHUNK_BYTES, Item, Program, Stream};
 
 pub(super) type Ending = watch::Receiver<Option<Exit>>;
@@ -128,6 +129,7 @@ impl Init {
             self.inside.mark(&mut command, mark);
         }
         if !program.is_trusted {
+            self.inside.leave_room(&mut command, OWN_PROCESSES);
             command.envs(&self.setup.borrow().env).envs(&program.env);
             // If a file is in its way, a command must still be able to remove that file.
             command.current_dir(self.working_directory().unwrap_or(self.inside.home().into()));

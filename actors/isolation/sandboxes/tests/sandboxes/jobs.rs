@@ -142,6 +142,35 @@ async fn jobs_and_waiting_calls_at_their_limits_block_no_command_kill_pause_or_t
     assert!(writing.await.unwrap().is_err() && next.wait().await != Ok(Exit::Code(0)));
 }
 
+#[tokio::test]
+async fn at_the_limit_of_processes_files_hibernation_and_a_kill_of_all_processes_work() {
+    let greedy = "import threading, time
+threading.stack_size(1 << 16)
+for attempt in range(20_000):
+    try: threading.Thread(target=time.sleep, args=(900,)).start()
+    except RuntimeError: open('full', 'w').close(); time.sleep(0.01)
+    if threading.active_count() > 100: break";
+    for level in [Level::Process, Level::Container] {
+        let Some(place) = Place::at(level, |_| {}).await else { continue };
+        let sandbox = place.create("small").await;
+        let fill = async || {
+            let script = "rm -f full; /usr/bin/python3 -S -c \"$0\" &";
+            sandbox.run(Command::new(["sh", "-c", script, greedy]).timeout(LONG)).await.unwrap();
+            until("the limit is reached", async || sandbox.download("full").await.is_ok()).await;
+        };
+        if place.has_namespaces() {
+            fill().await;
+            sandbox.upload("notes", &b"work"[..]).await.unwrap();
+            sandbox.hibernate(Keep::Files).await.unwrap();
+            let job = sandbox.start(["sleep", "900"]).await.unwrap();
+            fill().await;
+            sandbox.kill_processes().await.unwrap();
+            assert_eq!(job.view().await.unwrap().exit, Some(Exit::Signal(9)));
+            assert_eq!(shell(&sandbox, "cat notes | cat").await, "work");
+        }
+    }
+}
+
 #[test]
 fn a_terminal_has_its_size_takes_keys_and_can_be_resized() {
     everywhere(async |place, sandbox| {
