@@ -27,6 +27,16 @@ pub mod readme {}
 /// Compiles the code of the pages under `docs`, and runs their programs that end by themselves.
 #[cfg(doctest)]
 pub mod pages {
+    #[doc = include_str!("../docs/coming-from/actix.md")]
+    pub mod coming_from_actix {}
+    #[doc = include_str!("../docs/coming-from/erlang.md")]
+    pub mod coming_from_erlang {}
+    #[doc = include_str!("../docs/coming-from/kameo.md")]
+    pub mod coming_from_kameo {}
+    #[doc = include_str!("../docs/coming-from/orleans.md")]
+    pub mod coming_from_orleans {}
+    #[doc = include_str!("../docs/coming-from/pekko.md")]
+    pub mod coming_from_pekko {}
     #[doc = include_str!("../docs/guides/actors.md")]
     pub mod actors {}
     #[doc = include_str!("../docs/guides/agents/audit.md")]
