@@ -3,6 +3,7 @@
 mod child;
 mod descriptor;
 mod files;
+mod memory;
 pub(crate) mod modes;
 mod port;
 mod proxy;
@@ -68,6 +69,7 @@ fn work(inside: Inside) -> io::Result<()> {
         terminals: RefCell::default(),
         started: Cell::new(0),
         is_named: Cell::new(false),
+        killed_for_memory: Cell::new(0),
     });
     // No runtime exists during a checkpoint. After a restore, the epoll of gVisor misses events of the
     // link, and reports events of closed descriptors.
@@ -93,6 +95,7 @@ async fn serve(init: &Rc<Init>, from: OwnedFd, to: OwnedFd) -> io::Result<Option
     // Without namespaces, this signal follows an upload beyond the limit of the disk.
     let _large_files = signal(SignalKind::from_raw(Signal::XFSZ.as_raw()))?;
     init.reap();
+    init.watch_memory();
     init.ports.borrow().accept(&link)?;
     init.outputs.take().into_values().try_for_each(|pipe| init.discard(pipe))?;
     loop {
@@ -123,6 +126,8 @@ struct Init {
     started: Cell<u64>,
     /// Whether the agent's id is written to its file.
     is_named: Cell<bool>,
+    /// The number of processes that this process has killed for lack of memory.
+    killed_for_memory: Cell<u64>,
 }
 
 impl Init {
@@ -136,7 +141,10 @@ impl Init {
         match request {
             Request::Ping => {}
             Request::MaySleep => self.await_closed_sockets().await?,
-            Request::Setup(setup) => self.set_up(setup, &stream.link)?,
+            Request::Setup(setup) => {
+                self.set_up(setup, &stream.link)?;
+                self.watch_memory();
+            }
             Request::Assign { env, directory } => {
                 self.setup.borrow_mut().env.extend(env);
                 self.setup.borrow_mut().directory = directory;

@@ -89,7 +89,8 @@ impl Instance {
             env,
             forwards: (template.network != Network::None).then_some(forwards),
             processes: (level != Level::Process).then_some(quota.processes),
-            memory_bytes: (level == Level::Vm).then_some(quota.memory_bytes),
+            memory_bytes: (level != Level::Process).then_some(quota.memory_bytes),
+            watches_memory: level == Level::Container,
             directory: None,
         };
         instance.ask_within(level.start_within(), Request::Setup(setup)).await?;

@@ -68,8 +68,10 @@ pub(crate) struct Setup {
     pub(crate) forwards: Option<Vec<Forward>>,
     /// The limit of processes, if the host's kernel does not see them.
     pub(crate) processes: Option<u64>,
-    /// The memory limit, if the sandbox's own kernel enforces it.
+    /// The memory limit, if it is enforced inside the sandbox.
     pub(crate) memory_bytes: Option<u64>,
+    /// Whether the init process enforces it, instead of the sandbox's own kernel.
+    pub(crate) watches_memory: bool,
     /// The working directory of commands, relative to their home.
     pub(crate) directory: Option<String>,
 }

@@ -151,9 +151,12 @@ impl Init {
         command.args(arguments).stdin(stdin).stdout(stdout).stderr(stderr).spawn()
     }
 
-    /// Returns the number of processes that the sandbox's own kernel has killed for lack of memory.
+    /// Returns the number of processes that were killed inside the sandbox for lack of memory.
     fn memory_kills(&self) -> Option<u64> {
         self.setup.borrow().memory_bytes?;
+        if self.setup.borrow().watches_memory {
+            return Some(self.killed_for_memory.get());
+        }
         fs::read_to_string("/proc/vmstat")
             .ok()?
             .lines()

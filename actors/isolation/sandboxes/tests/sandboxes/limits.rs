@@ -28,22 +28,17 @@ fn endless_loop_ends_at_its_time_limit_with_all_that_it_started() {
 }
 
 #[test]
-fn memory_bomb_ends_and_the_service_survives() {
-    everywhere(async |place, common| {
-        // The host's kernel may kill gVisor as a whole.
-        let sandbox = if place.level == Level::Container {
-            place.create("small").await
-        } else {
-            common.clone()
-        };
-        let done = python(&sandbox, "a = [b'x' * (1 << 20) for _ in range(400)]").await;
+fn memory_bomb_ends_and_its_sandbox_survives() {
+    everywhere(async |place, sandbox| {
+        shell(sandbox, "echo alive >before-the-bomb").await;
+        let done = python(sandbox, "a = [b'x' * (1 << 20) for _ in range(400)]").await;
         if place.level == Level::Process && place.sandboxes.host_support().layers().cgroup.is_none()
         {
             assert!(done.stderr.contains("MemoryError"), "{done:?}");
         } else {
             assert_eq!(done.exit, Exit::OutOfMemory { limit_bytes: 128 << 20 }, "{done:?}");
         }
-        assert_eq!(shell(common, "echo alive").await, "alive");
+        assert_eq!(shell(sandbox, "exec cat before-the-bomb").await, "alive");
     });
 }
 
