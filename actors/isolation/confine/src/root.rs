@@ -2,7 +2,7 @@
 
 use std::ffi::{CStr, CString};
 use std::os::unix::fs::{MetadataExt, symlink};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use rustix::mount::{self, MountFlags, MountPropagationFlags, UnmountFlags};
@@ -21,6 +21,10 @@ const LINKS: [(&str, &str); 6] = [
     ("dev/stderr", "fd/2"),
     ("dev/shm", "/tmp"),
 ];
+/// The paths that never come from a whole root directory, because a task may need them.
+const RESERVED: [&str; 2] = [".umbel", "etc/ld.so.preload"];
+/// Maximum number of entries in a whole root directory, and in its `etc`. Each needs a mount.
+const ENTRIES_MAX: usize = 1000;
 const PLAIN: MountFlags = MountFlags::NOSUID.union(MountFlags::NODEV);
 /// The terminals of a worker. All workers of a host share a few thousand, so each has a limit.
 const TERMINALS: &CStr = c"newinstance,ptmxmode=0666,mode=0620,max=64";
@@ -75,32 +79,70 @@ fn fill(spec: &Spec, User { uid, gid, .. }: User) -> io::Result<()> {
     write("etc/nsswitch.conf", "hosts: files\n")?;
     write("etc/passwd", format!("sandbox:x:{uid}:{gid}::/tmp:/bin/sh\n"))?;
     write("etc/group", format!("sandbox:x:{gid}:\n"))?;
-    for name in system_paths(&spec.root) {
-        let from = spec.root.join(&name);
+    if spec.has_whole_root { add_whole(&spec.root) } else { add_system(&spec.root) }?;
+    // The host's own links lead where the caller expects.
+    let is_there = |to: &Path| spec.root == Path::new("/") && inside(to).is_symlink();
+    let mut missing = spec.readable.iter().filter(|(_, to)| !is_there(to));
+    missing.try_for_each(|(from, to)| share(from, &inside(to)).at(to.display()))
+}
+
+/// Adds the parts of a root directory that programs need.
+fn add_system(root: &Path) -> io::Result<()> {
+    for name in system_paths(root) {
+        let from = root.join(&name);
         match fs::read_link(&from) {
             Ok(target) if !name.starts_with("etc") => symlink(target, name)?,
             // A link in another root directory must not lead to a file of the host.
-            _ if from.canonicalize().is_ok_and(|real| real.starts_with(&spec.root)) => {
+            _ if from.canonicalize().is_ok_and(|real| real.starts_with(root)) => {
                 bind_read_only(&from, &name)?
             }
             _ => {}
         }
     }
-    spec.readable.iter().try_for_each(|(from, to)| share(from, to).at(to.display()))
+    Ok(())
+}
+
+/// Adds all that the working directory and its `etc` do not have yet. It follows no link.
+fn add_whole(root: &Path) -> io::Result<()> {
+    let has_etc = root.join("etc").symlink_metadata().is_ok_and(|found| found.is_dir());
+    for directory in [""].into_iter().chain(has_etc.then_some("etc")) {
+        let from = root.join(directory);
+        for (count, entry) in fs::read_dir(&from).at(from.display())?.enumerate() {
+            if count == ENTRIES_MAX {
+                let from = from.display();
+                return Err(io::Error::other(format!("{from} has over {ENTRIES_MAX} entries")));
+            }
+            let entry = entry?;
+            let (kind, to) = (entry.file_type()?, Path::new(directory).join(entry.file_name()));
+            if to.symlink_metadata().is_ok() || RESERVED.iter().any(|name| to == Path::new(name)) {
+                continue;
+            }
+            if kind.is_symlink() {
+                symlink(fs::read_link(entry.path())?, to)?;
+            } else if kind.is_dir() || kind.is_file() {
+                bind_read_only(&entry.path(), &to)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the path that an absolute one has in the working directory.
+fn inside(path: &Path) -> PathBuf {
+    Path::new(".").join(path.strip_prefix("/").unwrap_or(path))
 }
 
 /// Makes a path of the host readable, unless it is visible already.
 fn share(from: &Path, to: &Path) -> io::Result<()> {
-    let to = Path::new(".").join(to.strip_prefix("/").unwrap_or(to));
     let identity = |path: &Path| path.metadata().map(|found| (found.dev(), found.ino()));
-    if to.is_symlink() || identity(&to).ok() == Some(identity(from)?) {
+    if identity(to).ok() == Some(identity(from)?) {
         return Ok(());
     }
     // The host's root is still the current one, so a link could lead there.
     if to.ancestors().any(Path::is_symlink) {
         return Err(io::Error::other("the path leads through a symbolic link"));
     }
-    bind_read_only(from, &to)
+    bind_read_only(from, to)
 }
 
 /// Writes a file with a fixed time, because a container is not restored if its files have changed.

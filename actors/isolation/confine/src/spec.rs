@@ -16,6 +16,9 @@ pub struct Spec {
     pub hostname: String,
     /// The directory from which it gets `/usr`, `/bin` and `/lib`. Needs namespaces, unless it is `/`.
     pub root: PathBuf,
+    /// Whether it gets all of `root`, except for `/dev`, `/proc`, `/run`, `/sys`, `/tmp`, and the
+    /// files of `/etc` that name hosts and users.
+    pub has_whole_root: bool,
     /// More paths that it can read, each with its path inside. Without namespaces they keep their paths.
     pub readable: Vec<(PathBuf, PathBuf)>,
     /// More lines of its `/etc/hosts`. Needs namespaces.
@@ -33,6 +36,7 @@ impl Spec {
             quota: Quota::default(),
             hostname: "sandbox".into(),
             root: "/".into(),
+            has_whole_root: false,
             readable: Vec::new(),
             hosts: String::new(),
             is_freezable: false,

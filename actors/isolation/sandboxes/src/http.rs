@@ -248,8 +248,8 @@ async fn create_template(
     Body(new): Body<NamedTemplate>,
 ) -> Result<StatusCode, Refusal> {
     // A token for sandboxes must not open the host's files.
-    let rule = "readable cannot be set over REST: register the template in the program";
-    crate::error::require(new.template.readable.is_empty(), rule)?;
+    let rule = "readable and image cannot be set over REST: register the template in the program";
+    crate::error::require(new.template.readable.is_empty() && new.template.image.is_none(), rule)?;
     api.sandboxes.templates().register(&new.name, new.template)?;
     Ok(StatusCode::CREATED)
 }

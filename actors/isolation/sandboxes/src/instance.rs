@@ -49,6 +49,8 @@ pub(crate) struct Instance {
     /// The first errors that the init process or its launcher has printed.
     log: Arc<Mutex<Vec<u8>>>,
     limit_bytes: u64,
+    /// The command that starts `tar`.
+    tar: Vec<String>,
     _tasks: JoinSet<()>,
 }
 
@@ -68,6 +70,7 @@ impl Instance {
         let env = template.furnish(&mut spec)?;
         image.map_or(Ok(()), Image::check)?;
         let memory = image.filter(|image| image.keep == Keep::Memory).map(Image::path);
+        let tar = crate::level::tar::share(&mut spec).await;
         let launch = shared.launch(level, &mut spec, memory).await?;
         let Started { process, mut channel, stdin, stdout, stderr } =
             shared.host.start(spec).await?;
@@ -80,8 +83,15 @@ impl Instance {
         tasks.spawn(guard.clone().serve(incoming));
         tasks.spawn(keep_log(stderr, Arc::clone(&log)));
         let launcher = launch.map(|_| channel.into());
-        let instance =
-            Self { process, link, launcher, log, limit_bytes: quota.memory_bytes, _tasks: tasks };
+        let instance = Self {
+            process,
+            link,
+            launcher,
+            log,
+            limit_bytes: quota.memory_bytes,
+            tar,
+            _tasks: tasks,
+        };
         if memory.is_some() {
             return instance.ask(Request::Ping).await.map(|()| instance);
         }

@@ -2,6 +2,7 @@
 
 mod container;
 pub(crate) mod launcher;
+pub(crate) mod tar;
 mod vm;
 
 use std::path::{Path, PathBuf};
@@ -107,10 +108,9 @@ impl HostSupport {
     /// Refuses a template that the host cannot enforce. Returns the names of its layers.
     pub(crate) fn check(&self, template: &Template) -> Result<Vec<String>, SandboxError> {
         let names = self.level(template.isolation)?;
-        if !self.layers.namespaces && (template.network != Network::None || template.root.is_some())
-        {
-            let why =
-                "`network` and `root` need namespaces: run as root, or permit user namespaces";
+        let has_root = template.root.is_some() || template.image.is_some();
+        if !self.layers.namespaces && (template.network != Network::None || has_root) {
+            let why = "`network`, `root` and `image` need namespaces: run as root, or permit user namespaces";
             return Err(SandboxError::Unsupported(why.into()));
         }
         match template.tools.iter().find(|tool| NEED_A_CGROUP.contains(&tool.as_str())) {

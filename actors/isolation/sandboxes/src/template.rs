@@ -1,5 +1,6 @@
 //! Templates: the isolation, limits and tools of sandboxes.
 
+mod image;
 mod library;
 mod system;
 pub(crate) mod tools;
@@ -40,6 +41,12 @@ pub struct Template {
     /// A directory whose `usr`, `bin` and `lib` replace the host's.
     #[cfg_attr(feature = "http", schema(value_type = Option<String>))]
     pub root: Option<PathBuf>,
+    /// An unpacked OCI image: a directory with `rootfs` and `config.json`, as `umoci unpack` writes it.
+    ///
+    /// The sandbox gets its files and environment instead of the host's. The REST API refuses this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "http", schema(value_type = Option<String>))]
+    pub image: Option<PathBuf>,
     /// Further files and directories of the host that the sandbox can read, at the same paths. At most 100.
     ///
     /// The sandbox can also connect to the Unix sockets among them. The REST API refuses this field.
@@ -158,6 +165,8 @@ mod tests {
             ("resources.disk_gb = 0", "resources.disk_gb"),
             ("tools = ['../sh']", "tools"),
             ("root = 'here'", "root"),
+            ("image = 'debian:12'", "image"),
+            ("image = '/a'\nroot = '/b'", "not both"),
             ("readable = ['data']", "readable"),
             ("readable = ['/']", "readable"),
             ("readable = ['/srv/../etc']", "readable"),

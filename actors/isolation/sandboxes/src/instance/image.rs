@@ -193,8 +193,8 @@ impl Instance {
         stdin: impl AsyncRead + Unpin,
         mut output: Output<impl AsyncWrite + Unpin>,
     ) -> Result<(), SandboxError> {
-        let arguments =
-            ["tar", "--file=-"].into_iter().chain(flags.split(' ')).map(String::from).collect();
+        let words = ["--file=-"].into_iter().chain(flags.split(' ')).map(String::from);
+        let arguments = self.tar.iter().cloned().chain(words).collect();
         let program = Program { arguments, is_trusted: true, ..Program::default() };
         match timeout(STEP_WITHIN, self.execute(program, stdin, &mut output))
             .await

@@ -5,6 +5,7 @@ use std::path::{Component, Path, PathBuf};
 
 use umbel_confine::Spec;
 
+use super::image::Bundle;
 use crate::error::require;
 use crate::{Resources, SandboxError, Template};
 
@@ -17,6 +18,11 @@ impl Template {
             self.root.as_ref().is_none_or(|root| root.is_absolute()),
             "root must be an absolute path",
         )?;
+        require(
+            self.image.as_ref().is_none_or(|image| image.is_absolute()),
+            "image must be the absolute path of a directory that `umoci unpack` has written",
+        )?;
+        require(self.root.is_none() || self.image.is_none(), "set root or image, but not both")?;
         require(self.readable.len() <= 100, "readable must have at most 100 entries")?;
         self.readable.iter().try_for_each(|path| {
             require(
@@ -43,6 +49,11 @@ impl Template {
         if let Some(root) = &self.root {
             spec.root = resolve("root", root)?;
         }
+        let mut of_image = BTreeMap::new();
+        if let Some(image) = &self.image {
+            let Bundle { root, env } = Bundle::open(image)?;
+            (spec.root, spec.has_whole_root, of_image) = (root, true, env);
+        }
         for path in &self.readable {
             spec.readable.push((resolve("readable", path)?, path.clone()));
         }
@@ -55,7 +66,7 @@ impl Template {
             ("OMP_NUM_THREADS", threads(self.resources).to_string()),
         ];
         let defaults = defaults.into_iter().map(|(name, value)| (name.into(), value));
-        Ok(defaults.chain(self.env.clone()).collect())
+        Ok(defaults.chain(of_image).chain(self.env.clone()).collect())
     }
 }
 

@@ -245,7 +245,14 @@ async fn the_same_holds_for_an_ordinary_user() {
     // For any other user, this run is that test already.
     if rustix::process::geteuid().is_root() {
         let mut tests = tokio::process::Command::new("/proc/self/exe");
-        tests.args(["escape::", "limits::", "network::", "lifecycle::", "files_survive"]);
+        tests.args([
+            "escape::",
+            "limits::",
+            "network::",
+            "lifecycle::",
+            "files_survive",
+            "images::",
+        ]);
         tests
             .uid(54_321)
             .gid(54_321)

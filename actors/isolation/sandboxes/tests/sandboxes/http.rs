@@ -137,6 +137,7 @@ async fn repeated_conflicting_and_invalid_requests_get_their_status() {
         ("POST /sandboxes", ADA.into(), 429, "limit of 2"),
         ("POST /templates", template(json!({ "resources": { "cpu": 0 } })), 400, "resources.cpu"),
         ("POST /templates", template(json!({ "readable": ["/srv"] })), 400, "over REST"),
+        ("POST /templates", template(json!({ "image": "/srv" })), 400, "over REST"),
         ("POST /templates", template(json!({})), 409, "exists"),
         ("POST @/run", r#"{"command": []}"#.into(), 400, "program"),
         ("POST @/jobs", r#"{"command": ["ls"], "timeout_ms": 0}"#.into(), 400, "time limit"),

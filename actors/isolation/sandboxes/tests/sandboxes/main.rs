@@ -13,6 +13,7 @@ mod hosts;
 mod http;
 #[cfg(feature = "http")]
 mod http_streams;
+mod images;
 mod jobs;
 mod leftovers;
 mod lifecycle;
