@@ -110,9 +110,11 @@ struct Activity {
 
 impl Access {
     pub(crate) fn new(plan: Arc<Plan>) -> Self {
+        // After a restart, the sandbox has been idle since before this call.
+        let last = plan.guard.idle_since().unwrap_or_else(Instant::now);
         Self {
             plan,
-            activity: Arc::new(Mutex::new(Activity { uses: 0, last: Instant::now() })),
+            activity: Arc::new(Mutex::new(Activity { uses: 0, last })),
             streams: Streams::default(),
             jobs: Jobs::default(),
             calls: JoinSet::new(),

@@ -231,6 +231,15 @@ impl Init {
         })
     }
 
+    /// Makes a path absolute. An absolute one still works while a file is in the way of the working directory.
+    fn resolve(&self, path: &str) -> io::Result<PathBuf> {
+        if path.starts_with('/') {
+            Ok(path.into())
+        } else {
+            Ok(self.working_directory()?.join(path))
+        }
+    }
+
     fn signal_all(&self, signal: Signal) {
         // Without namespaces, commands have no descendants.
         if !self.inside.signal_others(signal) {

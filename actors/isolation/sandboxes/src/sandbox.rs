@@ -77,7 +77,7 @@ impl SandboxRef {
     /// # Errors
     /// Returns [`SandboxError::InUse`] during a command, a job, a transfer or a connection, and
     /// [`SandboxError::Unsupported`] if the level cannot keep memory. [`Keep::Memory`] fails while a
-    /// process has an open TCP socket.
+    /// process has an open TCP connection, or listens and uses epoll.
     pub async fn hibernate(&self, keep: Keep) -> Result<(), SandboxError> {
         self.reach(Goal::Hibernated(keep)).await
     }

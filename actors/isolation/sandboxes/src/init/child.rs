@@ -131,8 +131,9 @@ impl Init {
         if !program.is_trusted {
             self.inside.leave_room(&mut command, OWN_PROCESSES);
             command.envs(&self.setup.borrow().env).envs(&program.env);
-            // If a file is in its way, a command must still be able to remove that file.
-            command.current_dir(self.working_directory().unwrap_or(self.inside.home().into()));
+            if program.directory.is_none() {
+                command.current_dir(self.working_directory()?);
+            }
         }
         if let Some(agent_id) = &program.agent_id {
             command.env("UMBEL_AGENT", agent_id);
@@ -142,7 +143,7 @@ impl Init {
             }
         }
         if let Some(directory) = &program.directory {
-            let path = command.get_current_dir().unwrap_or(self.inside.home()).join(directory);
+            let path = self.resolve(directory)?;
             if !path.is_dir() {
                 return Err(io::Error::other(format!("there is no directory {directory}")));
             }

@@ -88,7 +88,7 @@ impl Init {
 
     /// Returns the names that lead from the sandbox's home to a path.
     fn names(&self, path: &str) -> io::Result<Vec<PathBuf>> {
-        let path = self.working_directory().unwrap_or(self.inside.home().into()).join(path);
+        let path = self.resolve(path)?;
         let names = path.strip_prefix(self.inside.home()).map_err(|_| Errno::XDEV)?.components();
         let name = |component| match component {
             Component::Normal(name) => Ok(name.into()),

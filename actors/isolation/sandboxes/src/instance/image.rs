@@ -80,8 +80,11 @@ impl Instance {
         let mut builder = tempfile::Builder::new();
         builder.prefix("image-").permissions(Permissions::from_mode(0o700));
         let base = plan.slot.as_ref().map(|slot| slot.store.unfinished());
-        let directory = builder.tempdir_in(base.unwrap_or(plan.shared.host.directory().into()))?;
-        fs::write(directory.path().join(VERSION_FILE), VERSION)?;
+        let base = base.unwrap_or(plan.shared.host.directory().into());
+        let unwritable =
+            |why| SandboxError::Failed(format!("cannot hibernate: {}: {why}", base.display()));
+        let directory = builder.tempdir_in(&base).map_err(unwritable)?;
+        fs::write(directory.path().join(VERSION_FILE), VERSION).map_err(unwritable)?;
         let (path, temporary) = (directory.path().into(), Some(directory));
         let mut image = Image { keep, loss: None, path, temporary, archive_bytes: None };
         let disk_bytes = plan.template.resources.quota().disk_bytes;
@@ -93,8 +96,10 @@ impl Instance {
             (image, saved) = image.store(plan, slot).await;
             // The checkpoint has ended the processes, so the image is all that is left.
             if let (Keep::Memory, Err(why)) = (keep, &saved) {
-                let loss =
-                    format!("the image can be resumed, but will not survive a restart: {why}");
+                let earlier = image.loss.take().map(|loss| format!("{loss}; ")).unwrap_or_default();
+                let loss = format!(
+                    "{earlier}the image can be resumed, but will not survive a restart: {why}"
+                );
                 (image.loss, saved) = (Some(SandboxError::Failed(loss)), Ok(()));
             }
         } else if saved.is_ok() && image.keep == Keep::Memory {

@@ -220,6 +220,9 @@ impl Sandbox {
             Event::Assigned => self.watch_lifetime(context),
             Event::Expired => self.schedule(Goal::Terminated),
             Event::Tick => self.follow_schedule(),
+            Event::Reschedule if self.lifetime_left() == Some(Duration::ZERO) => {
+                self.schedule(Goal::Terminated)
+            }
             Event::Reschedule => self.scheduled = None,
             Event::Forget => context.stop(),
         }
@@ -331,6 +334,7 @@ impl Sandbox {
             && image.loss.is_some()
         {
             (failure, self.failure) = (image.loss.clone(), image.loss.clone());
+            self.plan.shared.set_notice(&self.plan.id, failure.as_ref().map(ToString::to_string));
             self.lifecycle.salvage()
         } else {
             self.lifecycle.succeed()
@@ -354,8 +358,8 @@ impl Sandbox {
             ..step.record
         };
         self.plan.shared.audit.note(record.after(failure.as_ref()));
-        if let (Work::Hibernate(keep), Some(why), Body::Live(_)) = (work, &failure, &self.body) {
-            self.recover(keep, why, context);
+        if let Some(why) = &failure {
+            self.recover(work, why, context);
         }
         self.publish(context);
         // All callers that have waited for this step share its failure.
@@ -389,12 +393,14 @@ impl Sandbox {
         self.schedule(goal);
     }
 
+    fn lifetime_left(&self) -> Option<Duration> {
+        let table = self.plan.shared.table.lock();
+        let entry = table.entries.get(&self.plan.id)?;
+        Some(entry.settings.lifetime?.saturating_sub(entry.assigned?.elapsed()))
+    }
+
     fn watch_lifetime(&self, context: &Context<Self>) {
-        let Plan { shared, id, .. } = &*self.plan;
-        let rest = shared.table.lock().entries.get(id).and_then(|entry| {
-            Some(entry.settings.lifetime?.saturating_sub(entry.assigned?.elapsed()))
-        });
-        if let Some(rest) = rest {
+        if let Some(rest) = self.lifetime_left() {
             context.send_after(rest, SandboxMessage::Event(Event::Expired));
         }
     }

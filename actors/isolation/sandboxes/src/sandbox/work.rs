@@ -64,13 +64,14 @@ impl Work {
                 Ok(Body::Stored(Arc::new(image?)))
             }
             (Self::Terminate, body) => {
-                if let Some(slot) = &plan.slot {
-                    slot.close().await?;
-                }
+                let closed = match &plan.slot {
+                    Some(slot) => slot.close().await,
+                    None => Ok(()),
+                };
                 if let Some(instance) = body.instance() {
                     instance.terminate().await;
                 }
-                Ok(Body::Nothing)
+                closed.map(|()| Body::Nothing)
             }
             _ => unreachable!("the lifecycle begins work only in a state that has its resources"),
         }
@@ -109,8 +110,11 @@ async fn start(plan: &Plan, image: Option<&Image>) -> Result<Body, SandboxError>
             shared.has_tools.lock().insert(plan.template_name.clone());
         }
         let instance = Arc::new(instance);
-        instance.assign(&shared.settings(&plan.id)).await?;
-        Ok(Body::Live(instance))
+        match instance.assign(&shared.settings(&plan.id)).await {
+            // A file in the way of the working directory must not lock the other files in their image.
+            Err(SandboxError::Invalid(_)) if image.is_some() => Ok(Body::Live(instance)),
+            assigned => assigned.map(|()| Body::Live(instance)),
+        }
     });
     started.await.map_err(|_| {
         SandboxError::Failed(format!("the sandbox did not start within {} s", within.as_secs()))

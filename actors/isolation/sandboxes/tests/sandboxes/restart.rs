@@ -220,6 +220,22 @@ async fn a_sandbox_that_cannot_be_stored_continues_and_its_loss_at_the_shutdown_
 }
 
 #[tokio::test]
+async fn an_image_that_cannot_be_removed_fails_the_resume_and_the_termination_and_stays() {
+    let root = open_directory();
+    let place = Place::new(keep_in(root.path())).await;
+    let sandbox = place.create("small").await;
+    shell(&sandbox, "echo a >kept").await;
+    sandbox.hibernate(Keep::Files).await.unwrap();
+    let unfinished = root.path().join("umbel-unfinished");
+    fs::remove_dir(&unfinished).unwrap();
+    for refused in [sandbox.terminate().await, sandbox.resume().await] {
+        assert!(refused.unwrap_err().to_string().contains("cannot remove the image"));
+    }
+    fs::create_dir(&unfinished).unwrap();
+    assert_eq!(shell(&sandbox, "exec cat kept").await, "a");
+}
+
+#[tokio::test]
 async fn a_termination_that_overtakes_a_hibernation_or_a_resume_leaves_no_image() {
     let root = open_directory();
     let place = Place::new(keep_in(root.path())).await;

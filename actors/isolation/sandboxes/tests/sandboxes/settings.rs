@@ -46,6 +46,21 @@ async fn a_directory_that_cannot_be_created_is_refused_and_leaves_no_sandbox() {
 }
 
 #[tokio::test]
+async fn a_file_in_the_way_of_the_directory_fails_commands_but_no_resume() {
+    let Place { sandboxes, .. } = Place::new(|_| {}).await;
+    let create = Create::new("ada").template("small").directory("work");
+    let sandbox = sandboxes.create(create).await.unwrap();
+    shell(&sandbox, "cd; mv work old; echo a >work").await;
+    sandbox.hibernate(Keep::Files).await.unwrap();
+    sandbox.resume().await.unwrap();
+    let done = sandbox.run(["pwd"]).await.unwrap();
+    assert!(done.stderr.contains("cannot create the working directory work"), "{done:?}");
+    let repair = Command::new(["sh", "-c", "exec rm ~/work"]).directory("/");
+    sandbox.run(repair).await.unwrap();
+    assert_eq!(shell(&sandbox, "echo ${PWD#$HOME}").await, "/work");
+}
+
+#[tokio::test]
 async fn a_sandbox_reaches_its_own_addresses_unless_its_template_denies_them() {
     let place = Place::new(|_| {}).await;
     if !place.has_namespaces() {

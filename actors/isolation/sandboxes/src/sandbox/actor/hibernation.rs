@@ -12,11 +12,11 @@ use super::{Event, Sandbox};
 use crate::instance::{Image, Plan};
 use crate::restart::without_memory;
 use crate::sandbox::SandboxMessage;
-use crate::sandbox::lifecycle::{Decision, Goal, Lifecycle};
+use crate::sandbox::lifecycle::{Decision, Goal, Lifecycle, Work};
 use crate::sandbox::work::Body;
 use crate::{Keep, SandboxError, State};
 
-/// The time after which the schedule repeats a hibernation that has failed.
+/// The time after which the schedule repeats a step that has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 impl Sandbox {
@@ -28,19 +28,21 @@ impl Sandbox {
         sandbox
     }
 
-    /// Continues after a hibernation that has failed and left the sandbox unchanged.
-    pub(super) fn recover(&mut self, keep: Keep, why: &SandboxError, context: &Context<Self>) {
-        if self.scheduled != Some(State::Hibernated) {
-            return;
-        }
+    /// Continues after a failed step, if the schedule has begun it.
+    pub(super) fn recover(&mut self, work: Work, why: &SandboxError, context: &Context<Self>) {
         let Plan { shared, id, .. } = &*self.plan;
-        if keep == Keep::Memory {
-            shared.set_notice(id, Some(without_memory(why)));
-            self.begin_hibernation(Keep::Files, "schedule", context);
-        } else {
-            shared.set_notice(id, Some(format!("the sandbox is idle and stays in memory: {why}")));
-            context.send_after(RETRY_AFTER, SandboxMessage::Event(Event::Reschedule));
-        }
+        let notice = match (work, &self.body) {
+            _ if self.scheduled != Some(work.target()) => return,
+            (Work::Hibernate(Keep::Memory), Body::Live(_)) => {
+                shared.set_notice(id, Some(without_memory(why)));
+                return self.begin_hibernation(Keep::Files, "schedule", context);
+            }
+            (Work::Hibernate(_), Body::Live(_)) => "is idle and stays in memory",
+            (Work::Terminate, _) => "has expired and still exists",
+            _ => return,
+        };
+        shared.set_notice(id, Some(format!("the sandbox {notice}: {why}")));
+        context.send_after(RETRY_AFTER, SandboxMessage::Event(Event::Reschedule));
     }
 
     /// Finishes the work in progress, and hibernates the sandbox for the next application.
