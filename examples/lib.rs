@@ -117,6 +117,12 @@ pub mod pages {
     #[doc = include_str!("../docs/guides/sandboxes.md")]
     pub mod sandboxes {}
     #[cfg(target_os = "linux")]
+    #[doc = include_str!("../docs/guides/sandbox-files.md")]
+    pub mod sandbox_files {}
+    #[cfg(target_os = "linux")]
+    #[doc = include_str!("../docs/guides/sandbox-jobs.md")]
+    pub mod sandbox_jobs {}
+    #[cfg(target_os = "linux")]
     #[doc = include_str!("../docs/guides/sandbox-restarts.md")]
     pub mod sandbox_restarts {}
     #[doc = include_str!("../docs/guides/services.md")]
