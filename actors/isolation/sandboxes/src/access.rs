@@ -26,9 +26,9 @@ use crate::link::Request;
 use crate::sandbox::Answer;
 use crate::{AuditRecord, JobOutput, JobView, SandboxError, Start, TerminalSize};
 
-/// Maximum number of calls that wait for bytes, or for room.
+/// The number of waiting calls beyond which jobs are neither read nor written.
 const CALLS_MAX: usize = 256;
-/// The time after which such a call is answered with [`Outcome::Again`]. Its caller may be gone.
+/// The time after which a call that waits for bytes or room is answered with [`Outcome::Again`]. Its caller may be gone.
 const WAIT: Duration = Duration::from_secs(10);
 
 /// A request. It crosses nodes, so variants are only appended.
@@ -158,11 +158,10 @@ impl Access {
         reply: Answer<Outcome>,
     ) {
         while self.calls.try_join_next().is_some() {}
-        // Calls on streams are not refused, so that many readers of jobs cannot break a transfer.
+        // Many readers of jobs must neither break a transfer nor prevent a kill.
         let room = match call {
-            Call::Send(..) | Call::Receive(_) | Call::Control(_, Control::Kill) => 2 * CALLS_MAX,
-            Call::KillProcesses | Call::Jobs => 2 * CALLS_MAX,
-            _ => CALLS_MAX,
+            Call::Read { .. } | Call::Control(_, Control::Input(_)) => CALLS_MAX,
+            _ => 2 * CALLS_MAX,
         };
         if self.calls.len() >= room {
             return reply.send(Err(SandboxError::full("waiting calls", room)));

@@ -144,6 +144,7 @@ impl Actor for Sandbox {
 
     async fn stopped(&mut self, context: &mut Context<Self>) -> ActorResult {
         self.close(context).await;
+        self.access.close();
         if self.lifecycle.state() != State::Terminated && !self.is_kept() {
             let record =
                 AuditRecord { to: Some(State::Terminated), ..self.record("terminate", "umbel") };

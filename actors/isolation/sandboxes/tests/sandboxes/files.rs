@@ -1,7 +1,9 @@
 //! Uploads, downloads and listings.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use umbel_sandboxes::{AuditQuery, Command, Exit, FileKind, Keep, SandboxError, SandboxRef, State};
+use umbel_sandboxes::{
+    AuditQuery, Command, Exit, FileKind, Keep, Level, SandboxError, SandboxRef, State,
+};
 
 use crate::support::{LONG, Place, all_bytes, everywhere, python, shell, state, until};
 
@@ -105,12 +107,14 @@ fn an_upload_that_breaks_off_leaves_the_earlier_file_and_nothing_else() {
 
 #[tokio::test]
 async fn an_upload_beyond_the_disk_limit_is_refused_and_the_sandbox_goes_on() {
-    let place = Place::new(|_| {}).await;
-    place.register("tiny", "resources.disk_gb = 0.001");
-    let sandbox = place.create("tiny").await;
-    let full = sandbox.upload("large", tokio::io::repeat(1)).await.unwrap_err();
-    assert!(matches!(full, SandboxError::Full { .. }), "{full}");
-    assert_eq!(paths(&sandbox, ".").await, [""; 0]);
+    for level in [Level::Process, Level::Container] {
+        let Some(place) = Place::at(level, |_| {}).await else { continue };
+        place.register("tiny", "resources.disk_gb = 0.001");
+        let sandbox = place.create("tiny").await;
+        let full = sandbox.upload("large", tokio::io::repeat(1).take(9 << 20)).await.unwrap_err();
+        assert!(matches!(full, SandboxError::Full { .. }), "{full}");
+        assert_eq!(paths(&sandbox, ".").await, [""; 0]);
+    }
 }
 
 #[test]
