@@ -101,6 +101,29 @@ async fn the_shutdown_of_the_system_hibernates_a_container_with_its_memory() {
 }
 
 #[tokio::test]
+async fn a_shutdown_during_a_job_and_an_upload_keeps_the_whole_files_and_reports_the_loss() {
+    let root = open_directory();
+    let Some(place) = Place::at(Level::Container, keep_in(root.path())).await else { return };
+    let sandbox = place.create("small").await;
+    sandbox.upload("whole", &b"tea"[..]).await.unwrap();
+    sandbox.start(["sleep", "900"]).await.unwrap();
+    let (_source, content) = tokio::io::duplex(1);
+    tokio::select! {
+        ended = sandbox.upload("half", content) => panic!("{ended:?}"),
+        () = async {
+            until("it has begun", async || sandbox.list(".").await.unwrap().len() == 2).await;
+            place.sandboxes.shutdown().await;
+        } => {}
+    }
+
+    let next = Place::new(keep_in(root.path())).await.sandboxes;
+    let sandbox = next.of_agent("ada").unwrap();
+    assert!(reason(&sandbox).await.contains("has ended a command"));
+    assert_eq!(shell(&sandbox, "exec ls -A").await, "whole");
+    sandbox.terminate().await.unwrap();
+}
+
+#[tokio::test]
 async fn a_memory_image_that_cannot_be_restored_falls_back_to_its_files_and_reports_that() {
     let root = open_directory();
     let Some(place) = Place::at(Level::Container, keep_in(root.path())).await else { return };
