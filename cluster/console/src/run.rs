@@ -48,6 +48,9 @@ pub(crate) struct RunArgs {
     /// The value of the script's variable input_data
     #[arg(long, value_name = "JSON", value_parser = str::parse::<serde_json::Value>)]
     input: Option<serde_json::Value>,
+    /// Save the files and charts of the script in this new or empty directory
+    #[arg(long, value_name = "DIRECTORY", conflicts_with_all = ["check", "serve"])]
+    files: Option<PathBuf>,
     /// Only check the syntax
     #[arg(long)]
     check: bool,

@@ -10,18 +10,18 @@ use futures_util::future::BoxFuture;
 
 pub(crate) use self::embedded::Embedded;
 pub(crate) use self::faas::Faas;
-use crate::{Done, Run, RunError, Streams, SyntaxError};
+use crate::{Done, Files, Run, RunError, Streams, SyntaxError};
 
 type Answer<'a, T> = BoxFuture<'a, Result<T, RunError>>;
 
 /// A runner for one language. Requests are already checked and admitted.
 pub(crate) trait Backend: Send + Sync {
-    fn run(&self, run: Run, streams: Streams) -> Answer<'_, Done>;
+    fn run(&self, run: Run, streams: Streams) -> Answer<'_, (Done, Files)>;
 
     fn validate(&self, run: Run) -> Answer<'_, Option<SyntaxError>>;
 
     /// Runs the code of a health check.
-    fn check(&self, run: Run) -> Answer<'_, Done> {
+    fn check(&self, run: Run) -> Answer<'_, (Done, Files)> {
         self.run(run, Streams::default())
     }
 }

@@ -14,7 +14,7 @@ use umbel_actors::System;
 use umbel_confine::{Host, IsolationLayers};
 
 use crate::backend::{Backend, Embedded, Faas};
-use crate::{CodeOptions, Done, Language, Run, RunError, Streams, SyntaxError, worker};
+use crate::{CodeOptions, Done, Files, Language, Run, RunError, Streams, SyntaxError, worker};
 
 /// Maximum time that a run waits for its turn.
 pub(crate) const QUEUE_WAIT: Duration = Duration::from_secs(30);
@@ -89,15 +89,37 @@ impl Code {
 
     /// Runs code like [`Code::run`], and passes on its input and output while it runs.
     pub async fn run_with(&self, run: Run, streams: Streams) -> Result<Done, RunError> {
+        Ok(self.execute(run, streams).await?.0)
+    }
+
+    /// Runs code like [`Code::run_with`], and also returns the files in its working directory.
+    ///
+    /// `plt.show()` saves each open figure there as `chart-1.png`, `chart-2.png` and so on. Hidden files,
+    /// links and the code itself are left out. A run that reaches a limit or crashes has no complete
+    /// set of files. Files count as output, and there can be 1,000: beyond either limit, the run ends
+    /// as [`Ended::OutputCut`](crate::Ended::OutputCut), with the whole files that have fitted.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Code::run`], and an error if a FaaS server returns no files.
+    pub async fn run_for_files(
+        &self,
+        run: Run,
+        streams: Streams,
+    ) -> Result<(Done, Files), RunError> {
+        self.execute(Run { wants_files: true, ..run }, streams).await
+    }
+
+    async fn execute(&self, run: Run, streams: Streams) -> Result<(Done, Files), RunError> {
         let language = run.check()?;
         let result = match self.admit().await {
             Ok(_permits) => self.backend(language)?.run(run, streams).await,
             Err(why) => Err(why),
         };
-        let outcome =
-            result.as_ref().map_or_else(|why| why.code().into(), |done| done.ended.to_string());
+        let outcome = result
+            .as_ref()
+            .map_or_else(|why| why.code().into(), |(done, _)| done.ended.to_string());
         metrics::counter!("umbel_code_runs_total", "language" => language.name(), "outcome" => outcome).increment(1);
-        result.inspect(|done| {
+        result.inspect(|(done, _)| {
             metrics::histogram!("umbel_code_run_seconds", "language" => language.name())
                 .record(done.duration);
         })
@@ -124,7 +146,7 @@ impl Code {
             let done = async {
                 self.backend(language)?.check(Run::new(language.name(), "return_val(6 * 7)")).await
             };
-            match done.await.map_err(|why| why.to_string())? {
+            match done.await.map_err(|why| why.to_string())?.0 {
                 done if done.ret_val.as_deref() == Some("42") => Ok(done.runtime),
                 done => Err(format!("the check ended as {}: {}", done.ended, done.stderr)),
             }

@@ -1,10 +1,14 @@
 //! The answers of the HTTP service. They extend those of coze-loop's FaaS servers.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use serde::{Deserialize, Serialize};
 
-use crate::{Done, Ended, SyntaxError};
+use crate::files::is_valid_path;
+use crate::{Done, Ended, Files, SyntaxError};
 
 /// The answer to `POST /run_code`, as far as a client needs it.
 #[derive(Default, Deserialize)]
@@ -12,6 +16,8 @@ use crate::{Done, Ended, SyntaxError};
 pub(crate) struct RunAnswer {
     output: Option<Printed>,
     pub(crate) metadata: Metadata,
+    /// The contents are in Base64.
+    files: Option<BTreeMap<String, String>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -38,6 +44,15 @@ pub(crate) struct Metadata {
 impl RunAnswer {
     pub(crate) fn is_from_umbel(&self) -> bool {
         self.metadata.ended.is_some()
+    }
+
+    /// Returns the files, unless they are missing or malformed.
+    pub(crate) fn take_files(&mut self) -> Option<Files> {
+        let decode = |(path, base64): (String, String)| {
+            let bytes = BASE64_STANDARD.decode(base64).ok()?;
+            is_valid_path(&path).then_some((path, bytes))
+        };
+        self.files.take()?.into_iter().map(decode).collect()
     }
 
     pub(crate) fn done(self) -> Option<Done> {
@@ -89,6 +104,20 @@ pub(crate) fn answer(id: u64, language: &str, done: &Done) -> serde_json::Value 
             "has_ret_val": done.ret_val.is_some(),
         },
     })
+}
+
+/// Returns the field `files` of that answer.
+#[cfg(feature = "http")]
+pub(crate) fn files(files: Files) -> serde_json::Value {
+    files.into_iter().map(|(path, bytes)| (path, BASE64_STANDARD.encode(bytes))).collect()
+}
+
+/// The fields of a request that a [`Run`](crate::Run) does not have in JSON.
+#[cfg(feature = "http")]
+#[derive(Deserialize)]
+pub(crate) struct Wishes {
+    #[serde(default)]
+    pub(crate) files: bool,
 }
 
 /// The answer to `POST /validate_code`.

@@ -22,8 +22,8 @@ use umbel_http::{Bearer, BearerError, HttpOptions, HttpServer, Metrics, Routes, 
 use umbel_secret::Secret;
 
 use crate::code::QUEUE_WAIT;
-use crate::format::{self, Validation};
-use crate::{Code, Run, RunError};
+use crate::format::{self, Validation, Wishes};
+use crate::{Code, Run, RunError, Streams};
 
 const BODY_BYTES_MAX: usize = 4 << 20;
 
@@ -169,11 +169,19 @@ async fn run(
     let run = parse(request).await?;
     let language = run.language.trim().to_ascii_lowercase();
     let prints_its_value = evaluator::prints_its_value(&run.code);
-    let mut done = service.code.run(run).await?;
+    let (mut done, files) = if run.wants_files {
+        let (done, files) = service.code.run_for_files(run, Streams::default()).await?;
+        (done, Some(files))
+    } else {
+        (service.code.run(run).await?, None)
+    };
     if prints_its_value {
         evaluator::recover_value(&mut done, language.parse()?);
     }
     let mut answer = format::answer(service.code.system().random(), &language, &done);
+    if let Some(files) = files {
+        answer["files"] = format::files(files);
+    }
     if let Some((error, details)) = evaluator::failure(&done) {
         (answer["error"], answer["details"]) = (error.into(), details.into());
     }
@@ -228,8 +236,11 @@ async fn parse(request: Request) -> Result<Run, Refusal> {
     }
     let body = Bytes::from_request(request, &()).await;
     let body = body.map_err(|why| Refusal(why.status(), "Unreadable request", why.body_text()))?;
-    let run: Run = serde_json::from_slice(&body)
-        .map_err(|why| Refusal(StatusCode::BAD_REQUEST, "Invalid JSON format", why.to_string()))?;
+    let invalid = |why: serde_json::Error| {
+        Refusal(StatusCode::BAD_REQUEST, "Invalid JSON format", why.to_string())
+    };
+    let mut run: Run = serde_json::from_slice(&body).map_err(invalid)?;
+    run.wants_files = serde_json::from_slice::<Wishes>(&body).map_err(invalid)?.files;
     if run.code.is_empty() { Err(RunError::Empty.into()) } else { Ok(run) }
 }
 

@@ -23,6 +23,7 @@
 //! | start here | for |
 //! |---|---|
 //! | [`Code`], [`Run`], [`Done`] | running code |
+//! | [`Code::run_for_files`], [`Files`] | the charts and files of a run |
 //! | [`CodeOptions`], [`Limits`] | limits, and running it on another server |
 //! | [`Code::service`], [`RunCode`], [`ValidateCode`] | offering it to other nodes |
 //! | `Code::serve`, with the feature `http` | offering it over HTTP |
@@ -35,6 +36,7 @@
 mod backend;
 mod code;
 mod error;
+mod files;
 mod format;
 #[cfg(feature = "http")]
 mod http;
@@ -47,6 +49,7 @@ mod worker;
 
 pub use code::Code;
 pub use error::{RunError, SyntaxError};
+pub use files::Files;
 #[cfg(feature = "http")]
 pub use http::{ServeError, ServeOptions};
 pub use language::Language;

@@ -19,7 +19,8 @@ pub struct Limits {
     pub memory_bytes: u64,
     /// Maximum time by the clock, up to one day. Default: 30 s.
     pub time: Duration,
-    /// Maximum size of both outputs and the return value together, up to 1 GiB. Default: 2 MiB.
+    /// Maximum size of both outputs, the return value and returned files together, up to 1 GiB.
+    /// Default: 2 MiB.
     pub output_bytes: usize,
 }
 

@@ -21,6 +21,9 @@ pub struct Run {
     pub(crate) input: Option<String>,
     pub(crate) stdin: String,
     pub(crate) file_name: Option<String>,
+    /// Earlier nodes have no such field, so it never crosses a link.
+    #[serde(skip)]
+    pub(crate) wants_files: bool,
 }
 
 impl Run {
@@ -41,7 +44,7 @@ impl Run {
         Self { input: Some(input.into().to_string()), ..self }
     }
 
-    /// Sets the standard input. Python reads it by `input()`, JavaScript by `readline()`.
+    /// Sets the standard input. Python reads it by `input()`, JavaScript by `readline()` or as in Node.
     #[must_use]
     pub fn stdin(self, text: impl Into<String>) -> Self {
         Self { stdin: text.into(), ..self }

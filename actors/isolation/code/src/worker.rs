@@ -16,6 +16,9 @@ use crate::{Limits, Run, SyntaxError};
 
 pub(crate) const TASK: Task = Task { name: "umbel_code", run: work };
 
+/// The size of the pieces of a file. In Base64, each fits the smallest bound of a frame.
+const FILE_PIECE_BYTES: usize = 9 << 10;
+
 /// Makes this process a worker, if it was started as one. Otherwise returns at once.
 ///
 /// A worker is the program's own binary, started again. The default feature `before-main` calls
@@ -45,6 +48,8 @@ pub(crate) struct Job {
     pub(crate) is_typescript: bool,
     /// Whether the code runs after it is parsed.
     pub(crate) executes: bool,
+    /// Whether the worker sends the files of the code at its end.
+    pub(crate) wants_files: bool,
     pub(crate) memory_bytes: u64,
     pub(crate) output_bytes: usize,
     pub(crate) time: Duration,
@@ -62,6 +67,7 @@ impl Job {
             input: run.input.unwrap_or_else(|| "null".into()),
             is_typescript: run.language.trim().starts_with(['t', 'T']),
             executes: true,
+            wants_files: run.wants_files,
             memory_bytes,
             output_bytes,
             time,
@@ -77,6 +83,10 @@ pub(crate) enum Report {
     Parsed,
     Syntax(SyntaxError),
     Value(String),
+    /// A part of the next file, in Base64.
+    Piece(String),
+    /// The name of the file whose pieces are complete.
+    File(String),
     Exit(u8),
     OutOfMemory,
 }

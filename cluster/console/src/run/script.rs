@@ -1,6 +1,6 @@
 //! The part of `umbel run` that needs the feature `run`.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufRead, Read, Write};
 use std::path::Path;
 use std::process::ExitCode;
@@ -10,8 +10,8 @@ use serde_json::json;
 use tokio::sync::mpsc;
 use umbel_actors::{Signal, System};
 use umbel_code::{
-    CODE_BYTES_MAX, Code, CodeOptions, Done, Ended, Limits, Output, Run, RunError, ServeError,
-    ServeOptions, Streams,
+    CODE_BYTES_MAX, Code, CodeOptions, Done, Ended, Files, Limits, Output, Run, RunError,
+    ServeError, ServeOptions, Streams,
 };
 
 use super::RunArgs;
@@ -60,21 +60,29 @@ pub(crate) async fn run(args: RunArgs) -> Result<ExitCode, Failure> {
         }
         return Ok(u8::from(error.is_some()).into());
     }
+    args.files.as_deref().map(prepare_directory).transpose()?;
     let run = Run::new(language, text).file_name(file.to_string_lossy()).input(args.input.clone());
     let (output, pieces) = mpsc::unbounded_channel();
     let streams = Streams { stdin: Some(stdin()), output: (!args.json).then_some(output) };
     // On its own thread, a reader that has stopped cannot delay the time limit.
     let printing = tokio::task::spawn_blocking(move || print(pieces));
+    let running = async {
+        Ok(match args.files {
+            Some(_) => code.run_for_files(run, streams).await?,
+            None => (code.run_with(run, streams).await?, Files::new()),
+        })
+    };
     let both = async {
-        tokio::try_join!(async { Ok(code.run_with(run, streams).await?) }, async {
+        tokio::try_join!(running, async {
             printing.await.map_err(Failure::unexpected)?.map_err(Failure::from)
         })
     };
-    let (done, ()) = tokio::select! {
+    let ((done, files), ()) = tokio::select! {
         both = both => both?,
         Ok(signal) = Signal::next() => return Err(Failure::Ended(signal.exit_status())),
     };
     report(&done, &code, &args)?;
+    args.files.as_deref().map(|directory| save(directory, &files)).transpose()?;
     Ok(u8::try_from(done.exit_code).unwrap_or(1).into())
 }
 
@@ -111,6 +119,29 @@ async fn serve(
     server.shutdown(GRACE).await;
     let _ = tokio::time::timeout(GRACE, code.shutdown()).await;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Creates the directory for files. It must be empty, because the script chooses their names.
+fn prepare_directory(directory: &Path) -> Result<(), Failure> {
+    let entries = fs::create_dir_all(directory).and_then(|()| fs::read_dir(directory));
+    let why = match entries.map(|mut entries| entries.next()) {
+        Ok(None) => return Ok(()),
+        Ok(Some(_)) => "it is not empty".into(),
+        Err(why) => why.to_string(),
+    };
+    let problem = format!("cannot save files in {}: {why}", directory.display());
+    Err(Failure::new(problem, "name a new directory"))
+}
+
+fn save(directory: &Path, files: &Files) -> Result<(), Failure> {
+    for (name, bytes) in files {
+        let path = directory.join(name);
+        let created = fs::create_dir_all(path.parent().unwrap_or(directory));
+        created.and_then(|()| File::create_new(&path)?.write_all(bytes)).map_err(|why| {
+            Failure::new(format!("could not save {name:?}: {why}"), "check the name and the disk")
+        })?;
+    }
+    Ok(())
 }
 
 /// Returns the language and the text of a script.

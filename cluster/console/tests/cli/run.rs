@@ -49,6 +49,7 @@ fn run_reports_each_outcome_by_its_exit_status() {
         ("--serve 127.0.0.1:0 --queue 1000001", "", 2, "queue must be"),
         ("--serve 127.0.0.1:0 --warm 201", "", 2, "warm must be"),
         ("--warm 1 a.py", "1", 2, "cannot be used with"),
+        ("--files . a.py", "1", 2, "not empty"),
         ("--memory 64 a.py", "1", 2, "from 32 MiB"),
         ("--memory lots a.py", "1", 2, "such as 512K"),
         ("a.txt", "1", 2, "--language"),
@@ -58,4 +59,14 @@ fn run_reports_each_outcome_by_its_exit_status() {
         let (got, text) = run(arguments, script);
         assert!(got == status && text.contains(wanted), "{arguments}: {got}: {text}");
     }
+}
+
+#[cfg(feature = "run")]
+#[test]
+fn run_saves_the_files_of_a_script_in_the_given_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let script = "import os; os.mkdir('a'); open('a/b', 'wb').write(bytes([0, 255]))";
+    let outcome = run(&format!("--files {} a.py", directory.path().display()), script);
+    assert_eq!(outcome, (0, String::new()));
+    assert_eq!(fs::read(directory.path().join("a/b")).unwrap(), [0, 255]);
 }

@@ -10,7 +10,7 @@ use super::python::Python;
 use super::{Answer, Backend};
 use crate::pool::{Pool, Recipe};
 use crate::worker::Job;
-use crate::{CodeOptions, Done, Language, Limits, Run, RunError, Streams, SyntaxError};
+use crate::{CodeOptions, Done, Files, Language, Limits, Run, RunError, Streams, SyntaxError};
 
 pub(crate) struct Embedded {
     language: Language,
@@ -60,7 +60,12 @@ impl Embedded {
         self.pool.get_or_try_init(create).await
     }
 
-    async fn execute(&self, pool: &Pool, run: Run, streams: Streams) -> Result<Done, RunError> {
+    async fn execute(
+        &self,
+        pool: &Pool,
+        run: Run,
+        streams: Streams,
+    ) -> Result<(Done, Files), RunError> {
         let limits = Limits { time: run.time(self.limits.time), ..self.limits };
         let execution = Execution::of(pool.take().await?, Job::new(run, limits), streams).await;
         Ok(execution.done(&pool.recipe.runtime))
@@ -68,7 +73,7 @@ impl Embedded {
 }
 
 impl Backend for Embedded {
-    fn run(&self, run: Run, streams: Streams) -> Answer<'_, Done> {
+    fn run(&self, run: Run, streams: Streams) -> Answer<'_, (Done, Files)> {
         Box::pin(async { self.execute(self.pool().await?, run, streams).await })
     }
 
@@ -80,7 +85,7 @@ impl Backend for Embedded {
         })
     }
 
-    fn check(&self, run: Run) -> Answer<'_, Done> {
+    fn check(&self, run: Run) -> Answer<'_, (Done, Files)> {
         Box::pin(async {
             let recipe = &self.pool().await?.recipe;
             let reserve = self

@@ -5,6 +5,8 @@ use std::io::{ErrorKind, Read};
 use std::pin::pin;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::unix::pipe;
@@ -12,8 +14,9 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use umbel_confine::{Started, Status, frame};
 
+use crate::files::{FILES_MAX, is_valid_path};
 use crate::worker::{Job, Report};
-use crate::{Done, Ended, Output, Streams, SyntaxError};
+use crate::{Done, Ended, Files, Output, Streams, SyntaxError};
 
 /// The time after which a run gives newer runs precedence on busy processors.
 const DEMOTE_AFTER: Duration = Duration::from_millis(100);
@@ -29,6 +32,10 @@ enum Stream {
 pub(super) struct Execution {
     outputs: [Vec<u8>; 2],
     value: Option<String>,
+    files: Files,
+    /// The pieces of the next file.
+    pieces: Vec<u8>,
+    /// The output limit, less the files and their names.
     bytes_max: usize,
     live: Option<mpsc::UnboundedSender<Output>>,
     parsed: Option<Result<(), SyntaxError>>,
@@ -43,6 +50,8 @@ impl Execution {
         let mut this = Self {
             outputs: Default::default(),
             value: None,
+            files: Files::new(),
+            pieces: Vec::new(),
             bytes_max: job.output_bytes,
             live: streams.output,
             parsed: None,
@@ -66,7 +75,7 @@ impl Execution {
         let (mut deadline, mut demotion) =
             (pin!(sleep(job.time)), pin!(sleep(DEMOTE_AFTER).fuse()));
         let (mut out, mut err) = (vec![0; CHUNK_BYTES], vec![0; CHUNK_BYTES]);
-        let mut has_channel = true;
+        let (mut has_channel, mut is_abrupt) = (true, false);
         while this.end.is_none() {
             tokio::select! {
                 _ = &mut feeding => {}
@@ -79,7 +88,10 @@ impl Execution {
                     Err(why) if why.kind() == ErrorKind::FileTooLarge => this.stop(Ended::OutputCut),
                     Err(_) => has_channel = false,
                 },
-                status = process.ended(), if !has_channel => this.died(status),
+                status = process.ended(), if !has_channel => {
+                    is_abrupt = matches!(status, Status::Code(_));
+                    this.died(status);
+                }
             }
         }
         this.duration = began.elapsed();
@@ -95,6 +107,9 @@ impl Execution {
         if let Some(Err(error)) = &this.parsed {
             let text = error.line_for(&job.name);
             this.print(Stream::Stderr, text.as_bytes());
+        }
+        if is_abrupt && job.wants_files {
+            this.print(Stream::Stderr, b"the code exited before its files were collected\n");
         }
         this
     }
@@ -142,6 +157,20 @@ impl Execution {
                 }
                 self.value = Some(value);
             }
+            Report::Piece(base64) => {
+                let is_valid = BASE64_STANDARD.decode_vec(base64, &mut self.pieces).is_ok();
+                if !is_valid || self.pieces.len() > self.room() {
+                    self.stop(Ended::OutputCut);
+                }
+            }
+            Report::File(path) => {
+                let bytes = path.len() + self.pieces.len();
+                if bytes > self.room() || self.files.len() == FILES_MAX || !is_valid_path(&path) {
+                    return self.stop(Ended::OutputCut);
+                }
+                self.bytes_max -= bytes;
+                self.files.insert(path, std::mem::take(&mut self.pieces));
+            }
             Report::Exit(0) => self.stop(Ended::Finished),
             Report::Exit(code) => self.end = Some((Ended::Raised, code.into())),
             Report::OutOfMemory => self.stop(Ended::OutOfMemory),
@@ -165,11 +194,11 @@ impl Execution {
         }
     }
 
-    pub(super) fn done(self, runtime: &str) -> Done {
+    pub(super) fn done(self, runtime: &str) -> (Done, Files) {
         let (ended, exit_code) = self.end.expect("an execution is returned after its end");
         let [stdout, stderr] =
             self.outputs.map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-        Done {
+        let done = Done {
             stdout,
             stderr,
             ret_val: self.value,
@@ -177,7 +206,8 @@ impl Execution {
             exit_code,
             duration: self.duration,
             runtime: runtime.into(),
-        }
+        };
+        (done, self.files)
     }
 
     pub(super) fn syntax_error(self) -> Option<SyntaxError> {

@@ -15,7 +15,7 @@ use crate::code::QUEUE_WAIT;
 use crate::format::{RunAnswer, Validation};
 use crate::worker::Job;
 use crate::{
-    CodeOptions, Done, Ended, Language, Limits, Output, Run, RunError, Streams, SyntaxError,
+    CodeOptions, Done, Ended, Files, Language, Limits, Output, Run, RunError, Streams, SyntaxError,
 };
 
 const RETRIES: u32 = 3;
@@ -32,6 +32,13 @@ pub(crate) struct Faas {
     limits: Limits,
     /// Whether the server is Umbel's, according to its last answer.
     is_umbel: Mutex<Option<bool>>,
+}
+
+/// The outcome of a run, as the server reports it.
+struct Reply {
+    done: Done,
+    files: Option<Files>,
+    is_umbel: bool,
 }
 
 impl Faas {
@@ -66,7 +73,7 @@ impl Faas {
             return Ok(known);
         }
         match self.send(Run::new(self.language.name(), "0")).await {
-            Ok((_, is_umbel)) => Ok(is_umbel),
+            Ok(reply) => Ok(reply.is_umbel),
             Err(RunError::Unreachable { reason, .. }) => {
                 Err(RunError::Unreachable { reason, executed: Executed::No })
             }
@@ -74,16 +81,15 @@ impl Faas {
         }
     }
 
-    /// Returns the outcome of a run as the server reports it, and whether that server is Umbel's.
-    async fn send(&self, run: Run) -> Result<(Done, bool), RunError> {
+    async fn send(&self, run: Run) -> Result<Reply, RunError> {
         let (status, mut answer) = self.post::<RunAnswer>("run_code", run).await?;
         answer.metadata.timed_out |= status == StatusCode::REQUEST_TIMEOUT;
-        let is_umbel = answer.is_from_umbel();
+        let (is_umbel, files) = (answer.is_from_umbel(), answer.take_files());
         let done = answer.done().ok_or_else(|| unusable("its answer has no `output`"))?;
         if done.ended != Ended::TimedOut {
             *self.is_umbel.lock() = Some(is_umbel);
         }
-        Ok((done, is_umbel))
+        Ok(Reply { done, files, is_umbel })
     }
 
     /// Carries out a job on a server that is not Umbel's.
@@ -91,8 +97,8 @@ impl Faas {
         let run = Run::new(self.language.name(), wrapper::wrap(self.language, &job));
         let began = Instant::now();
         match self.send(run.timeout(job.time)).await? {
-            (done, false) => Ok(wrapper::unwrap(done, &job, began.elapsed())),
-            (_, true) => Err(unusable(REPLACED)),
+            Reply { done, is_umbel: false, .. } => Ok(wrapper::unwrap(done, &job, began.elapsed())),
+            _ => Err(unusable(REPLACED)),
         }
     }
 
@@ -104,6 +110,9 @@ impl Faas {
     ) -> Result<(StatusCode, T), RunError> {
         let time = run.time(self.limits.time);
         let (run, mut url) = (run.timeout(time), self.url.clone());
+        let mut body =
+            serde_json::to_value(&run).map_err(|why| RunError::Invalid(why.to_string()))?;
+        body["files"] = run.wants_files.into();
         url.set_path(&format!(
             "{}/{route}",
             self.url.path().trim_end_matches('/').trim_end_matches("/run_code")
@@ -113,7 +122,7 @@ impl Faas {
             let mut request = self
                 .client
                 .post(url.clone())
-                .json(&run)
+                .json(&body)
                 .timeout(time + QUEUE_WAIT + CONNECT_WITHIN);
             if let Some(token) = &self.token {
                 request = request.bearer_auth(token.expose());
@@ -151,22 +160,31 @@ impl Faas {
 }
 
 impl Backend for Faas {
-    fn run(&self, run: Run, streams: Streams) -> Answer<'_, Done> {
+    fn run(&self, run: Run, streams: Streams) -> Answer<'_, (Done, Files)> {
         Box::pin(async {
-            let done = if self.is_umbel().await? {
-                let (done, is_umbel) = self.send(run).await?;
+            let wants_files = run.wants_files;
+            let (done, files) = if self.is_umbel().await? {
+                let Reply { done, files, is_umbel } = self.send(run).await?;
                 // A proxy's report of a timeout does not look like Umbel's.
-                let is_trusted = is_umbel || done.ended == Ended::TimedOut;
-                is_trusted.then_some(done).ok_or_else(|| unusable(REPLACED))?
+                if !is_umbel && done.ended != Ended::TimedOut {
+                    return Err(unusable(REPLACED));
+                }
+                let files = if wants_files { files } else { Some(Files::new()) };
+                (
+                    done,
+                    files.ok_or_else(|| unusable("its answer has no valid `files`; upgrade it"))?,
+                )
+            } else if wants_files {
+                return Err(RunError::Invalid("only Umbel's servers return files".into()));
             } else {
                 let limits = Limits { time: run.time(self.limits.time), ..self.limits };
-                self.send_wrapped(Job::new(run, limits)).await?.0
+                (self.send_wrapped(Job::new(run, limits)).await?.0, Files::new())
             };
             if let Some(live) = streams.output {
                 let _ = live.send(Output::Stdout(done.stdout.clone().into()));
                 let _ = live.send(Output::Stderr(done.stderr.clone().into()));
             }
-            Ok(done)
+            Ok((done, files))
         })
     }
 

@@ -20,7 +20,9 @@ def umbel_run(encoded):
         try:
             program = compile(job["code"], name, "exec")
         except SyntaxError as error:
-            outcome["syntax"] = dict(line=max(error.lineno or 1, 1), column=max(error.offset or 1, 1), message=error.msg)
+            outcome["syntax"] = dict(
+                line=max(error.lineno or 1, 1), column=max(error.offset or 1, 1), message=error.msg
+            )
             return 1
         if job["executes"]:
             linecache.cache[name] = (0, None, job["code"].splitlines(True), name)
@@ -46,5 +48,3 @@ def umbel_run(encoded):
     outcome["stdout"], outcome["stderr"] = (buffer.getvalue().decode(errors="replace") for buffer in buffers)
     outcome["millis"] = int((time.monotonic() - began) * 1000)
     print("@umbel:%s;" % base64.b64encode(json.dumps(outcome, ensure_ascii=False).encode(errors="replace")).decode())
-
-

@@ -2,6 +2,7 @@
 
 import _io
 import atexit
+import binascii
 import builtins
 import gc
 import json
@@ -11,7 +12,8 @@ import sys
 
 os.set_inheritable(3, False)
 reports = open(3, "wb", closefd=False)
-worker = os.getpid()
+worker, home = os.getpid(), os.getcwd()
+FILE_PIECE_BYTES = 9 << 10
 
 
 def report(message):
@@ -62,13 +64,13 @@ def install(job):
         linecache.cache[job["name"]] = (0, None, lines, job["name"])
     with open(name, "w", newline="") as file:
         file.write(job["code"])
-    sys.path.insert(0, os.getcwd())
+    sys.path.insert(0, home)
     return os.path.abspath(name)
 
 
 def prepare_children(spawn, job, path):
     """Lets a process of `multiprocessing` that loads the code again find our two names."""
-    starter, prepare = os.path.join(os.path.dirname(path), ".main.py"), spawn.get_preparation_data
+    starter, prepare = os.path.join(home, ".main.py"), spawn.get_preparation_data
     with open(starter, "w") as file:
         file.write(
             f"__import__('builtins').input_data = __import__('json').loads({job['input']!r})\n"
@@ -92,11 +94,49 @@ def parse(job):
     os._exit(1)
 
 
-def execute(program, job):
+def save_charts(pyplot):
+    """Makes `show` save figures, whichever backend the code chooses."""
+    count = 0
+
+    def save(figure, *_, **__):
+        nonlocal count
+        count += 1
+        while os.path.lexists(path := os.path.join(home, f"chart-{count}.png")):
+            count += 1
+        figure.savefig(path, format="png")
+
+    def show(*_, **__):
+        for number in pyplot.get_fignums():
+            save(pyplot.figure(number))
+        pyplot.close("all")
+
+    pyplot.show, pyplot.Figure.show = show, save
+
+
+def send_files(script):
+    """Sends the regular files of the working directory, except hidden ones and the code."""
+    for directory, folders, names in os.walk(home, onerror=lambda error: print(error, file=sys.__stderr__)):
+        folders[:] = sorted(name for name in folders if not name.startswith("."))
+        for path in (os.path.join(directory, name) for name in sorted(names) if not name.startswith(".")):
+            if path == script or os.path.islink(path) or not os.path.isfile(path):
+                continue
+            try:
+                file = open(path, "rb")
+            except OSError as error:
+                print(error, file=sys.__stderr__)
+                continue
+            with file:
+                while piece := file.read(FILE_PIECE_BYTES):
+                    report({"Piece": binascii.b2a_base64(piece, newline=False).decode()})
+            report({"File": os.fsencode(os.path.relpath(path, home)).decode(errors="backslashreplace")})
+
+
+def execute(program, job, path):
     """Runs the program as the main module, and returns its exit status."""
     module = sys.modules["__main__"] = type(sys)("__main__")
-    path, sys.argv[0] = install(job), job["name"]
-    module.__file__ = path
+    module.__file__, sys.argv[0] = path, job["name"]
+    if job["wants_files"]:
+        AfterImport("matplotlib.pyplot", save_charts)
     AfterImport("multiprocessing.spawn", lambda spawn: prepare_children(spawn, job, path))
     try:
         builtins.return_val, builtins.input_data = return_val, json.loads(job["input"])
@@ -139,11 +179,8 @@ def flush(streams):
             pass
 
 
-def finish():
-    """Does the visible part of the interpreter's exit. The rest would take milliseconds."""
-    if "threading" in sys.modules:
-        sys.modules["threading"]._shutdown()
-    atexit._run_exitfuncs()
+def free_globals():
+    """Runs the finalizers of the code's objects, which closes the files that it has left open."""
     # The collector may close a file before the buffer that belongs to it.
     flush([it for it in gc.get_objects() if issubclass(type(it), _io._IOBase)])
     # Finalizers need the globals, so those are cleared only if the collector cannot free them.
@@ -152,6 +189,18 @@ def finish():
     for kept in [it for it in gc.get_objects() if id(it) == namespace and type(it) is dict]:
         if kept.get("__name__") == "__main__":
             kept.clear()
+
+
+def finish():
+    """Does the visible part of the interpreter's exit. The rest would take milliseconds."""
+    if "threading" in sys.modules:
+        sys.modules["threading"]._shutdown()
+    atexit._run_exitfuncs()
+    try:
+        free_globals()
+    except MemoryError:
+        # The list of all objects does not fit, but the code itself has not failed.
+        getattr(sys.modules.get("__main__"), "__dict__", {}).clear()
     flush([sys.stdout, sys.stderr])
 
 
@@ -164,8 +213,11 @@ def main():
     program, status = parse(job), 0
     report("Parsed")
     if job["executes"]:
-        status = execute(program, job)
+        path = install(job)
+        status = execute(program, job, path)
         finish()
+        if job["wants_files"] and os.getpid() == worker:
+            send_files(path)
     report({"Exit": status})
     os._exit(status)
 

@@ -131,6 +131,8 @@ return_val([input_data + 1])";
     let (_server, code) = foreign(Language::Python).await;
     let done = code.run(Run::new("py", "import os; os._exit(0)")).await.unwrap();
     assert_eq!(done.ended, Ended::Crashed);
+    let refused = code.run_for_files(Run::new("py", "1"), Default::default()).await;
+    assert!(refused.unwrap_err().to_string().contains("only Umbel's servers"));
 }
 
 #[tokio::test]
