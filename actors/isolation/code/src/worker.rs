@@ -1,6 +1,7 @@
 //! The worker's side of a run, and the messages between both sides.
 
 mod javascript;
+mod node;
 #[cfg(feature = "typescript")]
 mod typescript;
 

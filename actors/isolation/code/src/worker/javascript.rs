@@ -1,6 +1,6 @@
 //! The JavaScript engine in a worker.
 
-use std::io::{self, BufRead, Write};
+use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use rquickjs::context::EvalOptions;
 use rquickjs::{Context, Ctx, Function, Module, Object, Persistent, Promise, Runtime, Value};
 use umbel_confine::{Inside, frame};
 
-use super::{Job, Report};
+use super::{Job, Report, node};
 use crate::SyntaxError;
 
 /// The engine's stack: half of the usual size of a main thread's.
@@ -44,7 +44,7 @@ pub(super) fn work(inside: Inside) -> io::Result<()> {
     runtime.set_max_stack_size(STACK_BYTES);
     let context = Context::full(&runtime).map_err(io::Error::other)?;
     let hooks =
-        context.with(|ctx| prepare(&ctx, &inside).map(|hooks| Persistent::save(&ctx, hooks)));
+        context.with(|ctx| node::prepare(&ctx, &inside).map(|hooks| Persistent::save(&ctx, hooks)));
     let hooks = hooks.map_err(io::Error::other)?;
     let tracker = hooks.clone();
     runtime.set_host_promise_rejection_tracker(Some(Box::new(
@@ -57,24 +57,32 @@ pub(super) fn work(inside: Inside) -> io::Result<()> {
 
     frame::write(inside.channel()?, &Report::Ready)?;
     let job: Job = frame::read(inside.channel()?)?;
-    let source = translate(&job)
-        .and_then(|source| context.with(|ctx| compile(&ctx, &source)).map(|()| source));
-    let source = source.unwrap_or_else(|error| finish(&inside, &Report::Syntax(error)));
+    let refuse = |error| finish(&inside, &Report::Syntax(error));
+    let source = translate(&job).unwrap_or_else(refuse);
+    let compiled = context.with(|ctx| {
+        node::declare_imports(&hooks.clone().restore(&ctx)?, &source.text)?;
+        rquickjs::Result::Ok(compile(&ctx, &source))
+    });
+    if let Err(error) = compiled.map_err(io::Error::other)? {
+        refuse(error);
+    }
     frame::write(inside.channel()?, &Report::Parsed)?;
     if !job.executes {
         finish(&inside, &Report::Exit(0));
     }
     runtime.set_memory_limit(job.memory_bytes as usize);
     let thrown = context.with(|ctx| {
-        if hooks.clone().restore(&ctx).and_then(|hooks| execute(&hooks, &job, &source)).is_ok() {
-            finish(&inside, &Report::Exit(0));
+        let hooks = hooks.clone().restore(&ctx);
+        if let Ok(status) = hooks.and_then(|hooks| execute(&hooks, &job, &source)) {
+            finish(&inside, &Report::Exit(status));
         }
         Persistent::save(&ctx, ctx.catch())
     });
     // Describing the exception needs memory.
     runtime.set_memory_limit(0);
     let text = context.with(|ctx| {
-        hooks.restore(&ctx)?.get::<_, Function>("describe")?.call((thrown.restore(&ctx)?,))
+        let describe: Function = hooks.clone().restore(&ctx)?.get("describe")?;
+        describe.call((thrown.restore(&ctx)?,))
     });
     let text: String = text.unwrap_or_else(|_| "exception".into());
     // The engine throws null if it has no memory for an error.
@@ -82,48 +90,24 @@ pub(super) fn work(inside: Inside) -> io::Result<()> {
     if text.starts_with("InternalError: out of memory") || (text == "null" && is_full) {
         finish(&inside, &Report::OutOfMemory);
     }
-    print(2, format!("Uncaught {text}\n"));
-    finish(&inside, &Report::Exit(1))
+    node::print(2, format!("Uncaught {text}\n").as_bytes());
+    // The listeners for the exit are the code's own, so the limit applies again.
+    runtime.set_memory_limit(job.memory_bytes as usize);
+    let status = context.with(|ctx| hooks.restore(&ctx)?.get::<_, Function>("end")?.call((1,)));
+    finish(&inside, &Report::Exit(status.unwrap_or(1)))
 }
 
 /// Sends the last report, and waits for the kill. Freeing the engine's memory would be wasted work.
-fn finish(inside: &Inside, report: &Report) -> ! {
+pub(super) fn finish(inside: &Inside, report: &Report) -> ! {
     send(inside, report);
     loop {
         std::thread::park();
     }
 }
 
-fn send(inside: &Inside, report: &Report) {
+pub(super) fn send(inside: &Inside, report: &Report) {
     // This fails only after the application has ended the run.
     let _ = inside.channel().and_then(|channel| frame::write(channel, report));
-}
-
-fn print(descriptor: u8, text: String) {
-    let _ = match descriptor {
-        1 => io::stdout().write_all(text.as_bytes()).and_then(|()| io::stdout().flush()),
-        _ => io::stderr().write_all(text.as_bytes()),
-    };
-}
-
-fn read_line() -> Option<String> {
-    let line = io::stdin().lock().split(b'\n').next()?.ok()?;
-    Some(String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(&line)).into_owned())
-}
-
-/// Defines the global functions, and returns the hooks of the prelude.
-fn prepare<'js>(ctx: &Ctx<'js>, inside: &Rc<Inside>) -> rquickjs::Result<Object<'js>> {
-    let (for_values, for_exit) = (inside.clone(), inside.clone());
-    let prelude: Function =
-        ctx.eval_with_options(include_str!("prelude.js"), options("<prelude>"))?;
-    prelude.call((
-        Function::new(ctx.clone(), print)?,
-        Function::new(ctx.clone(), read_line)?,
-        Function::new(ctx.clone(), move |value| send(&for_values, &Report::Value(value)))?,
-        Function::new(ctx.clone(), move |status| -> u8 {
-            finish(&for_exit, &Report::Exit(status))
-        })?,
-    ))
 }
 
 fn options(name: &str) -> EvalOptions {
@@ -175,24 +159,49 @@ fn compile(ctx: &Ctx<'_>, source: &Source) -> Result<(), SyntaxError> {
     Err(SyntaxError { line, column, message: error.message().unwrap_or_default() })
 }
 
-/// Runs the code, its promises and its timers, until nothing is left to wait for.
-fn execute(hooks: &Object<'_>, job: &Job, source: &Source) -> rquickjs::Result<()> {
+/// Runs the code, its promises and its timers, until nothing is left to wait for. Returns its status.
+fn execute(hooks: &Object<'_>, job: &Job, source: &Source) -> rquickjs::Result<u8> {
     let ctx = hooks.ctx();
-    let origins = source.origins.clone();
+    let hook = |name| hooks.get::<_, Function>(name);
+    let (origins, facts) = (source.origins.clone(), Object::new(ctx.clone())?);
     let locate =
         Function::new(ctx.clone(), move |line, column| origins.of([line, column]).to_vec())?;
-    hooks.get::<_, Function>("begin")?.call::<_, ()>((&job.input, locate))?;
-    let main = match source.is_module {
+    facts.set("name", &job.name)?;
+    facts.set("input", &job.input)?;
+    facts.set("isModule", source.is_module)?;
+    facts.set("wantsFiles", job.wants_files)?;
+    hook("begin")?.call::<_, ()>((facts, locate))?;
+    let mut main = Some(match source.is_module {
         true => Module::evaluate(ctx.clone(), job.name.as_str(), source.text.as_str())?,
         false => evaluate(ctx, &job.name, &source.text)?,
+    });
+    // The failure of the main program is thrown only once, because the code may recover from it.
+    let mut is_pending = || match main.as_ref().and_then(Promise::result::<Value>) {
+        Some(result) => {
+            main = None;
+            result.map(|_| false)
+        }
+        None => Ok(main.is_some()),
     };
-    let step: Function = hooks.get("step")?;
-    loop {
+    let (tick, step) = (hook("tick")?, hook("step")?);
+    let mut turn = || -> rquickjs::Result<Option<f64>> {
+        is_pending()?;
+        tick.call::<_, ()>(())?;
         if let Err(failed) = ctx.drain_jobs() {
             return Err(ctx.throw(failed.into_value(ctx)?));
         }
-        let is_pending = main.result::<Value>().transpose()?.is_none();
-        let Some(millis): Option<f64> = step.call((is_pending,))? else { return Ok(()) };
-        std::thread::park_timeout(Duration::try_from_secs_f64(millis / 1e3).unwrap_or_default());
+        step.call((is_pending()?,))
+    };
+    loop {
+        match turn() {
+            Ok(Some(millis)) => std::thread::park_timeout(
+                Duration::try_from_secs_f64(millis / 1e3).unwrap_or_default(),
+            ),
+            Ok(None) => return hook("end")?.call(()),
+            Err(_) => {
+                let thrown = ctx.catch();
+                hook("recover")?.call::<_, ()>((thrown,))?;
+            }
+        }
     }
 }

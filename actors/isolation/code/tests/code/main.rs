@@ -7,8 +7,10 @@
 
 #[cfg(feature = "http")]
 mod coze;
+mod files;
 #[cfg(feature = "http")]
 mod http;
+mod javascript;
 mod limits;
 mod messages;
 mod python;

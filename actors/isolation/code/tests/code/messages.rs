@@ -15,7 +15,7 @@ async fn a_failure_points_at_the_code_that_the_user_wrote() {
     }
     let trace = stderr("py", "return_val({1})").await;
     assert!(trace.matches("File ").count() == 1 && trace.contains("TypeError"), "{trace}");
-    assert!(stderr("js", "require('fs')").await.contains("readline()"));
+    assert!(stderr("js", "require('net')").await.contains("has only assert,"));
     assert_eq!(
         stderr("js", "console.table([1]); console.assert(0, 'a')").await,
         "Assertion failed: a\n"
