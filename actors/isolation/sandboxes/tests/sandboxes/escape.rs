@@ -229,8 +229,7 @@ fn run_finds_no_data_of_the_previous_run() {
             return;
         }
         place.create_after(sandbox, "small").await.terminate().await.unwrap();
-        let python =
-            "import os; print(len(os.listdir()) + hasattr(os, 'x')); os.x = open('x', 'w')";
+        let python = "import os; print(len({*os.listdir()} - {'script'}) + hasattr(os, 'x')); os.x = open('x', 'w')";
         let code = code(place).await;
         for (language, text) in
             [("py", python), ("js", "console.log(Object.x ?? 0); Object.x = 1")].repeat(2)
