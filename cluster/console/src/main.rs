@@ -29,7 +29,7 @@ Examples:
   umbel node --config node.toml             run a node until Ctrl-C or SIGTERM
 
 Logs go to standard error; RUST_LOG says what is logged, as in RUST_LOG=umbel=debug.
-Status: 0 done, 1 the demo's counts are wrong, 2 usage or input, 3 status --check has found something,
+Status: 0 done, 1 the demo's counts are wrong, 2 usage or input, 3 a check has found something,
 4 no node answers, 128+N ended by signal N.";
 
 const DEMO_HELP: &str = "\
@@ -164,7 +164,7 @@ enum Command {
     Certs(certs::CertsCommand),
     /// Run an untrusted Python, JavaScript or TypeScript script in isolation
     Run(run::RunArgs),
-    /// Serve sandboxes for untrusted commands over HTTP
+    /// Serve sandboxes for untrusted commands over HTTP, or check this machine for them
     #[command(subcommand, after_help = sandboxes::HELP)]
     Sandboxes(sandboxes::SandboxesCommand),
     /// The name does not resemble `demo`, or it would be suggested for a mistyped `demo`.

@@ -1,4 +1,4 @@
-//! `umbel sandboxes`: serves sandboxes over HTTP.
+//! `umbel sandboxes`: serves sandboxes over HTTP, and checks a host for them.
 
 #[cfg(all(feature = "sandboxes", target_os = "linux"))]
 mod serve;
@@ -14,6 +14,7 @@ use crate::run::time;
 
 pub(crate) const HELP: &str = "\
 Examples:
+  umbel sandboxes check                     what this machine lacks, and how to get it
   umbel sandboxes serve --token-file token --dir /var/lib/sandboxes
 
 This command needs the feature `sandboxes`: cargo install --locked --path cluster/console --features sandboxes";
@@ -34,11 +35,28 @@ Examples:
   curl -H \"Authorization: Bearer $(cat token)\" 127.0.0.1:8080/api/runtime/sandboxes \\
       -d '{\"agent_id\": \"ada\", \"template_name\": \"small\"}'";
 
+const CHECK_HELP: &str = "\
+It starts one sandbox of each template, and tries the template's tools there. Run it as the user who
+will run the sandboxes.
+
+Status: 0 nothing is missing, 2 usage or input, 3 a level or a template lacks something.
+
+Examples:
+  umbel sandboxes check
+  umbel sandboxes check --template small.toml";
+
 #[derive(Debug, Subcommand)]
 pub(crate) enum SandboxesCommand {
     /// Serve the REST API of sandboxes, until Ctrl-C or SIGTERM
     #[command(after_help = SERVE_HELP)]
     Serve(Box<ServeArgs>),
+    /// Print what this machine lacks for each level and template, and how to get it
+    #[command(after_help = CHECK_HELP)]
+    Check {
+        /// Also check the template in this TOML file
+        #[arg(long = "template", value_name = "FILE", num_args = 1..)]
+        templates: Vec<PathBuf>,
+    },
 }
 
 #[derive(Debug, Args)]

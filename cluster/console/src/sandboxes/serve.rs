@@ -2,7 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +30,31 @@ impl From<SandboxError> for Failure {
 pub(crate) async fn run(command: SandboxesCommand) -> Result<ExitCode, Failure> {
     match command {
         SandboxesCommand::Serve(args) => serve(&args).await,
+        SandboxesCommand::Check { templates } => check(&templates).await,
     }
+}
+
+async fn check(files: &[PathBuf]) -> Result<ExitCode, Failure> {
+    let mut signals = Signals::new().map_err(Failure::unexpected)?;
+    let system = System::new("sandboxes");
+    let sandboxes = Sandboxes::start(&system, SandboxesOptions::from_env()?).await?;
+    let checked = async {
+        for file in files {
+            let (name, mut template) = template(file)?;
+            // A pool would be refused without its level, which is for the check to report.
+            template.pool = 0;
+            sandboxes.templates().register(&name, template).map_err(|why| in_file(file, &why))?;
+        }
+        let found = sandboxes.check_host().await;
+        writeln!(io::stdout(), "{found}")?;
+        Ok(ExitCode::from(if found.is_complete() { 0 } else { 3 }))
+    };
+    let checked = tokio::select! {
+        checked = checked => checked,
+        signal = signals.next() => Err(Failure::Ended(signal.exit_status())),
+    };
+    sandboxes.shutdown().await;
+    checked
 }
 
 async fn serve(args: &ServeArgs) -> Result<ExitCode, Failure> {
@@ -109,7 +133,13 @@ fn token(file: Option<&Path>) -> Result<Secret, Failure> {
 
 /// Returns the name and the template of a file.
 fn template(file: &Path) -> Result<(String, Template), Failure> {
-    let template = Template::from_toml(&read(file)?).map_err(|why| in_file(file, &why))?;
+    let text = read(file)?;
+    // An interrupted copy leaves such a file, and it would be a template without its limits.
+    if text.trim().is_empty() {
+        let advice = "write at least one field, such as isolation = \"process\"";
+        return Err(Failure::new(format!("{} is empty", file.display()), advice));
+    }
+    let template = Template::from_toml(&text).map_err(|why| in_file(file, &why))?;
     Ok((file.file_stem().unwrap_or_default().to_string_lossy().into(), template))
 }
 

@@ -11,7 +11,7 @@ fn without_its_feature_sandboxes_prints_the_command_that_installs_it() {
 }
 
 #[cfg(feature = "sandboxes")]
-mod serve {
+mod with_feature {
     use std::path::Path;
     use std::process::Command;
 
@@ -19,7 +19,7 @@ mod serve {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::support::{Running, file, http};
+    use crate::support::{Running, file, http, stdout};
 
     fn serve(directory: &Path, arguments: &str) -> Command {
         file(directory, "token", "\u{feff}0123456789abcdef\r\n");
@@ -52,7 +52,7 @@ mod serve {
         let (mut server, address) = start(serve(directory.path(), arguments));
         assert!(http(&address, "GET /api/runtime/sandboxes", (&[], "")).starts_with("401"));
         let new = json!({ "agent_id": "ada", "template_name": "small", "env": { "B": "b" },
-            "directory": "work", "lifetime_ms": 3_600_000 });
+            "directory": "task", "lifetime_ms": 3_600_000 });
         let id = send(&address, "POST /sandboxes", &new).1["id"].clone();
         let shell = |address: &str, script: &str| {
             let route = format!("POST /sandboxes/{}/run", id.as_str().unwrap());
@@ -64,7 +64,7 @@ mod serve {
         assert!(server.wait().success(), "{}", server.all_gone());
 
         let (mut server, address) = start(serve(directory.path(), arguments));
-        assert_eq!(shell(&address, "echo $A $B; exec cat ../work/notes"), "a b\ntea\n");
+        assert_eq!(shell(&address, "echo $A $B; exec cat ../task/notes"), "a b\ntea\n");
         let posted = json!({ "agent_id": "bob", "template_name": "posted" });
         assert_eq!(send(&address, "POST /sandboxes", &posted).0, "429");
         assert_eq!(send(&address, "GET /audit?limit=1", &Value::Null).1[0]["operation"], "create");
@@ -75,11 +75,34 @@ mod serve {
     }
 
     #[test]
+    fn check_prints_the_lacks_of_each_level_and_template() {
+        let directory = tempfile::tempdir().unwrap();
+        file(directory.path(), "good.toml", "tools = ['sh']");
+        file(directory.path(), "lacking.toml", "tools = ['no-such-tool']");
+        file(directory.path(), "pooled.toml", "isolation = 'vm'\npool = 1");
+        let mut command = umbel(&["sandboxes", "check", "--template"]);
+        command.args(["good.toml", "lacking.toml", "pooled.toml"]).current_dir(&directory);
+        // The costly templates are then refused at once.
+        command.env("UMBEL_ISOLATION", "reduced");
+        let output = run(command);
+        assert_eq!(output.status.code(), Some(3), "{output:?}");
+        for wanted in [
+            "level process: ready",
+            "template good: ready",
+            "template lacking: the sandbox lacks no-such-tool",
+            "template pooled: level vm needs namespaces",
+        ] {
+            assert!(stdout(&output).contains(wanted), "{wanted}: {output:?}");
+        }
+    }
+
+    #[test]
     fn a_wrong_token_template_or_directory_is_refused_with_advice() {
         let directory = tempfile::tempdir().unwrap();
         file(directory.path(), "short", "sesame");
         file(directory.path(), "typo.toml", "\npol = 1");
-        file(directory.path(), "basic-agent.toml", "");
+        file(directory.path(), "twice.toml", "pool = 0");
+        file(directory.path(), "empty.toml", "\n");
         file(directory.path(), "wide.toml", b"\xff\xfep\0");
         for (arguments, wanted) in [
             ("", "UMBEL_SANDBOX_TOKEN"),
@@ -87,8 +110,9 @@ mod serve {
             ("--token-file /dev/zero", "longer than 1 MiB"),
             ("--token-file token --template none.toml", "could not read none.toml"),
             ("--token-file token --template typo.toml", "typo.toml: line 2"),
+            ("--token-file token --template empty.toml", "empty.toml is empty"),
             ("--token-file token --template wide.toml", "save it as UTF-8"),
-            ("--token-file token --template basic-agent.toml", "choose another name"),
+            ("--token-file token --template twice.toml twice.toml", "choose another name"),
             ("--token-file token --dir token", "cannot use the state directory token"),
             ("--token-file token --dir a --audit a/", "the same directory"),
             ("--token-file token --idle-pause soon", "such as 2s"),
