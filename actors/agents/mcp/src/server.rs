@@ -80,6 +80,8 @@ impl McpServer {
     /// Reads the usual JSON with `mcpServers`: `command`, `args`, `env`, `cwd`, `url`, `headers`, `type` and
     /// `disabled`. Each other key of a server is ignored with a warning in the log.
     ///
+    /// In `env` and `headers`, `${NAME}` stands for a variable of this process. It stays, with a warning, if that is not set.
+    ///
     /// # Errors
     /// Returns [`McpError::Invalid`] if the text is not such JSON.
     pub fn from_json(text: &str) -> Result<Vec<Self>, McpError> {
@@ -94,9 +96,12 @@ impl McpServer {
             .mcp_servers
             .into_iter()
             .filter(|it| !it.1.disabled)
-            .map(|(server, it)| {
+            .map(|(server, mut it)| {
                 for key in it.unknown.keys() {
                     tracing::warn!(target: "umbel::mcp", server, key, "ignoring a key of an MCP server");
+                }
+                for value in it.env.values_mut().chain(it.headers.values_mut()) {
+                    *value = expanded(value.expose(), &server).into();
                 }
                 Self::new(&server, it)
             })
@@ -159,4 +164,21 @@ impl McpServer {
     pub fn signatures(self, signatures: Signatures) -> Self {
         Self { signatures, ..self }
     }
+}
+
+/// Replaces each `${NAME}` by that variable of this process.
+fn expanded(mut text: &str, server: &str) -> String {
+    let mut done = String::new();
+    while let Some((before, rest)) = text.split_once("${")
+        && let Some((name, rest)) = rest.split_once('}')
+    {
+        let value = std::env::var(name).unwrap_or_else(|_| {
+            // The name may be a part of a key that only looks like a variable.
+            tracing::warn!(target: "umbel::mcp", server, "`env` or `headers` names a variable that is not set");
+            format!("${{{name}}}")
+        });
+        done.extend([before, &value]);
+        text = rest;
+    }
+    done + text
 }

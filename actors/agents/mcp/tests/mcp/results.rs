@@ -179,3 +179,14 @@ async fn the_official_server_of_files_writes_in_its_cwd_and_returns_each_content
     assert_eq!(text, "[a file of the type image/png]");
     assert_eq!(files, [Attachment::new("image/png", b"\x89PNG")]);
 }
+
+#[tokio::test]
+async fn a_variable_in_the_json_of_a_server_is_replaced_unless_it_is_not_set() {
+    let (place, home) = (Place::new().await, std::env::var("HOME").unwrap());
+    std::fs::write(place.path("tools"), json!([tool("Reads.")]).to_string()).unwrap();
+    let arguments = ["-c", include_str!("server.sh"), "sh", "tools"];
+    let env = json!({ "NAMED": "-${HOME}-${UMBEL_UNSET}-$HOME-${" });
+    let server = json!({ "command": "sh", "args": arguments, "env": env, "cwd": place.path("") });
+    let (_mcp, ada) = connect(&place, from_json(server)).await;
+    assert_eq!(say(&ada, "s.read {}").await, format!("tea-{home}-${{UMBEL_UNSET}}-$HOME-${{"));
+}
