@@ -83,7 +83,7 @@ impl<T: JsonSchema + DeserializeOwned> Expectation<T> {
                 serde_path_to_error::deserialize(&mut reader).map_err(|why| why.to_string())?;
             reader.end().map(|()| value).map_err(|why| why.to_string())
         }
-        let json = text.trim().trim_start_matches("```json").trim_matches('`');
+        let json = unfenced(text);
         if !self.is_wrapped {
             return parse(json);
         }
@@ -108,6 +108,16 @@ impl<T: JsonSchema + DeserializeOwned> Expectation<T> {
         let budget = budget.map(|it| it.less(outcome.spent));
         Prompt { id, text, budget, tool_choice: Some(ToolChoice::None), ..self.prompt.clone() }
     }
+}
+
+/// Returns the JSON of an answer. Models put it into a block of Markdown, also between sentences.
+fn unfenced(text: &str) -> &str {
+    let text = text.trim();
+    let block = match Vec::from_iter(text.splitn(4, "```"))[..] {
+        [_, block, _] if !text.starts_with(['{', '[', '"']) => block,
+        _ => text.trim_matches('`'),
+    };
+    block.trim_start_matches("json")
 }
 
 /// Returns an answer with its outcome, or the error that holds the outcome.

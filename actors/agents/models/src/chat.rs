@@ -2,6 +2,7 @@
 
 mod request;
 mod response;
+mod tags;
 
 use umbel_agents::{Answer, BoxFuture, ModelError, TextSink};
 

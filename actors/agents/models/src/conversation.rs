@@ -164,7 +164,7 @@ impl Conversation {
             ChatMessage::User(text) => self.push_user(Content::new(text, attachments)),
             ChatMessage::Assistant(answer) => self.push_answer(answer.clone()),
             ChatMessage::Tool { id, text } => {
-                let outcome = Outcome { id: id.clone(), content: Content::new(text, attachments) };
+                let outcome = Outcome { id: wire_id(id), content: Content::new(text, attachments) };
                 match self.messages.last_mut() {
                     Some(Message::Results(all)) => all.push(outcome),
                     _ => self.messages.push(Message::Results(vec![outcome])),
@@ -196,7 +196,7 @@ impl Conversation {
             answer = Answer::text(NO_ANSWER);
         }
         for call in &mut answer.calls {
-            call.name = self.name_of(&call.name);
+            (call.name, call.id) = (self.name_of(&call.name), wire_id(&call.id));
             // Servers parse earlier calls. One with broken arguments would fail every later request.
             if serde_json::from_str::<Map<_, _>>(&call.arguments).is_err() {
                 call.arguments = "{}".into();
@@ -230,6 +230,11 @@ fn append(text: &mut String, paragraph: &str) {
         text.push_str("\n\n");
     }
     text.push_str(paragraph);
+}
+
+/// Returns an id of at most 40 characters, which is OpenAI's limit. Another server may have written a longer one.
+fn wire_id(id: &str) -> String {
+    if id.len() <= 40 { id.into() } else { format!("call_{:.32}", digest::plain(id)) }
 }
 
 /// Replaces the characters that servers refuse. Gemini also refuses a digit or `-` at the start.

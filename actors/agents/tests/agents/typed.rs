@@ -82,3 +82,11 @@ async fn a_list_is_requested_within_an_object_and_is_read_in_both_forms() {
         assert_eq!(ada.ask_for::<Vec<u64>>(prompt).await, Ok(vec![5]));
     }
 }
+
+#[tokio::test]
+async fn a_block_of_json_between_sentences_is_the_answer() {
+    let model = Script::new().says("Here it is:\n```json\n{\"cents\": 7}\n```\nAnything else?");
+    let place = Place::new().await;
+    let (_, ada) = start(place.builder(model), Agent::new("desk")).await;
+    assert_eq!(ada.ask_for::<Pay>("go").await.unwrap().cents, 7);
+}

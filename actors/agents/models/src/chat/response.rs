@@ -6,6 +6,7 @@ use serde_json::{Map, Value, json};
 use umbel_agents::{Answer, Finish, ModelError, TextSink, ToolCall, Usage};
 
 use super::OPAQUE;
+use super::tags::Tags;
 use crate::events::{Events, Progress};
 
 /// The names that servers give to the reasoning. vLLM sends the same text under both.
@@ -36,13 +37,14 @@ pub(super) async fn read(
         }
         progress.report(parts.bytes(), parts.calls.len())?;
     }
-    parts.finish(progress)
+    parts.finish(progress, text)
 }
 
 /// An answer so far.
 #[derive(Default)]
 struct Parts {
     answer: Answer,
+    tags: Tags,
     /// For each call, the index that the server gave to it, and its opaque fields.
     calls: Vec<(Option<u64>, Map<String, Value>)>,
     /// The fields in which the reasoning came.
@@ -64,8 +66,8 @@ impl Parts {
         let delta = if choice["delta"].is_object() { &choice["delta"] } else { &choice["message"] };
         let texts = listed(&delta["content"]).map(|it| &it["text"]);
         for text in texts.chain([&delta["content"], &delta["refusal"]]).filter_map(filled) {
-            self.answer.text.push_str(text);
-            sink(text);
+            let text = self.tags.push(text);
+            self.write(&text, sink);
         }
         if filled(&delta["refusal"]).is_some() {
             self.answer.finish = Finish::Refused;
@@ -81,6 +83,13 @@ impl Parts {
         }
         // One more than an answer may have, so that the excess is noticed.
         listed(&delta["tool_calls"]).take(129).for_each(|it| self.add_call(it));
+    }
+
+    fn write(&mut self, text: &str, sink: TextSink<'_>) {
+        if !text.is_empty() {
+            self.answer.text.push_str(text);
+            sink(text);
+        }
     }
 
     /// Adds a piece of a reasoning block. A signature holds for the whole text, so the pieces are joined.
@@ -155,10 +164,10 @@ impl Parts {
     }
 
     fn bytes(&self) -> usize {
-        self.answer.bytes() + self.opaque_bytes
+        self.answer.bytes() + self.tags.bytes() + self.opaque_bytes
     }
 
-    fn finish(mut self, progress: &Progress) -> Result<Answer, ModelError> {
+    fn finish(mut self, progress: &Progress, sink: TextSink<'_>) -> Result<Answer, ModelError> {
         if !self.has_choice {
             return Err(ModelError::Unreadable("it has no `choices`; check the URL".into()));
         }
@@ -173,6 +182,10 @@ impl Parts {
             reason if reason.starts_with("content_filter") => self.answer.finish = Finish::Refused,
             _ => {}
         }
+        let (reasoning, rest) =
+            std::mem::take(&mut self.tags).finish(self.answer.finish != Finish::Length);
+        self.answer.reasoning.push_str(&reasoning);
+        self.write(&rest, sink);
         let mut message = Map::new();
         message.extend(self.extra.map(|it| ("extra_content".into(), it)));
         if !self.details.is_empty() {

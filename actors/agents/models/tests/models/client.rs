@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 use umbel_agents::*;
 use umbel_models::{Fault, ModelServer, OpenAi};
 use umbel_testkit::agents::*;
 
-use crate::stub::{call, stream};
+use crate::stub::{Stub, call, stream};
 
 #[tokio::test]
 async fn twelve_dialects_give_the_same_answer() {
@@ -147,4 +148,34 @@ async fn a_dropped_turn_closes_its_connection_to_the_model_within_100_ms() {
     let closed = median(times);
     println!("one of {streams} streams was closed after {closed:?}");
     assert!(closed < Duration::from_millis(100));
+}
+
+#[tokio::test]
+async fn reasoning_in_tags_at_the_start_is_no_part_of_the_text_however_the_stream_is_cut() {
+    for (content, text, reasoning) in [
+        ("\n<think>a plän</think>\n\nHi", "Hi", "a plän"),
+        ("Write <think>so</think>.", "Write <think>so</think>.", ""),
+        ("<thin", "<thin", ""),
+        ("<think> is a tag", "<think> is a tag", ""),
+    ] {
+        let letters = content.chars().map(|it| json!({ "content": it })).collect();
+        for deltas in [letters, vec![json!({ "content": content })]] {
+            let (stub, streamed) = (Stub::answering(deltas).await, Mutex::new(String::new()));
+            let sink = |piece: &str| streamed.lock().push_str(piece);
+            let answer = stub.client.call(&ModelRequest::default(), &sink).await.unwrap();
+            assert_eq!((&*answer.text, &*answer.reasoning), (text, reasoning));
+            assert_eq!(*streamed.lock(), text);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_long_id_of_a_call_goes_back_in_at_most_40_characters() {
+    let (mut answer, id) = (Answer::call("f", "{}"), "x".repeat(90));
+    answer.calls[0].id.clone_from(&id);
+    let messages = vec![ChatMessage::Assistant(answer), ChatMessage::Tool { id, text: "1".into() }];
+    let stub = Stub::answering(vec![json!({ "content": "ok" })]).await;
+    let sent = stub.sent(&ModelRequest { messages, ..ModelRequest::default() }).await;
+    let id = &sent["messages"][1]["tool_calls"][0]["id"];
+    assert!(id.as_str().unwrap().len() <= 40 && *id == sent["messages"][2]["tool_call_id"]);
 }
