@@ -210,6 +210,25 @@ impl AgentRef {
         self.request(Request::Expire).await.map(drop)
     }
 
+    /// Lets the agent and its delegates begin no further step on this node, and waits for their running tools.
+    #[doc(hidden)]
+    pub async fn settle(&self) {
+        loop {
+            let mut is_calling = false;
+            // A parent comes before its delegates, because it can still start one.
+            for agent in [self].into_iter().chain(self.descendants().iter().rev()) {
+                if let Some(actor) = self.runtime.running(agent.name()) {
+                    is_calling |=
+                        actor.ask_within(ACCEPT_WITHIN, Mail::Settle).await.unwrap_or(false);
+                }
+            }
+            if !is_calling {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
     /// Stops the actors of the agent and its delegates, so that another node can continue.
     #[doc(hidden)]
     pub fn release(&self) {

@@ -18,6 +18,8 @@ pub(crate) enum Mail {
     Done(u64, Box<Done>),
     Alarm,
     Evict,
+    /// The agent is about to move, and begins no further step. The answer is true while a tool runs.
+    Settle(Reply<bool>),
 }
 
 #[derive(Clone)]

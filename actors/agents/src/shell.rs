@@ -43,6 +43,8 @@ pub(crate) struct Shell {
     failures: u32,
     /// The turns without a caller whose cancellation is not durable yet.
     abandoned: Vec<String>,
+    /// True if the agent is about to move.
+    is_settling: bool,
     used: Instant,
     alarm: Option<Timer>,
 }
@@ -97,6 +99,7 @@ impl Shell {
             failure: None,
             failures: 0,
             abandoned: Vec::new(),
+            is_settling: false,
             used: Instant::now(),
             alarm: None,
         }
@@ -119,6 +122,11 @@ impl Shell {
             self.used = Instant::now();
         }
         match mail {
+            Mail::Settle(reply) => {
+                self.is_settling = true;
+                reply.send(self.work.as_ref().is_some_and(|it| it.is_calling()));
+                return Ok(());
+            }
             Mail::Request(request, reply) => {
                 let (_, response) = answering.insert((reply, Ok(Response::Done)));
                 match *request {
@@ -149,8 +157,8 @@ impl Shell {
             Mail::Done(epoch, done) => self.load().await?.done(epoch, *done),
             Mail::Alarm | Mail::Evict => {}
         }
-        let work = self.load().await?;
-        if !work.agent.runtime.is_closing() {
+        let (is_closing, work) = (self.is_closing(), self.load().await?);
+        if !is_closing {
             work.advance().await;
         }
         let has_written = work.commit().await?;
@@ -175,6 +183,10 @@ impl Shell {
             }
         }
         Ok(())
+    }
+
+    fn is_closing(&self) -> bool {
+        self.is_settling || self.agent.runtime.is_closing()
     }
 
     /// Returns the work, and reads the session first if necessary.
@@ -220,7 +232,7 @@ impl Shell {
     fn set_alarm(&mut self, context: &Context<Self>) {
         let idle_after = self.agent.runtime.config.idle_after;
         let after = match &self.work {
-            _ if self.agent.runtime.is_closing() => None,
+            _ if self.is_closing() => None,
             None => Some(RELOAD.ceiling(self.failures.saturating_add(1))),
             Some(work) if !work.is_idle() => work.next_expiry(),
             Some(work) if work.is_resting => Some(idle_after.saturating_sub(self.used.elapsed())),

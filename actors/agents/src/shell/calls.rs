@@ -120,6 +120,12 @@ impl Work {
         Ok(())
     }
 
+    /// Returns whether a tool runs. A delegation does not count, because it continues on any node.
+    pub(super) fn is_calling(&self) -> bool {
+        let mut open = self.session.open_calls();
+        open.any(|(at, _)| self.running.contains(&Step::Call(at)) && self.delegate(at).is_none())
+    }
+
     /// Returns whether the conversation has an equal call whose outcome is unknown.
     fn may_have_run_before(&self, Call { request, .. }: &Call) -> bool {
         let unknown = ToolError::Unknown(String::new()).to_string();

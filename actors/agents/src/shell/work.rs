@@ -51,7 +51,7 @@ pub(super) struct Work {
     pub(super) lent: Option<watch::Receiver<Spent>>,
     /// The place that a call has just got. A call that does not start at once loses it.
     pub(super) allotment: Option<(usize, Allotment)>,
-    running: BTreeSet<Step>,
+    pub(super) running: BTreeSet<Step>,
     tasks: JoinSet<()>,
     is_day_spent: bool,
     epoch: u64,

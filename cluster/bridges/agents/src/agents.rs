@@ -87,8 +87,7 @@ impl ClusterAgents {
         let topics = local.topics().map(open).collect::<Result<_, TopicError>>()?;
         let _ = agents.seats.topics.set(topics);
         let host = Arc::new(Host { agents: local, ownership: ownership.clone(), keyring });
-        let options =
-            EntityOptions::new().prepare(move |seat: &mut Seat| seat.host = Some(host.clone()));
+        let options = EntityOptions::<Seat>::with_resources(host);
         let _ = agents.seats.entities.set(ownership.entities_with(SEATS, options).await?);
         let (system, sweeper) = (node.system().clone(), agents.clone());
         tokio::spawn(async move {

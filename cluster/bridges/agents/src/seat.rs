@@ -6,11 +6,13 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{Message, Reply};
 use umbel_agents::__private::digest;
 use umbel_agents::{AgentError, AgentRef, Agents, Approver, Grant, Prompt, StoreError, Verdict};
 use umbel_ownership::__private::shard_of;
-use umbel_ownership::{Entity, EntityContext, Ownership};
+use umbel_ownership::entities::{AsyncEntity, EntityError, Parting};
+use umbel_ownership::{EntityContext, Ownership};
 
 use crate::envelope::{Flaw, Keyring, Purpose, is_sealed};
 use crate::replays::Tickets;
@@ -63,7 +65,6 @@ pub(crate) struct Host {
 
 #[derive(Default)]
 pub(crate) struct Seat {
-    pub(crate) host: Option<Arc<Host>>,
     agent: Option<AgentRef>,
     orders: tokio::task::JoinSet<()>,
     tickets: Tickets,
@@ -75,12 +76,32 @@ enum Request {
     Order(serde_json::Result<Order>),
 }
 
-impl Entity for Seat {
+impl AsyncEntity for Seat {
     type Key = String;
     type Message = Mail;
+    type Resources = Arc<Host>;
 
-    fn handle(&mut self, Mail(text, reply): Mail, context: &mut EntityContext<'_, Self>) {
-        let (host, name) = (self.host.clone().expect("each seat is prepared"), context.key());
+    async fn start(_: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
+        Ok(Self::default())
+    }
+
+    async fn handle(&mut self, mail: Mail, context: &mut EntityContext<'_, Self>) -> ActorResult {
+        self.serve(mail, context);
+        Ok(())
+    }
+
+    /// Waits for the running tools, whose outcomes would otherwise be unknown on the next node.
+    async fn stopped(&mut self, _: Parting, _: &mut EntityContext<'_, Self>) -> ActorResult {
+        if let Some(agent) = &self.agent {
+            agent.settle().await;
+        }
+        Ok(())
+    }
+}
+
+impl Seat {
+    fn serve(&mut self, Mail(text, reply): Mail, context: &EntityContext<'_, Self>) {
+        let (host, name) = (context.resources().clone(), context.key());
         let grant = grant(&host.ownership, context);
         let agent = host.agents.named(name).map(|it| it.under(Some(grant)));
         self.agent = agent.clone().ok();
@@ -111,9 +132,7 @@ impl Entity for Seat {
             answer(json!(result).to_string());
         });
     }
-}
 
-impl Seat {
     fn read(&mut self, keyring: &Keyring, name: &str, text: &str) -> Result<Request, Flaw> {
         if !is_sealed(text) {
             return keyring.admit_plain().map(|()| Request::Order(serde_json::from_str(text)));

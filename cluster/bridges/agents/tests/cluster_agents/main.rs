@@ -3,6 +3,7 @@
 mod epochs;
 mod failover;
 mod members;
+mod moves;
 mod refusals;
 mod sealing;
 mod seats;

@@ -1,0 +1,55 @@
+//! Agents whose shards move as planned.
+
+use umbel::database::Database;
+use umbel::memory::DatabaseSessions;
+use umbel_agents::*;
+use umbel_cluster::MemoryNetwork;
+use umbel_cluster_agents::ClusterAgents;
+use umbel_testkit::agents::*;
+
+use crate::members::Member;
+
+#[tokio::test]
+async fn when_its_shard_moves_an_agent_finishes_its_running_tool_and_continues_on_the_next_node() {
+    let (shared, network) = (Place::new().await, MemoryNetwork::new());
+    let database = Database::open(&shared.database_url()).await.unwrap();
+    let sessions = DatabaseSessions::open(&database).await.unwrap();
+    let host = async |name: &'static str| {
+        let (member, shop) = (Member::start(&network, name).await, shared.shop.clone());
+        // Unlike a service, a function cannot be asked later for its outcome.
+        let pay = move |Pay { cents }| {
+            let shop = shop.clone();
+            async move {
+                shop.paid.lock().push(cents);
+                drop(shop.receipts.lock().await);
+                Ok::<_, String>(format!("paid {cents}"))
+            }
+        };
+        let kind = Agent::new("desk").function("pay", pay);
+        let model = Script::new().calls(Pay { cents: 1 }).then(move |request| {
+            Ok(Answer::text(format!("{name}: {}", request.messages.last().unwrap().text())))
+        });
+        let model = model.when("hello", Script::new().says(name));
+        let builder = member.place.builder(model).sessions(sessions.clone()).agent(kind);
+        let agents = ClusterAgents::start(&member.node, &member.ownership, builder).await;
+        (member, agents.unwrap())
+    };
+    let _voter = Member::start(&network, "a").await;
+    let (leaver, first) = host("b").await;
+    let (receipts, prompt) = (shared.shop.receipts.lock().await, Prompt::new("go").id("1"));
+    first.get("desk", "ada").unwrap().send(prompt.clone()).await.unwrap();
+    until(async || shared.paid() == [1]).await;
+
+    let (_next, agents) = host("c").await;
+    let finish = async {
+        // The other agents do not wait for the busy one.
+        for key in 0..20 {
+            let other = agents.get("desk", &key.to_string()).unwrap();
+            until(async || other.ask("hello").await.unwrap().text == "c").await;
+        }
+        drop(receipts);
+    };
+    tokio::join!(leaver.node.leave(MINUTE), finish);
+    let outcome = agents.get("desk", "ada").unwrap().ask(prompt).await.unwrap();
+    assert_eq!((&*outcome.text, shared.paid()), ("c: paid 1", vec![1]));
+}
