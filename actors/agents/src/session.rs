@@ -23,6 +23,7 @@ pub(crate) use self::item::{Call, Grant, Item, Started};
 pub(crate) use self::unanswered::Omission;
 use self::unanswered::Unanswered;
 use crate::budget::Cost;
+use crate::prompt::UNREPEATABLE;
 use crate::text::clip;
 use crate::{
     Answer, ApprovalRequest, Budget, End, Labels, Outcome, Prompt, Recalled, Spent, ToolCall,
@@ -67,9 +68,8 @@ pub(crate) struct Session {
     /// True if the conversation began before the first item that is kept.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_cut: bool,
-    /// The items that no answer follows, by their index.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    unanswered: BTreeMap<usize, Unanswered>,
+    #[serde(default, skip_serializing_if = "Unanswered::is_empty")]
+    unanswered: Unanswered,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

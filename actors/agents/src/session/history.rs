@@ -35,8 +35,7 @@ impl Session {
     /// Replaces the first items by a summary.
     pub(super) fn cut(&mut self, count: usize, summary: String) {
         self.items = self.items.split_off(count.min(self.items.len()));
-        let marks = self.unanswered.split_off(&count).into_iter();
-        self.unanswered = marks.map(|(at, mark)| (at - count, mark)).collect();
+        self.unanswered.cut(count);
         self.summary = summary;
         self.is_cut |= self.archive.is_empty();
     }

@@ -1,23 +1,37 @@
 //! The messages of turns that ended without an answer, and the form in which the model reads them later.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 use super::{Item, Session};
 use crate::{Attachment, End};
 
-const CANCELLED: &str = "\n[This request was cancelled. Do not continue it.]";
+const ABANDONED: &str = "\n[This request was cancelled or has failed. Continue it only if a later message asks for that.]";
 const NO_MESSAGE: &str = "[This message is left out, because the model's server refuses it.]";
 const NO_RESULT: &str = "[The call has ended. The model's server refuses its result.]";
 const NO_FILES: &str = "\n[The files are left out, because the model's server refuses them.]";
 
-/// The reason why no answer follows an item.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Unanswered {
-    Cancelled,
-    /// The call of the model has failed, perhaps because of this item.
-    Failed,
+/// The indexes of the items that turns without an answer have left.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Unanswered {
+    prompts: BTreeSet<usize>,
+    /// The last item of each turn whose call of the model has failed, perhaps because of that item.
+    suspects: BTreeSet<usize>,
+}
+
+impl Unanswered {
+    pub(super) fn is_empty(&self) -> bool {
+        self.prompts.is_empty() && self.suspects.is_empty()
+    }
+
+    /// Follows the removal of the first items.
+    pub(super) fn cut(&mut self, count: usize) {
+        for indexes in [&mut self.prompts, &mut self.suspects] {
+            *indexes = indexes.iter().filter_map(|it| it.checked_sub(count)).collect();
+        }
+    }
 }
 
 /// The parts of a conversation that a request leaves out, after a server has refused one with them.
@@ -27,7 +41,7 @@ pub(crate) enum Unanswered {
 pub(crate) enum Omission {
     #[default]
     Nothing,
-    /// The last item of each turn whose call of the model has failed.
+    /// The suspects of [`Unanswered`].
     Failed,
     /// Also the images and files, except those of the current prompt.
     Files,
@@ -44,14 +58,14 @@ impl Omission {
 }
 
 impl Session {
-    /// Marks the item that the end of the current turn leaves without an answer.
+    /// Marks the items that the end of the current turn leaves without an answer.
     pub(super) fn mark_unanswered(&mut self, end: &End) {
-        let mark = match end {
-            End::Cancelled => self.position().zip(Some(Unanswered::Cancelled)),
-            End::ModelFailed(_) => self.items.len().checked_sub(1).zip(Some(Unanswered::Failed)),
-            _ => None,
-        };
-        self.unanswered.extend(mark);
+        if !matches!(end, End::Answered | End::Truncated | End::Refused) {
+            self.unanswered.prompts.extend(self.position());
+        }
+        if let End::ModelFailed(_) = end {
+            self.unanswered.suspects.extend(self.items.len().checked_sub(1));
+        }
     }
 
     /// Returns the least omission that leaves out more than `now` does.
@@ -65,16 +79,16 @@ impl Session {
         if let Some(cause) = self.omitted_by(at).filter(|it| *it <= omission) {
             omit(item.to_mut(), cause);
         }
-        if self.unanswered.get(&at) == Some(&Unanswered::Cancelled)
+        if self.unanswered.prompts.contains(&at)
             && let Item::User(text) | Item::Attached(text, _) = item.to_mut()
         {
-            text.push_str(CANCELLED);
+            text.push_str(ABANDONED);
         }
         item
     }
 
     fn omitted_by(&self, at: usize) -> Option<Omission> {
-        if self.unanswered.get(&at) == Some(&Unanswered::Failed) {
+        if self.unanswered.suspects.contains(&at) {
             return Some(Omission::Failed);
         }
         let has_files = self.items[at].attachments().any(|it| !it.is_text());
