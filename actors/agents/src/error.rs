@@ -56,7 +56,7 @@ pub enum AgentError {
     #[error("no turn is in progress; begin one")]
     NoTurn,
     /// The agent no longer knows the turn. The prompt was not repeated.
-    #[error("the turn is unknown: its agent was forgotten, or 16 later turns have ended")]
+    #[error("the turn is unknown: its agent was forgotten, or 32 later turns have ended")]
     Forgotten,
     /// The system is shutting down. The request was not accepted.
     #[error("the agents have stopped")]

@@ -20,7 +20,7 @@ use crate::agent::check_key;
 use crate::builtin::HOPS_MAX;
 use crate::kind::Kind;
 use crate::mail::{Mail, Request, Response};
-use crate::prompt::TEXT_BYTES_MAX;
+use crate::prompt::{TEXT_BYTES_MAX, UNREPEATABLE};
 use crate::runtime::Runtime;
 use crate::{Action, AgentError, BoxFuture, ChatMessage, Outcome, Prompt, Status, Transcript};
 
@@ -88,14 +88,18 @@ impl AgentRef {
     ///
     /// # Errors
     /// Returns [`AgentError::TooLarge`] if a part of the prompt exceeds its limit, and
-    /// [`AgentError::Busy`] if 16 messages are waiting. The [errors of all
+    /// [`AgentError::Busy`] if 16 messages are waiting. Returns [`AgentError::Forgotten`] if a turn with
+    /// the prompt's id has ended, and its outcome is no longer kept. The [errors of all
     /// requests](AgentRef#errors-of-all-requests) apply, too.
     pub async fn begin(&self, prompt: impl Into<Prompt>) -> Result<Turn, AgentError> {
         let prompt = prompt.into();
         if prompt.is_too_large() {
             return Err(AgentError::TooLarge);
         }
-        let (is_attached, prompt) = (prompt.id.is_empty(), prompt.identified());
+        let (is_attached, mut prompt) = (prompt.id.is_empty(), prompt.identified());
+        if is_attached {
+            prompt.id.insert(0, UNREPEATABLE);
+        }
         let attached = is_attached.then(|| prompt.id.clone());
         Turn::request(self, Request::Begin(Box::new(prompt)), attached).await
     }
@@ -103,7 +107,7 @@ impl AgentRef {
     /// Returns the turn of a prompt with this [id](Prompt::id), and never begins one.
     ///
     /// # Errors
-    /// Returns [`AgentError::Forgotten`] if the id belongs neither to an open turn nor to one of the last 16.
+    /// Returns [`AgentError::Forgotten`] if the id belongs neither to an open turn nor to one of the last 32.
     /// The [errors of all requests](AgentRef#errors-of-all-requests) apply, too.
     pub async fn join(&self, id: &str) -> Result<Turn, AgentError> {
         Turn::request(self, Request::Join(id.into()), None).await

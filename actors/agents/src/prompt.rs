@@ -13,6 +13,9 @@ use crate::{Attachment, Budget, ChatMessage, Labels, Spent, ToolChoice};
 pub(crate) const TEXT_BYTES_MAX: usize = 1 << 20;
 const HISTORY_BYTES_MAX: usize = 8 << 20;
 
+/// The first character of an id that no caller knows, so that a session need not remember it.
+pub(crate) const UNREPEATABLE: char = '\u{1}';
+
 /// Maximum number of earlier messages and of their calls.
 const HISTORY_MAX: usize = 4096;
 
@@ -71,8 +74,9 @@ impl Prompt {
 
     /// Sets an id, which makes it safe to repeat the message, also after a crash.
     ///
-    /// A repetition joins the turn, or gets its outcome if it is among the agent's last 16. The turn
-    /// continues when its caller goes away.
+    /// A repetition joins the turn, or gets its outcome if it is among the agent's last 32. For the 1,024 turns
+    /// before those, it fails with [`Forgotten`](crate::AgentError::Forgotten). The turn continues
+    /// when its caller goes away.
     #[must_use]
     pub fn id(self, id: impl Into<String>) -> Self {
         Self { id: id.into(), ..self }

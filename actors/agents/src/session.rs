@@ -31,7 +31,9 @@ use crate::{
 };
 
 const FORMATS: [&str; 2] = ["umbel-session 1\n", "umbel-session 2\n"];
-const OUTCOMES_MAX: usize = 16;
+/// More than the turns that can be open at once, so that each of their callers can still fetch its outcome.
+const OUTCOMES_MAX: usize = 32;
+const RETIRED_MAX: usize = 1024;
 const WARNINGS_MAX: usize = 32;
 
 /// Number of failed steps, or of equal ones, at which the model is warned.
@@ -49,6 +51,9 @@ pub(crate) struct Session {
     pub(crate) inbox: VecDeque<Prompt>,
     pub(crate) turn: Option<OpenTurn>,
     pub(crate) outcomes: VecDeque<(String, Outcome)>,
+    /// The digests of the ids whose outcomes were dropped. Their prompts must not run again.
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    retired: VecDeque<u64>,
     pub(crate) is_suspended: bool,
     /// Number of tool calls that the model has ever requested.
     pub(crate) serial: u64,
@@ -315,12 +320,25 @@ impl Session {
         let mut seen = BTreeSet::new();
         let sources =
             notes.into_iter().map(|it| it.source).filter(|it| seen.insert(it.clone())).collect();
-        if self.outcomes.len() >= OUTCOMES_MAX {
-            self.outcomes.pop_front();
+        if self.outcomes.len() >= OUTCOMES_MAX
+            && let Some((id, _)) = self.outcomes.pop_front()
+            && !id.starts_with(UNREPEATABLE)
+        {
+            self.retired.drain(..(self.retired.len() + 1).saturating_sub(RETIRED_MAX));
+            self.retired.push_back(self.id_digest(&id));
         }
         let (usage, labels) = (turn.usage, self.labels.clone());
         let outcome = Outcome { text, end, spent, usage, sources, labels, warnings };
         self.outcomes.push_back((turn.prompt.id, outcome));
+    }
+
+    /// Returns whether a turn with this id has ended, and its outcome was dropped.
+    pub(crate) fn has_retired(&self, id: &str) -> bool {
+        !self.retired.is_empty() && self.retired.contains(&self.id_digest(id))
+    }
+
+    fn id_digest(&self, id: &str) -> u64 {
+        u64::from_str_radix(&self.digest(id)[..16], 16).expect("a digest is hexadecimal")
     }
 
     /// Returns the calls of the last answer, if nothing has followed it.

@@ -102,13 +102,17 @@ fn a_withdrawn_prompt_ends_as_cancelled_and_leaves_the_current_turn_open() {
 }
 
 #[test]
-fn a_session_keeps_the_outcomes_of_its_last_16_turns() {
+fn a_session_keeps_the_outcomes_of_its_last_32_turns_and_the_ids_of_1024_more() {
     let turn =
         |at: u32| [Change::prompt(&at.to_string()), Change::Began, Change::Ended(End::Answered)];
-    let session = Session::new("desk").after((1..=16).flat_map(turn));
-    assert_eq!((session.outcomes.len(), &*session.outcomes[0].0), (16, "1"));
-    let session = session.after(turn(17));
-    assert_eq!((session.outcomes.len(), &*session.outcomes[0].0), (16, "2"));
+    let session = Session::new("desk").after((1..=32).flat_map(turn));
+    assert_eq!((session.outcomes.len(), &*session.outcomes[0].0), (32, "1"));
+    let session = session.after((33..=32 + 1025).flat_map(turn)).restored();
+    assert_eq!((session.outcomes.len(), &*session.outcomes[0].0), (32, "1026"));
+    assert_eq!(
+        ["1", "2", "1025", "1026"].map(|it| session.has_retired(it)),
+        [false, true, true, false]
+    );
 }
 
 #[test]

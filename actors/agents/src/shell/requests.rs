@@ -53,6 +53,8 @@ impl Work {
         }
         if let Ok(feed) = self.feed_of(&id) {
             return Ok(feed);
+        } else if self.session.has_retired(&id) {
+            return Err(AgentError::Forgotten);
         } else if let waiting @ WAITING_MAX.. = self.session.inbox.len() {
             return Err(AgentError::Busy { waiting });
         }

@@ -223,3 +223,18 @@ fn each_of_the_81_transitions_is_allowed_or_refused_as_in_the_table() {
     }
     has(Created.go(Ready).unwrap_err(), "only to [Initializing]");
 }
+
+#[tokio::test]
+async fn when_the_callers_of_a_full_mailbox_repeat_their_ids_nothing_is_paid_twice() {
+    let mut place = Place::new().await;
+    let (_, ada) = start(place.builder(obedient()), desk()).await;
+    let prompt =
+        |at: u64| Prompt::new(format!("pay {}", json!({ "cents": at }))).id(at.to_string());
+    for at in (0..17).chain(0..17).chain(17..40) {
+        assert_eq!(say(&ada, prompt(at)).await, format!("paid {at}"));
+    }
+    place.restart().await;
+    let (_, ada) = start(place.builder(obedient()), desk()).await;
+    assert_eq!(ada.ask(prompt(0)).await.unwrap_err(), AgentError::Forgotten);
+    assert_eq!(place.paid(), Vec::from_iter(0..40));
+}
