@@ -8,11 +8,9 @@ use serde::Serialize;
 use tokio::time::Instant;
 use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 
+use crate::pool::FAILURE_SHOWN;
 use crate::runtime::Runtime;
 use crate::{Agents, BoxFuture, State, Status, console, restrictions};
-
-/// Time for which the failure of a model or a tally counts. An idle node makes no call that could clear it.
-pub(crate) const FAILURE_SHOWN: Duration = Duration::from_secs(30);
 
 /// Time after which an open approval needs attention.
 const OVERDUE: Duration = Duration::from_secs(15 * 60);

@@ -8,7 +8,6 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-use crate::health::FAILURE_SHOWN;
 use crate::places::{Allotment, Places};
 use crate::{About, Allocation, Answer, Model, ModelError, ModelRequest, TextSink};
 
@@ -16,6 +15,9 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// Time for which calls avoid a server that has failed, unless it asks for more.
 const AVOIDED_FOR: Duration = Duration::from_secs(10);
+
+/// Time for which the failure of a model or a tally counts. An idle node makes no call that could clear it.
+pub(crate) const FAILURE_SHOWN: Duration = Duration::from_secs(30);
 
 /// Time for which the window that a server has named applies. An operator may have enlarged it by then.
 const WINDOW_KNOWN_FOR: Duration = Duration::from_secs(3600);
