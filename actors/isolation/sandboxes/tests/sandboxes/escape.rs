@@ -261,6 +261,11 @@ async fn the_same_holds_for_an_ordinary_user() {
             .env_remove("TMPDIR");
         let directory = tempfile::tempdir_in("/tmp").unwrap();
         fs::set_permissions(&directory, Permissions::from_mode(0o777)).unwrap();
+        // This user may have no way into the directory of the build.
+        let busybox = std::env::var("UMBEL_VM_FILES").unwrap_or_default() + "/bin/busybox";
+        fs::create_dir(directory.path().join("bin")).unwrap();
+        let _ = fs::copy(busybox, directory.path().join("bin/busybox"));
+        tests.env("UMBEL_VM_FILES", directory.path());
         tests.env("UMBEL_SANDBOX_DIR", directory.path()).env_remove("UMBEL_CGROUP");
         passes(tests).await;
     }
