@@ -250,6 +250,9 @@ async fn the_same_holds_for_an_ordinary_user() {
             "network::",
             "lifecycle::",
             "files_survive",
+            "files::",
+            "jobs::",
+            "ports::",
             "images::",
         ]);
         tests
