@@ -28,7 +28,7 @@ use crate::{AuditRecord, JobOutput, JobView, SandboxError, Start, TerminalSize};
 
 /// The number of waiting calls beyond which jobs are neither read nor written.
 const CALLS_MAX: usize = 256;
-/// The time after which a call that waits for bytes or room is answered with [`Outcome::Again`]. Its caller may be gone.
+/// Maximum wait of a call for bytes or for room, because its caller may be gone.
 const WAIT: Duration = Duration::from_secs(10);
 
 /// A request. It crosses nodes, so variants are only appended.

@@ -13,6 +13,8 @@ use crate::access::{Call, Notice, Outcome, RENEW_EVERY, Source};
 use crate::sandbox::SandboxMessage;
 use crate::{SandboxError, SandboxRef};
 
+type Received = Result<Option<Vec<u8>>, SandboxError>;
+
 /// An open stream. Dropping it closes the stream.
 pub(crate) struct Channel {
     sandbox: SandboxRef,
@@ -57,7 +59,7 @@ impl Channel {
     }
 
     /// Returns the next chunk, or `None` at the end. Not cancel safe.
-    pub(crate) async fn receive(&self) -> Result<Option<Vec<u8>>, SandboxError> {
+    pub(crate) async fn receive(&self) -> Received {
         match self.sandbox.call(Call::Receive(self.id)).await? {
             Outcome::Data(bytes) => Ok(Some(bytes)),
             Outcome::Done => Ok(None),
@@ -84,7 +86,7 @@ pub(crate) struct Reader {
 enum State {
     Chunk(io::Cursor<Vec<u8>>),
     /// The lock only makes the reader `Sync`.
-    Waiting(parking_lot::Mutex<BoxFuture<'static, Result<Option<Vec<u8>>, SandboxError>>>),
+    Waiting(parking_lot::Mutex<BoxFuture<'static, Received>>),
     Ended(Result<(), SandboxError>),
 }
 
@@ -94,7 +96,7 @@ impl Reader {
         Self { channel: Arc::new(channel), state, missing_bytes }
     }
 
-    fn after(&mut self, received: Result<Option<Vec<u8>>, SandboxError>) -> State {
+    fn after(&mut self, received: Received) -> State {
         match (received, &mut self.missing_bytes) {
             (Ok(Some(bytes)), None) => State::Chunk(io::Cursor::new(bytes)),
             (Ok(Some(bytes)), Some(missing)) if bytes.len() as u64 <= *missing => {
