@@ -64,11 +64,7 @@ impl Commands {
         tool.labels.insert(UNTRUSTED.into());
         for name in templates {
             let template = sandboxes.templates().get(name)?;
-            let tier = match template.isolation {
-                Level::Process => 1,
-                Level::Container => 2,
-                Level::Vm => 3,
-            };
+            let tier = tier_of(template.isolation);
             let network = template.network != Network::None;
             (tool.tier_max, tool.sends) = (tool.tier_max.max(tier), tool.sends || network);
             known.push((
@@ -83,6 +79,22 @@ impl Commands {
             tool: Arc::new(tool),
             creating: tokio::sync::Mutex::default(),
         })
+    }
+
+    /// Returns whether a sandbox is as safe as a template. One from before a restart may have an older template.
+    fn fits(&self, sandbox: &str, at: usize) -> bool {
+        let (tier, _, risk) = &self.templates[at];
+        self.sandboxes.template_of(sandbox).is_some_and(|own| {
+            tier_of(own.isolation) >= *tier && (risk.network || own.network == Network::None)
+        })
+    }
+}
+
+fn tier_of(level: Level) -> u8 {
+    match level {
+        Level::Process => 1,
+        Level::Container => 2,
+        Level::Vm => 3,
     }
 }
 
@@ -105,7 +117,8 @@ impl ToolSource for Commands {
             })?;
             let (owner, creating) =
                 (format!("{}-{at}", permit.agent_id()), self.creating.lock().await);
-            let sandbox = match self.sandboxes.of_agent(&owner) {
+            let sandbox = match self.sandboxes.of_agent(&owner).filter(|it| self.fits(it.id(), at))
+            {
                 Some(sandbox) => Ok(sandbox),
                 None => {
                     self.sandboxes.create(Create::new(&owner).template(&self.templates[at].1)).await
@@ -124,8 +137,12 @@ impl ToolSource for Commands {
     fn forget<'a>(&'a self, agent_id: &'a str) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             for at in 0..self.templates.len() {
-                if let Some(sandbox) = self.sandboxes.of_agent(&format!("{agent_id}-{at}")) {
+                let (owner, mut ended) = (format!("{agent_id}-{at}"), String::new());
+                while let Some(sandbox) =
+                    self.sandboxes.of_agent(&owner).filter(|it| it.id() != ended)
+                {
                     sandbox.terminate().await.map_err(|why| why.to_string())?;
+                    ended = sandbox.id().into();
                 }
             }
             Ok(())

@@ -7,7 +7,7 @@ use tracing::field::{Field, Visit};
 use tracing::span;
 use tracing_subscriber::layer::{self, Layer, SubscriberExt};
 use umbel::http::Bearer;
-use umbel::sandboxes::{Sandboxes, SandboxesOptions, Template};
+use umbel::sandboxes::{Create, Sandboxes, SandboxesOptions, Template};
 use umbel_agents::*;
 use umbel_testkit::agents::*;
 use umbel_testkit::http;
@@ -142,6 +142,11 @@ async fn each_agent_has_its_own_sandbox_and_private_data_demands_a_stronger_one(
     has(say(&ada, read).await, "42tea");
     has(say(&agents.get("desk", "bob").unwrap(), read).await, "No such file");
     has(say(&ada, Prompt::new(read).label(PRIVATE)).await, "isolated enough");
+    // Such a sandbox can stem from an earlier version of the template.
+    let owner = format!("{}-0", ada.status().await.unwrap().id);
+    let looser = Create::new(owner).template("small").allow("git.example.org:443");
+    sandboxes.create(looser).await.unwrap().run(["touch", "note"]).await.unwrap();
+    has(say(&ada, read).await, "No such file");
     ada.forget().await.unwrap();
     until(async || sandboxes.list().len() == 1).await;
     sandboxes.shutdown().await;

@@ -192,6 +192,12 @@ impl Sandboxes {
             .map(|entry| self.reference(entry))
     }
 
+    /// Returns the template of a sandbox as it was at its creation, with the sandbox's own level and addresses.
+    #[must_use]
+    pub fn template_of(&self, id: &str) -> Option<Template> {
+        self.shared.table.lock().entries.get(id).map(|entry| entry.template.clone())
+    }
+
     /// Returns whether a sandbox is among the last 10,000 that were terminated within ten minutes.
     #[must_use]
     pub fn was_terminated(&self, id: &str) -> bool {

@@ -35,6 +35,7 @@ pub(crate) struct Table {
 pub(crate) struct Entry {
     pub(crate) sandbox: SandboxRef,
     pub(crate) view: SandboxView,
+    pub(crate) template: Template,
     pub(crate) instance: Weak<Instance>,
     guard: Arc<Guard>,
     /// The time at which an agent got the sandbox.
@@ -53,6 +54,7 @@ impl Entry {
             sandbox: SandboxRef { id, by: "umbel".into(), address, lasts: Arc::default() },
             assigned: view.agent_id.is_some().then(Instant::now),
             view,
+            template: plan.template.clone(),
             instance: Weak::new(),
             guard: plan.guard.clone(),
             settings: Settings::default(),
