@@ -15,9 +15,9 @@ use axum::extract::{DefaultBodyLimit, Path, Query, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post, put};
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use parking_lot::Mutex;
-use umbel_http::{Bearer, Mounted, Problem, Routes, Secret};
+use umbel_http::{Bearer, Deadline, Mounted, Problem, Routes, Secret};
 
 use self::body::{
     Agent, Body, Hibernation, NamedTemplate, NewCommand, NewSandbox, Ran, Refusal, Selection,
@@ -31,8 +31,6 @@ const PREFIX: &str = "/api/runtime";
 const BODY_BYTES_MAX: usize = 64 << 10;
 /// The number of agents beyond which those without a sandbox are forgotten.
 const AGENTS_MAX: usize = 200_000;
-/// The time for which the failure of a run gets its own status. The server's deadline is unknown here.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 type Answer<T> = Result<Json<T>, Refusal>;
 
@@ -193,13 +191,15 @@ async fn hibernate(
 
 /// Runs a command to its end.
 ///
-/// After 1 s the response begins, and its JSON follows later. If the sandbox then fails, it breaks off.
+/// Shortly before the server's deadline the response begins, and its JSON follows later.
+/// If the sandbox then fails, it breaks off.
 #[utoipa::path(post, path = "/sandboxes/{id}/run", params(("id" = String, Path)),
     request_body = NewCommand,
     responses((status = 200, description = "The outcome", body = Ran)))]
 async fn run(
     api: State<Api>,
     id: Path<String>,
+    Extension(deadline): Extension<Deadline>,
     Body(new): Body<NewCommand>,
 ) -> Result<Response, Refusal> {
     let timeout = Duration::from_millis(new.timeout_ms.unwrap_or(25_000));
@@ -215,7 +215,7 @@ async fn run(
             None => Ran::from(sandbox.run(command).await?),
         })
     };
-    late::answer(PATIENCE, running).await
+    late::answer(deadline, running).await
 }
 
 /// Terminates a sandbox. The request can be repeated for ten minutes.

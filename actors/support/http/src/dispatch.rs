@@ -14,7 +14,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use metrics::SharedString;
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tower::Service;
 
 use crate::metrics::Metrics;
@@ -36,6 +36,22 @@ const PATH_BYTES_MAX: usize = 200;
 
 pub(crate) type AskReadiness = Arc<dyn Fn() -> BoxFuture<'static, Readiness> + Send + Sync>;
 
+/// The moment at which the server gives up a request, by [`HttpOptions::deadline`](crate::HttpOptions::deadline).
+///
+/// Each request has it as an extension. A handler with longer work can begin a streamed response before it.
+#[derive(Clone, Copy, Debug)]
+pub struct Deadline {
+    since: Instant,
+    within: Duration,
+}
+
+impl Deadline {
+    /// Returns the time until the deadline.
+    pub fn remaining(self) -> Duration {
+        self.within.saturating_sub(self.since.elapsed())
+    }
+}
+
 /// Finds the router for each request, and answers the requests without one.
 pub(crate) struct Dispatch {
     pub(crate) routes: Routes,
@@ -49,9 +65,10 @@ pub(crate) struct Dispatch {
 impl Dispatch {
     pub(crate) async fn answer(
         &self,
-        request: Request,
+        mut request: Request,
         phases: Arc<Phases>,
     ) -> hyper::Response<TrackedBody> {
+        request.extensions_mut().insert(Deadline { since: Instant::now(), within: self.deadline });
         let found = self.routes.find(request.uri().path());
         let own = RESERVED.into_iter().find(|own| *own == request.uri().path());
         let (prefix, generation) = match (&found, own) {

@@ -95,6 +95,7 @@ mod stream;
 mod tracker;
 
 pub use bearer::{Bearer, BearerError, Guarded};
+pub use dispatch::Deadline;
 pub use metrics::{InstallError, Metrics};
 pub use options::HttpOptions;
 pub use problem::Problem;

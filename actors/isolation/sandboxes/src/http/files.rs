@@ -8,12 +8,12 @@ use axum::extract::{Path, Query, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
 use futures_util::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
-use umbel_http::Problem;
+use umbel_http::{Deadline, Problem};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
 use super::body::Refusal;
@@ -21,8 +21,6 @@ use super::{Answer, Api, late};
 use crate::link::CHUNK_BYTES;
 use crate::{FileEntry, SandboxError};
 
-/// The time for which an upload's failure gets its own status. It is below the default deadline.
-const PATIENCE: Duration = Duration::from_secs(20);
 /// Maximum pause in the body of an upload.
 const STALL: Duration = Duration::from_secs(30);
 
@@ -75,6 +73,7 @@ async fn upload(
     api: State<Api>,
     id: Path<String>,
     Query(place): Query<Place>,
+    Extension(deadline): Extension<Deadline>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
@@ -89,7 +88,7 @@ async fn upload(
         }
         Ok(Uploaded { size_bytes: upload.finish().await? })
     };
-    late::answer(PATIENCE, sending).await
+    late::answer(deadline, sending).await
 }
 
 /// Reads a file. If the transfer breaks off, the body is shorter than its `Content-Length`.

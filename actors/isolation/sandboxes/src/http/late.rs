@@ -10,6 +10,7 @@ use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use serde_json::json;
 use tokio::time::timeout;
+use umbel_http::Deadline;
 
 use super::body::Refusal;
 use crate::SandboxError;
@@ -17,15 +18,20 @@ use crate::SandboxError;
 /// The time between two signs of life in a body, which keep proxies from closing the connection.
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(10);
 
+/// The time before the deadline at which a response begins.
+const MARGIN: Duration = Duration::from_secs(2);
+
 /// Returns the outcome of some work as JSON.
 ///
-/// After `patience`, the response begins with status 200 and spaces. A failure can then only break
+/// Shortly before the deadline, the response begins with status 200 and spaces. A failure can then only break
 /// it off, so that no client takes it for a success.
 pub(super) async fn answer<T: Serialize>(
-    patience: Duration,
+    deadline: Deadline,
     work: impl Future<Output = Result<T, SandboxError>> + Send + 'static,
 ) -> Result<Response, Refusal> {
     let mut work = Box::pin(async { work.await.map(|value| json!(value)) });
+    let remaining = deadline.remaining();
+    let patience = remaining - (remaining / 2).min(MARGIN);
     if let Ok(outcome) = timeout(patience, &mut work).await {
         return Ok(Json(outcome?).into_response());
     }

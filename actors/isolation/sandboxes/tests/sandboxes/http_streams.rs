@@ -102,6 +102,19 @@ async fn a_run_beyond_the_deadline_of_the_server_returns_its_outcome_or_breaks_o
 }
 
 #[tokio::test]
+async fn a_run_that_fails_before_the_deadline_of_the_server_has_the_status_of_its_failure() {
+    let client = Client::new().await;
+    let run = json!({ "command": ["sh", "-c", "sleep 1.5; touch late; exec sleep 900"], "timeout_ms": 900_000 });
+    let end = async {
+        while client.sandbox.download("late").await.is_err() {}
+        client.place.sandboxes.shutdown().await;
+    };
+    let (response, ()) =
+        tokio::join!(client.request("POST /run").body(run.to_string()).send(), end);
+    assert!(!response.unwrap().status().is_success());
+}
+
+#[tokio::test]
 async fn a_job_streams_its_output_and_takes_input() {
     let client = Client::new().await;
     let started = client.json("POST /jobs", json!({ "command": ["cat"] })).await;
