@@ -1,4 +1,4 @@
-//! `umbel demo`: counts words on several nodes, one of which is killed.
+//! `umbel demo`: counts words on several nodes, one of which is killed. `accounts` is its other subject.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use serde::Serialize;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -18,7 +18,9 @@ use crate::demo::cluster::{Answer, Cluster};
 use crate::demo::tally::Tally;
 use crate::failure::Failure;
 
+mod accounts;
 mod cluster;
+mod counting;
 mod input;
 mod live;
 mod story;
@@ -28,31 +30,71 @@ pub(crate) mod worker;
 /// Number of times that umbel's own pages are counted. It makes the demo run for a few seconds.
 const PAGES_REPEAT: u64 = 4000;
 
+const COUNTERS: u16 = 2;
+
+const BATCH_LINES: u64 = 4096;
+
 /// The arguments of `umbel demo`.
 #[derive(Args, Debug)]
+#[command(
+    disable_help_subcommand = true,
+    subcommand_value_name = "SUBJECT",
+    subcommand_help_heading = "Other subjects"
+)]
 pub(crate) struct DemoArgs {
+    #[command(subcommand)]
+    subject: Option<OtherSubject>,
     /// Text files to count; `-` is standard input. Without any: umbel's own pages
     files: Vec<PathBuf>,
-    /// How many nodes count, each a process of its own: 2 to 9
-    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(2..=9))]
+    /// How many nodes work, each a process of its own: 2 to 9
+    #[arg(long, global = true, default_value_t = 3, value_parser = clap::value_parser!(u16).range(2..=9))]
     nodes: u16,
-    /// Which node is killed in the middle: `none`, `auto` (the one that is about to get the batch in
-    /// the middle), or a node's name, from node-1 on
-    #[arg(long, value_name = "none|auto|NODE", default_value = "auto")]
+    /// Which node is killed in the middle: `none`, `auto` (one that has work
+    /// at that moment), or a node's name, from node-1 on
+    #[arg(long, global = true, value_name = "none|auto|NODE", default_value = "auto")]
     kill: String,
     /// Print one JSON object at the end, and nothing else
-    #[arg(long)]
+    #[arg(long, global = true)]
     json: bool,
     /// How many counters each node has: 1 to 16
-    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=16))]
+    #[arg(long, default_value_t = COUNTERS, value_parser = clap::value_parser!(u16).range(1..=16))]
     counters: u16,
     /// How many lines a batch has at most: 1 to 1000000; long lines make it fewer
-    #[arg(long, value_name = "N", default_value_t = 4096,
+    #[arg(long, value_name = "N", default_value_t = BATCH_LINES,
           value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     batch_lines: u64,
     /// How often all files are counted: 1 to 1000000 [default: 1; umbel's own pages: 4000]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
     repeat: Option<u64>,
+}
+
+#[derive(Debug, Subcommand)]
+enum OtherSubject {
+    /// Move money between durable accounts, kill their nodes, and see that the sum stays right
+    #[command(after_help = accounts::HELP)]
+    Accounts(accounts::AccountsArgs),
+}
+
+impl DemoArgs {
+    /// Returns whether `--kill` allows this node as the victim.
+    fn may_kill(&self, node: &NodeName) -> bool {
+        ["auto", node.as_str()].contains(&self.kill.as_str())
+    }
+
+    fn check(&self) -> Result<(), Failure> {
+        let is_node = |name: &str| (1..=self.nodes).any(|number| name == format!("node-{number}"));
+        if !["none", "auto"].contains(&self.kill.as_str()) && !is_node(&self.kill) {
+            let message = format!("there is no node {:?} to kill", self.kill);
+            let advice = format!("give --kill none, auto, or one of node-1 to node-{}", self.nodes);
+            return Err(Failure::new(message, advice));
+        }
+        let of_words = (self.files.len(), self.repeat, self.counters, self.batch_lines);
+        if self.subject.is_some() && of_words != (0, None, COUNTERS, BATCH_LINES) {
+            let message = "files, --repeat, --counters and --batch-lines are for the word count";
+            return Err(Failure::new(message, "leave them out, or write ./accounts for a file"));
+        }
+        Ok(())
+    }
 }
 
 /// The result. `--json` prints the fields that are not skipped.
@@ -117,27 +159,28 @@ impl Report {
     }
 }
 
-/// Runs the demo. The exit status is 1 if the counts are wrong.
+/// Runs the demo. The exit status is 1 if its result is wrong.
 pub(crate) async fn run(args: DemoArgs) -> Result<ExitCode, Failure> {
+    args.check()?;
+    let subject = async {
+        match &args.subject {
+            Some(OtherSubject::Accounts(own)) => accounts::run(&args, own).await,
+            None => count_twice(&args).await,
+        }
+    };
     tokio::select! {
         // This drops the other future, and with it the processes of all nodes.
         signal = Signal::next() => Err(Failure::Ended(signal?.exit_status())),
-        ended = count_twice(&args) => ended,
+        ended = subject => ended,
     }
 }
 
 /// Counts the files on a cluster and, at the same time, in a single thread.
 async fn count_twice(args: &DemoArgs) -> Result<ExitCode, Failure> {
     let began = Instant::now();
-    let is_node = |name: &str| (1..=args.nodes).any(|number| name == format!("node-{number}"));
-    if !["none", "auto"].contains(&args.kill.as_str()) && !is_node(&args.kill) {
-        let message = format!("there is no node {:?} to kill", args.kill);
-        let advice = format!("give --kill none, auto, or one of node-1 to node-{}", args.nodes);
-        return Err(Failure::new(message, advice));
-    }
     if args.files.is_empty() && args.repeat.is_none() && !args.json && umbel_screens::has_terminal()
     {
-        return conclude(live::run(args, &Screen { began, quiet: true }).await?, args, began);
+        return conclude(counting::run(args, &Screen { began, quiet: true }).await?, args, began);
     }
     let bytes = input::size(&args.files)?;
     let (files, once) = match args.files.len() {

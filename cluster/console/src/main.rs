@@ -20,6 +20,7 @@ use crate::failure::Failure;
 const EXAMPLES: &str = "\
 Examples:
   umbel demo                                see three nodes count words, and one of them die
+  umbel demo accounts                       kill nodes that hold durable accounts, and lose no money
   umbel status                              is anything wrong with the cluster on this machine?
   umbel why node-3                          the evidence, the consequence and the next step
   umbel top                                 watch it here; umbel dashboard shows it in a browser
@@ -29,7 +30,7 @@ Examples:
   umbel node --config node.toml             run a node until Ctrl-C or SIGTERM
 
 Logs go to standard error; RUST_LOG says what is logged, as in RUST_LOG=umbel=debug.
-Status: 0 done, 1 the demo's counts are wrong, 2 usage or input, 3 a check has found something,
+Status: 0 done, 1 the demo's result is wrong, 2 usage or input, 3 a check has found something,
 4 no node answers, 128+N ended by signal N.";
 
 const DEMO_HELP: &str = "\
@@ -66,7 +67,8 @@ Status: 0 correct, 1 not correct, 2 usage or input, 128+N ended by signal N.
 Examples:
   umbel demo                                umbel's own pages, 4000 times over
   umbel demo --nodes 5 --kill node-2 book.txt
-  zcat log.gz | umbel demo --json -";
+  zcat log.gz | umbel demo --json -
+  umbel demo accounts                       the other subject; see umbel demo accounts --help";
 
 const NODE_USAGE: &str = "umbel node --config <FILE> [--json]
        umbel node --example-config";

@@ -7,11 +7,15 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 use umbel_observe::Observer;
 use umbel_observe::schema::{Answer, Request};
 use umbel_observe::text::{clean, clean_within, quoted};
+
+use crate::ledger::Ledger;
+use crate::screen::Screen;
+use crate::views;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
 const CHANGE_WITHIN: Duration = Duration::from_secs(40);
@@ -55,7 +59,7 @@ impl From<io::Error> for Stop {
 
 /// A way to ask one cluster. If its node ends, it continues with another local node of the cluster.
 #[derive(Clone, Debug)]
-pub struct Client(Way);
+pub struct Client(Way, Option<watch::Receiver<Ledger>>);
 
 #[derive(Clone, Debug)]
 enum Way {
@@ -75,11 +79,26 @@ impl Client {
     /// Returns a client for an observer in this process.
     #[must_use]
     pub fn of(observer: Arc<Observer>) -> Self {
-        Self(Way::Here(observer))
+        Self(Way::Here(observer), None)
+    }
+
+    /// Adds the accounts of the demo to the overview of the dashboards.
+    #[must_use]
+    pub fn with_ledger(self, ledger: watch::Receiver<Ledger>) -> Self {
+        Self(self.0, Some(ledger))
+    }
+
+    /// Returns the screen of a dashboard for an answer.
+    pub(crate) fn screen(&self, request: &Request, answer: &Answer) -> Screen {
+        let mut screen = views::screen(request, answer);
+        if let Some(ledger) = self.1.as_ref().filter(|_| request.get == "cluster") {
+            ledger.borrow().add_to(&mut screen, &answer.data);
+        }
+        screen
     }
 
     pub(crate) fn at(socket: PathBuf) -> Self {
-        Self(Way::Socket(socket))
+        Self(Way::Socket(socket), None)
     }
 
     /// Finds the only cluster on this machine. It prefers the node of the request.
@@ -103,7 +122,7 @@ impl Client {
             return Err(Stop::usage(message));
         }
         let current = Arc::new(Mutex::new(first.socket.clone()));
-        Ok(Self(Way::Found { directories, nodes, current }))
+        Ok(Self(Way::Found { directories, nodes, current }, None))
     }
 
     /// Returns the nodes on this machine that the answering node does not know.

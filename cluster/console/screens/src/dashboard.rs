@@ -279,7 +279,7 @@ impl Site {
                 response(
                     200,
                     "text/html",
-                    html::page(&views::screen(&request, &answer), refresh_ms),
+                    html::page(&self.client.screen(&request, &answer), refresh_ms),
                 )
             }
             Err(stop) => response(

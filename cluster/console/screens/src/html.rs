@@ -142,6 +142,14 @@ fn section(section: &Section) -> String {
             };
             format!("<dl>{}</dl>", facts.iter().map(fact).collect::<String>())
         }
+        Body::Figures(cells) => {
+            let figure =
+                |it: &Cell| format!(r#"<p class="{}">{}</p>"#, class(it.tone), content(it));
+            format!(
+                r#"<div class="figures">{}</div>"#,
+                cells.iter().map(figure).collect::<String>()
+            )
+        }
         Body::Steps(steps) => format!(r#"<ol class="steps">{}</ol>"#, items(steps, prose)),
         Body::Lines(lines) => format!(r#"<ul class="lines">{}</ul>"#, items(lines, escape)),
         Body::Events(events) => {

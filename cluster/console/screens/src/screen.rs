@@ -72,6 +72,8 @@ pub(crate) enum Medium {
 pub(crate) enum Body {
     Table(Vec<Column>, Vec<Row>),
     Facts(Vec<(String, Cell)>),
+    /// A few figures in one line, each with its aside.
+    Figures(Vec<Cell>),
     /// Advice, with commands in backticks.
     Steps(Vec<String>),
     Lines(Vec<String>),
@@ -205,6 +207,7 @@ impl Section {
         let is_empty = match &self.body {
             Body::Table(_, rows) => rows.is_empty(),
             Body::Facts(facts) => facts.is_empty(),
+            Body::Figures(cells) => cells.is_empty(),
             Body::Steps(lines) | Body::Lines(lines) => lines.is_empty(),
             Body::Events(events) => events.is_empty(),
             Body::Map(..) | Body::Matrix(_) => medium == Medium::Terminal,

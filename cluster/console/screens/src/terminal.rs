@@ -119,6 +119,12 @@ pub(crate) fn lines(screen: &Screen, width: usize) -> Vec<Line> {
                     lines.extend(wrap(&format!("  {name:longest$}  "), value, width))
                 });
             }
+            Body::Figures(cells) => lines.push(cells.iter().fold(Line::default(), |line, cell| {
+                let aside = format!(" {}", cell.aside);
+                line.and(cell.tone, &cell.text)
+                    .and(Tone::Soft, aside.trim_end())
+                    .and(Tone::Plain, "  ")
+            })),
             Body::Steps(steps) => steps.iter().zip(1..).for_each(|(step, number)| {
                 lines.extend(wrap(&format!("  {number}. "), &Tone::Plain.text(step), width))
             }),

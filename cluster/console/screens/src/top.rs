@@ -116,7 +116,7 @@ pub fn top(
 impl Top {
     fn show(&mut self, answer: &Result<Answer, Stop>) {
         self.screen = match answer {
-            Ok(answer) => views::screen(&self.request, answer),
+            Ok(answer) => self.client.screen(&self.request, answer),
             Err(stop) => views::message(&self.request, &stop.message),
         };
         let Ok(Answer { data, .. }) = answer else { return };

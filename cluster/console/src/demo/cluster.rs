@@ -109,8 +109,7 @@ impl<'a> Cluster<'a> {
     /// Returns a counter on the node to kill.
     fn victim(&self) -> Option<Instance<Count>> {
         let counters = self.workers.node.discovery(COUNTERS);
-        let is_victim = |node: &str| ["auto", node].contains(&self.args.kill.as_str());
-        counters.instances().iter().find(|counter| is_victim(counter.node.name.as_str())).cloned()
+        counters.instances().iter().find(|counter| self.args.may_kill(&counter.node.name)).cloned()
     }
 
     /// Kills the node of a counter that is about to get a text, and waits for the recovery.

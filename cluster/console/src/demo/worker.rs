@@ -1,7 +1,7 @@
-//! The nodes that count words, each in a process of its own.
+//! The nodes that count words or hold accounts, each in a process of its own.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::process::Stdio;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use umbel_cluster::{Authority, Credentials, IssueOptions, Node, Observe, Overwri
 use umbel_protocol::NodeName;
 
 use crate::demo::tally::Tally;
-use crate::demo::{DemoArgs, Screen};
+use crate::demo::{DemoArgs, Screen, accounts};
 use crate::failure::Failure;
 
 /// The name of the hidden subcommand that runs a node.
@@ -55,9 +55,11 @@ pub(crate) struct WorkerArgs {
     credentials: PathBuf,
     join: String,
     counters: u16,
+    /// The folder of the accounts. Without one, the node counts words.
+    accounts: Option<PathBuf>,
 }
 
-/// Joins the demo's node, registers the counters, and runs until the demo ends or kills the process.
+/// Joins the demo's node, starts its actors, and runs until the demo ends or kills the process.
 pub(crate) async fn run(args: WorkerArgs) -> Result<(), Failure> {
     let file = |suffix: &str| args.credentials.join(format!("{}{suffix}", args.name));
     let authority = args.credentials.join("ca.pem");
@@ -66,29 +68,50 @@ pub(crate) async fn run(args: WorkerArgs) -> Result<(), Failure> {
     let _ = std::fs::remove_dir_all(&args.credentials);
     // The demo holds the other end of standard input, which therefore closes when the demo ends,
     // even by SIGKILL. A thread of its own notices that even if the runtime is blocked.
-    std::thread::spawn(|| {
+    let folder = args.accounts.clone();
+    std::thread::spawn(move || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        // A demo that is killed cannot remove its database.
+        let _ = folder.map(std::fs::remove_dir_all);
         std::process::exit(0);
     });
     let node = Node::builder().credentials(credentials).listen("127.0.0.1:0").join([args.join]);
     let node = node.observe(Observe::new().allow(Permission::Restart)).start().await?;
-    let tree = node.system().supervise(Supervisor::new("words", Strategy::OneForOne)).await;
-    let tree = tree.map_err(Failure::unexpected)?;
-    for number in 1..=args.counters {
-        let child = node.system().supervised(format!("counter-{number}"), || Counter);
-        let counter = child.handle().clone();
-        tree.start_child(child).await.map_err(Failure::unexpected)?;
-        node.register(COUNTERS, &counter).await.map_err(Failure::unexpected)?;
+    match &args.accounts {
+        Some(folder) => accounts::hold(&node, folder).await?,
+        None => start_counters(&node, args.counters).await?,
     }
     node.system().stopped().await;
     Ok(())
 }
 
-/// The processes of the nodes that count, which are killed when this value is dropped, and a node of
+async fn start_counters(node: &Node, counters: u16) -> Result<(), Failure> {
+    let tree = node.system().supervise(Supervisor::new("words", Strategy::OneForOne)).await;
+    let tree = tree.map_err(Failure::unexpected)?;
+    for number in 1..=counters {
+        let child = node.system().supervised(format!("counter-{number}"), || Counter);
+        let counter = child.handle().clone();
+        tree.start_child(child).await.map_err(Failure::unexpected)?;
+        node.register(COUNTERS, &counter).await.map_err(Failure::unexpected)?;
+    }
+    Ok(())
+}
+
+/// Creates a folder that is removed when the result is dropped.
+pub(super) fn temporary_folder(purpose: &str) -> Result<TempDir, Failure> {
+    tempfile::Builder::new().prefix("umbel-demo-").tempdir().map_err(|why| {
+        let message = format!("could not make a directory for {purpose}: {why}");
+        Failure::new(message, "set TMPDIR to a directory that you may write to")
+    })
+}
+
+/// The processes of the nodes that do the work, which are killed when this value is dropped, and a node of
 /// this process, which they join.
 pub(crate) struct Workers<'a> {
     args: &'a DemoArgs,
     screen: &'a Screen,
+    /// The folder of the accounts, if those are the subject.
+    accounts: Option<&'a Path>,
     pub(crate) node: Node,
     /// Issues the certificates. Its key exists only in the memory of this process.
     authority: Authority,
@@ -132,14 +155,29 @@ impl Worker {
 }
 
 impl<'a> Workers<'a> {
+    /// Starts the nodes that count words.
     pub(crate) async fn start(args: &'a DemoArgs, screen: &'a Screen) -> Result<Self, Failure> {
-        let authority = Authority::create("demo".parse().map_err(Failure::unexpected)?)?;
+        let mut workers = Self::new(args, screen, None).await?;
+        workers.start_all()?;
+        Ok(workers)
+    }
+
+    /// Starts only the node of this process.
+    pub(crate) async fn new(
+        args: &'a DemoArgs,
+        screen: &'a Screen,
+        accounts: Option<&'a Path>,
+    ) -> Result<Self, Failure> {
+        // Only a cluster of the name `dev` may share SQLite. It still has an authority of its own.
+        let cluster = if accounts.is_some() { "dev" } else { "demo" };
+        let authority = Authority::create(cluster.parse().map_err(Failure::unexpected)?)?;
         let name = "coordinator".parse().map_err(Failure::unexpected)?;
         let credentials = authority.issue(&name, &IssueOptions::new())?;
         let node = Node::builder().credentials(credentials).listen("127.0.0.1:0").start().await?;
-        let mut workers = Self {
+        Ok(Self {
             args,
             screen,
+            accounts,
             node,
             authority,
             started: 0,
@@ -147,25 +185,24 @@ impl<'a> Workers<'a> {
             reuses_names: false,
             free_name: None,
             _socket: Socket(std::process::id()),
-        };
-        (0..args.nodes).try_for_each(|_| workers.start_next())?;
-        Ok(workers)
+        })
+    }
+
+    pub(crate) fn start_all(&mut self) -> Result<(), Failure> {
+        (0..self.args.nodes).try_for_each(|_| self.start_next())
     }
 
     fn start_next(&mut self) -> Result<(), Failure> {
         self.started += 1;
         let name = NodeName::new(format!("node-{}", self.started)).map_err(Failure::unexpected)?;
         let name = self.free_name.take().unwrap_or(name);
-        let directory = tempfile::Builder::new().prefix("umbel-demo-").tempdir();
-        let directory = directory.map_err(|why| {
-            let message = format!("could not make a directory for certificates: {why}");
-            Failure::new(message, "set TMPDIR to a directory that you may write to")
-        })?;
+        let directory = temporary_folder("certificates")?;
         let credentials = self.authority.issue(&name, &IssueOptions::new())?;
         credentials.save(directory.path(), Overwrite::Refuse)?;
         let mut command = Command::new(std::env::current_exe().map_err(Failure::unexpected)?);
         command.args([COMMAND, name.as_str()]).arg(directory.path());
         command.args([self.node.address().unwrap_or_default(), self.args.counters.to_string()]);
+        command.args(self.accounts);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).kill_on_drop(true);
         // A process group of its own, so that Ctrl-C in a terminal reaches only the demo, which then
         // ends the nodes.

@@ -44,6 +44,39 @@ fn no_word_is_lost_when_a_node_is_killed() {
 }
 
 #[test]
+fn when_nodes_with_accounts_are_killed_each_acknowledged_transfer_is_applied_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = umbel(&["demo", "accounts", "--json"]);
+    command.env("TMPDIR", directory.path());
+    let output = run(command);
+    assert_eq!(output.status.code(), Some(0), "{}{}", stdout(&output), stderr(&output));
+    let report: Value = serde_json::from_str(&stdout(&output)).unwrap();
+    let figure = |key: &str| report[key].as_u64().unwrap();
+    assert_eq!(report["correct"], true);
+    assert!(figure("acknowledged") >= 225, "{report}");
+    assert_eq!(figure("applied"), figure("acknowledged"));
+    assert_eq!(["opened_with", "sum", "nodes"].map(figure), [100_000, 100_000, 3]);
+    assert_eq!(["wrong_accounts", "wrong_readings", "in_transit"].map(figure), [0; 3]);
+    assert!(figure("readings") > 2 && figure("most_in_transit") > 0, "{report}");
+    let kills = report["kills"].as_array().unwrap();
+    assert!(kills.len() == 2 && kills[0]["node"] != kills[1]["node"], "{report}");
+    assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0, "the database is removed");
+}
+
+#[test]
+fn no_processes_and_accounts_are_left_even_if_the_demo_is_killed() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = umbel(&["demo", "accounts", "--kills", "1000"]);
+    command.env("TMPDIR", directory.path());
+    let mut demo = Running::start(command);
+    demo.line("in transit = $100,000");
+    demo.signal(Signal::KILL);
+    demo.all_gone();
+    let has_accounts = |entry: fs::DirEntry| entry.path().join("accounts.db").exists();
+    assert!(!fs::read_dir(directory.path()).unwrap().flatten().any(has_accounts));
+}
+
+#[test]
 fn with_kill_none_no_node_is_killed() {
     let directory = tempfile::tempdir().unwrap();
     let path = file(directory.path(), "fox.txt", text());
@@ -125,6 +158,9 @@ fn invalid_arguments_are_reported_before_any_node_starts() {
         (vec![here], "is a directory; name the files in it"),
         (vec!["--kill", "node-9"], "there is no node \"node-9\" to kill; give --kill none"),
         (vec!["--nodes", "1"], "1 is not in 2..=9"),
+        (vec!["accounts", "--kill", "node-4"], "there is no node \"node-4\" to kill"),
+        (vec!["--repeat", "2", "accounts"], "are for the word count; leave them out"),
+        (vec!["accounts", "--kills", "0"], "0 is not in 1..=1000"),
         (vec!["--nods"], "unexpected argument '--nods'"),
     ] {
         let output = run(umbel(&[vec!["demo"], arguments].concat()));

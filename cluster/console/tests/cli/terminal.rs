@@ -5,9 +5,11 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Arc, Mutex};
 
 use tempfile::TempDir;
+use umbel::database::{Database, DatabaseUrl, sqlx};
+use umbel::durable::store::shard_of;
 
 use crate::shop::{MARKUP, Shop};
-use crate::support::until_text;
+use crate::support::{http, until, until_text};
 
 struct Terminal(Child, Arc<Mutex<Vec<u8>>>);
 
@@ -17,7 +19,7 @@ impl Terminal {
             format!("stty rows 60 cols 200; \"$PROGRAM\" {arguments}; echo status $?; stty -a");
         let mut command = Command::new("script");
         command.args(["-qc", &line, "/dev/null"]).env("UMBEL_RUN_DIR", sockets.path());
-        command.envs([
+        command.env("TMPDIR", sockets.path()).envs([
             ("PROGRAM", env!("CARGO_BIN_EXE_umbel")),
             ("SHELL", "/bin/sh"),
             ("TERM", "xterm"),
@@ -60,6 +62,35 @@ fn the_demo_survives_its_users_kill_and_pause_and_counts_right() {
     terminal.press("P", &["node-2 was paused"]);
     terminal.press("q", &["all counts match", "status 0", " icanon"]);
     assert_eq!(sockets.path().read_dir().unwrap().count(), 0);
+}
+
+#[test]
+fn when_a_deposit_appears_from_nowhere_both_screens_show_a_wrong_sum_and_the_demo_fails() {
+    let folder = TempDir::new().unwrap();
+    let mut terminal = Terminal::run("demo accounts --kill none", &folder);
+    let shown = terminal.press("", &["Your turn", "$100,000 as at the start", "Hana", "?token="]);
+    let url = shown.split_once("http://").unwrap().1;
+    let (address, token) = url.split_once("/?token=").unwrap();
+    let bearer = format!("authorization: Bearer {}", &token[..32]);
+    let headers = [&*bearer, "host: localhost"];
+
+    let mut files =
+        folder.path().read_dir().unwrap().map(|it| it.unwrap().path().join("accounts.db"));
+    let file = DatabaseUrl::file(files.find(|it| it.exists()).unwrap());
+    let forge = async || {
+        let deposit = r#"{"deposit":{"number":1,"dollars":7}}"#;
+        let insert = "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
+                      VALUES ('account', $1, 0, 1, 0, 0, 'Ada', $2)";
+        let database = Database::open_with(file.clone()).await.map_err(|why| why.to_string())?;
+        let insert = sqlx::query(insert).bind(i64::from(shard_of("Ada"))).bind(deposit);
+        insert.execute(database.pool()).await.map_err(|why| why.to_string())
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    until(|| runtime.block_on(forge()));
+
+    terminal.press("", &["$100,007 NOT the $100,000 of the start"]);
+    until_text(&["$100,007 <small>NOT"], || http(address, "GET /cluster", (&headers, "")));
+    terminal.press("q", &["do NOT match", "status 1"]);
 }
 
 #[test]
