@@ -1,5 +1,5 @@
 # `verify` never writes to the sources; `fix` does.
-.PHONY: verify fix test demo sim chaos hosts moves upgrade bench deny
+.PHONY: verify fix test demo picture sim chaos hosts moves upgrade bench deny
 
 CARGO ?= cargo
 TARGET = $(or $(CARGO_TARGET_DIR),target)
@@ -22,6 +22,12 @@ test:
 
 demo:
 	$(CARGO) run -- demo
+
+# Renews the picture of the README. Needs Linux, chromium, npm, and the font Inter.
+picture:
+	$(CARGO) build
+	npm install --silent --no-package-lock --prefix $(TARGET)/picture-tools playwright-core@1.66.1
+	NODE_PATH=$(TARGET)/picture-tools/node_modules node cluster/console/tests/picture.cjs $(TARGET)/debug/umbel docs/demo.png
 
 sim:
 	$(CARGO) run -p umbel-sims --bin umbel-sim -- run --seeds 500
