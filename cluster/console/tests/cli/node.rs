@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use rustix::process::Signal;
 use serde_json::Value;
 
-use crate::support::{Running, file, run, stderr, stdout, umbel};
+use crate::support::{Running, file, run, stderr, stdout, umbel, until_text};
 
 fn certs(arguments: &[&str]) {
     let output = run(umbel(&[&["certs"], arguments].concat()));
@@ -115,8 +115,14 @@ fn a_node_whose_events_and_log_have_no_reader_links_and_leaves_in_order() {
     let of_b = certificates(directory.path(), "shop", "b");
     let b =
         file(directory.path(), "b.toml", format!("join = [\"{seed}\"]\nlog = \"debug\"\n{of_b}"));
-    let mut b = without_reader(node(&b)).spawn().unwrap();
+    let with_socket = |mut command: Command| {
+        command.env("UMBEL_RUN_DIR", directory.path().join("run"));
+        command
+    };
+    let mut b = without_reader(with_socket(node(&b))).spawn().unwrap();
     a.line("\"linked\"");
+    // The link is up at `a` first. A node says goodbye only on the links that are up at its own end.
+    until_text(&["2 link ends"], || stdout(&run(with_socket(umbel(&["links"])))));
     rustix::process::kill_process(rustix::process::Pid::from_child(&b), Signal::TERM).unwrap();
     assert_eq!(b.wait().unwrap().code(), Some(0));
     let unlinked: Value = serde_json::from_str(&a.line("\"unlinked\"")).unwrap();
