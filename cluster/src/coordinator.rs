@@ -3,6 +3,7 @@
 mod bulk;
 mod control;
 mod extensions;
+pub(crate) mod farewell;
 mod lane_checks;
 mod lane_connection;
 mod link;

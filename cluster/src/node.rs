@@ -19,6 +19,7 @@ use crate::certs::{CertsError, Credentials};
 use crate::config::NodeConfig;
 use crate::context::NodeContext;
 use crate::coordinator::Coordinate;
+use crate::coordinator::farewell;
 use crate::extension::{ExtendError, Extension, ExtensionHandle};
 use crate::lane::{OpenAsks, Unsent};
 use crate::transport::Transport;
@@ -308,9 +309,9 @@ impl Node {
     /// 2. Waits until the running asks in both directions have finished, for at most half of
     ///    `deadline`.
     /// 3. Says goodbye to all peers. Answers, messages and publications that were sent before still
-    ///    arrive, in both directions. The links have one second for that; data that a peer has not
-    ///    read by then is lost. Asks to this node that are still pending fail with
-    ///    [`AskError::LinkLost`].
+    ///    arrive, in both directions. The node waits for that for half of the remaining time, or for
+    ///    two seconds if that is more. A link on which nothing moves for a second is given up, and its
+    ///    data is lost. Asks to this node that are still pending fail with [`AskError::LinkLost`].
     /// 4. Shuts the system down as [`System::shutdown`] does, with the rest of `deadline`.
     ///
     /// A node with singletons or entities first moves them to other nodes, for at most half of
@@ -352,7 +353,8 @@ impl Node {
         }
         self.context().withdraw();
         let _ = tokio::time::timeout(left() / 2, self.context().wait_until_quiet()).await;
-        let _ = self.inner.coordinator.ask_within(left(), Coordinate::Leave).await;
+        let farewell = (left() / 2).max(farewell::CLOSE_TIMEOUT * 2).min(left());
+        let _ = self.inner.coordinator.ask_within(farewell, Coordinate::Leave).await;
         if let Some(observer) = self.observer() {
             observer.remove_socket();
         }

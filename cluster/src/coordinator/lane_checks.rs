@@ -75,6 +75,12 @@ impl LaneChecks {
         self.0.get(&lane).map_or(0, |check| check.meter.totals().written_bytes)
     }
 
+    /// Returns the number of bytes that the lanes of actors' messages have read and written.
+    pub(super) fn moved_bytes(&self) -> u64 {
+        let checks = [Lane::Data, Lane::Bulk].into_iter().filter_map(|lane| self.0.get(&lane));
+        checks.map(|check| check.meter.totals()).map(|it| it.read_bytes + it.written_bytes).sum()
+    }
+
     /// Returns the lane that has missed the most pings, and their number.
     pub(super) fn worst(&self) -> Option<(Lane, u32)> {
         let lanes = self.0.iter().rev().map(|(lane, check)| (*lane, check.progress.missed()));

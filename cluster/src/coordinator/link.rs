@@ -16,6 +16,7 @@ use umbel_protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
 
 use super::Coordinate;
 use super::bulk::BulkDial;
+use super::farewell::{self, CLOSE_TIMEOUT};
 use super::lane_checks::LaneChecks;
 use super::lane_connection::LaneConnection;
 use super::progress::Progress;
@@ -27,9 +28,6 @@ use crate::lane::{
 use crate::peer::{Peer, PeerLink, WATCHES_MAX};
 use crate::task::{spawn_owned, spawn_owned_on};
 use crate::transport::{ByteStream, Renewable, break_text};
-
-/// Maximum time for a link to deliver what was sent before it was closed, including large messages.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of control messages of one peer in the coordinator's mailbox. Each may be as
 /// large as a frame, and the messages of all other peers wait behind them.
@@ -253,7 +251,7 @@ impl Link {
     }
 
     /// Closes the link so that all messages arrive that this node sent before its goodbye, and that
-    /// the peer sent before receiving it. Takes at most [`CLOSE_TIMEOUT`].
+    /// the peer sent before receiving it. [`farewell::while_moving`] limits its time.
     ///
     /// The peer answers by closing both lanes, or by a goodbye of its own. When its control lane
     /// has ended, this node closes the data lane.
@@ -262,7 +260,7 @@ impl Link {
         self.control.close();
         self.data.close_after_peer();
         self.data.bulk.close_after_peer();
-        let Self { data: lane, tasks, thread, .. } = self;
+        let Self { data: lane, tasks, thread, lane_checks, .. } = self;
         let Tasks { data, control_reader, control_writer, bulk } = tasks;
         let watches = WatchesGuard(lane.clone());
         spawn_owned(async move {
@@ -272,7 +270,7 @@ impl Link {
                 lane.bulk.close();
                 let _ = tokio::join!(data, control_writer, end_of_bulk(&lane, bulk));
             };
-            let _ = tokio::time::timeout(CLOSE_TIMEOUT, done).await;
+            farewell::while_moving(done, || lane_checks.moved_bytes()).await;
             // The bulk lane needs its thread until here.
             drop((watches, thread));
         })
@@ -283,13 +281,13 @@ impl Link {
         self.control.close();
         self.data.close();
         self.data.bulk.close();
-        let Self { data: lane, tasks, thread, .. } = self;
+        let Self { data: lane, tasks, thread, lane_checks, .. } = self;
         let Tasks { data, control_reader, control_writer, bulk } = tasks;
         let watches = WatchesGuard(lane.clone());
         spawn_owned(async move {
             let bulk = end_of_bulk(&lane, bulk);
             let done = async { tokio::join!(data, control_reader, control_writer, bulk) };
-            let _ = tokio::time::timeout(CLOSE_TIMEOUT, done).await;
+            farewell::while_moving(done, || lane_checks.moved_bytes()).await;
             drop((watches, thread));
         })
     }

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, AskError, Exit, Message, Reply};
 use umbel_cluster::{
-    Authority, Change, IssueOptions, MemoryNetwork, MemoryTransport, Node, NodeConfig,
-    RegisterError, TcpTransport, Transport,
+    Authority, Change, Connection, IssueOptions, Listener, MemoryNetwork, MemoryTransport, Node,
+    NodeConfig, RegisterError, TcpTransport, Transport, TransportError,
 };
 use umbel_protocol::{Identity, PeerState};
 use umbel_testkit::either::Either;
@@ -252,6 +254,51 @@ async fn messages_sent_before_a_node_leaves_arrive() {
 #[tokio::test]
 async fn messages_sent_before_a_node_leaves_arrive_over_tls() {
     tells_arrive(Pair::over_tls().await).await;
+}
+
+/// A transport whose dialled connections receive 8 KiB in 10 ms.
+struct Slow(MemoryTransport);
+
+impl Transport for Slow {
+    fn identity(&self) -> &Identity {
+        self.0.identity()
+    }
+
+    fn listen(&self, at: &str) -> BoxFuture<'static, Result<Box<dyn Listener>, TransportError>> {
+        self.0.listen(at)
+    }
+
+    fn dial(&self, address: &str) -> BoxFuture<'static, Result<Connection, TransportError>> {
+        let dialling = self.0.dial(address);
+        Box::pin(async {
+            let mut connection = dialling.await?;
+            let (near, far) = tokio::io::duplex(8 << 10);
+            let wire = std::mem::replace(&mut connection.stream, Box::new(near));
+            let (mut from_peer, mut to_peer) = tokio::io::split(wire);
+            let (mut from_node, mut to_node) = tokio::io::split(far);
+            tokio::spawn(async move {
+                tokio::io::copy(&mut from_node, &mut to_peer).await?;
+                to_peer.shutdown().await
+            });
+            tokio::spawn(async move {
+                let mut bytes = vec![0; 8 << 10];
+                while let Ok(read @ 1..) = from_peer.read(&mut bytes).await {
+                    to_node.write_all(&bytes[..read]).await?;
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+                to_node.shutdown().await
+            });
+            Ok(connection)
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn messages_sent_before_a_node_leaves_arrive_over_a_slow_network() {
+    let network = MemoryNetwork::new();
+    let a = start(&network, "a", &[]).await;
+    let b = crate::builder().transport(Slow(transport(&network, "b"))).join(["a"]);
+    tells_arrive(Pair::new(a, b.start().await.unwrap()).await).await;
 }
 
 /// Also tests what the remaining node had sent before it received the goodbye.
