@@ -19,6 +19,7 @@ impl Shared {
             Some(admin) => Some((admin, Bearer::new(admin.token.clone())?)),
             None => None,
         };
+        self.http.routes().set_incomplete(true);
         let (for_readiness, for_admin) = (Arc::downgrade(self), Arc::downgrade(self));
         let mut server = HttpServer::builder(self.http.routes())
             .listen(config.listen.as_str())

@@ -112,6 +112,8 @@ impl Runtime {
                 tracing::warn!("{warning}");
             }
         }
+        #[cfg(feature = "http")]
+        shared.http.routes().set_incomplete(false);
         shared.is_started.store(true, Ordering::Release);
         Ok(starting.finish())
     }

@@ -362,3 +362,35 @@ async fn each_request_passes_through_the_layers_of_the_program() {
     site.get("/catalog/generation").await;
     assert_eq!(seen.load(Ordering::Relaxed), 2);
 }
+
+/// A module that requests a URL during its start, and expects to be told to try again.
+struct Early(String);
+
+impl Module for Early {
+    fn name(&self) -> &str {
+        "early"
+    }
+
+    async fn on_startup(&self, _: &ModuleContext) -> Result<(), Failure> {
+        let answer = reqwest::get(&self.0).await?;
+        assert_eq!(answer.status(), StatusCode::SERVICE_UNAVAILABLE);
+        assert!(answer.headers().contains_key("retry-after"));
+        Ok(())
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_request_during_the_start_is_told_to_try_again() {
+    // The port is needed before the start has ended. It is reserved on another loopback address.
+    let reserved = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("127.0.0.2:{}", reserved.local_addr().unwrap().port());
+    let url = format!("http://{address}/catalog/generation");
+    let early = url.clone();
+    let builder = Runtime::builder("shop").module(move || Early(early.clone()));
+    let builder = builder.module(|| Web::new("catalog")).http(HttpConfig::new(&address));
+    let _runtime = builder.start().await.unwrap();
+    assert_eq!(reqwest::get(url).await.unwrap().status(), StatusCode::OK);
+    let unknown = reqwest::get(format!("http://{address}/unknown")).await.unwrap();
+    assert_eq!(unknown.status(), StatusCode::NOT_FOUND);
+}

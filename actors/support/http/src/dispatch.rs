@@ -69,6 +69,8 @@ impl Dispatch {
         phases: Arc<Phases>,
     ) -> hyper::Response<TrackedBody> {
         request.extensions_mut().insert(Deadline { since: Instant::now(), within: self.deadline });
+        // Read before the table, whose last router may be mounted in between.
+        let is_incomplete = self.routes.is_incomplete();
         let found = self.routes.find(request.uri().path());
         let own = RESERVED.into_iter().find(|own| *own == request.uri().path());
         let (prefix, generation) = match (&found, own) {
@@ -90,6 +92,7 @@ impl Dispatch {
                 (Some(Found::Mounted(generation)), _) => routed(&generation, request).await,
                 (Some(Found::Suspended(prefix)), _) => suspended(&prefix),
                 (None, Some(own)) => self.answer_own_path(own, request.method()).await,
+                (None, None) if is_incomplete => suspended("the server"),
                 (None, None) => not_found(request.uri().path()),
             };
             // A response to HEAD has no body, although its headers may describe one.
@@ -176,10 +179,10 @@ async fn routed(generation: &Generation, request: Request) -> Response {
     }
 }
 
-/// Returns the response for a prefix whose router is suspended.
-fn suspended(prefix: &str) -> Response {
+/// Returns the response for a prefix, or the whole server, that has no router at the moment.
+fn suspended(what: &str) -> Response {
     let problem = Problem::new(StatusCode::SERVICE_UNAVAILABLE)
-        .detail(format!("{prefix} is temporarily unavailable: try again later"));
+        .detail(format!("{what} is temporarily unavailable: try again later"));
     ([(RETRY_AFTER, RETRY_AFTER_SECONDS)], problem).into_response()
 }
 

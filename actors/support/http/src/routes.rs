@@ -4,6 +4,7 @@ mod table;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -56,6 +57,8 @@ struct Shared {
     table: ArcSwap<Prefixes>,
     /// Locked while the table is changed.
     changing: Mutex<()>,
+    /// True while routers are still to be mounted.
+    is_incomplete: AtomicBool,
 }
 
 /// The prefixes with a router, and the suspended ones. No prefix is in both.
@@ -157,6 +160,16 @@ impl Routes {
     #[must_use]
     pub fn prefixes(&self) -> Vec<Arc<str>> {
         self.shared.table.load().mounted.prefixes().cloned().collect()
+    }
+
+    /// Says whether routers are still to be mounted, as during a start. While they are, a request without
+    /// a matching prefix gets 503 with `Retry-After` instead of 404.
+    pub fn set_incomplete(&self, is_incomplete: bool) {
+        self.shared.is_incomplete.store(is_incomplete, Ordering::Release);
+    }
+
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.shared.is_incomplete.load(Ordering::Acquire)
     }
 
     /// Returns the entry for a path.
