@@ -16,13 +16,13 @@ mod file;
 
 use file::DirFile;
 
-/// A storage in a directory. On Unix, the directory is locked while the storage or one of its files
-/// is open.
+/// A storage in a directory. The directory is locked while the storage or one of its files is open.
 ///
 /// There are two locks: one on the directory, and one on the file `.lock:umbel` in it, which also
 /// works between machines that mount the directory over NFS. Do not remove that file while the
 /// storage is open. If the file system cannot lock it, a warning is logged. Then make sure that no
-/// other machine uses the directory.
+/// other machine uses the directory. Windows has only the lock of the file, whose name has the
+/// character DEL instead of the colon there.
 ///
 /// Files and directories are created with permissions for their owner only. Other programs that can
 /// write to the directory are trusted: the storage follows symbolic links in it.
@@ -265,8 +265,7 @@ fn sync_names(_: &Path) -> io::Result<()> {
 
 /// A file that is only locked. Its name is not a valid [`StoragePath`], so no storage lists or
 /// opens it.
-#[cfg(unix)]
-const LOCK_FILE: &str = ".lock:umbel";
+const LOCK_FILE: &str = if cfg!(unix) { ".lock:umbel" } else { ".lock\x7fumbel" };
 
 /// Locks the directory and a file in it. The file could be removed, and other programs may lock
 /// only the directory. But over NFS, the lock of a directory is visible only on its own machine.
@@ -274,11 +273,7 @@ const LOCK_FILE: &str = ".lock:umbel";
 fn lock(directory: &Path) -> Result<Vec<File>, fs::TryLockError> {
     let itself = File::open(directory).map_err(fs::TryLockError::Error)?;
     itself.try_lock()?;
-    // Opened for writing, because NFS refuses the lock otherwise.
-    let mut options = OpenOptions::new();
-    private(options.read(true).write(true).create(true));
-    let file = options.open(directory.join(LOCK_FILE)).map_err(fs::TryLockError::Error);
-    match file.and_then(|file| file.try_lock().map(|()| file)) {
+    match lock_file(directory) {
         Ok(file) => Ok(vec![itself, file]),
         Err(fs::TryLockError::WouldBlock) => Err(fs::TryLockError::WouldBlock),
         Err(fs::TryLockError::Error(why)) => {
@@ -291,8 +286,17 @@ fn lock(directory: &Path) -> Result<Vec<File>, fs::TryLockError> {
     }
 }
 
-/// Locks nothing. On these systems, two storages can use the same directory at once.
+/// Locks a file in the directory, since these systems cannot lock the directory itself.
 #[cfg(not(unix))]
-fn lock(_: &Path) -> Result<Vec<File>, fs::TryLockError> {
-    Ok(Vec::new())
+fn lock(directory: &Path) -> Result<Vec<File>, fs::TryLockError> {
+    Ok(vec![lock_file(directory)?])
+}
+
+fn lock_file(directory: &Path) -> Result<File, fs::TryLockError> {
+    // Opened for writing, because NFS refuses the lock otherwise.
+    let mut options = OpenOptions::new();
+    private(options.read(true).write(true).create(true));
+    let file = options.open(directory.join(LOCK_FILE)).map_err(fs::TryLockError::Error)?;
+    file.try_lock()?;
+    Ok(file)
 }

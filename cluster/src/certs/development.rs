@@ -97,11 +97,11 @@ impl Authority {
 }
 
 /// Returns the directory for files that outlive a process. This is the first of `$UMBEL_STATE_DIR`,
-/// `$XDG_STATE_HOME/umbel` or `$HOME/.local/state/umbel`, whose variable is set (XDG Base
-/// Directory Specification 0.8). The directory is not created.
+/// `$XDG_STATE_HOME/umbel`, `$HOME/.local/state/umbel` (XDG Base Directory Specification 0.8) and
+/// Windows' `%LOCALAPPDATA%\umbel` whose variable is set. The directory is not created.
 ///
 /// # Errors
-/// Returns [`CertsError::NoStateDirectory`] if none of the three variables is set.
+/// Returns [`CertsError::NoStateDirectory`] if none of these variables is set.
 pub fn state_directory() -> Result<PathBuf, CertsError> {
     state_directory_in(|name| std::env::var_os(name)).ok_or(CertsError::NoStateDirectory)
 }
@@ -114,7 +114,9 @@ fn state_directory_in(variable: impl Fn(&str) -> Option<OsString>) -> Option<Pat
     // The specification requires a relative path to be ignored.
     match set("XDG_STATE_HOME").filter(|directory| directory.is_absolute()) {
         Some(directory) => Some(directory.join("umbel")),
-        None => set("HOME").map(|home| home.join(".local/state/umbel")),
+        None => set("HOME")
+            .map(|home| home.join(".local/state/umbel"))
+            .or_else(|| Some(set("LOCALAPPDATA")?.join("umbel"))),
     }
 }
 
@@ -136,6 +138,11 @@ mod tests {
         assert_eq!(directory(&all[1..]), Some("/x/umbel".into()));
         assert_eq!(directory(&all[2..]), Some("/h/.local/state/umbel".into()));
         assert_eq!(directory(&[]), None);
+    }
+
+    #[test]
+    fn windows_needs_no_home() {
+        assert_eq!(directory(&[("LOCALAPPDATA", "/l")]), Some("/l/umbel".into()));
     }
 
     #[test]
