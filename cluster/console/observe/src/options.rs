@@ -10,6 +10,7 @@ use serde::Deserialize;
 pub struct Observe {
     pub(crate) is_off: bool,
     pub(crate) is_without_socket: bool,
+    #[cfg_attr(not(unix), expect(dead_code, reason = "only Unix has the socket"))]
     pub(crate) directory: Option<PathBuf>,
     pub(crate) allowed: Vec<Permission>,
 }
