@@ -155,12 +155,42 @@ impl Data {
             involves(name)
                 || it.rule == name
                 || name.split_once("..").is_some_and(explains_link)
-                || (has_name && !is_node)
+                || (!is_node && (has_name || self.stops_holder(it, name)))
         };
         let all = || self.attention.iter();
         all()
             .filter(|it| it.subject == name)
             .chain(all().filter(|it| it.subject != name).filter(is_related))
             .collect()
+    }
+
+    /// Returns whether a finding keeps something of this name, or one of its shards, from running.
+    fn stops_holder(&self, finding: &Finding, name: &str) -> bool {
+        let mut items = self.items.iter().filter(|it| it.name.starts_with(name));
+        match finding.rule.as_str() {
+            "node_down" | "suspect_by_all" | "no_lease" => {
+                items.any(|it| it.holder == finding.subject)
+            }
+            "no_quorum" => self.entities.iter().any(|it| it.name == name),
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::schema::Item;
+
+    #[test]
+    fn a_singleton_is_explained_by_the_failure_of_its_holder_and_of_no_other_node() {
+        let down =
+            |node| Finding::critical("node_down", "cluster", String::new()).about(node, &[node]);
+        let item = Item { name: "dispatcher".into(), holder: "a".into(), ..Item::default() };
+        let data =
+            Data { attention: vec![down("b"), down("a")], items: vec![item], ..Data::default() };
+        let subjects: Vec<_> =
+            data.findings_on("dispatcher").iter().map(|it| &it.subject).collect();
+        assert_eq!(subjects, ["a"]);
     }
 }

@@ -21,7 +21,11 @@ pub(super) fn screen(request: &Request, answer: &Answer) -> Screen {
     let (headline, detail, sections) = match request.get.as_str() {
         "voters" => (
             amount(data.voters.iter().filter(|it| it.votes()).count() as u64, "voter"),
-            "Owned actors run while a majority of the voters is healthy.",
+            if data.voters.is_empty() {
+                "A cluster needs none if it owns no actors, or keeps their owners in a database."
+            } else {
+                "Owned actors run while a majority of the voters is healthy."
+            },
             vec![voters(data)],
         ),
         "owned" if data.entities.is_empty() => (
