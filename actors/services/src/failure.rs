@@ -31,7 +31,8 @@ const DETAILS: &str = "details:";
 /// Some errors are really answers, such as the error of a parser that reads the request. Create
 /// these with [`Failure::new`], or add a [code](Failure::code). The `?` operator also turns a
 /// [`CallError`] of another service into an answer: that call was already retried, and counts for
-/// the other service's breaker. The same holds for the error of a handle, unless it is an `Error::Ask`.
+/// the other service's breaker. The same holds for the error of a handle, unless it is an `Error::Ask`
+/// or an `Error::Durable`.
 ///
 /// ```
 /// use umbel::services::Failure;
