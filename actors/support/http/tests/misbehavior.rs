@@ -220,6 +220,27 @@ async fn a_client_that_does_not_read_the_response_is_disconnected() {
     until(|| server.connections() == 0).await;
 }
 
+/// A slow client must read a good part of the unsent bytes before the server notices that it reads.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn few_bytes_wait_for_a_client_that_does_not_read_and_its_disconnection_is_an_error() {
+    let routes = Routes::new();
+    let options = HttpOptions { stall: Duration::from_millis(200), ..HttpOptions::default() };
+    let server = serve(&routes, options).await;
+    let sent_bytes = Arc::new(AtomicUsize::new(0));
+    let counter = sent_bytes.clone();
+    let chunks = futures_util::stream::repeat_with(move || {
+        counter.fetch_add(4096, Ordering::SeqCst);
+        std::io::Result::Ok(vec![b'x'; 4096])
+    });
+    let endless = get(|| async { axum::body::Body::from_stream(chunks) });
+    routes.mount("/endless", Router::new().route("/", endless)).unwrap().keep();
+    let response = fetch(&server, "/endless").await;
+    until(|| server.connections() == 0).await;
+    assert!(sent_bytes.load(Ordering::SeqCst) < 2 << 20, "{sent_bytes:?}");
+    response.bytes().await.unwrap_err();
+}
+
 #[tokio::test]
 async fn when_a_handler_panics_the_client_gets_500_and_keeps_its_connection() {
     let routes = Routes::new();

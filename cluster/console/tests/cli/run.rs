@@ -69,4 +69,8 @@ fn run_saves_the_files_of_a_script_in_the_given_directory() {
     let outcome = run(&format!("--files {} a.py", directory.path().display()), script);
     assert_eq!(outcome, (0, String::new()));
     assert_eq!(fs::read(directory.path().join("a/b")).unwrap(), [0, 255]);
+
+    let arguments = format!("--max-output 1 --files {}/more a.py", directory.path().display());
+    let (status, text) = run(&arguments, script);
+    assert!(status == 153 && text.contains("files"), "{text}");
 }

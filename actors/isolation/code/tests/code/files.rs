@@ -74,6 +74,24 @@ async fn files_beyond_the_output_limit_cut_the_run_only_if_they_are_wanted() {
 }
 
 #[tokio::test]
+async fn a_virtual_environment_below_the_working_directory_is_not_among_the_files() {
+    // The default name begins with a dot, which would hide the files anyway.
+    let venv = tempfile::Builder::new().prefix("venv").tempdir_in("/tmp").unwrap();
+    let mut create = std::process::Command::new("/usr/bin/python3");
+    assert!(
+        create
+            .args(["-m", "venv", "--without-pip"])
+            .arg(venv.path().join("v"))
+            .status()
+            .unwrap()
+            .success()
+    );
+    let code = start(|options| options.python = Some(venv.path().join("v/bin/python"))).await;
+    let (done, files) = run(&code, "py", "open('own', 'w')").await;
+    assert_eq!((done.ended, files), (Ended::Finished, [("own".into(), vec![])].into()));
+}
+
+#[tokio::test]
 async fn a_path_outside_the_working_directory_is_never_returned() {
     let code = start(|_| {}).await;
     for path in ["../a", "/a", "a/../../b"] {

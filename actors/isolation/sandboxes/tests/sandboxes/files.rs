@@ -76,6 +76,8 @@ fn paths_that_leave_the_sandbox_or_are_no_files_are_refused() {
             assert!(matches!(refusal, Err(SandboxError::Invalid(_))), "{path}");
         }
         assert!(matches!(read(sandbox, "odd/none").await, Err(SandboxError::NotFound(_))));
+        let refusal = read(sandbox, "odd/\u{fffd}").await.unwrap_err().to_string();
+        assert!(refusal.contains("not UTF-8"), "{refusal}");
         if place.has_namespaces() {
             prepare(sandbox, "os.mkfifo('odd/pipe')").await;
             let refusal = read(sandbox, "odd/pipe").await.unwrap_err().to_string();

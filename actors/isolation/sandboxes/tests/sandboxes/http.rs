@@ -125,7 +125,7 @@ async fn repeated_conflicting_and_invalid_requests_get_their_status() {
         ("POST /sandboxes", with("agent_id", ""), 400, "agent_id"),
         ("POST /sandboxes", with("agent_id", "a\n"), 400, "agent_id"),
         ("POST /sandboxes", with("agent_id", &"a".repeat(129)), 400, "agent_id"),
-        ("POST /sandboxes", with("agent_id", &"a".repeat(65_536)), 413, "limit"),
+        ("POST /sandboxes", with("agent_id", &"a".repeat(65_536)), 413, "65536 bytes"),
         ("POST /sandboxes", with("template_name", "none"), 404, "web-navigator"),
         ("POST /sandboxes", with("isolation_level", "jail"), 400, "`process`, `container`, `vm`"),
         ("POST /sandboxes", with("isolation_level", "vm"), 501, "level vm needs"),

@@ -2,9 +2,9 @@
 
 mod killed;
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{env, fs};
 
 use umbel_actors::System;
 use umbel_sandboxes::{
@@ -12,7 +12,9 @@ use umbel_sandboxes::{
     SandboxesOptions, State, Template,
 };
 
-use crate::support::{LONG, Place, entries, open_directory, shell, state, until};
+use crate::support::{
+    LONG, Place, entries, open_directory, own_process, passes, shell, state, until,
+};
 
 /// A script that leaves a process whose memory has the answer to [`ASK`].
 const REMEMBER: &str = "mkfifo ask answer; (while read _; do echo tea; done <>ask 1<>answer) &";
@@ -240,6 +242,31 @@ async fn a_sandbox_that_cannot_be_stored_continues_and_its_loss_at_the_shutdown_
     let [problem] = place.sandboxes.problems().try_into().unwrap();
     assert!(problem.contains(&format!("{} is lost: cannot hibernate", sandbox.id())), "{problem}");
     assert!(entries(root.path().join("umbel-unfinished")).is_empty());
+}
+
+#[tokio::test]
+async fn a_shutdown_on_a_disk_with_room_for_one_of_two_sandboxes_keeps_one() {
+    // A host with this level can also mount a small disk.
+    if Place::at(Level::Container, |_| {}).await.is_none() {
+        return;
+    }
+    if let Some(alone) = own_process() {
+        let (root, alone) = (open_directory(), alone.as_std());
+        let mut mounting = tokio::process::Command::new("unshare");
+        let script = r#"mount -t tmpfs -o size=13m small "$TEST_ALONE"; exec "$0" "$@""#;
+        mounting.args(["--mount", "sh", "-ec", script]).arg(alone.get_program());
+        mounting.args(alone.get_args()).env("TEST_ALONE", root.path()).kill_on_drop(true);
+        return passes(mounting).await;
+    }
+    let root = PathBuf::from(env::var("TEST_ALONE").unwrap());
+    let place = Place::new(keep_in(&root)).await;
+    for _ in 0..2 {
+        shell(&place.create("small").await, "exec head -c 12M /dev/urandom >data").await;
+    }
+    place.sandboxes.shutdown().await;
+    let [problem] = place.sandboxes.problems().try_into().unwrap();
+    assert!(problem.contains("is lost") && problem.contains("No space left"), "{problem}");
+    assert_eq!(entries(root.join("sandboxes")).len(), 1);
 }
 
 #[tokio::test]
