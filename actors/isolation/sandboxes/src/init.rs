@@ -1,5 +1,6 @@
 //! The init process of a sandbox. It is the same at every level, and starts all commands.
 
+mod archive;
 mod child;
 mod descriptor;
 mod files;
@@ -152,6 +153,7 @@ impl Init {
             }
             Request::Run(program) => return self.run(program, stream).await.map(Item::Exit),
             Request::Unlock => stream.write(Item::Data, &modes::unlock(self.inside.home())).await?,
+            Request::Pack(packing) => archive::send(self.inside.home(), packing, stream).await?,
             Request::Relock(list) => modes::relock(self.inside.home(), &list),
             Request::Access(source) => return self.access(source, stream).await,
             Request::Resize(job, size) => self.resize(&job, size)?,

@@ -1,9 +1,11 @@
 //! The live processes of a sandbox, from a start or resume to the next hibernation or the end.
 
 mod image;
+mod progress;
 mod settings;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -21,7 +23,7 @@ use crate::network::Guard;
 use crate::sandboxes::Shared;
 use crate::{Command, Done, Exit, Keep, Level, Network, SandboxError, Template};
 
-/// Maximum time of a step that changes a sandbox's state.
+/// Maximum time of a step that changes a sandbox's state, or of a pause in one that moves an image.
 pub(crate) const STEP_WITHIN: Duration = Duration::from_secs(60);
 /// The time between SIGTERM and SIGKILL, and the longest wait for the kill.
 const GRACE: Duration = Duration::from_secs(5);
@@ -51,11 +53,13 @@ pub(crate) struct Instance {
     limit_bytes: u64,
     /// The command that starts `tar`.
     tar: Vec<String>,
+    /// A count that grows while an image is written or read.
+    progress: AtomicU64,
     _tasks: JoinSet<()>,
 }
 
 impl Instance {
-    /// Starts a sandbox, anew or from an image, and returns when its init process has answered.
+    /// Starts a sandbox, and returns when its init process has answered. With an image, `load` must follow.
     pub(crate) async fn start(plan: &Plan, image: Option<&Image>) -> Result<Self, SandboxError> {
         let Plan { shared, template, guard, hostname, .. } = plan;
         let (level, mut quota, forwards) =
@@ -90,10 +94,11 @@ impl Instance {
             log,
             limit_bytes: quota.memory_bytes,
             tar,
+            progress: AtomicU64::new(0),
             _tasks: tasks,
         };
         if memory.is_some() {
-            return instance.ask(Request::Ping).await.map(|()| instance);
+            return Ok(instance);
         }
         let setup = Setup {
             env,
@@ -104,9 +109,6 @@ impl Instance {
             directory: None,
         };
         instance.ask_within(level.start_within(), Request::Setup(setup)).await?;
-        if let Some(image) = image {
-            instance.unpack(image).await?;
-        }
         Ok(instance)
     }
 
@@ -119,13 +121,17 @@ impl Instance {
     }
 
     async fn ask_within(&self, within: Duration, request: Request) -> Result<(), SandboxError> {
-        match timeout(within, self.link.open(request).receive()).await {
-            Ok(Some(Item::Done)) => Ok(()),
-            Ok(other) => Err(self.failure(other).await),
-            Err(_) => Err(SandboxError::Failed(format!(
-                "the sandbox did not answer within {} s",
-                within.as_secs()
-            ))),
+        let late = |_| format!("the sandbox did not answer within {} s", within.as_secs());
+        timeout(within, self.await_answer(request))
+            .await
+            .map_err(late)
+            .map_err(SandboxError::Failed)?
+    }
+
+    async fn await_answer(&self, request: Request) -> Result<(), SandboxError> {
+        match self.link.open(request).receive().await {
+            Some(Item::Done) => Ok(()),
+            other => Err(self.failure(other).await),
         }
     }
 

@@ -46,7 +46,9 @@ pub(crate) enum Request {
     Run(Program),
     /// Makes all files readable, and answers with the list of their earlier modes.
     Unlock,
-    /// Restores the modes of such a list.
+    /// Answers with an archive of all files. Each `Stderr` between its chunks is a sign of progress.
+    Pack(Packing),
+    /// Restores the modes of a list.
     Relock(Vec<u8>),
     Access(Source),
     /// Resizes the terminal of a job.
@@ -74,6 +76,14 @@ pub(crate) struct Setup {
     pub(crate) watches_memory: bool,
     /// The working directory of commands, relative to their home.
     pub(crate) directory: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Packing {
+    /// The room that the files will have at the resume.
+    pub(crate) disk_bytes: u64,
+    /// Whether the kernel hides the holes of files, so that only their zeros show them.
+    pub(crate) searches_holes: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -46,6 +46,8 @@ pub(crate) struct Shared {
     pub(crate) cpu_warning: Once,
     /// The permits to start a sandbox, for each level.
     pub(crate) starts: [Semaphore; 3],
+    /// Held for reading by each hibernation of the shutdown, and for writing by a second attempt.
+    pub(crate) closing: tokio::sync::RwLock<()>,
     /// Wakes the actor that fills the pools.
     pub(crate) refill: Notify,
     /// Wakes the callers that wait for a pool to fill.
@@ -109,6 +111,7 @@ impl Sandboxes {
                 has_tools: Mutex::default(),
                 cores,
                 cpu_warning: Once::new(),
+                closing: tokio::sync::RwLock::new(()),
                 starts: [cores; 3].map(Semaphore::new),
                 refill: Notify::new(),
                 filled: Notify::new(),

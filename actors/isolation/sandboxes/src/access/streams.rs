@@ -222,6 +222,11 @@ impl End {
         };
         let invalid = |why: &str| SandboxError::Invalid(format!("{source}: {why}"));
         match errno {
+            Errno::NOENT if source.to_string().contains(char::REPLACEMENT_CHARACTER) => {
+                SandboxError::NotFound(format!(
+                    "{source} does not exist, or its name is not UTF-8: rename such a file by a command"
+                ))
+            }
             Errno::NOENT => SandboxError::NotFound(format!("{source} does not exist")),
             Errno::CONNREFUSED => SandboxError::NotFound(format!("nothing listens on {source}")),
             Errno::XDEV => invalid("the path leaves the sandbox's files"),

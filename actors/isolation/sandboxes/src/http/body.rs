@@ -12,6 +12,7 @@ use serde_json::json;
 use umbel_http::Problem;
 use utoipa::{IntoParams, ToSchema};
 
+use super::BODY_BYTES_MAX;
 use crate::{Done, DoneWithFiles, FileEntry, Keep, Level, SandboxError, Template};
 
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -110,6 +111,25 @@ pub(super) struct Selection {
     pub(super) agent_id: Option<String>,
 }
 
+/// The bytes of a body that is within the limit.
+pub(super) struct Bounded(pub(super) Bytes);
+
+impl<S: Send + Sync> FromRequest<S> for Bounded {
+    type Rejection = Refusal;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Refusal> {
+        Bytes::from_request(request, state).await.map(Self).map_err(|why| {
+            let detail = match why.status() {
+                StatusCode::PAYLOAD_TOO_LARGE => format!(
+                    "the body has more than {BODY_BYTES_MAX} bytes: upload a file, or send a job's input in parts"
+                ),
+                _ => why.body_text(),
+            };
+            Problem::new(why.status()).detail(detail).into()
+        })
+    }
+}
+
 /// A body of JSON, whatever its content type is. An empty body is an empty object.
 pub(super) struct Body<T>(pub(super) T);
 
@@ -117,9 +137,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     type Rejection = Refusal;
 
     async fn from_request(request: Request, state: &S) -> Result<Self, Refusal> {
-        let bytes = Bytes::from_request(request, state)
-            .await
-            .map_err(|why| Problem::new(why.status()).detail(why.body_text()))?;
+        let Bounded(bytes) = Bounded::from_request(request, state).await?;
         let mut json =
             serde_json::Deserializer::from_slice(if bytes.is_empty() { b"{}" } else { &bytes });
         let value = serde_path_to_error::deserialize(&mut json)

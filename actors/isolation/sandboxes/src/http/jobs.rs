@@ -16,7 +16,7 @@ use serde_json::json;
 use tokio::time::timeout;
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
-use super::body::{Body, Refusal};
+use super::body::{Body, Bounded, Refusal};
 use super::files::{Binary, require_bytes};
 use super::{Answer, Api, PREFIX, late};
 use crate::{Chunk, Exit, JobOutput, JobRef, JobView, SandboxError, Start, TerminalSize};
@@ -204,7 +204,7 @@ async fn input(
     ids: Path<Ids>,
     Query(writing): Query<Writing>,
     headers: HeaderMap,
-    bytes: Bytes,
+    Bounded(bytes): Bounded,
 ) -> Result<StatusCode, Refusal> {
     require_bytes(&headers)?;
     let job = api.job(&ids)?;

@@ -19,7 +19,7 @@ use crate::link::{CHUNK_BYTES, Item, Stream};
 use crate::{FileEntry, FileKind};
 
 /// Without `NONBLOCK`, the opening of a pipe would wait for its other end.
-const OPEN: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC).union(OFlags::NONBLOCK);
+pub(super) const OPEN: OFlags = OFlags::NOFOLLOW.union(OFlags::CLOEXEC).union(OFlags::NONBLOCK);
 /// Maximum depth of a tree. Each level holds a descriptor.
 const DEPTH_MAX: usize = 100;
 

@@ -1,4 +1,4 @@
-//! The files that their owner may not read. `tar` has no privileges, so they are unlocked while it runs.
+//! The files that their owner may not read. The init process has no privileges, so it unlocks them for an archive.
 //!
 //! A list of modes has an entry for each such file: the mode in octal, a space, the path below the
 //! home, and a null byte. A directory precedes its content.
@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// Maximum size of a list. Further files stay locked, and `tar` reports them.
+/// Maximum size of a list. Further files stay locked, and fail the hibernation.
 pub(crate) const LIST_BYTES_MAX: usize = 4 << 20;
 
 /// Lets the owner read all files below `home`, and returns the list of their earlier modes.

@@ -5,17 +5,20 @@ mod kept;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::fs::File;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncWriteExt, BufReader, BufWriter};
 use tokio::time::timeout;
 use umbel_confine::frame;
 
+use super::progress::{self, Counted};
 use super::{Instance, Output, Plan, STEP_WITHIN};
 use crate::init::modes::LIST_BYTES_MAX;
-use crate::link::{Item, Program, Request};
-use crate::{Exit, Keep, SandboxError};
+use crate::link::{Item, Packing, Program, Request};
+use crate::{Exit, Keep, Level, SandboxError, Template};
 
 const ARCHIVE: &str = "files.tar";
 /// The list of the files that are more readable in the archive than they were in the sandbox.
@@ -23,8 +26,12 @@ const MODES: &str = "modes";
 /// The file that names the layout of an image, and its content.
 const VERSION_FILE: &str = "version";
 const VERSION: &str = "umbel-image 1\n";
-/// The flag with which tar goes on after files that change, vanish or cannot be read.
-const LENIENT: &str = " --ignore-failed-read";
+/// The flags of `tar`. Large records save system calls, which are slow in a container.
+const EXTRACT: &str = "--extract --file=- --blocking-factor=512 --same-permissions \
+    --no-same-owner --strip-components=1";
+const BUFFER_BYTES: usize = 256 << 10;
+/// The least room that a message counts as, so that signs of progress cannot go on for ever.
+const ITEM_BYTES_MIN: usize = 512;
 
 /// The state of a hibernated sandbox. Only the sandbox and `runsc` parse its content.
 pub(crate) struct Image {
@@ -87,10 +94,10 @@ impl Instance {
         fs::write(directory.path().join(VERSION_FILE), VERSION).map_err(unwritable)?;
         let (path, temporary) = (directory.path().into(), Some(directory));
         let mut image = Image { keep, loss: None, path, temporary, archive_bytes: None };
-        let disk_bytes = plan.template.resources.quota().disk_bytes;
+        let template = &plan.template;
         let (mut saved, undo) = match keep {
-            Keep::Files => (self.save_files(&image, disk_bytes).await, Request::Continue),
-            Keep::Memory => (self.save_memory(&mut image, disk_bytes).await, Request::Ping),
+            Keep::Files => (self.save_files(&image, template).await, Request::Continue),
+            Keep::Memory => (self.save_memory(&mut image, template).await, Request::Ping),
         };
         if let (Ok(()), Some(slot)) = (&saved, &plan.slot) {
             (image, saved) = image.store(plan, slot).await;
@@ -117,17 +124,21 @@ impl Instance {
         Ok(image)
     }
 
-    async fn save_files(&self, image: &Image, disk_bytes: u64) -> Result<(), SandboxError> {
+    async fn save_files(&self, image: &Image, template: &Template) -> Result<(), SandboxError> {
         self.ask(Request::Stop).await?;
-        self.pack(image, disk_bytes).await?;
+        self.pack(image, template).await?;
         // Some file systems report a full disk only now. The sandbox must still be alive then.
         Ok(File::open(image.path().join(ARCHIVE)).await?.sync_data().await?)
     }
 
     /// Writes a checkpoint. Copies the files first, because runsc ends the sandbox even after a failure.
-    async fn save_memory(&self, image: &mut Image, disk_bytes: u64) -> Result<(), SandboxError> {
+    async fn save_memory(
+        &self,
+        image: &mut Image,
+        template: &Template,
+    ) -> Result<(), SandboxError> {
         self.ask(Request::MaySleep).await?;
-        self.pack(image, disk_bytes).await?;
+        self.pack(image, template).await?;
         match self.checkpoint(image).await {
             Ok(()) => {}
             Err(why) if self.ask(Request::Ping).await.is_ok() || self.is_alive() => {
@@ -149,25 +160,64 @@ impl Instance {
         let mut launcher =
             self.launcher.as_ref().expect("only containers keep their memory").lock().await;
         frame::send(&mut *launcher, &image.path()).await?;
-        let failure: Option<String> = frame::receive(&mut *launcher, 4096).await?;
+        let failure: Option<String> = tokio::select! {
+            failure = frame::receive(&mut *launcher, 4096) => failure?,
+            never = self.watch_growth(image.path()) => never,
+        };
         failure.map_or(Ok(()), |why| Err(SandboxError::Failed(why)))
     }
 
-    async fn pack(&self, image: &Image, disk_bytes: u64) -> Result<(), SandboxError> {
-        let stdout = File::create(image.path().join(ARCHIVE)).await?;
-        // The headers of many small files can be as large as their content.
-        let output =
-            Output { stdout, stderr: Vec::new(), room: 2 * disk_bytes as usize + (1 << 20) };
-        // Before a checkpoint the processes go on, because they would notice a stop.
-        let lenience = if image.keep == Keep::Memory { LENIENT } else { "" };
-        let flags = format!("--create --sparse --format=posix{lenience} .");
-        let modes = timeout(STEP_WITHIN, self.unlock()).await.map_err(SandboxError::failed)??;
-        let packed = self.tar(&flags, tokio::io::empty(), output).await;
+    /// Counts the growth of a directory as progress. Never returns.
+    async fn watch_growth<T>(&self, directory: &Path) -> T {
+        let (before, mut ticks) = (self.progress(), tokio::time::interval(Duration::from_secs(1)));
+        loop {
+            ticks.tick().await;
+            let files = fs::read_dir(directory).into_iter().flatten().flatten();
+            let bytes: u64 = files.filter_map(|file| Some(file.metadata().ok()?.len())).sum();
+            self.progress.fetch_max(before + bytes, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn progress(&self) -> u64 {
+        self.progress.load(Ordering::Relaxed)
+    }
+
+    /// Writes the archive. Before a checkpoint the processes go on, because they would notice a stop.
+    async fn pack(&self, image: &Image, template: &Template) -> Result<(), SandboxError> {
+        let archive = File::create(image.path().join(ARCHIVE)).await?;
+        let modes =
+            timeout(STEP_WITHIN, self.unlock()).await.map_err(|_| progress::stalled())??;
+        let packed = self.receive_archive(archive, template).await;
         if !modes.is_empty() {
             self.ask(Request::Relock(modes.clone())).await?;
             tokio::fs::write(image.path().join(MODES), modes).await?;
         }
         packed
+    }
+
+    async fn receive_archive(&self, to: File, template: &Template) -> Result<(), SandboxError> {
+        let quota = template.resources.quota();
+        let searches_holes = template.isolation == Level::Container;
+        let packing = Packing { disk_bytes: quota.disk_bytes, searches_holes };
+        let stream = self.link.open(Request::Pack(packing));
+        let mut to = BufWriter::with_capacity(BUFFER_BYTES, to);
+        // In a container, only the memory limits the number of empty files, and each has a header.
+        let bytes_max = 2 * (quota.disk_bytes + quota.memory_bytes);
+        let end = self.progress() + bytes_max;
+        while self.progress() <= end {
+            let item = timeout(STEP_WITHIN, stream.receive()).await;
+            let bytes = match item.map_err(|_| progress::stalled())? {
+                Some(Item::Data(bytes)) => bytes,
+                Some(Item::Stderr(_)) => Vec::new(),
+                Some(Item::Done) => return Ok(to.flush().await?),
+                other => return Err(self.failure(other).await),
+            };
+            to.write_all(&bytes).await?;
+            self.progress.fetch_add(bytes.len().max(ITEM_BYTES_MIN) as u64, Ordering::Relaxed);
+        }
+        Err(SandboxError::Failed(format!(
+            "the archive exceeds {bytes_max} bytes, because there are too many files; remove some"
+        )))
     }
 
     /// Makes all files readable, and returns the list of their earlier modes.
@@ -182,33 +232,28 @@ impl Instance {
         }
     }
 
-    pub(super) async fn unpack(&self, image: &Image) -> Result<(), SandboxError> {
-        let archive = File::open(image.path().join(ARCHIVE)).await?;
-        let output = Output { stdout: tokio::io::sink(), stderr: Vec::new(), room: usize::MAX };
-        self.tar("--extract --same-permissions --strip-components=1", archive, output).await?;
+    /// Waits until a new instance has the content of its image, for as long as that makes progress.
+    pub(crate) async fn load(&self, image: &Image) -> Result<(), SandboxError> {
+        if image.keep == Keep::Memory {
+            let restored_bytes = || self.usage().memory_bytes;
+            return progress::follow(restored_bytes, self.await_answer(Request::Ping)).await;
+        }
+        progress::follow(|| self.progress(), self.unpack(image)).await?;
         match tokio::fs::read(image.path().join(MODES)).await {
             Err(why) if why.kind() == std::io::ErrorKind::NotFound => Ok(()),
             modes => self.ask(Request::Relock(modes?)).await,
         }
     }
 
-    async fn tar(
-        &self,
-        flags: &str,
-        stdin: impl AsyncRead + Unpin,
-        mut output: Output<impl AsyncWrite + Unpin>,
-    ) -> Result<(), SandboxError> {
-        let words = ["--file=-"].into_iter().chain(flags.split(' ')).map(String::from);
-        let arguments = self.tar.iter().cloned().chain(words).collect();
+    async fn unpack(&self, image: &Image) -> Result<(), SandboxError> {
+        let archive = File::open(image.path().join(ARCHIVE)).await?;
+        let archive = Counted(BufReader::with_capacity(BUFFER_BYTES, archive), &self.progress);
+        let mut output = Output { stdout: tokio::io::sink(), stderr: Vec::new(), room: usize::MAX };
+        let flags = EXTRACT.split(' ').map(String::from);
+        let arguments = self.tar.iter().cloned().chain(flags).collect();
         let program = Program { arguments, is_trusted: true, ..Program::default() };
-        match timeout(STEP_WITHIN, self.execute(program, stdin, &mut output))
-            .await
-            .unwrap_or(Ok(Exit::TimedOut))?
-        {
-            // Status 1 reports a file that has changed, in an archive that is otherwise complete.
-            Exit::Code(code @ (0 | 1)) if code == 0 || flags.contains(LENIENT) => {
-                Ok(output.stdout.flush().await?)
-            }
+        match self.execute(program, archive, &mut output).await? {
+            Exit::Code(0) => Ok(()),
             exit => Err(SandboxError::Failed(format!(
                 "tar ended with {exit:?}: {:.500}",
                 String::from_utf8_lossy(&output.stderr).trim()

@@ -1,4 +1,4 @@
-//! GNU `tar`, which packs the files of a sandbox. An image may have another `tar`, or none.
+//! GNU `tar`, which unpacks the files of a sandbox. An image may have another `tar`, or none.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

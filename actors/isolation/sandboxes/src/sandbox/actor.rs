@@ -16,7 +16,7 @@ use super::lifecycle::{Decision, Goal, Lifecycle, Work};
 use super::work::Body;
 use super::{Answer, SandboxMessage};
 use crate::access::{Access, Call, Outcome};
-use crate::instance::{Instance, Plan, STEP_WITHIN};
+use crate::instance::{Instance, Plan};
 use crate::link::{Request, STREAMS_MAX};
 use crate::{AuditRecord, Command, Done, Keep, SandboxError, State};
 
@@ -27,7 +27,8 @@ const FAILURE_SHOWN: Duration = Duration::from_secs(600);
 /// A message of the actor to itself. Numbers identify a step.
 pub(crate) enum Event {
     Worked(u64, Result<Body, SandboxError>),
-    Overdue(u64),
+    /// A hibernation had made this much progress 60 s ago.
+    Watched(u64, u64),
     Died(Weak<Instance>, SandboxError),
     Ran(Box<(AuditRecord, Result<Done, SandboxError>, Answer<Done>)>),
     Pinged(Result<(), SandboxError>, Answer<()>),
@@ -201,13 +202,15 @@ impl Sandbox {
     fn note(&mut self, event: Event, context: &Context<Self>) {
         match event {
             Event::Worked(step, result) if step == self.steps => _ = self.finish(result, context),
-            Event::Overdue(step) if step == self.steps => self.lifecycle.expire(),
+            Event::Watched(step, before) if step == self.steps => {
+                self.watch_progress(Some(before), context)
+            }
             Event::Died(dead, why)
                 if self.body.instance().is_some_and(|live| Arc::as_ptr(live) == dead.as_ptr()) =>
             {
                 self.failure = Some(why)
             }
-            Event::Worked(..) | Event::Overdue(_) | Event::Died(..) => {}
+            Event::Worked(..) | Event::Watched(..) | Event::Died(..) => {}
             Event::Ran(ran) => {
                 let (record, done, reply) = *ran;
                 (self.commands, self.used) = (self.commands - 1, Instant::now());
@@ -256,7 +259,7 @@ impl Sandbox {
                 }
                 Decision::Wait => self.waiting.push_back(waiter),
                 Decision::Overdue => waiter.refuse(SandboxError::failed(
-                    "the sandbox is still hibernating after 60 s: try again, or terminate it",
+                    "the sandbox is still hibernating, without progress for 60 s: try again, or terminate it",
                 )),
                 Decision::Refuse => {
                     // The creator may ask only after the start has failed.
@@ -315,7 +318,7 @@ impl Sandbox {
             SandboxMessage::Event(Event::Worked(step, result))
         });
         if let Work::Hibernate(_) = work {
-            context.send_after(STEP_WITHIN, SandboxMessage::Event(Event::Overdue(step)));
+            self.watch_progress(None, context);
         }
         self.publish(context);
     }

@@ -109,14 +109,17 @@ async fn start(plan: &Plan, image: Option<&Image>) -> Result<Body, SandboxError>
             tools::check(&plan.template.tools, |command| instance.run(command, None)).await?;
             shared.has_tools.lock().insert(plan.template_name.clone());
         }
-        let instance = Arc::new(instance);
-        match instance.assign(&shared.settings(&plan.id)).await {
-            // A file in the way of the working directory must not lock the other files in their image.
-            Err(SandboxError::Invalid(_)) if image.is_some() => Ok(Body::Live(instance)),
-            assigned => assigned.map(|()| Body::Live(instance)),
-        }
+        Ok::<_, SandboxError>(Arc::new(instance))
     });
-    started.await.map_err(|_| {
+    let instance = started.await.map_err(|_| {
         SandboxError::Failed(format!("the sandbox did not start within {} s", within.as_secs()))
-    })?
+    })??;
+    if let Some(image) = image {
+        instance.load(image).await?;
+    }
+    match instance.assign(&shared.settings(&plan.id)).await {
+        // A file in the way of the working directory must not lock the other files in their image.
+        Err(SandboxError::Invalid(_)) if image.is_some() => Ok(Body::Live(instance)),
+        assigned => assigned.map(|()| Body::Live(instance)),
+    }
 }

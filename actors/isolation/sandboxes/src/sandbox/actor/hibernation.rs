@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use umbel_actors::simple::Context;
 
 use super::{Event, Sandbox};
-use crate::instance::{Image, Plan};
+use crate::instance::{Image, Plan, STEP_WITHIN};
 use crate::restart::without_memory;
 use crate::sandbox::SandboxMessage;
 use crate::sandbox::lifecycle::{Decision, Goal, Lifecycle, Work};
@@ -26,6 +26,17 @@ impl Sandbox {
         (sandbox.lifecycle, sandbox.body) = (Lifecycle::hibernated(), Body::Stored(image));
         (sandbox.has_run, sandbox.used) = (true, used);
         sandbox
+    }
+
+    /// Fails the callers of a hibernation that has made no progress since the last look.
+    pub(super) fn watch_progress(&mut self, before: Option<u64>, context: &Context<Self>) {
+        match self.body.instance().filter(|_| self.step.is_some()).map(|it| it.progress()) {
+            Some(now) if before != Some(now) => {
+                let event = Event::Watched(self.steps, now);
+                context.send_after(STEP_WITHIN, SandboxMessage::Event(event));
+            }
+            _ => self.lifecycle.expire(),
+        }
     }
 
     /// Continues after a failed step, if the schedule has begun it.
@@ -55,7 +66,19 @@ impl Sandbox {
         }
         self.scheduled = None;
         let has_jobs = self.access.close();
+        let shared = self.plan.shared.clone();
+        let together = shared.closing.read().await;
         self.complete_step(context).await;
+        self.hibernate_for_shutdown(has_jobs, context).await;
+        drop(together);
+        if self.body.instance().is_some() {
+            // The unfinished images of other sandboxes may have filled the disk.
+            let _alone = shared.closing.write().await;
+            self.hibernate_for_shutdown(has_jobs, context).await;
+        }
+    }
+
+    async fn hibernate_for_shutdown(&mut self, has_jobs: bool, context: &Context<Self>) {
         if self.body.instance().is_none() {
             return;
         }
