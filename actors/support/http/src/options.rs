@@ -37,6 +37,9 @@ pub struct HttpOptions {
     pub deadline: Duration,
     /// Maximum time that a client may stop reading its response. After that the connection is
     /// closed. Default: 30 s.
+    ///
+    /// TCP reports the reading in steps of 100 KiB or more, so raise this for clients that read
+    /// only a few kilobytes a second.
     pub stall: Duration,
 }
 

@@ -269,6 +269,12 @@ impl Acceptor {
         if let Err(why) = stream.set_nodelay(true) {
             tracing::debug!(%peer, %why, "failed to set TCP_NODELAY; responses may be delayed");
         }
+        // Linux would queue megabytes, and report room only when a third of them is read. A slow
+        // client would then look like one that has stopped.
+        #[cfg(target_os = "linux")]
+        if let Err(why) = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(64 << 10) {
+            tracing::debug!(%peer, %why, "failed to set TCP_NOTSENT_LOWAT; slow clients may be cut");
+        }
         let context = self.context.clone();
         tokio::spawn(context.serve(stream, peer, self.stage.clone(), permit));
     }

@@ -18,6 +18,8 @@ use crate::failure::Failure;
 
 /// The time that running requests get at the end of the server.
 const GRACE: Duration = Duration::from_secs(5);
+/// The time for which a client may pause a download. Only clients with the token get long responses.
+const STALL: Duration = Duration::from_secs(600);
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const TOKEN_VARIABLE: &str = "UMBEL_SANDBOX_TOKEN";
 
@@ -74,7 +76,8 @@ async fn serve(args: &ServeArgs) -> Result<ExitCode, Failure> {
         }
         let routes = Routes::new();
         let _mounted = sandboxes.mount(&routes, token)?;
-        let options = HttpOptions { deadline: args.request_timeout, ..HttpOptions::default() };
+        let options =
+            HttpOptions { deadline: args.request_timeout, stall: STALL, ..HttpOptions::default() };
         let server = HttpServer::builder(routes).listen(args.listen.to_string()).options(options);
         let server = server.start().await.map_err(Failure::unexpected)?;
         for address in server.addresses() {
