@@ -42,7 +42,7 @@ pub(crate) struct RunArgs {
     /// Stop the script if it needs more memory
     #[arg(long, value_name = "SIZE", default_value = "256M", value_parser = size)]
     memory: u64,
-    /// Stop the script if it prints more
+    /// Stop the script if it prints more; the files of --files count too
     #[arg(long, value_name = "SIZE", default_value = "2M", value_parser = size)]
     max_output: u64,
     /// The value of the script's variable input_data

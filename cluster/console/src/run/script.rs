@@ -230,6 +230,10 @@ fn report(done: &Done, code: &Code, args: &RunArgs) -> io::Result<()> {
         Ended::OutOfMemory => {
             format!("needed more than {} MiB of memory; --memory allows more", args.memory >> 20)
         }
+        Ended::OutputCut if args.files.is_some() => format!(
+            "has more than 1000 files, or more than {} bytes of files and output; --max-output allows more bytes",
+            args.max_output
+        ),
         Ended::OutputCut => {
             format!("printed more than {} bytes; --max-output allows more", args.max_output)
         }

@@ -115,9 +115,16 @@ def save_charts(pyplot):
 
 def send_files(script):
     """Sends the regular files of the working directory, except hidden ones and the code."""
+    device = os.stat(home).st_dev
+
+    def own(directory, names):
+        # An interpreter below /tmp is mounted into the working directory.
+        paths = (os.path.join(directory, name) for name in sorted(names) if not name.startswith("."))
+        return [path for path in paths if os.path.exists(path) and os.lstat(path).st_dev == device]
+
     for directory, folders, names in os.walk(home, onerror=lambda error: print(error, file=sys.__stderr__)):
-        folders[:] = sorted(name for name in folders if not name.startswith("."))
-        for path in (os.path.join(directory, name) for name in sorted(names) if not name.startswith(".")):
+        folders[:] = map(os.path.basename, own(directory, folders))
+        for path in own(directory, names):
             if path == script or os.path.islink(path) or not os.path.isfile(path):
                 continue
             try:
