@@ -115,12 +115,13 @@ def save_charts(pyplot):
 
 def send_files(script):
     """Sends the regular files of the working directory, except hidden ones and the code."""
-    device = os.stat(home).st_dev
+    # With namespaces, an interpreter below /tmp is mounted into the working directory. Without them,
+    # each file of an overlay can look like a mount.
+    has_mounts = os.path.ismount(home)
 
     def own(directory, names):
-        # An interpreter below /tmp is mounted into the working directory.
         paths = (os.path.join(directory, name) for name in sorted(names) if not name.startswith("."))
-        return [path for path in paths if os.path.exists(path) and os.lstat(path).st_dev == device]
+        return [path for path in paths if not (has_mounts and os.path.ismount(path))]
 
     for directory, folders, names in os.walk(home, onerror=lambda error: print(error, file=sys.__stderr__)):
         folders[:] = map(os.path.basename, own(directory, folders))
