@@ -26,7 +26,7 @@ use crate::link::{CHUNK_BYTES, Item, Packing, Stream};
 const PATH_BYTES_MAX: usize = 4095;
 const PAGE_BYTES: usize = 4096;
 const READ_BYTES: usize = 256 << 10;
-/// Maximum size of the holes that are found by reading them.
+/// Maximum size of all holes that are found by reading them. It limits the time of the search.
 const SEARCHED_BYTES_MAX: u64 = 16 << 30;
 /// The number of searched bytes after which the application gets a sign of progress.
 const SIGN_EVERY_BYTES: u64 = 64 << 20;
@@ -40,6 +40,7 @@ pub(super) async fn send(home: &Path, packing: Packing, stream: &Stream) -> io::
         unsent: Vec::new(),
         buffer: vec![0; READ_BYTES],
         data_bytes: 0,
+        searched_bytes: 0,
         linked: BTreeMap::new(),
         unvisited: Vec::new(),
     };
@@ -67,6 +68,8 @@ struct Archive<'a> {
     buffer: Vec<u8>,
     /// The size of all files so far, without their holes.
     data_bytes: u64,
+    /// The size of all files that were searched for holes.
+    searched_bytes: u64,
     /// The first path of each file that has several.
     linked: BTreeMap<(u64, u64), PathBuf>,
     unvisited: Vec<(PathBuf, Stat)>,
@@ -127,7 +130,7 @@ impl Archive<'_> {
     async fn add_file(&mut self, file: &File, path: &Path) -> io::Result<()> {
         let stat = fs::fstat(file)?;
         let size = stat.st_size as u64;
-        let parts = if self.packing.searches_holes && size > PAGE_BYTES as u64 {
+        let parts = if self.packing.searches_holes {
             self.search_data(file, size).await?
         } else if stat.st_blocks as u64 * 512 < size {
             seek_data(file, size)?
@@ -153,8 +156,10 @@ impl Archive<'_> {
 
     /// Returns the parts of a file between its pages of zeros.
     async fn search_data(&mut self, file: &File, size: u64) -> io::Result<Vec<Range<u64>>> {
-        if size > self.packing.disk_bytes + SEARCHED_BYTES_MAX {
-            let why = format!("its holes exceed {} GiB; remove it", SEARCHED_BYTES_MAX >> 30);
+        self.searched_bytes += size;
+        if self.searched_bytes > self.packing.disk_bytes + SEARCHED_BYTES_MAX {
+            let gib = SEARCHED_BYTES_MAX >> 30;
+            let why = format!("the holes of all files exceed {gib} GiB; remove sparse files");
             return Err(io::Error::other(why));
         }
         let mut parts = Vec::<Range<u64>>::new();

@@ -51,13 +51,14 @@ async fn sparse_files_links_and_unusual_names_are_the_same_after_a_hibernation()
 }
 
 #[tokio::test]
-async fn a_container_with_more_empty_files_than_its_disk_has_pages_is_resumed() {
+async fn a_container_with_more_files_without_data_than_its_disk_has_pages_is_resumed() {
     let Some(place) = Place::at(Level::Container, |_| {}).await else { return };
     place.register("tiny", "resources = { memory_gb = 0.125, disk_gb = 0.001 }");
     let sandbox = place.create("tiny").await;
     // Long paths fill an archive with few files.
     let many = "import os; deep = '/'.join(['d' * 250] * 15); os.makedirs(deep); os.chdir(deep)
-for n in range(800): os.close(os.open(str(n), os.O_CREAT))";
+for n in range(800):
+    with open(str(n), 'w') as file: file.truncate(n % 2)";
     output(&sandbox, many).await;
     sandbox.hibernate(Keep::Files).await.unwrap();
     assert_eq!(shell(&sandbox, "find . -type f | wc -l").await, "800");
