@@ -198,7 +198,9 @@ impl Instance {
     async fn receive_archive(&self, to: File, template: &Template) -> Result<(), SandboxError> {
         let quota = template.resources.quota();
         let searches_holes = template.isolation == Level::Container;
-        let packing = Packing { disk_bytes: quota.disk_bytes, searches_holes };
+        // The kernel rounds the size of the disk up to whole pages.
+        let disk_bytes = quota.disk_bytes.next_multiple_of(rustix::param::page_size() as u64);
+        let packing = Packing { disk_bytes, searches_holes };
         let stream = self.link.open(Request::Pack(packing));
         let mut to = BufWriter::with_capacity(BUFFER_BYTES, to);
         // In a container, only the memory limits the number of empty files, and each has a header.

@@ -65,6 +65,18 @@ for n in range(800):
 }
 
 #[tokio::test]
+async fn a_sandbox_whose_disk_is_full_is_resumed() {
+    for place in places().await {
+        // This size is no multiple of a page.
+        place.register("tiny", "resources = { memory_gb = 0.125, disk_gb = 0.001 }");
+        let sandbox = place.create("tiny").await;
+        let before = shell(&sandbox, "! cat /dev/urandom >full; cksum full").await;
+        sandbox.hibernate(Keep::Files).await.unwrap();
+        assert_eq!(shell(&sandbox, "cksum full").await, before);
+    }
+}
+
+#[tokio::test]
 async fn a_path_that_a_resume_could_not_create_fails_the_hibernation() {
     for place in places().await {
         let sandbox = place.create("small").await;
