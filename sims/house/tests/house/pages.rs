@@ -11,6 +11,9 @@ const DOCTESTS: &str = "examples/lib.rs";
 /// The page that `umbel-sims` includes in its rustdoc, as `sims/GUIDE.md`, and compiles there.
 const GUIDE: &str = "docs/guides/simulation.md";
 
+/// The pages whose code the test in `examples/tutorial` compares with the programs of that package.
+pub(crate) const TUTORIAL: &str = "docs/tutorial/";
+
 fn check(pages: &[(String, String)], doctests: &str) -> Vec<String> {
     let contents = pages.iter().find(|(page, _)| page == CONTENTS).map_or("", |(_, text)| text);
     let listed: Vec<_> = links(contents).map(|(file, _)| target(CONTENTS, file)).collect();
@@ -20,7 +23,10 @@ fn check(pages: &[(String, String)], doctests: &str) -> Vec<String> {
             violations.push(format!("{CONTENTS} has no link to {page}"));
         }
         let has_rust = text.lines().any(|line| line.trim_start().starts_with("```rust"));
-        if has_rust && page != GUIDE && !doctests.contains(&format!("include_str!(\"../{page}\")"))
+        let is_compiled_elsewhere = page == GUIDE || page.starts_with(TUTORIAL);
+        if has_rust
+            && !is_compiled_elsewhere
+            && !doctests.contains(&format!("include_str!(\"../{page}\")"))
         {
             violations.push(format!("{page} has Rust code, but {DOCTESTS} does not include it"));
         }

@@ -1,5 +1,6 @@
 //! Documents name only files and headings that exist, and speak of Umbel alone.
 
+use crate::pages::TUTORIAL;
 use crate::{files, none, root};
 
 /// Returns the links in `text` that stay in the repository, as file and anchor. Either can be empty.
@@ -22,7 +23,11 @@ fn every_file_that_a_document_names_is_there() {
     let mut missing = Vec::new();
     for (document, text) in files(&root(), &[".md"]) {
         let folder = root().join(&document).parent().expect("a file has one").to_owned();
-        for name in named(&text) {
+        // The tutorial names the sources of its reader's package.
+        let is_readers = |name: &&str| {
+            document.starts_with(TUTORIAL) && name.ends_with(".rs") && !name.starts_with("..")
+        };
+        for name in named(&text).into_iter().filter(|name| !is_readers(name)) {
             // Links start at the document's folder, paths of source files at the repository's root.
             if !folder.join(name).exists() && !root().join(name).exists() {
                 missing.push(format!("{document} names {name}, which is not there"));

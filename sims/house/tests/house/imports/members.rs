@@ -417,6 +417,13 @@ pub(super) const TABLE: &[Member] = &[
         others: None,
     },
     Member { name: "shop", folder: "examples/shop", ours: ALL, ours_in_tests: ALL, others: None },
+    Member {
+        name: "tutorial",
+        folder: "examples/tutorial",
+        ours: &["umbel", "umbel-sims"],
+        ours_in_tests: &[],
+        others: None,
+    },
     Member { name: "umbel-sims", folder: "sims", ours: ALL, ours_in_tests: ALL, others: None },
     Member {
         name: "umbel-hosts",

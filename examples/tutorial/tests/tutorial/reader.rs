@@ -1,0 +1,157 @@
+//! A reader in an empty folder, who writes the files of the pages and types their commands.
+//!
+//! Nothing is compiled here. For `cargo`, the reader takes the program of this package whose sources
+//! are the same as the files in the folder, byte for byte.
+
+use std::fs;
+use std::ops::RangeInclusive;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tempfile::TempDir;
+use tokio::net::TcpSocket;
+use tokio::process::Command;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::output::matches;
+use crate::page::{Step, steps};
+use crate::shell::Shell;
+
+/// Maximum time of a command. It is far longer than one needs, to catch a program that hangs.
+const TIMEOUT: Duration = Duration::from_secs(240);
+
+/// The ports on the pages.
+const PORTS: [&str; 6] = [":7401", ":7402", ":7403", ":8081", ":8082", ":8083"];
+
+/// Commands that only look. The reader repeats them until the cluster has got as far as the page.
+const VIEWS: [&str; 3] = ["umbel members", "umbel status", "umbel why"];
+
+pub(crate) struct Reader {
+    shell: Shell,
+    folder: TempDir,
+    /// A socket for each of [`PORTS`]. It never listens, and keeps its port free for the node.
+    sockets: [TcpSocket; 6],
+}
+
+impl Reader {
+    pub(crate) fn new(database: Option<&str>) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path();
+        for name in ["bin", "examples", "src", "target/debug/examples"] {
+            fs::create_dir_all(path.join(name)).unwrap();
+        }
+        let umbel = std::env::var_os("TEST_UMBEL").map_or(built().join("umbel"), PathBuf::from);
+        let umbel = umbel.canonicalize().expect("`cargo build -p umbel-cli` has built the command");
+        symlink(umbel, path.join("bin/umbel")).unwrap();
+
+        let mut bash = Command::new("bash");
+        let programs = format!("{}/bin:{}", path.display(), std::env::var("PATH").unwrap());
+        // A proxy, a filter of logs or a backtrace from the environment would change the output.
+        bash.env_clear().env("PATH", programs).env("HOME", path).current_dir(path);
+        bash.env("UMBEL_RUN_DIR", path.join("run")).envs(database.map(|url| ("DATABASE_URL", url)));
+        let sockets = PORTS.map(|_| {
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.set_reuseaddr(true).unwrap();
+            socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+            socket
+        });
+        Self { shell: Shell::start(bash), folder, sockets }
+    }
+
+    /// Writes the files of all chapters up to the last of these, and runs the commands of these.
+    pub(crate) async fn follow(mut self, chapters: RangeInclusive<usize>) {
+        for chapter in 1..=*chapters.end() {
+            for step in steps(chapter) {
+                match step {
+                    Step::Write { file, text } => self.write(&file, &text),
+                    Step::Replace { file, old, new } => {
+                        let text = fs::read_to_string(self.folder.path().join(&file)).unwrap();
+                        let old = self.with_free_ports(&old);
+                        assert_eq!(text.matches(&old).count(), 1, "{file} must have once:\n{old}");
+                        self.write(&file, &text.replace(&old, &new));
+                    }
+                    Step::Run { command, output } if chapters.contains(&chapter) => {
+                        self.check(&command, &output).await;
+                    }
+                    Step::Run { .. } => {}
+                }
+            }
+        }
+    }
+
+    fn write(&self, file: &str, text: &str) {
+        fs::write(self.folder.path().join(file), self.with_free_ports(text)).unwrap();
+    }
+
+    fn with_free_ports(&self, text: &str) -> String {
+        PORTS.iter().zip(&self.sockets).fold(text.to_owned(), |text, (port, socket)| {
+            text.replace(port, &format!(":{}", socket.local_addr().unwrap().port()))
+        })
+    }
+
+    async fn check(&mut self, command: &str, page: &str) {
+        let (typed, began) = (self.without_cargo(&self.with_free_ports(command)), Instant::now());
+        loop {
+            let output = timeout(TIMEOUT, self.shell.run(&typed)).await;
+            let output = output.unwrap_or_else(|_| format!("nothing within {TIMEOUT:?}"));
+            if matches(page, &output) {
+                return println!("$ {command}    # {:.1?}\n{output}", began.elapsed());
+            }
+            let is_view = VIEWS.iter().any(|view| command.starts_with(view));
+            assert!(
+                is_view && began.elapsed() < TIMEOUT,
+                "$ {command}\n--- the page shows\n{page}\n--- the output is\n{output}\n{}",
+                self.logs()
+            );
+            sleep(Duration::from_millis(250)).await;
+        }
+    }
+
+    /// Does the work of `cargo` in a command, and returns the rest.
+    fn without_cargo(&self, command: &str) -> String {
+        if let Some(rest) = command.strip_prefix("cargo run -q --example simulate") {
+            self.build("examples/simulate.rs", "target/debug/examples/simulate").to_owned() + rest
+        } else if let Some(rest) = command.strip_prefix("cargo run -q") {
+            let arguments = rest.strip_prefix(" --").unwrap_or(rest);
+            self.build("src/main.rs", "target/debug/jukebox").to_owned() + arguments
+        } else if command == "cargo build -q" {
+            self.build("src/main.rs", "target/debug/jukebox");
+            "true".into()
+        } else {
+            command.into()
+        }
+    }
+
+    /// Links `program` to the one that was compiled from the reader's `src/lib.rs` and `main`.
+    fn build<'a>(&self, main: &str, program: &'a str) -> &'a str {
+        let folder = self.folder.path();
+        let written = ["src/lib.rs", main].map(|it| fs::read_to_string(folder.join(it)).unwrap());
+        let roots = Path::new(env!("CARGO_MANIFEST_DIR")).join("programs");
+        let root = roots.read_dir().unwrap().map(|it| it.unwrap().path()).find(|root| {
+            // The only texts in quotes are the paths of its two sources.
+            let root = fs::read_to_string(root).unwrap();
+            let sources = root.split('"').skip(1).step_by(2);
+            sources.map(|it| fs::read_to_string(roots.join(it)).unwrap()).eq(written.clone())
+        });
+        let root =
+            root.unwrap_or_else(|| panic!("no program has this code:\n{}", written.concat()));
+        let programs = std::env::var_os("TEST_TUTORIAL_PROGRAMS").map_or(built(), PathBuf::from);
+        let compiled = programs.join(format!("tutorial-{}", root.file_stem().unwrap().display()));
+        let _ = fs::remove_file(folder.join(program));
+        symlink(compiled.canonicalize().expect("it is built"), folder.join(program)).unwrap();
+        program
+    }
+
+    fn logs(&self) -> String {
+        let logs = ["a.log", "b.log", "c.log"].into_iter().filter_map(|name| {
+            Some(format!("--- {name}\n{}", fs::read_to_string(self.folder.path().join(name)).ok()?))
+        });
+        logs.collect()
+    }
+}
+
+/// Returns the folder in which cargo has put the programs of the workspace.
+fn built() -> PathBuf {
+    Path::new(env!("CARGO_BIN_EXE_tutorial-actor")).parent().unwrap().to_owned()
+}
