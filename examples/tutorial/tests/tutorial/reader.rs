@@ -18,8 +18,8 @@ use crate::output::matches;
 use crate::page::{Step, steps};
 use crate::shell::Shell;
 
-/// Maximum time of a command. It is far longer than one needs, to catch a program that hangs.
-const TIMEOUT: Duration = Duration::from_secs(240);
+/// Maximum time of a command. A stall of the machine can leave a finding for five minutes.
+const TIMEOUT: Duration = Duration::from_secs(360);
 
 /// The ports on the pages.
 const PORTS: [&str; 6] = [":7401", ":7402", ":7403", ":8081", ":8082", ":8083"];
