@@ -78,6 +78,8 @@ pub(crate) enum Note {
     WentBack { shard: u8, commits: i64 },
     /// The failure of an attempt is committed. `mail` has the reason and the time of the next one.
     Failed(Mail),
+    /// The success of mail that had failed before is committed.
+    Passed(Mail),
     /// This number of turns is committed.
     Committed(usize),
 }

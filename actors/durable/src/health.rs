@@ -4,6 +4,7 @@
 //! the observer of the node.
 
 mod condition;
+mod failing;
 mod lag;
 mod survey;
 mod view;
@@ -122,7 +123,9 @@ impl Reporter {
                     );
                 }
             }
+            Note::Passed(mail) => self.health.update(kind, |it| it.failing.passed(&mail)),
             Note::Failed(mail) => {
+                self.health.update(kind, |it| it.failing.failed(&mail));
                 self.failed_attempts.increment(1);
                 let (key, attempts, why) = (&*mail.key, mail.attempts, mail.error.as_deref());
                 if mail.due == NEVER && self.logs("dead") {

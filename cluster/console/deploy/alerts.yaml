@@ -128,6 +128,11 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: "The durable actors {{ $labels.kind }} of {{ $labels.job }} have dead letters", command: umbel why stored_dead_letters }
+      - alert: UmbelFailingMail
+        expr: max by (job) (umbel_attention{rule="failing_mail"}) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations: { summary: "Stored messages of {{ $labels.job }} keep failing", command: umbel why failing_mail }
       - alert: UmbelLateMail
         expr: max by (job, kind) (umbel_durable_mail_late_seconds and on (job, instance) umbel_durable_outage_seconds == 0) > 300
         for: 5m

@@ -184,6 +184,10 @@ impl Engine {
         self.observe(Step::Answered { turn: done.turn });
         if let Some(mail) = done.failure.take() {
             self.note(Note::Failed(*mail));
+        } else if let Job::Mail(it) = &done.job
+            && it.mail.error.is_some()
+        {
+            self.note(Note::Passed(it.mail.clone()));
         }
         if !self.is_current(&done) {
             return self.finish(done.job, done.outcome);

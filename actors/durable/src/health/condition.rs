@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::failing::Failing;
 use super::lag::Lag;
 use crate::limits::millis;
 use crate::store::Backlog;
@@ -19,6 +20,9 @@ const CLAIMS_GAP: Duration = Duration::from_secs(60);
 
 /// The time for which a loss of commits is shown.
 const LOSS_SHOWN: Duration = Duration::from_secs(15 * 60);
+
+/// The time beyond that for a turn in which the next attempt of a failed message is expected.
+const ATTEMPT_WITHIN: Duration = Duration::from_secs(30);
 
 /// Maximum number of kinds that are kept of a survey.
 const KINDS_MAX: usize = 1000;
@@ -43,6 +47,7 @@ pub(super) struct Kind {
     pub(super) workers: usize,
     pub(super) turn_within: Duration,
     pub(super) outage: Option<Outage>,
+    pub(super) failing: Failing,
     /// The last time at which another process claimed each shard, and how often it did so in a row.
     claims: BTreeMap<u8, (Instant, u32)>,
     /// The last time at which the database went back, and the commits that it lost.
@@ -83,6 +88,8 @@ pub(super) struct KindReading {
     pub(super) shards: u64,
     contested: u64,
     lost_commits: u64,
+    failing: u64,
+    failure: Option<String>,
     pub(super) projections: Vec<Lag>,
 }
 
@@ -119,6 +126,10 @@ impl Conditions {
         };
         match result {
             Ok((backlogs, lags)) => {
+                for kind in self.kinds.values_mut() {
+                    let patience = millis(kind.turn_within.saturating_add(ATTEMPT_WITHIN));
+                    kind.failing.expire(wall.saturating_sub(patience));
+                }
                 let mut kinds = BTreeMap::from_iter(backlogs.into_iter().take(KINDS_MAX).map(mail));
                 for (kind, lag) in lags {
                     kinds.entry(kind).or_default().projections.push(lag);
@@ -138,7 +149,10 @@ impl Conditions {
         let mut kinds = BTreeMap::<&str, KindReading>::new();
         let mut outages = Vec::from_iter(&self.outage);
         for (name, kind) in &self.kinds {
+            let (failing, failure) = kind.failing.read();
             let reading = KindReading {
+                failing,
+                failure,
                 runs: kind.workers > 0,
                 turn_within_ms: millis(kind.turn_within).unsigned_abs(),
                 shards: shards(name),

@@ -52,6 +52,8 @@ struct KindReading {
     shards: u64,
     contested: u64,
     lost_commits: u64,
+    failing: u64,
+    failure: Option<String>,
     projections: Vec<Projection>,
 }
 
@@ -119,6 +121,8 @@ impl Reading {
                 shards: it.shards,
                 contested: it.contested,
                 lost_commits: it.lost_commits,
+                failing: it.failing,
+                failure: it.failure.as_deref().map(clean),
                 outage_ms: self.outage.as_ref().map(|_| self.outage_ms),
             }],
             projections: it.projections.iter().map(shown).collect(),
@@ -174,11 +178,13 @@ impl Observer {
         findings
     }
 
-    /// Returns this node's rows of the kinds whose names begin with `name`.
+    /// Returns this node's rows of the kinds whose names begin with `name`, or that have such a projection.
     pub(crate) fn durable(&self, name: &str) -> Data {
         let mut data = Data::default();
         for (_, reading) in self.durable_readings() {
-            data.durable.extend(reading.rows(&self.me).filter(|it| it.name.starts_with(name)));
+            data.durable.extend(reading.rows(&self.me).filter(|kind| {
+                kind.name.starts_with(name) || kind.projections.iter().any(|it| it.name == name)
+            }));
         }
         data
     }

@@ -29,7 +29,7 @@ pub(crate) const COUNTED_MAX: usize = 100;
 const UNLISTED: &str = " This node has at least";
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 40] = [
+pub(crate) const NAMES: [&str; 41] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -68,6 +68,7 @@ pub(crate) const NAMES: [&str; 40] = [
     "database_went_back",
     "shards_contested",
     "stored_dead_letters",
+    "failing_mail",
     "late_mail",
     "projection_stalled",
 ];
@@ -152,7 +153,16 @@ impl Data {
             };
             let has_name =
                 it.subject.starts_with(name) || it.subject.ends_with(&format!("/{name}"));
+            // Nodes whose shared log is in a failed database hold no shards, so only their lease names it.
+            let blames_database =
+                name == "database" && it.rule == "no_quorum" && it.cause.contains("database");
+            let names_projection = it.rule == "projection_stalled"
+                && self.durable.iter().any(|kind| {
+                    kind.name == it.subject && kind.stalled().any(|it| it.name == name)
+                });
             involves(name)
+                || blames_database
+                || names_projection
                 || it.rule == name
                 || name.split_once("..").is_some_and(explains_link)
                 || (!is_node && (has_name || self.stops_holder(it, name)))

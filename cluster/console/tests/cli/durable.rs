@@ -32,6 +32,10 @@ impl Order {
         if self.is_open { Ok(()) } else { Err(format!("it is closed to {} bytes", card.len())) }
     }
 
+    pub fn charge(&mut self) -> Result<(), umbel::durable::Failure> {
+        if self.is_open { Ok(()) } else { Err("the bank is down".into()) }
+    }
+
     pub fn payments(&self) -> u64 {
         self.payments
     }

@@ -23,7 +23,9 @@ pub(crate) fn outage(node: &str, cause: &str, for_ms: u64) -> Finding {
 
 /// Applies the rules to a node's own row of a kind.
 pub(crate) fn of_node(kind: &DurableKind) -> Vec<Finding> {
-    let on = |node| [went_back(&kind.name, node), contested(&kind.name, node)];
+    let on = |node| {
+        [went_back(&kind.name, node), contested(&kind.name, node), failing(&kind.name, node)]
+    };
     let stored = [dead_letters(kind), late_mail(kind), projection_stalled(kind)];
     kind.nodes.iter().flat_map(on).chain(stored).flatten().collect()
 }
@@ -83,6 +85,21 @@ fn contested(kind: &str, DurableNode { node, contested, .. }: &DurableNode) -> O
             .next("Find the other program among the clients of the database.")
             .next("Stop it, give it a database of its own, or start its `Durables` on the ownership of this cluster.")
     })
+}
+
+fn failing(
+    kind: &str,
+    DurableNode { node, failing, failure, .. }: &DurableNode,
+) -> Option<Finding> {
+    let why = failure.as_deref()?.trim_end_matches('.');
+    let title = format!("Stored messages to the durable actors {kind} keep failing.");
+    let finding = Finding::warning("failing_mail", VIEW, title)
+        .about(kind, &[node])
+        .cause(&format!("The last error on {node} is: {why}."))
+        .evidence(format!("{node} has seen {} fail five times or more: {why}", count(*failing, "message")))
+        .consequence("Each is tried again after a pause, and becomes a dead letter after its last attempt. A periodic reminder loses its ticks.")
+        .next("Remove the cause of the error. The next attempts then succeed by themselves.");
+    Some(finding)
 }
 
 fn dead_letters(kind: &DurableKind) -> Option<Finding> {

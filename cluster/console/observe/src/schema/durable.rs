@@ -53,6 +53,10 @@ pub struct DurableNode {
     pub contested: u64,
     /// Number of confirmed commits that the database has recently lost.
     pub lost_commits: u64,
+    /// Number of the stored messages that keep failing there, up to 1,000.
+    pub failing: u64,
+    /// The last error of these messages.
+    pub failure: Option<String>,
     /// The time for which its calls of the database have failed, if they do.
     pub outage_ms: Option<u64>,
 }

@@ -12,6 +12,12 @@ use crate::screen::{Body, Cell, Medium, Row, Screen, Section, Tone, figure, soft
 /// Number of nodes that are named in a row.
 const NAMED_MAX: usize = 4;
 
+/// The age from which an event that is not applied makes its projection count as behind.
+const BEHIND_FROM_MS: u64 = 5000;
+
+/// The age from which a survey is outdated. A node makes one every 5 s.
+const OUTDATED_FROM_MS: u64 = 15_000;
+
 pub(super) fn screen(request: &Request, answer: &Answer) -> Screen {
     let data = &answer.data;
     let amount = match (data.durable.len() as u64).saturating_add(answer.left_out) {
@@ -60,6 +66,8 @@ fn state(kind: &DurableKind) -> Cell {
         Tone::Warning.text("not run")
     } else if kind.is_late() {
         Tone::Warning.text("late")
+    } else if kind.nodes.iter().any(|it| it.failing > 0) {
+        Tone::Warning.text("failing")
     } else {
         text("running")
     }
@@ -77,6 +85,8 @@ fn projection(kind: &DurableKind, it: &Projection) -> Row {
     let state = match it.error {
         Some(_) => Tone::Warning.text("stopped"),
         None if kind.is_stalled(it) => Tone::Warning.text("late"),
+        None if kind.surveyed_ms_ago >= Some(OUTDATED_FROM_MS) => Tone::Warning.text("unknown"),
+        None if it.late_ms >= BEHIND_FROM_MS => text("behind"),
         None => text("current"),
     };
     let cells = vec![

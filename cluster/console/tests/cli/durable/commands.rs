@@ -325,3 +325,30 @@ fn a_development_node_allows_all_that_concerns_dead_letters() {
     until_text(&[allows], || stdout(&run(command(&["members", "--json"]))));
     assert!(stdout(&run(command(&["durable"]))).starts_with("No durable actors"));
 }
+
+#[test]
+fn a_projection_is_current_only_if_a_recent_survey_found_no_old_event() {
+    let directory = TempDir::new().unwrap();
+    let socket = directory.path().join("a.sock");
+    let listener = UnixListener::bind(&socket).unwrap();
+    let cases = [(900, 200, "current"), (900, 44_000, "behind"), (24_000, 200, "unknown")];
+    std::thread::spawn(move || {
+        for (ago, late, _) in cases {
+            let mut answer = <umbel_observe::schema::Answer>::default();
+            let kind = serde_json::json!({
+                "name": "order", "surveyed_ms_ago": ago, "projections": [{"name": "sales", "late_ms": late}],
+            });
+            answer.data.durable.push(serde_json::from_value(kind).unwrap());
+            (answer.v, answer.kind) = (1, "durable".to_owned());
+            let (mut stream, _) = listener.accept().unwrap();
+            BufReader::new(&stream).skip_until(b'\n').unwrap();
+            writeln!(stream, "{}", serde_json::to_string(&answer).unwrap()).unwrap();
+        }
+    });
+    for (_, _, state) in cases {
+        let mut command = umbel(&["durable"]);
+        command.arg("--socket").arg(&socket);
+        let text = stdout(&run(command));
+        assert!(text.lines().any(|it| it.starts_with("sales") && it.contains(state)), "{text}");
+    }
+}

@@ -9,7 +9,7 @@ use umbel::System;
 use umbel::durable::{Actors, Cursor, Durables};
 use umbel_actors::Clock;
 use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
-use umbel_observe::schema::{Answer, Finding, Request};
+use umbel_observe::schema::{Answer, Data, Finding, Request};
 use umbel_protocol::Identity;
 
 use super::{Database, Fault, HOUR, Invoice, Order};
@@ -139,6 +139,7 @@ fn a_projection_is_reported_while_it_is_late_or_has_stopped() {
         assert!(found.title.starts_with("The projection sales of order is "), "{found:?}");
         assert!(found.evidence[0].starts_with("sales has not applied 3 events"), "{found:?}");
         assert_eq!(gauges(), [60.0, 0.0]);
+        assert_eq!(shop.ask(Request::get("why").named("sales")).await.data.summary, found.title);
 
         let next = shop.orders.events(&Cursor::default()).await.unwrap().next;
         shop.database.follow(&next, None);
@@ -216,4 +217,28 @@ fn the_survey_ends_with_its_system_and_does_not_keep_an_unused_store() {
         sleep(SECOND / 100).await;
         assert_eq!(stores(), 0);
     });
+}
+
+#[test]
+fn a_message_that_keeps_failing_is_reported_with_its_error_until_it_succeeds() {
+    with_shop(async |shop| {
+        shop.orders.get("o").charge().tell().await.unwrap();
+        shop.after(10, &[]).await;
+        let found = &shop.after(80, &["failing_mail"]).await[0];
+        assert_eq!(found.cause, "The last error on a is: the bank is down.");
+        shop.orders.get("o").open().await.unwrap();
+        shop.after(80, &[]).await;
+    });
+}
+
+#[test]
+fn why_database_leads_to_a_lost_quorum_only_if_the_database_is_its_cause() {
+    let found = |cause: &str| {
+        let (mut data, mut finding) = (Data::default(), Finding::default());
+        (finding.rule, finding.subject) = ("no_quorum".to_owned(), "a".to_owned());
+        cause.clone_into(&mut finding.cause);
+        data.attention.push(finding);
+        data.findings_on("database").len()
+    };
+    assert_eq!(["the database is read-only", "the voters are away"].map(found), [1, 0]);
 }
