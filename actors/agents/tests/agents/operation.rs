@@ -141,12 +141,12 @@ async fn each_agent_has_its_own_sandbox_and_private_data_demands_a_stronger_one(
     let read = r#"run {"command": "cat note"}"#;
     has(say(&ada, read).await, "42tea");
     has(say(&agents.get("desk", "bob").unwrap(), read).await, "No such file");
-    has(say(&ada, Prompt::new(read).label(PRIVATE)).await, "isolated enough");
     // Such a sandbox can stem from an earlier version of the template.
     let owner = format!("{}-0", ada.status().await.unwrap().id);
     let looser = Create::new(owner).template("small").allow("git.example.org:443");
     sandboxes.create(looser).await.unwrap().run(["touch", "note"]).await.unwrap();
     has(say(&ada, read).await, "No such file");
+    has(say(&ada, Prompt::new(read).label(PRIVATE)).await, "isolated enough");
     ada.forget().await.unwrap();
     until(async || sandboxes.list().len() == 1).await;
     sandboxes.shutdown().await;
