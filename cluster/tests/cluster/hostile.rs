@@ -430,8 +430,8 @@ async fn a_leaving_node_waits_at_most_a_second_for_a_peer_that_ignores_the_goodb
     assert!(took <= Duration::from_millis(1100), "{took:?}");
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_peer_that_stays_connected_after_its_goodbye_is_closed_after_a_second() {
+/// Says goodbye, and then sends an empty grant at each interval. Returns the time of the first that fails.
+async fn stay_after_goodbye(interval: Duration) -> Duration {
     let (node, mut lanes) = silent_link().await;
     let mut goodbye = vec![0; 4];
     codec::encode(&umbel_protocol::Control::Goodbye, &mut goodbye, 64).unwrap();
@@ -446,12 +446,24 @@ async fn a_peer_that_stays_connected_after_its_goodbye_is_closed_after_a_second(
     }
     assert!(node.linked().is_empty());
     let nothing_granted = [9, 0, 0, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0];
-    while lanes[1].stream.write_all(&nothing_granted).await.is_ok() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
+    loop {
+        tokio::time::sleep(interval).await;
+        if lanes[1].stream.write_all(&nothing_granted).await.is_err() {
+            return since.elapsed();
+        }
     }
-    let took = since.elapsed();
-    assert!(took >= Duration::from_millis(900), "{took:?}");
-    assert!(took <= Duration::from_millis(1100), "{took:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_stays_silent_after_its_goodbye_is_closed_after_a_second() {
+    let interval = Duration::from_millis(1100);
+    assert_eq!(stay_after_goodbye(interval).await, interval);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_peer_that_keeps_sending_after_its_goodbye_is_closed_after_a_minute() {
+    let took = stay_after_goodbye(Duration::from_millis(900)).await;
+    assert_eq!(took.as_secs(), 60, "{took:?}");
 }
 
 #[tokio::test(start_paused = true)]
