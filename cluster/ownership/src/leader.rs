@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_cluster::PacketError;
-use umbel_grants::{Command, Leases, Plan, Refusal, SessionId, Verdict};
+use umbel_grants::{Command, Grants, Leases, Plan, Refusal, SessionId, Verdict};
 use umbel_protocol::NodeName;
 
 use self::clients::Clients;
@@ -201,6 +201,14 @@ impl Leader<'_> {
         }))
     }
 
+    fn hears_node_without_session(&self, table: &Grants) -> bool {
+        let mut present = self.links.present();
+        for session in table.sessions().values() {
+            present.remove(&session.enrolment.node.name);
+        }
+        present.values().any(|status| !status.leaves())
+    }
+
     /// Expires sessions and carries out the plan.
     async fn place(&self, probe: Option<&dyn Probe>) {
         let mut replan = self.log.read(|table| table.replan.subscribe());
@@ -220,6 +228,7 @@ impl Leader<'_> {
                     let (responsive, lending) = &facts;
                     let is_early =
                         |it: &_| matches!(it, Command::Move { epoch, .. } if lending.contains(epoch));
+                    plan.expect_sessions(self.hears_node_without_session(grants));
                     let planned = plan.step(now, grants, responsive);
                     commands.extend(planned.into_iter().filter(|it| !is_early(it)));
                     (planned_for, due) =

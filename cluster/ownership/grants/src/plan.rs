@@ -18,7 +18,7 @@ use crate::session::SessionId;
 
 /// Time without a change of the nodes that offer a kind after which its rows are rebalanced.
 const CALM: Duration = Duration::from_secs(10);
-/// Maximum time for which the shards of new entities wait for nodes that are starting.
+/// Maximum time for which shards without a holder wait for nodes that are starting.
 pub const GATHERING: Duration = Duration::from_secs(1);
 /// Time for which a node counts as starting.
 const STARTING: Duration = Duration::from_secs(3);
@@ -35,6 +35,7 @@ pub struct Plan {
     seen: BTreeMap<Event, Duration>,
     quarantine: Quarantine,
     wakes_at: Option<Duration>,
+    expects_sessions: bool,
 }
 
 /// An event from which a wait counts.
@@ -44,6 +45,8 @@ enum Event {
     Leaves(SessionId),
     /// Shards were created at this index.
     Declared(u64),
+    /// Shards that were created at this index lack a holder, and only starting nodes offer them.
+    Vacant(u64),
 }
 
 impl Plan {
@@ -73,6 +76,11 @@ impl Plan {
             }
         }
         draft.commands
+    }
+
+    /// Records whether the leader hears nodes that have no session, as it does after an outage.
+    pub fn expect_sessions(&mut self, expects: bool) {
+        self.expects_sessions = expects;
     }
 
     /// Returns the end of the first short wait that has held back a command in the last step.
@@ -108,21 +116,30 @@ impl Plan {
             let known = self.offers.get(pool.kind).filter(|it| is_healthy && it.0 == sessions);
             offers.insert(pool.kind.clone(), (sessions, known.map_or(now, |(_, since)| *since)));
         }
-        let dated = |event| (event, self.seen.get(&event).copied().unwrap_or(now));
+        let before = std::mem::take(&mut self.seen);
+        let dated = |event| (event, before.get(&event).copied().unwrap_or(now));
         (self.seen, self.offers) = (events.into_iter().map(dated).collect(), offers);
+        for pool in pools.iter().filter(|pool| matches!(pool.kind, Kind::Entities(..))) {
+            if pool.is_vacant_among(|id| self.is_starting(now, id)) {
+                self.seen.extend([dated(Event::Vacant(pool.created()))]);
+            }
+        }
         self.quarantine.forget(now);
         self.wakes_at = None;
     }
 
-    /// Returns whether new shards wait for a starting node that may declare them, too. Otherwise the
+    /// Returns whether shards wait for a starting node that may offer them, too. Otherwise the
     /// first node would get all of them, and most would soon move.
     fn gathers(&mut self, now: Duration, table: &Grants, pool: &Pool<'_>) -> bool {
-        let is_starting = |id: &SessionId| {
-            self.seen.get(&Event::Joined(*id)).is_some_and(|at| now.saturating_sub(*at) < STARTING)
-        };
-        pool.is_unplaced()
-            && table.sessions().keys().any(|id| is_starting(id) && !pool.has_candidate(*id))
-            && self.waits(now, Event::Declared(pool.created()), GATHERING)
+        let mut sessions = table.sessions().keys();
+        let may_offer = sessions.any(|id| self.is_starting(now, *id) && !pool.has_candidate(*id));
+        let (declared, vacant) = (Event::Declared(pool.created()), Event::Vacant(pool.created()));
+        (may_offer && pool.is_unplaced() && self.waits(now, declared, GATHERING))
+            || ((may_offer || self.expects_sessions) && self.waits(now, vacant, GATHERING))
+    }
+
+    fn is_starting(&self, now: Duration, id: SessionId) -> bool {
+        self.seen.get(&Event::Joined(id)).is_some_and(|at| now.saturating_sub(*at) < STARTING)
     }
 
     /// Returns whether less than `time` has passed since an event, and then wakes at its end.

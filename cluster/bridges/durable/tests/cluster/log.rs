@@ -181,6 +181,35 @@ async fn when_the_database_is_restored_or_emptied_the_old_holder_stops_first_and
     }
 }
 
+#[derive(Default)]
+struct Van;
+
+#[umbel::actor(entity(key = u64))]
+impl Van {
+    pub fn honk(&self) {}
+}
+
+#[tokio::test(start_paused = true)]
+async fn when_all_leases_have_ended_the_nodes_share_the_shards_at_once() {
+    let (cluster, members) = Cluster::of_three().await;
+    let vans = join_all(members.iter().map(|it| it.owned.entities::<Van>("vans"))).await;
+    let vans = vans[0].as_ref().unwrap();
+    sleep(20 * SECOND).await;
+    let epoch = vans.holders().into_iter().flatten().map(|it| it.epoch).max().unwrap();
+    *cluster.store.tables() = Tables::default();
+    let holders = loop {
+        let holders = vans.holders().into_iter().map(|it| it.filter(|it| it.epoch > epoch));
+        match holders.collect::<Option<Vec<_>>>() {
+            Some(holders) => break holders,
+            None => sleep(SECOND / 10).await,
+        }
+    };
+    let loads = members
+        .each_ref()
+        .map(|member| holders.iter().filter(|it| it.node == member.node.id()).count());
+    assert!(loads.iter().all(|load| (85..=86).contains(load)), "{loads:?}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_log_of_version_1_opens_with_its_rows_and_its_epochs() {
     let cluster = Cluster::with(serde_json::from_str(FIXTURE).unwrap());

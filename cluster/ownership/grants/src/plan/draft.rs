@@ -185,6 +185,13 @@ impl Pool<'_> {
         self.rows.iter().all(|(_, row)| row.grant.is_none())
     }
 
+    /// Returns whether a row lacks a holder, and there are candidates, which all fulfil a condition.
+    pub(super) fn is_vacant_among(&self, condition: impl Fn(SessionId) -> bool) -> bool {
+        !self.loads.is_empty()
+            && self.loads.keys().copied().all(condition)
+            && self.rows.iter().any(|(_, row)| row.grant.is_none())
+    }
+
     pub(super) fn has_candidate(&self, session: SessionId) -> bool {
         self.loads.contains_key(&session)
     }

@@ -72,6 +72,23 @@ fn new_shards_wait_a_second_for_a_starting_node_and_not_for_an_older_one() {
 }
 
 #[test]
+fn shards_without_a_holder_wait_for_a_returning_node_unless_an_older_one_offers_them() {
+    for (has_older_node, placed_at_once) in [(false, 0), (true, 16)] {
+        let mut cluster = Cluster::default();
+        let session = cluster.join("a", "");
+        cluster.settle(0.0);
+        cluster.join("b", "");
+        cluster.settle(if has_older_node { 1.0 } else { 5.0 });
+        cluster.apply(Command::Close { session }).unwrap();
+        cluster.plan.expect_sessions(true);
+        cluster.settle(5.0);
+        assert_eq!(cluster.loads(), [placed_at_once]);
+        cluster.settle(6.0);
+        assert_eq!(cluster.loads(), [16]);
+    }
+}
+
+#[test]
 fn the_quarantine_of_a_node_doubles_with_each_failure_and_is_forgotten_later() {
     let mut cluster = Cluster::default();
     let (a, _b) = (cluster.join("a", ""), cluster.join("b", ""));
