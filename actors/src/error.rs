@@ -81,11 +81,9 @@ pub enum TellError<M> {
         /// The maximum number of asks that may wait on a link.
         max: usize,
     },
-    /// The cluster owns the actor, and this node has no lease from the voters, or no node
+    /// The cluster owns the actor, and this node has no lease, or no node
     /// offers the actor.
-    #[error(
-        "this node has no lease from the voters, or no node offers the actor; the message was not sent"
-    )]
+    #[error("this node has no lease, or no node offers the actor; the message was not sent")]
     NoOwner(M),
     /// The sender is an owned actor that has lost its right to run.
     #[error("the sender has lost its lease; the message was not sent")]
@@ -204,11 +202,9 @@ pub enum AskError {
          that computes the answer instead"
     )]
     AskedItself,
-    /// The cluster owns the actor, and this node has no lease from the voters, or no node
+    /// The cluster owns the actor, and this node has no lease, or no node
     /// offers the actor. The request was not sent.
-    #[error(
-        "this node has no lease from the voters, or no node offers the actor; the request was not sent"
-    )]
+    #[error("this node has no lease, or no node offers the actor; the request was not sent")]
     NoOwner,
     /// The caller is an owned actor that has lost its right to run. The request was not handled.
     #[error("the caller no longer holds its name; the request was not handled")]

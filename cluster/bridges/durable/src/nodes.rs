@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
-use umbel_actors::System;
+use umbel_actors::{AskError, System};
 use umbel_durable::__private::{Cluster, Inbox, Outcome, Request};
 use umbel_durable::store::{Deployment, SHARDS, shard_of};
 use umbel_durable::{DurableError, Home};
@@ -88,6 +88,13 @@ impl Cluster for Nodes {
             match shards.ask_within(left, key, |reply| ToShard::Request(request, left, reply)).await
             {
                 Ok(outcome) => outcome,
+                // These errors name the time of this attempt, which is not the caller's deadline.
+                Err(AskError::TimedOut(_)) => {
+                    Outcome::Failed(DurableError::Unknown("no answer before the deadline".into()))
+                }
+                Err(AskError::NoRoom(_)) => Outcome::Later(
+                    "the actor was busy or without a reachable holder until the deadline".into(),
+                ),
                 Err(why) => {
                     // The error of durable actors says itself whether the request has taken effect.
                     let text = why.to_string();

@@ -1,5 +1,7 @@
 //! The views that consist of one or two tables.
 
+use std::collections::BTreeSet;
+
 use umbel_observe::schema::{Actor, Answer, Data, Link, Request};
 use umbel_observe::text::{count, number, size, span};
 
@@ -23,9 +25,9 @@ pub(super) fn screen(request: &Request, answer: &Answer) -> Screen {
             registry(data),
         ),
         "topics" => (
-            data.topics.len(),
+            BTreeSet::from_iter(data.topics.iter().map(|it| &it.topic)).len(),
             "topic",
-            "A topic is listed once for each node that uses it.",
+            "A topic is listed once for each node that uses it, with the publications that reached that node.",
             topics(data),
         ),
         "letters" => (
