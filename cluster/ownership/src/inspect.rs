@@ -3,6 +3,7 @@
 mod observed;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 use umbel_grants::{Grants, Purpose, Row};
@@ -10,6 +11,9 @@ use umbel_protocol::NodeName;
 
 use crate::roster::Outage;
 use crate::shared::Shared;
+
+/// Time for which a shared log that has gone back is reported.
+const SETBACK_SHOWN: Duration = Duration::from_secs(15 * 60);
 
 struct Owned {
     shared: Arc<Shared>,
@@ -87,6 +91,17 @@ impl View for Owned {
             && !self.shared.is_dev()
         {
             troubles.push(no_quorum(me, &outage));
+        }
+        let went_back = self.shared.log.as_ref().and_then(|log| *log.went_back.lock());
+        if went_back.is_some_and(|at| at.elapsed() < SETBACK_SHOWN) {
+            troubles.push(Trouble {
+                rule: "log_went_back",
+                title: "The shared log has gone back.".to_owned(),
+                cause: "Its database was restored, or has failed over to an asynchronous standby.",
+                evidence: format!("{me} knows of a later table than the one in the log."),
+                consequence: "All owned actors start again after one lease, without their states in memory.",
+                next: "If this was a failover, use a synchronous standby.",
+            });
         }
         troubles
     }

@@ -8,6 +8,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 use umbel_cluster::{Extension, ExtensionHandle, PacketError};
+use umbel_grants::Name;
 use umbel_protocol::{NodeId, NodeName};
 
 use crate::packet::{Answer, Packet, Path, Reign, Relayed, Request, Status, Update};
@@ -18,6 +19,9 @@ use crate::requests::Requests;
 use crate::roster::{Finding, Outage, Roster};
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Maximum number of types of entities for which the losses of other nodes are counted.
+const LOSSES_MAX: usize = 1024;
 
 /// The first byte of a packet between voters.
 const OF_VOTER: u8 = 0;
@@ -35,6 +39,8 @@ pub(crate) struct Links {
     pub(crate) leader: watch::Sender<Option<(Path, Reign)>>,
     pub(crate) requests: Requests,
     pub(crate) receivers: RwLock<Receivers>,
+    /// The states that leaving nodes have lost, by the name of their entities.
+    pub(crate) losses: Mutex<BTreeMap<Name, u64>>,
 }
 
 /// The parts of this node that receive packets. Each adds itself when it starts.
@@ -55,9 +61,10 @@ pub(crate) struct Call {
 
 impl Links {
     pub(crate) fn new(me: NodeName, random: u64) -> Arc<Self> {
-        let (handle, leader, receivers) = Default::default();
+        let (handle, leader, receivers, losses) = Default::default();
         let roster = Mutex::new(Roster::new(me.clone()));
-        Arc::new(Self { me, handle, roster, leader, requests: Requests::new(random), receivers })
+        let requests = Requests::new(random);
+        Arc::new(Self { me, handle, roster, leader, requests, receivers, losses })
     }
 
     /// Returns the status of this node.
@@ -208,6 +215,15 @@ impl Links {
         }
     }
 
+    fn count_loss(&self, node: &NodeName, entities: Name, count: u64) {
+        tracing::error!(target: "umbel", %node, %entities, count, "a leaving node has lost states: its log has the reason");
+        let mut losses = self.losses.lock();
+        if losses.len() < LOSSES_MAX || losses.contains_key(&entities) {
+            let total = losses.entry(entities).or_default();
+            *total = total.saturating_add(count);
+        }
+    }
+
     fn choose_leader(&self, roster: &mut Roster) {
         let leader = roster.choose_leader();
         self.leader.send_if_modified(|known| std::mem::replace(known, leader) != *known);
@@ -257,6 +273,7 @@ impl Links {
                     return self.send(from, Packet::Answer { id, answer: Answer::NotExecuted });
                 }
             }
+            Packet::Lost { entities, states } => self.count_loss(&from.node, entities, states),
             Packet::Answer { id, answer } => self.requests.complete(id, answer),
             Packet::Update { group, update } => {
                 if let Some(follower) = &self.receivers.read().follower {

@@ -1,7 +1,7 @@
 //! The packets that the nodes of an ownership exchange.
 
 use serde::{Deserialize, Serialize};
-use umbel_grants::{Refusal, SessionId};
+use umbel_grants::{Name, Refusal, SessionId};
 use umbel_protocol::NodeName;
 
 /// A packet from one node to another, or to itself.
@@ -32,6 +32,11 @@ pub(crate) enum Packet {
     },
     /// A status with its standing. Older nodes drop it, so it also shows the sender's release.
     Standing(Status, Standing),
+    /// The number of states of entities that a leaving node has lost. Older nodes drop it.
+    Lost {
+        entities: Name,
+        states: u64,
+    },
 }
 
 /// A packet on its way through a relay. Older nodes drop it.

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use umbel_actors::ShutdownReport;
 use umbel_cluster::__private::Account;
+use umbel_grants::Name;
 
+use crate::packet::{Packet, Path};
 use crate::shared::Shared;
 
 /// Begins to count the losses of entities. The result adds those since then to a report.
@@ -28,6 +30,24 @@ pub(crate) fn account(shared: &Shared) -> Account {
             }
         }
     })
+}
+
+/// Reports lost states to a node that stays, if this one leaves. Its own counts end with it.
+pub(crate) fn pass_on(shared: &Shared, entities: &Name, states: u64) {
+    if !shared.links.own().leaves() {
+        return;
+    }
+    let present = shared.links.present();
+    let heir = shared.state.lock().table.sessions().values().find_map(|session| {
+        let node = &session.enrolment.node.name;
+        let stays = present.get(node).is_some_and(|status| !status.leaves());
+        (stays && session.kinds.iter().any(|it| it.name() == entities)).then(|| node.clone())
+    });
+    if let Some(heir) = heir {
+        // Without a link, the loss is still in this node's log and report.
+        let lost = Packet::Lost { entities: entities.clone(), states };
+        let _ = shared.links.send(&Path::direct(heir), lost);
+    }
 }
 
 /// Returns the actors and shards that have not moved in time, and logs them. Late entities give up their

@@ -29,7 +29,7 @@ pub(crate) const COUNTED_MAX: usize = 100;
 const UNLISTED: &str = " This node has at least";
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 41] = [
+pub(crate) const NAMES: [&str; 43] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -57,6 +57,7 @@ pub(crate) const NAMES: [&str; 41] = [
     "voter_disk",
     "no_quorum",
     "no_lease",
+    "log_went_back",
     "second_quorum",
     "voter_missing",
     "quorum_at_risk",
@@ -64,6 +65,7 @@ pub(crate) const NAMES: [&str; 41] = [
     "entity_queue",
     "move_lost",
     "entities_evicted",
+    "entities_dropped",
     "database_outage",
     "database_went_back",
     "shards_contested",

@@ -66,6 +66,8 @@ pub(crate) struct Totals {
     pub(crate) passivated: u64,
     /// Entities that were dropped because of `entities_max`.
     pub(crate) evicted: u64,
+    /// Entities that have ended with a lease, except for remembered ones.
+    pub(crate) dropped: u64,
     /// Messages that have become dead letters.
     pub(crate) refused: u64,
     /// Entities that the next holder has received.

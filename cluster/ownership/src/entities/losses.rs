@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 
 use super::AsyncEntity;
 use super::host::{Host, describe};
+use crate::report;
 
 /// The entities of one shard whose states, timers or turns are lost. Dropping it reports them, so a
 /// move that is cancelled reports them, too.
@@ -59,6 +60,7 @@ impl<E: AsyncEntity> Drop for Losses<E> {
                 target: "umbel", entities = self.host.name(), shard = self.shard, count, key, why,
                 "entities lose their states in a move"
             );
+            report::pass_on(&self.host.entities.shared, &self.host.entities.name, count as u64);
         }
     }
 }

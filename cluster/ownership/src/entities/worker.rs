@@ -236,6 +236,17 @@ impl<E: AsyncEntity> Worker<E> {
     }
 }
 
+impl<E: AsyncEntity> Drop for Worker<E> {
+    fn drop(&mut self) {
+        let host = self.host();
+        // Remembered entities start again by themselves.
+        if !host.lease.is_valid() && host.options.store.is_none() {
+            let busy: usize = self.shards.iter().flatten().map(|it| it.queues().len()).sum();
+            host.totals().dropped += (self.idle + busy) as u64;
+        }
+    }
+}
+
 impl<E: AsyncEntity> Actor for Worker<E> {
     type Message = Mail<E>;
 

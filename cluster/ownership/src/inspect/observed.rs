@@ -75,9 +75,13 @@ impl Owned {
     /// Returns the types of entities that this node offers.
     fn types(&self) -> Vec<(Name, Census)> {
         let offered = self.shared.state.lock().runners.offered.clone();
-        let census = offered.into_iter().filter_map(|(kind, runner)| match kind {
-            Kind::Entities(name, _) => Some((name, runner.census()?)),
-            _ => None,
+        let census = offered.into_iter().filter_map(|(kind, runner)| {
+            let (Kind::Entities(name, _), mut census) = (kind, runner.census()?) else {
+                return None;
+            };
+            let of_others = self.shared.links.losses.lock().get(&name).copied().unwrap_or(0);
+            census.totals.lost = census.totals.lost.saturating_add(of_others);
+            Some((name, census))
         });
         census.collect()
     }
@@ -103,7 +107,8 @@ fn entities(name: &Name, shards: u64, census: Census) -> Entities {
     (row.waiting, row.full) = (census.queued, census.full);
     (row.messages, row.refused) = (totals.messages, totals.refused);
     (row.started, row.failed) = (totals.started, totals.failed);
-    (row.passivated, row.evicted) = (totals.passivated, totals.evicted);
+    (row.passivated, row.evicted, row.dropped) =
+        (totals.passivated, totals.evicted, totals.dropped);
     (row.moved, row.lost_states, row.lost_messages) =
         (totals.moved, totals.lost, totals.lost_messages);
     for it in census.hottest {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{Found, LogError, SharedLog, Write};
 
@@ -13,12 +13,15 @@ pub(crate) struct Client {
     log: Box<dyn SharedLog>,
     within: Duration,
     failure: Mutex<Option<String>>,
+    /// The last time at which this node has found that the log has gone back.
+    pub(crate) went_back: Mutex<Option<Instant>>,
 }
 
 impl Client {
     /// Creates the client. A call on a silent connection can be repeated within the lease.
     pub(crate) fn new(log: Box<dyn SharedLog>, lease: Duration) -> Self {
-        Self { log, within: (lease / 2).max(Duration::from_secs(2)), failure: Mutex::default() }
+        let (failure, went_back) = Default::default();
+        Self { log, within: (lease / 2).max(Duration::from_secs(2)), failure, went_back }
     }
 
     /// Returns the reason why this node cannot use the log.

@@ -38,6 +38,7 @@ pub(super) async fn run(
         "the shared log of the ownership has gone back: all owned actors stop, and start again after a pause"
     );
     let since = Instant::now();
+    shared.log.iter().for_each(|log| *log.went_back.lock() = Some(since));
     while since.elapsed() < pause {
         sleep(HEARTBEAT).await;
         pen.touch().await?;

@@ -124,3 +124,35 @@ async fn the_queue_of_a_late_entity_is_counted_on_the_node_that_still_has_it() {
     };
     tokio::join!(b.leave(60 * SECOND), observe);
 }
+
+#[tokio::test(start_paused = true)]
+async fn states_that_a_leave_has_lost_are_a_finding_of_a_node_that_stays() {
+    let network = MemoryNetwork::new();
+    let (a, b) = (node(&network, "a", &[]).await, node(&network, "b", &["a"]).await);
+    let (owned, _disk) = sole_voter(&a).await;
+    let other = Ownership::builder(&b).voters(["a"]).start().await.unwrap();
+    let options = || EntityOptions::<Rooted>::new().shards(1).move_states();
+    let rooted = other.entities_with("rooted", options()).await.unwrap();
+    let _rooted = owned.entities_with("rooted", options()).await.unwrap();
+    for key in 0..7 {
+        rooted.ask(key, Touch).await.unwrap();
+    }
+    b.leave(30 * SECOND).await;
+    let found = finding(&a, |it| it.rule == "move_lost").await;
+    assert!(found.title.contains("have lost 7 states"), "{found:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn entities_that_end_with_a_lease_are_a_finding() {
+    let network = MemoryNetwork::new();
+    let (a, b) = (node(&network, "a", &[]).await, node(&network, "b", &["a"]).await);
+    let _voter = sole_voter(&a).await;
+    let other = Ownership::builder(&b).voters(["a"]).start().await.unwrap();
+    let rooted = other.entities_with("rooted", EntityOptions::<Rooted>::new()).await.unwrap();
+    for key in 0..100 {
+        rooted.ask(key, Touch).await.unwrap();
+    }
+    a.system().shutdown(std::time::Duration::ZERO).await;
+    let found = finding(&b, |it| it.title.contains("has dropped 100 states of rooted")).await;
+    assert_eq!(found.rule, "entities_dropped");
+}

@@ -211,6 +211,21 @@ async fn when_all_leases_have_ended_the_nodes_share_the_shards_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_that_has_gone_back_is_reported_for_a_quarter_of_an_hour() {
+    let (cluster, members) = Cluster::of_three().await;
+    let rules = || {
+        let views = members.iter().flat_map(|it| it.node.system().views());
+        Vec::from_iter(views.flat_map(|(_, view)| view.troubles()).map(|it| it.rule))
+    };
+    assert_eq!(rules(), [""; 0]);
+    *cluster.store.tables() = Tables::default();
+    sleep(60 * SECOND).await;
+    assert_eq!(rules(), ["log_went_back"]);
+    sleep(15 * 60 * SECOND).await;
+    assert_eq!(rules(), [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_log_of_version_1_opens_with_its_rows_and_its_epochs() {
     let cluster = Cluster::with(serde_json::from_str(FIXTURE).unwrap());
     let index = cluster.records()["head"]["index"].as_u64().unwrap();

@@ -22,8 +22,8 @@ pub(crate) struct Tracker {
     pub(super) sync_ms: Option<f64>,
     unleased_since_ms: Option<u64>,
     paused_since_ms: Option<u64>,
-    /// The lost states, the lost messages and the evictions of each type.
-    bursts: SortedMap<String, [Burst; 3]>,
+    /// The lost states, the lost messages, the evictions and the drops of each type.
+    bursts: SortedMap<String, [Burst; 4]>,
 }
 
 /// A reading, and the events that the readings up to it have shown.
@@ -57,7 +57,7 @@ impl Tracker {
             since(is_unleased && reading.leader.is_some(), self.unleased_since_ms);
         self.paused_since_ms = since(reading.is_balancing_paused, self.paused_since_ms);
         for it in &reading.entities {
-            let totals = [it.lost_states, it.lost_messages, it.evicted];
+            let totals = [it.lost_states, it.lost_messages, it.evicted, it.dropped];
             for (burst, total) in self.bursts.or_default(it.name.clone()).iter_mut().zip(totals) {
                 burst.sample(now_ms, total);
             }
@@ -109,12 +109,13 @@ impl Tracker {
 
     fn findings_on(&self, entities: &Entities, now_ms: u64) -> impl Iterator<Item = Finding> {
         let bursts = self.bursts.get(&entities.name);
-        let [states, messages, evicted] =
-            bursts.map_or([0; 3], |all| all.each_ref().map(|it| it.growth(now_ms)));
+        let [states, messages, evicted, dropped] =
+            bursts.map_or([0; 4], |all| all.each_ref().map(|it| it.growth(now_ms)));
         let findings = [
             rules::entity_queue(entities),
             rules::move_lost(entities, states, messages),
             rules::entities_evicted(entities, evicted),
+            rules::entities_dropped(entities, dropped),
         ];
         findings.into_iter().flatten()
     }

@@ -125,7 +125,7 @@ pub(crate) fn move_lost(entities: &Entities, states: u64, messages: u64) -> Opti
             .cause("Entities did not finish their work in the time for a move, or their states could not be sent or read.")
             .evidence(format!("Since its start, {node} has lost {}.", both(entities.lost_states, entities.lost_messages)))
             .consequence("These entities start anew with their next message.")
-            .next(&format!("Read the reason in the log of {node}."))
+            .next(&format!("Read the reason in the log of {node}. It also names each node that has lost states in its leave."))
             .next("To prevent further moves for balance: `umbel balancing pause`")
     })
 }
@@ -140,5 +140,19 @@ pub(crate) fn entities_evicted(entities: &Entities, evicted: u64) -> Option<Find
             .evidence(format!("{node} holds {} of {name} now.", count(entities.running, "state")))
             .consequence("An evicted entity loses what it has not saved, and starts anew with its next message.")
             .next("Raise `entities_max`, shorten `passivate_after`, or add nodes.")
+    })
+}
+
+pub(crate) fn entities_dropped(entities: &Entities, dropped: u64) -> Option<Finding> {
+    let Entities { name, node, .. } = entities;
+    (dropped > 0).then(|| {
+        let title = format!("{node} has dropped {} of {name}.", count(dropped, "state"));
+        Finding::warning("entities_dropped", VIEW, title)
+            .about(name, &[node])
+            .cause("It has lost its lease, because it was paused or reached no leader.")
+            .evidence(format!("Since its start, {node} has dropped {}.", count(entities.dropped, "state")))
+            .consequence("These entities lose what they have not saved, and start anew with their next message.")
+            .next(&format!("Read the reason in the log of {node}."))
+            .next("If such outages are expected, set a longer `OwnershipBuilder::lease` on every node.")
     })
 }

@@ -58,6 +58,8 @@ pub struct Entities {
     pub passivated: u64,
     /// Total of those that were dropped to make room.
     pub evicted: u64,
+    /// Total of those that have ended with the node's lease, except for remembered ones.
+    pub dropped: u64,
     /// Total of the states that have moved to another node.
     pub moved: u64,
     /// Total of the states that planned moves have lost.
