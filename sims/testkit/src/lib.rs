@@ -24,7 +24,10 @@ pub mod receiver;
 #[cfg(all(feature = "relay", unix))]
 pub mod relay;
 pub mod rerun;
+mod scope;
 #[cfg(feature = "services")]
 pub mod services;
 #[cfg(feature = "supervision")]
 pub mod supervision;
+
+pub use scope::{size, skip};
