@@ -2,34 +2,21 @@
 
 use syn::Item;
 
-use crate::modules::{Modules, crate_of, definition};
+use crate::modules::{Modules, crate_of};
 use crate::none;
+use crate::released::{compare, is_exhaustive, public_items};
 
 /// The enums that were released without the attribute: crate, name and number of variants.
 const RELEASED: &str = include_str!("enums.txt");
 
 fn check(modules: &Modules, released: &str) -> Vec<String> {
-    let crates = modules.0.keys().filter(|path| !path.contains("::"));
-    let public: Vec<_> = crates.flat_map(|name| modules.exports(name)).collect();
-    let mut listed: Vec<_> = released.lines().filter(|line| !line.starts_with('#')).collect();
-    let mut violations = Vec::new();
-    for (module, item) in modules.items() {
-        if let Item::Enum(it) = item
-            && definition(module, item).is_some_and(|path| public.contains(&path))
-            && !it.attrs.iter().any(|attribute| attribute.path().is_ident("non_exhaustive"))
-        {
-            let line = format!("{} {} {}", crate_of(module), it.ident, it.variants.len());
-            match listed.iter().position(|listed| *listed == line) {
-                Some(index) => _ = listed.remove(index),
-                None => violations.push(format!(
-                    "`{line}` is not in enums.txt: a new enum is `#[non_exhaustive]`, and a \
-                     released one keeps its variants"
-                )),
-            }
+    let found = public_items(modules).filter_map(|(module, item)| match item {
+        Item::Enum(it) if is_exhaustive(&it.attrs) => {
+            Some(format!("{} {} {}", crate_of(module), it.ident, it.variants.len()))
         }
-    }
-    violations.extend(listed.iter().map(|line| format!("`{line}` of enums.txt has changed")));
-    violations
+        _ => None,
+    });
+    compare(found.collect(), released, "enums.txt")
 }
 
 #[test]

@@ -2,9 +2,11 @@
 
 mod circles;
 mod enums;
+mod fields;
 mod imports;
 mod modules;
 mod pages;
+mod released;
 mod surface;
 mod tidy;
 mod words;
