@@ -1,15 +1,14 @@
 //! Follows the pages in `docs/tutorial` as a reader does, with real processes.
 //!
-//! `TEST_UMBEL` names another `umbel` command, and `TEST_TUTORIAL_PROGRAMS` another folder with the
-//! programs of this package. The last chapter needs `TEST_POSTGRES_URL`.
+//! `TEST_UMBEL` names another `umbel` command. With a git URL of Umbel in `TEST_TUTORIAL_GIT`, the real cargo builds the
+//! reader's package. The last chapter needs `TEST_POSTGRES_URL`.
 #![cfg(target_os = "linux")]
 
+mod cargo;
 mod output;
 mod page;
 mod reader;
 mod shell;
-
-use std::io::Write;
 
 use umbel::database::Database;
 use umbel::database::sqlx::{AssertSqlSafe, Executor};
@@ -30,8 +29,7 @@ async fn the_simulation_finds_the_planted_bug_and_passes_after_the_fix() {
 #[tokio::test]
 async fn the_last_chapter_upgrades_a_cluster_and_loses_nothing() {
     let Ok(server) = std::env::var("TEST_POSTGRES_URL") else {
-        // The test harness would capture `eprintln`.
-        return writeln!(std::io::stderr(), "SKIPPED: TEST_POSTGRES_URL is not set").unwrap();
+        return umbel_testkit::skip("postgres", "set TEST_POSTGRES_URL");
     };
     let name = format!("umbel_tutorial_{}", std::process::id());
     let mut url = Url::parse(&server).unwrap();

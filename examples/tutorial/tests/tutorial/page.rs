@@ -2,11 +2,12 @@
 //!
 //! A block of Rust or TOML is a whole file, and a `diff` changes one. The line before the block ends
 //! with the file's name. A `console` block has commands with their output. An `sh` block prepares the
-//! reader's machine, and is not run.
+//! reader's machine, and only its lines with `cargo add` count.
 
 use std::path::Path;
 
 pub(crate) enum Step {
+    Add { arguments: String },
     Write { file: String, text: String },
     Replace { file: String, old: String, new: String },
     Run { command: String, output: String },
@@ -35,7 +36,10 @@ pub(crate) fn steps(chapter: usize) -> Vec<Step> {
                 new: without('-', hunk),
             })),
             "console" => steps.extend(commands(text)),
-            "sh" => {}
+            "sh" => {
+                let added = text.lines().filter_map(|line| line.strip_prefix("cargo add "));
+                steps.extend(added.map(|it| Step::Add { arguments: it.into() }));
+            }
             _ => panic!("chapter {chapter} has a block of {language:?}, which no test reads"),
         }
     }

@@ -1,12 +1,9 @@
 //! A reader in an empty folder, who writes the files of the pages and types their commands.
-//!
-//! Nothing is compiled here. For `cargo`, the reader takes the program of this package whose sources
-//! are the same as the files in the folder, byte for byte.
 
 use std::fs;
 use std::ops::RangeInclusive;
 use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use tempfile::TempDir;
@@ -14,6 +11,7 @@ use tokio::net::TcpSocket;
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::cargo::{Cargo, built};
 use crate::output::matches;
 use crate::page::{Step, steps};
 use crate::shell::Shell;
@@ -29,6 +27,7 @@ const VIEWS: [&str; 3] = ["umbel members", "umbel status", "umbel why"];
 
 pub(crate) struct Reader {
     shell: Shell,
+    cargo: Cargo,
     folder: TempDir,
     /// A socket for each of [`PORTS`]. It never listens, and keeps its port free for the node.
     sockets: [TcpSocket; 6],
@@ -56,7 +55,7 @@ impl Reader {
             socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
             socket
         });
-        Self { shell: Shell::start(bash), folder, sockets }
+        Self { shell: Shell::start(bash), cargo: Cargo::init(path), folder, sockets }
     }
 
     /// Writes the files of all chapters up to the last of these, and runs the commands of these.
@@ -64,6 +63,7 @@ impl Reader {
         for chapter in 1..=*chapters.end() {
             for step in steps(chapter) {
                 match step {
+                    Step::Add { arguments } => self.cargo.add(&arguments),
                     Step::Write { file, text } => self.write(&file, &text),
                     Step::Replace { file, old, new } => {
                         let text = fs::read_to_string(self.folder.path().join(&file)).unwrap();
@@ -111,36 +111,16 @@ impl Reader {
     /// Does the work of `cargo` in a command, and returns the rest.
     fn without_cargo(&self, command: &str) -> String {
         if let Some(rest) = command.strip_prefix("cargo run -q --example simulate") {
-            self.build("examples/simulate.rs", "target/debug/examples/simulate").to_owned() + rest
+            self.cargo.build("examples/simulate.rs", "examples/simulate") + rest
         } else if let Some(rest) = command.strip_prefix("cargo run -q") {
             let arguments = rest.strip_prefix(" --").unwrap_or(rest);
-            self.build("src/main.rs", "target/debug/jukebox").to_owned() + arguments
+            self.cargo.build("src/main.rs", "jukebox") + arguments
         } else if command == "cargo build -q" {
-            self.build("src/main.rs", "target/debug/jukebox");
+            self.cargo.build("src/main.rs", "jukebox");
             "true".into()
         } else {
             command.into()
         }
-    }
-
-    /// Links `program` to the one that was compiled from the reader's `src/lib.rs` and `main`.
-    fn build<'a>(&self, main: &str, program: &'a str) -> &'a str {
-        let folder = self.folder.path();
-        let written = ["src/lib.rs", main].map(|it| fs::read_to_string(folder.join(it)).unwrap());
-        let roots = Path::new(env!("CARGO_MANIFEST_DIR")).join("programs");
-        let root = roots.read_dir().unwrap().map(|it| it.unwrap().path()).find(|root| {
-            // The only texts in quotes are the paths of its two sources.
-            let root = fs::read_to_string(root).unwrap();
-            let sources = root.split('"').skip(1).step_by(2);
-            sources.map(|it| fs::read_to_string(roots.join(it)).unwrap()).eq(written.clone())
-        });
-        let root =
-            root.unwrap_or_else(|| panic!("no program has this code:\n{}", written.concat()));
-        let programs = std::env::var_os("TEST_TUTORIAL_PROGRAMS").map_or(built(), PathBuf::from);
-        let compiled = programs.join(format!("tutorial-{}", root.file_stem().unwrap().display()));
-        let _ = fs::remove_file(folder.join(program));
-        symlink(compiled.canonicalize().expect("it is built"), folder.join(program)).unwrap();
-        program
     }
 
     fn logs(&self) -> String {
@@ -149,9 +129,4 @@ impl Reader {
         });
         logs.collect()
     }
-}
-
-/// Returns the folder in which cargo has put the programs of the workspace.
-fn built() -> PathBuf {
-    Path::new(env!("CARGO_BIN_EXE_tutorial-actor")).parent().unwrap().to_owned()
 }
