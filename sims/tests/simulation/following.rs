@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use umbel::{Actor, ActorResult, Context, Message, Node, Reply};
 use umbel_sims::{Faults, Host, World};
 
+use crate::sweep;
+
 /// The number of a job, and a reply if it is an ask.
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -102,7 +104,7 @@ fn check(books: &Books) -> Result<(), String> {
 
 #[test]
 fn under_faults_no_message_is_handled_twice_and_the_address_works_again_afterwards() {
-    for seed in 0..8 {
+    for seed in sweep::seeds(8) {
         let world = World::new(seed).nodes(3, serve).workload(call).faults(Faults::Random(6));
         let world = world.finally("once-and-truthful", |it| check(&it.oracle::<Books>().lock()));
         let outcome = if seed == 0 { world.run_twice() } else { world.run() };

@@ -5,6 +5,10 @@
 #[cfg(feature = "command")]
 mod approvals;
 mod attention;
+#[cfg(all(feature = "command", unix))]
+mod chaos;
+#[cfg(feature = "command")]
+mod command;
 mod determinism;
 mod disk;
 #[cfg(feature = "command")]
@@ -18,6 +22,9 @@ mod network;
 mod operations;
 mod quorum;
 mod regressions;
+#[cfg(all(feature = "command", unix))]
+mod sigint;
 mod store;
+mod sweep;
 mod voters;
 mod world;

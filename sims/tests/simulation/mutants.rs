@@ -71,12 +71,18 @@ fn all_are_caught(scenario: &str, mutants: &[umbel_sims::__private::Mutant]) {
 
 #[test]
 fn every_mutant_of_a_world_is_caught_by_its_invariant() {
+    if !crate::sweep::is_optimized() {
+        return;
+    }
     all_are_caught("standard", &umbel_sims::__private::Mutant::OF_CAST);
 }
 
 #[cfg(feature = "command")]
 #[test]
 fn every_mutant_of_services_and_modules_is_caught_by_its_invariant() {
+    if !crate::sweep::is_optimized() {
+        return;
+    }
     all_are_caught("services", &umbel_sims::__private::Mutant::OF_SERVICES);
     all_are_caught("reload", &umbel_sims::__private::Mutant::OF_RELOAD);
 }
@@ -84,12 +90,18 @@ fn every_mutant_of_services_and_modules_is_caught_by_its_invariant() {
 #[cfg(feature = "command")]
 #[test]
 fn every_mutant_of_agents_is_caught_by_its_invariant() {
+    if !crate::sweep::is_optimized() {
+        return;
+    }
     all_are_caught("agents", &umbel_sims::__private::Mutant::OF_AGENTS);
 }
 
 #[cfg(feature = "command")]
 #[test]
 fn every_mutant_of_owned_actors_is_caught_by_its_invariant() {
+    if !crate::sweep::is_optimized() {
+        return;
+    }
     all_are_caught("ownership", &umbel_sims::__private::Mutant::OF_OWNERSHIP);
     all_are_caught("sharding", &umbel_sims::__private::Mutant::OF_SHARDING);
 }
@@ -100,6 +112,9 @@ fn every_mutant_of_owned_actors_is_caught_by_its_invariant() {
 fn every_mutant_of_operations_is_caught_by_its_invariant() {
     use umbel_sims::__private::Mutant;
 
+    if !crate::sweep::is_optimized() {
+        return;
+    }
     for mutant in Mutant::OF_OPERATIONS {
         let story = match mutant {
             Mutant::KeepsVote => 2,
@@ -116,6 +131,9 @@ fn every_mutant_of_operations_is_caught_by_its_invariant() {
 fn every_mutant_of_durable_actors_is_caught_by_its_invariant() {
     use umbel_sims::__private::Mutant;
 
+    if !crate::sweep::is_optimized() {
+        return;
+    }
     for mutant in Mutant::OF_DURABLE {
         let (first, step) = match mutant {
             // Only a restore takes mail from under a holder.
@@ -131,6 +149,9 @@ fn every_mutant_of_durable_actors_is_caught_by_its_invariant() {
 #[cfg(feature = "command")]
 #[test]
 fn every_mutant_of_leases_is_caught_by_its_invariant() {
+    if !crate::sweep::is_optimized() {
+        return;
+    }
     let leases = Scenario::named("leases").expect("it is in the list");
     for mutant in leases.mutants() {
         let invariant = match mutant.as_str() {

@@ -67,6 +67,9 @@ fn every_mutant_of_the_network_is_caught_by_its_invariant() {
     use NetworkFault::{DeadConnection, DeadDirection, HostCut, PairCut};
     use umbel_sims::{AnyFault, Scenario};
 
+    if !crate::sweep::is_optimized() {
+        return;
+    }
     let can_reveal = |mutant, world: &World| match world.all_planned().faults().next() {
         Some((3_000..10_000, AnyFault::Network(fault))) => matches!(
             (mutant, fault),

@@ -18,6 +18,8 @@ use umbel_sims::{Faults, Host, World};
 
 use voter::{Copy, Leaders, Mail};
 
+use crate::sweep;
+
 /// A table of numbers, by the index of the command that brought them, and their sum.
 #[derive(Default)]
 struct Numbers(BTreeMap<u64, u64>, u64);
@@ -149,7 +151,7 @@ async fn ask<T: Send + 'static>(
 
 #[test]
 fn acknowledged_commands_survive_faults_and_equal_seeds_give_equal_runs() {
-    for seed in 0..5 {
+    for seed in sweep::seeds(5) {
         let outcome = world(seed).run_twice();
         assert!(outcome.ok, "{outcome}");
     }

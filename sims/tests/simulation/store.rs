@@ -12,6 +12,8 @@ use umbel::durable::{Durables, Failure, Options, Store, StoreError, Turn};
 use umbel_sims::__private::Mutant;
 use umbel_sims::{Fault, Faults, Host, Plan, StoreFault, World};
 
+use crate::sweep;
+
 const CENTS: u64 = 1000;
 
 #[derive(Default, Serialize, Deserialize)]
@@ -124,7 +126,7 @@ async fn claim_all(host: &Host) -> usize {
 
 #[test]
 fn a_bank_keeps_its_sum_under_drawn_faults_and_each_run_repeats() {
-    for seed in 0..3 {
+    for seed in sweep::seeds(3) {
         let world = world(seed).faults(Faults::Random(1)).store_faults(3);
         assert_eq!(world.all_planned().faults().len(), 4);
         let outcome = world.run_twice();

@@ -7,6 +7,8 @@ use std::time::Duration;
 use umbel_cluster::NodeConfig;
 use umbel_sims::{Fault, Faults, Host, MACHINES_MAX, Options, Planned, Scenario, World};
 
+use crate::sweep;
+
 fn three(seed: u64) -> World {
     World::new(seed).nodes(3, |host| async move { host.node().start().await })
 }
@@ -19,7 +21,7 @@ fn three_nodes_find_each_other() {
 
 #[test]
 fn equal_seeds_give_equal_runs_and_other_seeds_other_ones() {
-    for seed in 0..5 {
+    for seed in sweep::seeds(5) {
         let (one, again) = (three(seed).run(), three(seed).run());
         assert!(one.ok, "{one}");
         assert_eq!((&one.trace, one.events), (&again.trace, again.events));
@@ -29,7 +31,7 @@ fn equal_seeds_give_equal_runs_and_other_seeds_other_ones() {
 
 #[test]
 fn a_run_in_which_the_faults_are_given_is_the_run_in_which_they_were_drawn() {
-    for seed in 0..3 {
+    for seed in sweep::seeds(3) {
         let drawn = three(seed).run_once();
         let given = three(seed).faults(Faults::Planned(drawn.faults.clone())).run_once();
         assert_eq!(drawn.trace, given.trace);
@@ -83,7 +85,7 @@ fn a_violation_is_reported_with_the_faults_that_cause_it() {
 #[test]
 fn the_standard_scenario_holds() {
     let scenario = Scenario::named("standard").expect("it is the first of the list");
-    for seed in 0..10 {
+    for seed in sweep::seeds(10) {
         let outcome = scenario.run(seed, &Options::default());
         assert!(outcome.ok, "{outcome}");
     }
@@ -92,7 +94,7 @@ fn the_standard_scenario_holds() {
 #[test]
 fn nothing_depends_on_answers_of_the_operating_system() {
     let scenario = Scenario::named("standard").expect("it is the first of the list");
-    for seed in 0..6 {
+    for seed in sweep::seeds(6) {
         let outcome = scenario.run_twice(seed, &Options::default());
         assert!(outcome.ok, "{outcome}");
     }

@@ -1,7 +1,4 @@
 //! `umbel-sim chaos` as a user runs it, with real processes. None of them may be left.
-#![cfg(unix)]
-
-mod sigint;
 
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
@@ -95,9 +92,10 @@ impl Done {
 }
 
 #[test]
-fn real_nodes_recover_from_fifteen_seconds_of_faults() {
+fn real_nodes_recover_from_faults() {
+    let (seconds, faults_min) = umbel_testkit::size(("6", 1), ("15", 5));
     let done =
-        Run::start(&["--seconds", "15", "--seed", "5", "--owned", "--json"]).finish(|_, _| {});
+        Run::start(&["--seconds", seconds, "--seed", "5", "--owned", "--json"]).finish(|_, _| {});
     assert!(done.status.success(), "{:?} {:?}", done.out, done.told);
     let [object] = done.out.as_slice() else { panic!("{:?}", done.out) };
     let object: serde_json::Value = serde_json::from_str(object).unwrap();
@@ -105,7 +103,10 @@ fn real_nodes_recover_from_fifteen_seconds_of_faults() {
     assert_eq!((object["seed"].as_u64(), object["nodes"].as_u64()), (Some(5), Some(3)));
     assert_eq!(object["violations"], serde_json::json!([]));
     let faults = object["faults"].as_object().unwrap();
-    assert!(faults.values().filter_map(serde_json::Value::as_u64).sum::<u64>() >= 5, "{object}");
+    assert!(
+        faults.values().filter_map(serde_json::Value::as_u64).sum::<u64>() >= faults_min,
+        "{object}"
+    );
     for counted in ["sent", "received", "answered", "heard", "connections", "records"] {
         assert!(object[counted].as_u64().unwrap() > 0, "{counted}: {object}");
     }
@@ -159,7 +160,7 @@ fn an_unexpected_end_of_a_node_is_a_violation() {
 
 #[test]
 fn ctrl_c_leaves_no_process_and_no_directory() {
-    sigint::allow_sigint();
+    crate::sigint::allow_sigint();
     let done = ended_by(|run, _| kill_process(run, Signal::INT).unwrap());
     assert_eq!(done.status.code(), Some(130), "{:?}", done.told);
 }

@@ -1,8 +1,5 @@
 //! `umbel-sim` as a user runs it.
 
-#[cfg(unix)]
-mod sigint;
-
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Output, Stdio};
 
@@ -46,6 +43,9 @@ fn traces(said: &Said) -> Vec<(Value, Value, Value)> {
 
 #[test]
 fn a_run_prints_one_json_object_per_seed_and_scenario_in_order() {
+    if !crate::sweep::is_optimized() {
+        return;
+    }
     let said = umbel_sim(&["run", "--seeds", "2", "--from", "100", "--json", "--jobs", "2"]);
     assert_eq!(said.status, Some(0), "{said:?}");
     let told = lines(&said);
@@ -116,7 +116,7 @@ fn when_the_time_expires_the_summary_says_how_many_seeds_were_run() {
 #[cfg(unix)]
 #[test]
 fn ctrl_c_ends_a_run_with_the_results_so_far() {
-    sigint::allow_sigint();
+    crate::sigint::allow_sigint();
     let mut command = Command::new(env!("CARGO_BIN_EXE_umbel-sim"));
     command.args(["run", "--seeds", "1000000", "--json", "--scenario", "decisions"]);
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");
