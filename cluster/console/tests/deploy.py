@@ -156,6 +156,7 @@ def image():
     if os.geteuid() == 0:
         run("unshare", "--net", sys.executable, DEPLOY.parent / "tests/pods.py", "own-bundle")
     else:
+        assert not os.environ.get("TEST_REQUIRE_ALL"), "TEST_REQUIRE_ALL is set, but this check needs root"
         print("SKIPPED: only root can run the programs inside the image")
 
 

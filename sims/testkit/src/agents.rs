@@ -227,12 +227,11 @@ pub fn size(variable: &str, default: usize) -> usize {
     std::env::var(variable).map_or(default, |it| it.parse().unwrap())
 }
 
-/// Returns a variable that names something a test needs, or prints that the test is skipped.
+/// Returns a variable that names something a test needs, or reports that the test is skipped. The need of `TEST_MODEL`
+/// is `model`.
 pub fn needed(variable: &str) -> Option<String> {
-    use std::io::Write;
-    std::env::var(variable)
-        .inspect_err(|_| _ = writeln!(std::io::stderr(), "SKIPPED: {variable} is not set"))
-        .ok()
+    let need = variable.trim_start_matches("TEST_").to_lowercase();
+    std::env::var(variable).inspect_err(|_| crate::skip(&need, &format!("set {variable}"))).ok()
 }
 
 /// Runs a script with the packages in a folder, and fails if the script does. It gets no keys and no proxy.

@@ -11,10 +11,15 @@ use std::io::Write;
 /// Panics if `TEST_REQUIRE_ALL` is set, unless the comma-separated list `TEST_MAY_SKIP` has `need`.
 #[track_caller]
 pub fn skip(need: &str, advice: &str) {
-    let may_skip = std::env::var("TEST_MAY_SKIP").is_ok_and(|list| list.split(',').any(|it| it == need));
-    assert!(may_skip || !is_set("TEST_REQUIRE_ALL"), "TEST_REQUIRE_ALL is set, but this test lacks {need}: {advice}");
+    let may_skip =
+        std::env::var("TEST_MAY_SKIP").is_ok_and(|list| list.split(',').any(|it| it == need));
+    assert!(
+        may_skip || !is_set("TEST_REQUIRE_ALL"),
+        "TEST_REQUIRE_ALL is set, but this test lacks {need}: {advice}"
+    );
     let thread = std::thread::current();
-    let notice = format!("SKIPPED for lack of {need}: {}: {advice}\n", thread.name().unwrap_or("a test"));
+    let notice =
+        format!("SKIPPED for lack of {need}: {}: {advice}\n", thread.name().unwrap_or("a test"));
     // The test harness hides what `eprintln!` writes in a test that passes.
     let _ = std::io::stderr().write_all(notice.as_bytes());
 }

@@ -199,7 +199,7 @@ fn the_terminal_and_the_dashboard_show_all_arguments_of_one_call_and_escape_them
 #[test]
 fn in_a_browser_approvals_are_accessible_and_can_be_refused() {
     let Some(modules) = std::env::var_os("TEST_BROWSER_MODULES") else {
-        return eprintln!("SKIPPED: TEST_BROWSER_MODULES is not set; .ci/console runs this test");
+        return umbel_testkit::skip("browser", "run .ci/console");
     };
     let office = Office::start();
     office.hold(("desk", "ada"), &awkward(200));

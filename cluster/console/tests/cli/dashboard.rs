@@ -60,7 +60,7 @@ fn only_requests_with_the_token_from_a_known_host_and_origin_are_served() {
 #[test]
 fn in_a_browser_every_view_is_accessible_current_and_self_contained() {
     let Some(modules) = std::env::var_os("TEST_BROWSER_MODULES") else {
-        return eprintln!("SKIPPED: TEST_BROWSER_MODULES is not set; .ci/console runs this test");
+        return umbel_testkit::skip("browser", "run .ci/console");
     };
     for (nodes, part) in [(3, "small"), (14, "large")] {
         let shop = Shop::start(nodes);

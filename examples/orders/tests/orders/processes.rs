@@ -1,7 +1,6 @@
 //! The program as its README runs it, with a process that is killed while customers order.
 
 use std::collections::BTreeMap;
-use std::io::Write;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -201,8 +200,7 @@ async fn when_the_process_on_sqlite_is_killed_its_next_start_completes_each_orde
 #[tokio::test]
 async fn when_one_of_three_nodes_on_postgres_is_killed_the_others_complete_each_order_once() {
     let Ok(server) = std::env::var("TEST_POSTGRES_URL") else {
-        // The test harness would capture `eprintln`.
-        return writeln!(std::io::stderr(), "SKIPPED: TEST_POSTGRES_URL is not set").unwrap();
+        return umbel_testkit::skip("postgres", "set TEST_POSTGRES_URL");
     };
     let name = format!("umbel_orders_{}", std::process::id());
     let mut url = Url::parse(&server).unwrap();

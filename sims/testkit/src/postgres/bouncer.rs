@@ -8,8 +8,8 @@ use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 use url::Url;
 
-use super::notice;
 use super::server::unprivileged;
+use crate::skip;
 
 /// The setting without which PgBouncer refuses the driver.
 pub const IGNORED: &str = "ignore_startup_parameters = extra_float_digits";
@@ -30,7 +30,7 @@ impl PgBouncer {
         directories.push(PathBuf::from("/usr/sbin"));
         let program = directories.iter().map(|it| it.join("pgbouncer")).find(|it| it.exists());
         let Some(program) = program else {
-            notice("no pgbouncer on this machine: its tests are SKIPPED");
+            skip("pgbouncer", "install PgBouncer");
             return None;
         };
         let directory = TempDir::new().unwrap();

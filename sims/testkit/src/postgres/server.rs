@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use url::Url;
 
-use super::notice;
+use crate::skip;
 
 /// The name of the server's superuser.
 const USER: &str = "umbel";
@@ -77,7 +77,7 @@ impl Server {
 
     fn prepare() -> Option<Self> {
         let Some(binaries) = binaries() else {
-            notice("no PostgreSQL on this machine (initdb, postgres): its tests are SKIPPED");
+            skip("postgres", "install PostgreSQL, or set TEST_POSTGRES_BIN");
             return None;
         };
         let user = unprivileged();

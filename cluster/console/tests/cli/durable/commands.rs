@@ -300,7 +300,7 @@ fn a_node_of_the_first_release_is_reported_as_too_old() {
 #[test]
 fn in_a_browser_dead_letters_are_accessible_and_can_be_discarded() {
     let Some(modules) = std::env::var_os("TEST_BROWSER_MODULES") else {
-        return eprintln!("SKIPPED: TEST_BROWSER_MODULES is not set; .ci/console runs this test");
+        return umbel_testkit::skip("browser", "run .ci/console");
     };
     let cluster = Cluster::start();
     let (_running, url) = cluster.dashboard();
