@@ -3,15 +3,13 @@
 
 CARGO ?= cargo
 TARGET = $(or $(CARGO_TARGET_DIR),target)
-# The commit from which `upgrade` starts.
-OLD ?= 9655c8e
 
 verify:
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy --workspace --all-targets -- -D warnings
-	$(CARGO) clippy -p umbel-sims --no-default-features --all-targets -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps
 	$(CARGO) test -p umbel-house
+	$(CARGO) clippy --workspace --all-targets --all-features -- -D warnings
+	$(CARGO) clippy -p umbel-sims --no-default-features --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --all-features --no-deps
 
 fix:
 	$(CARGO) clippy --workspace --all-targets --fix --allow-dirty --allow-staged
@@ -45,11 +43,9 @@ hosts:
 	$(CARGO) build -p umbel-hosts -p umbel-cli
 	$(TARGET)/debug/umbel-hosts $(TRIALS)
 
+# Starts from the last release, or from the commit OLD.
 upgrade:
-	$(CARGO) build -p umbel-hosts -p umbel-cli
-	old=$$(sims/hosts/build-old $(OLD)) \
-		&& $(TARGET)/debug/umbel-hosts upgrade --old "$$old" \
-		&& $(TARGET)/debug/umbel-hosts moves upgrade --old "$$old" --sync-ms 0
+	.ci/long upgrade
 
 bench:
 	$(CARGO) bench -p umbel-actors --bench local -- --json

@@ -1,4 +1,4 @@
-//! The refusals of `umbel-hosts`. The trials themselves need root, and `.ci/run` runs them.
+//! The refusals of `umbel-hosts`. The trials themselves need root, and `.ci/long` runs them.
 
 use std::process::Command;
 
