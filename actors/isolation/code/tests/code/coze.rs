@@ -138,7 +138,7 @@ return_val([input_data + 1])";
 #[tokio::test]
 async fn javascript_on_a_foreign_server_has_its_inputs_and_its_true_outcome() {
     if std::process::Command::new("node").arg("-v").output().is_err() {
-        return eprintln!("skipped, because node is not installed");
+        return umbel_testkit::skip("node", "apt-get install nodejs");
     }
     let working = "console.log('{}'); console.log(await readline()); console.error('careful')
 setTimeout(() => return_val([input_data + 1]))";

@@ -111,14 +111,17 @@ async fn an_exit_that_skips_the_collection_of_files_is_reported() {
 
 #[tokio::test]
 async fn shown_and_saved_charts_are_files_of_the_run() {
+    // The host decides, because a fault of the isolation could hide the package from a run.
+    let mut python = std::process::Command::new("/usr/bin/python3");
+    let import = python.args(["-I", "-c", "import matplotlib"]).output().unwrap();
+    if !import.status.success() && std::env::var_os("TEST_TEMPLATES").is_none() {
+        return umbel_testkit::skip("templates", "apt-get install python3-matplotlib");
+    }
     let code = start(|options| options.limits.memory_bytes = 1 << 30).await;
     let text = "import matplotlib.pyplot as plt, numpy
 plt.plot([1, 2]); plt.savefig('chart-1.png'); plt.show(); plt.show()
 plt.bar([1], [2]); plt.show(); return_val(numpy.int64(3))";
     let (done, files) = run(&code, "py", text).await;
-    if done.stderr.contains("No module named 'matplotlib'") {
-        return eprintln!("skipped, because matplotlib is not installed");
-    }
     assert_eq!(
         Vec::from_iter(files.keys()),
         ["chart-1.png", "chart-2.png", "chart-3.png"],

@@ -31,7 +31,7 @@ print(helper.x, open(__file__).read(6), 'return 1 / 0' in trace, inspect.getsour
 async fn a_pool_of_processes_works_with_each_start_method() {
     let code = start(|options| options.limits.memory_bytes = 256 << 20).await;
     if !code.isolation().unwrap().namespaces {
-        return eprintln!("skipped, because reduced isolation allows no new processes");
+        return umbel_testkit::skip("namespaces", "run as root, or permit user namespaces");
     }
     let text = "import concurrent.futures as futures, multiprocessing
 factor = input_data

@@ -12,7 +12,7 @@ use umbel_actors::System;
 use umbel_code::{Code, CodeOptions, Isolation, Run};
 use umbel_sandboxes::Level;
 
-use crate::support::{Place, everywhere, open_directory, passes, python, shell};
+use crate::support::{AS_USER, Place, everywhere, open_directory, passes, python, shell};
 
 async fn code(place: &Place) -> Code {
     let mut options = CodeOptions::default();
@@ -255,12 +255,15 @@ async fn the_same_holds_for_an_ordinary_user() {
             "ports::",
             "images::",
         ]);
+        // This user has no cgroup.
+        tests.args(["--skip", "a_sandbox_over_its_cpu_limit_is_throttled"]);
         tests
             .uid(54_321)
             .gid(54_321)
             .current_dir("/")
             .env("PATH", "/usr/bin:/bin")
             .env("TEST_LEVELS", "process")
+            .env(AS_USER, "1")
             .env_remove("TMPDIR");
         let directory = tempfile::tempdir_in("/tmp").unwrap();
         fs::set_permissions(&directory, Permissions::from_mode(0o777)).unwrap();

@@ -6,6 +6,7 @@ use std::{env, fs, thread};
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 use umbel_actors::System;
 use umbel_sandboxes::{Command, Exit, Isolation, Keep, Level, Sandboxes, SandboxesOptions};
+use umbel_testkit::skip;
 
 use crate::support::{LONG, Place, own_process, passes, python, shell};
 
@@ -16,7 +17,7 @@ async fn reduced() -> Place {
 #[test]
 fn root_without_a_capability_that_the_limits_need_is_refused_with_its_name() {
     if !rustix::process::geteuid().is_root() {
-        return;
+        return skip("root", "run the tests as root");
     }
     for (name, capability) in
         [("KILL", CapabilitySet::KILL), ("DAC_OVERRIDE", CapabilitySet::DAC_OVERRIDE)]
@@ -72,7 +73,9 @@ async fn an_application_in_its_delegated_cgroup_moves_into_a_child_of_it() {
     let mounts = ["/sys/fs/cgroup/unified", "/sys/fs/cgroup"].map(Path::new);
     let mount = mounts.into_iter().find(|path| path.join("cgroup.controllers").exists());
     let parent = mount.zip(own()).map(|(mount, own)| mount.join(own));
-    let Some(Ok(group)) = parent.map(tempfile::tempdir_in) else { return };
+    let Some(Ok(group)) = parent.map(tempfile::tempdir_in) else {
+        return skip("cgroup", "run as root, on a host with cgroups of version 2");
+    };
     test.env("UMBEL_CGROUP", group.path()).env_remove("UMBEL_ISOLATION");
     passes(test).await;
     fs::remove_dir(group.path().join("application")).unwrap();
@@ -86,6 +89,8 @@ async fn with_reduced_isolation_ordinary_commands_work_without_complaints() {
     // Only a user of its own keeps a sandbox from changing the modes of the application's files.
     if shell(&sandbox, "exec id -u").await.parse::<u32>().unwrap() >= 1_900_000_000 {
         commands.extend(["chmod 700 new", "tar -xf all", "git init -q -b main"]);
+    } else {
+        skip("root", "run the tests as root, outside of a user namespace");
     }
     for command in commands {
         let done = sandbox.run(Command::new(command.split(' ')).timeout(LONG)).await.unwrap();

@@ -143,7 +143,7 @@ async fn a_job_streams_its_output_and_takes_input() {
 #[tokio::test]
 async fn a_terminal_is_started_and_resized() {
     let client = Client::new().await;
-    if client.place.has_namespaces() {
+    if client.place.has_namespaces_or_skips() {
         let size = |rows| json!({ "rows": rows, "columns": 80 });
         let started =
             client.json("POST /jobs", json!({ "command": ["sh"], "terminal": size(9) })).await;
@@ -159,7 +159,7 @@ async fn a_terminal_is_started_and_resized() {
 #[tokio::test]
 async fn the_proxy_reaches_a_real_server_and_keeps_its_redirects_below_the_route() {
     let client = Client::new().await;
-    if !client.place.has_namespaces() {
+    if !client.place.has_namespaces_or_skips() {
         return;
     }
     assert_eq!(client.send("GET /ports/8000", "").await.status(), 502);
@@ -176,7 +176,7 @@ async fn the_proxy_reaches_a_real_server_and_keeps_its_redirects_below_the_route
 #[tokio::test]
 async fn the_proxy_carries_an_upgrade_and_never_the_token() {
     let client = Client::new().await;
-    if !client.place.has_namespaces() {
+    if !client.place.has_namespaces_or_skips() {
         return;
     }
     let mirror = r"

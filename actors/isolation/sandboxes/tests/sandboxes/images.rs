@@ -1,13 +1,12 @@
 //! Sandboxes whose files come from an OCI image, which `umoci` builds and unpacks.
 
-use std::io::Write;
 use std::os::unix::fs::symlink;
 use std::{env, fs};
 
 use tempfile::TempDir;
 use umbel_sandboxes::{Create, Keep, Level};
 
-use crate::support::{Place, shell};
+use crate::support::{Place, has_tools_or_skips, shell};
 
 /// The image has only a static BusyBox, so it has neither the host's C library nor GNU tar.
 const BUILD: &str = r#"umoci init --layout layout
@@ -29,19 +28,17 @@ umoci repack --image layout:1 first
 umoci config --image layout:1 --config.env PATH=/opt/tea/bin:/bin --config.env DRINK=tea --config.env CUPS=1
 umoci unpack --rootless --image layout:1 bundle"#;
 
-/// Returns a directory with `bundle`. A missing tool is named, or is a failure with `TEST_TEMPLATES`.
+/// Returns a directory with `bundle`, or reports a skip.
 fn unpacked() -> Option<TempDir> {
     let directory = tempfile::tempdir().unwrap();
     let busybox = env::var("UMBEL_VM_FILES").unwrap_or_default() + "/bin/busybox";
+    if !has_tools_or_skips(&["umoci", &busybox]) {
+        return None;
+    }
     let mut build = std::process::Command::new("sh");
     build.args(["-ec", BUILD]).env("BUSYBOX", busybox).current_dir(&directory);
     let output = build.output().unwrap();
-    if !output.status.success() {
-        let why = String::from_utf8_lossy(&output.stderr);
-        assert!(env::var_os("TEST_TEMPLATES").is_none(), "{why}");
-        let _ = writeln!(std::io::stderr(), "SKIPPED: an image needs umoci and BusyBox: {why}");
-        return None;
-    }
+    assert!(output.status.success(), "{output:?}");
     Some(directory)
 }
 
@@ -53,7 +50,8 @@ async fn an_image_brings_its_tools_settings_and_environment_at_every_level() {
         directory.path().join("bundle")
     );
     for level in [Level::Process, Level::Container, Level::Vm] {
-        let Some(place) = Place::at(level, |_| {}).await.filter(Place::has_namespaces) else {
+        let Some(place) = Place::at(level, |_| {}).await.filter(Place::has_namespaces_or_skips)
+        else {
             continue;
         };
         place.register("tea", &template);
@@ -77,7 +75,7 @@ async fn an_image_brings_its_tools_settings_and_environment_at_every_level() {
 #[tokio::test]
 async fn a_bad_image_is_refused_and_changes_nothing_on_the_host() {
     let (place, bundle) = (Place::new(|_| {}).await, tempfile::tempdir().unwrap());
-    if !place.has_namespaces() {
+    if !place.has_namespaces_or_skips() {
         return;
     }
     let outside = tempfile::tempdir().unwrap();

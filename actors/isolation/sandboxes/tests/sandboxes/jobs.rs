@@ -158,7 +158,7 @@ for attempt in range(20_000):
             sandbox.run(Command::new(["sh", "-c", script, greedy]).timeout(LONG)).await.unwrap();
             until("the limit is reached", async || sandbox.download("full").await.is_ok()).await;
         };
-        if place.has_namespaces() {
+        if place.has_namespaces_or_skips() {
             fill().await;
             sandbox.upload("notes", &b"work"[..]).await.unwrap();
             sandbox.hibernate(Keep::Files).await.unwrap();

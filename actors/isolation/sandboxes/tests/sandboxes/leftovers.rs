@@ -190,7 +190,7 @@ async fn code_that_has_cleared_its_death_signal_does_not_outlive_a_killed_keeper
     (options.warm, options.limits.time) = (0, crate::support::LONG);
     let code = Code::start(&System::new("test"), options).await.unwrap();
     if code.isolation().unwrap().cgroup.is_none() {
-        return;
+        return umbel_testkit::skip("cgroup", "run as root, or set UMBEL_CGROUP");
     }
     no_process_is_left().await;
     let script = "import ctypes, time; ctypes.CDLL(None).prctl(1, 0); print(); time.sleep(40)";

@@ -184,7 +184,7 @@ async fn a_level_or_feature_that_the_host_lacks_is_refused_with_the_way_to_get_i
 #[tokio::test]
 async fn a_template_with_a_root_sees_that_directory_instead_of_the_hosts() {
     let (place, root) = (Place::new(|_| {}).await, open_directory());
-    if place.has_namespaces() {
+    if place.has_namespaces_or_skips() {
         std::fs::create_dir(root.path().join("usr")).unwrap();
         std::fs::write(root.path().join("usr/text"), "").unwrap();
         place.register("own", &format!("root = {:?}", root.path()));

@@ -120,7 +120,7 @@ async fn with_reduced_isolation_too_many_files_fail_the_sandbox_and_free_its_slo
 #[tokio::test]
 async fn a_sandbox_over_its_cpu_limit_is_throttled() {
     let place = Place::new(|_| {}).await;
-    if place.sandboxes.host_support().layers().cgroup.is_some() {
+    if place.has_cgroup_or_skips() {
         place.register("slow", "resources.cpu = 0.03");
         let sandbox = place.create("slow").await;
         shell(&sandbox, "while :; do :; done &").await;

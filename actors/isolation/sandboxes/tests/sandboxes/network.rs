@@ -63,7 +63,7 @@ fn a_sandbox_reaches_only_its_allowed_addresses_even_after_a_hibernation() {
 #[tokio::test]
 async fn connections_over_the_limit_wait_for_their_turn() {
     let place = Place::new(|_| {}).await;
-    if !place.has_namespaces() {
+    if !place.has_namespaces_or_skips() {
         return;
     }
     let server = TcpListener::bind("127.0.0.1:0").await.unwrap();

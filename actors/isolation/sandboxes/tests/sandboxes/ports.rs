@@ -56,7 +56,7 @@ fn a_connection_and_a_forwarded_listener_carry_bytes_and_ends_in_both_directions
 #[tokio::test]
 async fn a_connection_that_is_not_read_blocks_nothing_and_fails_with_its_sandbox() {
     let place = Place::new(|_| {}).await;
-    if !place.has_namespaces() {
+    if !place.has_namespaces_or_skips() {
         return;
     }
     let sandbox = place.create("small").await;

@@ -63,7 +63,7 @@ async fn a_file_in_the_way_of_the_directory_fails_commands_but_no_resume() {
 #[tokio::test]
 async fn a_sandbox_reaches_its_own_addresses_unless_its_template_denies_them() {
     let place = Place::new(|_| {}).await;
-    if !place.has_namespaces() {
+    if !place.has_namespaces_or_skips() {
         return;
     }
     let [allowed, denied] = [(); 2].map(|()| {

@@ -12,9 +12,13 @@ use umbel_sandboxes::{
     Command, Create, Done, Exit, Isolation, Level, SandboxRef, Sandboxes, SandboxesOptions, State,
     Template,
 };
+use umbel_testkit::skip;
 
 /// A time that only a hanging operation reaches.
 pub(crate) const LONG: Duration = Duration::from_secs(180);
+
+/// The variable that marks the second run of the tests, which root starts as an ordinary user.
+pub(crate) const AS_USER: &str = "TEST_AS_USER";
 
 /// Sandboxes of one level, with their own directory and the template `small`.
 pub(crate) struct Place {
@@ -36,20 +40,25 @@ impl Place {
         Self { sandboxes, level: Level::Process, directory }
     }
 
-    /// Returns a place of a level. A missing level is named, or is a failure if `TEST_LEVELS` lists it.
+    /// Returns a place of a level. A missing level is a skip, or a failure if `TEST_LEVELS` lists it.
     pub(crate) async fn at(
         level: Level,
         change: impl FnOnce(&mut SandboxesOptions),
     ) -> Option<Self> {
+        // That run is only about the level `process`. Root's own run has the others.
+        if level != Level::Process && env::var_os(AS_USER).is_some() {
+            return None;
+        }
+        let need = level.to_string();
         let wanted = env::var("TEST_LEVELS").ok();
-        if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&level.to_string())) {
+        if wanted.as_ref().is_some_and(|wanted| !wanted.contains(&need)) {
+            skip(&need, "add this level to TEST_LEVELS");
             return None;
         }
         let place = Self { level, ..Self::new(change).await };
         if let Err(why) = place.sandboxes.host_support().level(level) {
             assert!(wanted.is_none(), "{why}");
-            // The test harness would hide the output of `eprintln!`.
-            let _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
+            skip(&need, &why.to_string());
             return None;
         }
         Some(place)
@@ -60,13 +69,30 @@ impl Place {
         let mut places =
             vec![Self::new(|options| options.host.isolation = Isolation::Reduced).await];
         for level in [Level::Process, Level::Container, Level::Vm] {
-            places.extend(Self::at(level, |_| {}).await);
+            places.extend(Self::at(level, |_| {}).await.filter(Self::has_namespaces_or_skips));
         }
         places
     }
 
     pub(crate) fn has_namespaces(&self) -> bool {
         self.sandboxes.host_support().layers().namespaces
+    }
+
+    /// Returns whether the host has namespaces, and reports a skip if it has none.
+    pub(crate) fn has_namespaces_or_skips(&self) -> bool {
+        if !self.has_namespaces() {
+            skip("namespaces", "run as root, or permit user namespaces");
+        }
+        self.has_namespaces()
+    }
+
+    /// Returns whether the host has a cgroup, and reports a skip if it has none.
+    pub(crate) fn has_cgroup_or_skips(&self) -> bool {
+        let has_cgroup = self.sandboxes.host_support().layers().cgroup.is_some();
+        if !has_cgroup {
+            skip("cgroup", "run as root, or set UMBEL_CGROUP");
+        }
+        has_cgroup
     }
 
     /// Prints the place, so that a failure shows where it happened.
@@ -94,6 +120,25 @@ impl Place {
     pub(crate) fn register(&self, name: &str, toml: &str) {
         self.sandboxes.templates().register(name, Template::from_toml(toml).unwrap()).unwrap();
     }
+}
+
+/// Returns whether the host has these programs or Python modules, and reports a skip if it lacks one.
+///
+/// The host decides, because a fault of the isolation could hide a tool from a sandbox.
+/// With `TEST_TEMPLATES`, all tools count as installed, so a missing one fails its test.
+pub(crate) fn has_tools_or_skips(tools: &[&str]) -> bool {
+    let search = "import importlib.util as u, shutil, sys
+path = '/usr/local/bin:/usr/bin:/bin'
+print(*(t for t in sys.argv[1:] if not (shutil.which(t, path=path) or t.isidentifier() and u.find_spec(t))), end='')";
+    let mut python = std::process::Command::new("/usr/bin/python3");
+    let output = python.args(["-I", "-c", search]).args(tools).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let missing = String::from_utf8_lossy(&output.stdout);
+    if missing.is_empty() || env::var_os("TEST_TEMPLATES").is_some() {
+        return true;
+    }
+    skip("templates", &format!("install {missing}, as .ci/sandboxes does"));
+    false
 }
 
 /// Runs a test in one sandbox of each place. Tests take turns with them, because a boot takes seconds.
@@ -191,10 +236,15 @@ pub(crate) fn own_process() -> Option<tokio::process::Command> {
     env::var_os("TEST_ALONE").is_none().then_some(command)
 }
 
+/// Runs tests in another process, and passes on their notices of skips.
 pub(crate) async fn passes(mut tests: tokio::process::Command) {
     let output = tests.output().await.unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     assert!(output.status.success() && !text.contains(" 0 passed"), "{text}");
+    for notice in text.split_inclusive('\n').filter(|line| line.starts_with("SKIPPED")) {
+        // The test harness would hide the output of `eprint!`.
+        std::io::stderr().write_all(notice.as_bytes()).unwrap();
+    }
 }
 
 /// Returns bytes of all values, in a pattern that does not repeat with the size of a chunk.

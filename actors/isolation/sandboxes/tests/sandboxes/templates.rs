@@ -4,11 +4,11 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::{env, fs, thread};
+use std::{fs, thread};
 
 use umbel_sandboxes::{Create, Isolation, Level, SandboxError, SandboxRef, Template, Tools};
 
-use crate::support::{Place, shell};
+use crate::support::{Place, has_tools_or_skips, shell};
 
 /// Serves the files of a directory until the tests end, and returns the port.
 fn serve(directory: &Path) -> u16 {
@@ -42,18 +42,18 @@ fn prepare(script: &str) -> tempfile::TempDir {
     directory
 }
 
-/// Returns a sandbox of a built-in template. A lack is named, or is a failure with `TEST_TEMPLATES`.
+/// Returns a sandbox of a built-in template, or reports a skip.
 async fn built_in(name: &str, level: Level, server: Option<u16>) -> Option<SandboxRef> {
-    let place = Place::at(level, |_| {}).await?;
+    let place = Place::at(level, |_| {}).await.filter(Place::has_namespaces_or_skips)?;
+    let template = place.sandboxes.templates().get(name).unwrap();
+    let tools = Vec::from_iter(template.tools.iter().map(String::as_str));
+    if !has_tools_or_skips(&tools) || (tools.contains(&"chromium") && !place.has_cgroup_or_skips())
+    {
+        return None;
+    }
     let allow = |create: Create, port| create.allow(format!("127.0.0.1:{port}"));
     let create = server.into_iter().fold(Create::new("ada").template(name).level(level), allow);
-    match place.sandboxes.create(create).await {
-        Err(SandboxError::Unsupported(why)) if env::var_os("TEST_TEMPLATES").is_none() => {
-            let _ = writeln!(std::io::stderr(), "SKIPPED: {name}: {why}");
-            None
-        }
-        created => Some(created.unwrap()),
-    }
+    Some(place.sandboxes.create(create).await.unwrap())
 }
 
 #[tokio::test]
@@ -102,6 +102,9 @@ async fn code_executor_clones_lists_and_runs_python_and_node() {
 
 #[tokio::test]
 async fn data_analyst_draws_a_chart_from_a_csv_file_in_a_jupyter_kernel() {
+    if !has_tools_or_skips(&["ipykernel", "matplotlib"]) {
+        return;
+    }
     let Some(sandbox) = built_in("data-analyst", Level::Process, None).await else { return };
     let script = r#"printf 'day,cups\n1,3\n2,5\n' >tea.csv
 cat >chart.py <<END
@@ -150,7 +153,9 @@ for flag in flags + ['--headless', '--no-sandbox']: options.add_argument(flag)
 with Chrome(options=options, service=Service(which('chromedriver'))) as driver:
     driver.get(url)
     print(driver.title)";
-    browse(Level::Process, code).await;
+    if has_tools_or_skips(&["chromedriver"]) {
+        browse(Level::Process, code).await;
+    }
 }
 
 #[tokio::test]
