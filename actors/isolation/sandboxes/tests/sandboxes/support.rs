@@ -142,11 +142,13 @@ print(*(t for t in sys.argv[1:] if not (shutil.which(t, path=path) or t.isidenti
 }
 
 /// Runs a test in one sandbox of each place. Tests take turns with them, because a boot takes seconds.
+///
+/// After a failure the next test gets new sandboxes, because the failed one has not ended its jobs.
 pub(crate) fn everywhere(test: impl AsyncFn(&Place, &SandboxRef)) {
     type Common = (tokio::runtime::Runtime, Vec<(Place, SandboxRef)>);
     static COMMON: parking_lot::Mutex<Option<Common>> = parking_lot::Mutex::new(None);
     let mut common = COMMON.lock();
-    let (runtime, places) = common.get_or_insert_with(|| {
+    let (runtime, places) = common.take().unwrap_or_else(|| {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let with_sandbox = |place: Place| {
             let sandbox = runtime.block_on(place.create("small"));
@@ -155,10 +157,11 @@ pub(crate) fn everywhere(test: impl AsyncFn(&Place, &SandboxRef)) {
         let places = runtime.block_on(Place::all()).into_iter().map(with_sandbox).collect();
         (runtime, places)
     });
-    for (place, sandbox) in places {
+    for (place, sandbox) in &places {
         place.announce();
         runtime.block_on(test(place, sandbox));
     }
+    *common = Some((runtime, places));
 }
 
 pub(crate) async fn python(sandbox: &SandboxRef, code: &str) -> Done {
