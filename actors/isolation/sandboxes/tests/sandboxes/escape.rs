@@ -12,11 +12,12 @@ use umbel_actors::System;
 use umbel_code::{Code, CodeOptions, Isolation, Run};
 use umbel_sandboxes::Level;
 
-use crate::support::{AS_USER, Place, everywhere, open_directory, passes, python, shell};
+use crate::support::{AS_USER, LONG, Place, everywhere, open_directory, passes, python, shell};
 
 async fn code(place: &Place) -> Code {
     let mut options = CodeOptions::default();
     options.warm = 0;
+    options.limits.time = LONG;
     if !place.has_namespaces() {
         options.host.isolation = Isolation::Reduced;
     }

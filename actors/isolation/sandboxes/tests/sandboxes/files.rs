@@ -1,11 +1,9 @@
 //! Uploads, downloads and listings.
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use umbel_sandboxes::{
-    AuditQuery, Command, Exit, FileKind, Keep, Level, SandboxError, SandboxRef, State,
-};
+use umbel_sandboxes::{AuditQuery, Exit, FileKind, Keep, Level, SandboxError, SandboxRef, State};
 
-use crate::support::{LONG, Place, all_bytes, everywhere, python, shell, state, until};
+use crate::support::{Place, all_bytes, command, everywhere, python, shell, state, until};
 
 async fn read(sandbox: &SandboxRef, path: &str) -> Result<Vec<u8>, SandboxError> {
     sandbox.download(path).await?.bytes(usize::MAX).await
@@ -182,7 +180,7 @@ async fn a_transfer_resumes_the_sandbox_is_audited_and_frees_it_at_its_end() {
 fn a_run_returns_the_files_that_it_has_written() {
     everywhere(async |_, sandbox| {
         let run = async |code: &str| {
-            let command = Command::new(["/usr/bin/python3", "-S", "-c", code]).timeout(LONG);
+            let command = command(["/usr/bin/python3", "-S", "-c", code]);
             let ran = sandbox.run_for_files(command, "out").await.unwrap();
             assert_eq!(ran.done.exit, Exit::Code(0), "{ran:?}");
             Vec::from_iter(ran.files.unwrap().into_iter().map(|file| file.path))
@@ -201,7 +199,8 @@ async fn a_listing_beyond_its_limit_is_refused_and_a_run_keeps_its_outcome() {
     let sandbox = place.create("plain").await;
     prepare(&sandbox, "for name in range(10_000): open(str(name), 'w')").await;
     assert_eq!(sandbox.list(".").await.unwrap().len(), 10_000);
-    let ran = sandbox.run_for_files(["sh", "-c", ": >more; echo done"], ".").await.unwrap();
+    let ran =
+        sandbox.run_for_files(command(["sh", "-c", ": >more; echo done"]), ".").await.unwrap();
     assert_eq!(ran.done.stdout, "done\n");
     assert!(matches!(ran.files, Err(SandboxError::Full { limit: 10_000, .. })));
 }

@@ -11,7 +11,7 @@ use umbel_sandboxes::{SandboxRef, Start};
 
 use crate::jobs::shows;
 use crate::ports::serve;
-use crate::support::{Place, all_bytes, until};
+use crate::support::{Place, all_bytes, command, until};
 
 struct Client {
     place: Place,
@@ -83,7 +83,7 @@ async fn transfers_that_break_off_leave_no_file_and_never_look_whole() {
     until("the upload has begun", async || count().await == 1).await;
     drop(socket);
     until("nothing is left", async || count().await == 0).await;
-    client.sandbox.run(["truncate", "--size=10G", "large"]).await.unwrap();
+    client.sandbox.run(command(["truncate", "--size=10G", "large"])).await.unwrap();
     let download = client.send("GET /files?path=large", "").await;
     assert_eq!(download.content_length(), Some(10 << 30));
     client.sandbox.terminate().await.unwrap();
@@ -106,7 +106,8 @@ async fn a_run_that_fails_before_the_deadline_of_the_server_has_the_status_of_it
     let client = Client::new().await;
     let run = json!({ "command": ["sh", "-c", "sleep 1.5; touch late; exec sleep 900"], "timeout_ms": 900_000 });
     let end = async {
-        while client.sandbox.download("late").await.is_err() {}
+        until("it has run for a while", async || client.sandbox.download("late").await.is_ok())
+            .await;
         client.place.sandboxes.shutdown().await;
     };
     let (response, ()) =

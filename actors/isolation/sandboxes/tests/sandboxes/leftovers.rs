@@ -11,10 +11,11 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use umbel_actors::System;
 use umbel_code::{Code, CodeOptions, Ended, Run, Streams};
 use umbel_sandboxes::{Keep, Level, State};
+use umbel_testkit::{size, skip};
 
 use crate::support::{
-    Place, descendants, directories, entries, open_directory, own_process, passes, shell, state,
-    until,
+    LONG, Place, descendants, directories, entries, open_directory, own_process, passes, shell,
+    state, until,
 };
 
 /// Returns the recorded cgroups of all hosts below a base directory.
@@ -40,7 +41,7 @@ async fn no_process_is_left() {
 }
 
 #[tokio::test]
-async fn thousand_runs_leave_no_resources() {
+async fn many_runs_leave_no_resources() {
     if let Some(alone) = own_process() {
         return passes(alone).await;
     }
@@ -48,6 +49,7 @@ async fn thousand_runs_leave_no_resources() {
     let place = Place::new(|options| options.host.directory = base.path().into()).await;
     let mut options = CodeOptions::from_env().unwrap();
     (options.warm, options.host.directory) = (0, base.path().into());
+    options.limits.time = LONG;
     let code = Code::start(&System::new("test"), options).await.unwrap();
     no_process_is_left().await;
     let [_, descriptors, ..] = census(base.path());
@@ -76,7 +78,7 @@ async fn thousand_runs_leave_no_resources() {
         }
         sandbox.terminate().await.unwrap();
     };
-    stream::iter(0..1_000).for_each_concurrent(6, &round).await;
+    stream::iter(0..size(60, 1_000)).for_each_concurrent(6, &round).await;
     until(
         "all resources are released",
         async || matches!(census(base.path()), [0, open, 0, 0, 0] if open <= descriptors),
@@ -89,9 +91,10 @@ async fn thousand_runs_leave_no_resources() {
 
 #[tokio::test]
 async fn next_start_removes_resources_of_a_killed_application() {
+    let sandboxes = size(7, 25);
     let Some(mut application) = own_process() else {
         for place in Place::all().await {
-            for index in 0..if place.level == Level::Process { 25 } else { 1 } {
+            for index in 0..if place.level == Level::Process { sandboxes } else { 1 } {
                 let sandbox = place.create("small").await;
                 shell(
                     &sandbox,
@@ -106,7 +109,7 @@ async fn next_start_removes_resources_of_a_killed_application() {
             }
         }
         println!("ready");
-        return tokio::time::sleep(crate::support::LONG).await;
+        return tokio::time::sleep(LONG).await;
     };
     let base = open_directory();
     let mut application =
@@ -115,7 +118,7 @@ async fn next_start_removes_resources_of_a_killed_application() {
     while lines.next_line().await.unwrap().unwrap() != "ready" {}
     let (mut processes, groups) = (descendants(application.id().unwrap()), cgroups(base.path()));
     let (count, killed) = (processes.len(), tokio::time::Instant::now());
-    assert!(count > 48);
+    assert!(count > 2 * (sandboxes - 1));
     application.kill().await.unwrap();
     until("its processes have ended", async || {
         // It is up to the machine's init process to reap the keepers.
@@ -187,13 +190,13 @@ async fn code_that_has_cleared_its_death_signal_does_not_outlive_a_killed_keeper
         return passes(alone).await;
     }
     let mut options = CodeOptions::from_env().unwrap();
-    (options.warm, options.limits.time) = (0, crate::support::LONG);
+    (options.warm, options.limits.time) = (0, LONG);
     let code = Code::start(&System::new("test"), options).await.unwrap();
     if code.isolation().unwrap().cgroup.is_none() {
-        return umbel_testkit::skip("cgroup", "run as root, or set UMBEL_CGROUP");
+        return skip("cgroup", "run as root, or set UMBEL_CGROUP");
     }
     no_process_is_left().await;
-    let script = "import ctypes, time; ctypes.CDLL(None).prctl(1, 0); print(); time.sleep(40)";
+    let script = "import ctypes, time; ctypes.CDLL(None).prctl(1, 0); print(); time.sleep(120)";
     let (output, mut printed) = tokio::sync::mpsc::unbounded_channel();
     let streams = Streams { stdin: None, output: Some(output) };
     let (done, ()) = tokio::join!(code.run_with(Run::new("py", script), streams), async {

@@ -4,24 +4,24 @@ use std::time::Duration;
 
 use futures_util::future::{join_all, select_all};
 use umbel_sandboxes::{
-    AuditQuery, Command, Create, Exit, Isolation, Keep, Level, SandboxError, State, Tools,
+    AuditQuery, Create, Exit, Isolation, Keep, Level, SandboxError, State, Tools,
 };
 
-use crate::support::{LONG, Place, everywhere, open_directory, shell, state, until};
+use crate::support::{Place, command, everywhere, open_directory, shell, state, until};
 
 #[test]
 fn a_command_gets_its_input_and_environment_and_reports_its_exit() {
     everywhere(async |place, sandbox| {
         let text = "ü".repeat(200_000);
-        assert!(
-            sandbox.run(Command::new(["cat"]).stdin(&*text).timeout(LONG)).await.unwrap().stdout
-                == text
-        );
-        let script = Command::new(["sh", "-c", "echo $A $UMBEL_AGENT >&2; exit 3"]);
+        assert!(sandbox.run(command(["cat"]).stdin(&*text)).await.unwrap().stdout == text);
+        let script = command(["sh", "-c", "echo $A $UMBEL_AGENT >&2; exit 3"]);
         let done = sandbox.run(script.env("A", "$b").stdin(text)).await.unwrap();
         assert_eq!((done.stderr.as_str(), done.exit), ("$b ada\n", Exit::Code(3)));
-        assert_eq!(sandbox.run(["sh", "-c", "kill $$"]).await.unwrap().exit, Exit::Signal(15));
-        assert_eq!(sandbox.run(["no-such-program"]).await.unwrap().exit, Exit::Code(127));
+        assert_eq!(
+            sandbox.run(command(["sh", "-c", "kill $$"])).await.unwrap().exit,
+            Exit::Signal(15)
+        );
+        assert_eq!(sandbox.run(command(["no-such-program"])).await.unwrap().exit, Exit::Code(127));
         assert!(matches!(sandbox.run(["a\0"]).await, Err(SandboxError::Invalid(_))));
         if place.has_namespaces() {
             let hostname = sandbox.view().await.unwrap().hostname;
@@ -41,7 +41,8 @@ last = time.monotonic(); open('watching', 'w')
 while time.monotonic() - last < 0.25: last = time.monotonic(); time.sleep(0.01)";
         let pausing = async {
             until("it watches", async || {
-                sandbox.run(["test", "-e", "watching"]).await.unwrap().exit == Exit::Code(0)
+                sandbox.run(command(["test", "-e", "watching"])).await.unwrap().exit
+                    == Exit::Code(0)
             })
             .await;
             loop {
@@ -102,10 +103,8 @@ async fn the_command_over_the_limit_is_refused_and_terminate_ends_the_others() {
     let place = Place::new(|_| {}).await;
     place.register("wide", "resources.processes = 100");
     let sandbox = place.create("wide").await;
-    let (first, _, others) = select_all(
-        (0..65).map(|_| Box::pin(sandbox.run(Command::new(["sleep", "900"]).timeout(LONG)))),
-    )
-    .await;
+    let (first, _, others) =
+        select_all((0..65).map(|_| Box::pin(sandbox.run(command(["sleep", "900"]))))).await;
     assert!(matches!(first, Err(SandboxError::Full { limit: 64, .. })), "{first:?}");
     assert_eq!(sandbox.hibernate(Keep::Files).await, Err(SandboxError::InUse));
     sandbox.terminate().await.unwrap();
@@ -189,7 +188,7 @@ async fn a_template_with_a_root_sees_that_directory_instead_of_the_hosts() {
         std::fs::write(root.path().join("usr/text"), "").unwrap();
         place.register("own", &format!("root = {:?}", root.path()));
         let sandbox = place.create("own").await;
-        assert_eq!(sandbox.run(["/usr/text"]).await.unwrap().exit, Exit::Code(126));
-        assert_eq!(sandbox.run(["/usr/bin/env"]).await.unwrap().exit, Exit::Code(127));
+        assert_eq!(sandbox.run(command(["/usr/text"])).await.unwrap().exit, Exit::Code(126));
+        assert_eq!(sandbox.run(command(["/usr/bin/env"])).await.unwrap().exit, Exit::Code(127));
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use umbel_sandboxes::{Command, Exit, Isolation, Level, State};
 
-use crate::support::{Place, everywhere, python, shell, state, until};
+use crate::support::{Place, command, everywhere, python, shell, state, until};
 
 #[test]
 fn endless_loop_ends_at_its_time_limit_with_all_that_it_started() {
@@ -107,7 +107,11 @@ async fn with_reduced_isolation_too_many_files_fail_the_sandbox_and_free_its_slo
     let full = place.sandboxes.acquire("small", "bob").await.unwrap_err();
     assert_eq!(full.to_string(), "the limit of 1 sandboxes is reached");
     let _ = sandbox
-        .run(["python3", "-c", "for name in 'abc': open(name, 'w').write('x' * 9_000_000)"])
+        .run(command([
+            "python3",
+            "-c",
+            "for name in 'abc': open(name, 'w').write('x' * 9_000_000)",
+        ]))
         .await;
     until("it has failed", async || state(&sandbox).await == State::Failed).await;
     assert_eq!(

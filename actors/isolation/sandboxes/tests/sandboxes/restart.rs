@@ -8,12 +8,12 @@ use std::{env, fs};
 
 use umbel_actors::System;
 use umbel_sandboxes::{
-    AuditQuery, Command, Create, Exit, Keep, Level, SandboxError, SandboxRef, Sandboxes,
-    SandboxesOptions, State, Template,
+    AuditQuery, Create, Exit, Keep, Level, SandboxError, SandboxRef, Sandboxes, SandboxesOptions,
+    State, Template,
 };
 
 use crate::support::{
-    LONG, Place, entries, open_directory, own_process, passes, shell, state, until,
+    LONG, Place, command, entries, open_directory, own_process, passes, shell, state, until,
 };
 
 /// A script that leaves a process whose memory has the answer to [`ASK`].
@@ -53,9 +53,9 @@ async fn a_shutdown_hibernates_running_paused_busy_and_resuming_sandboxes_but_no
     }
     all[1].pause().await.unwrap();
     all[2].hibernate(Keep::Files).await.unwrap();
-    let busy = all[3].run(Command::new(["sh", "-c", ">busy; exec sleep 900"]).timeout(LONG));
+    let busy = all[3].run(command(["sh", "-c", ">busy; exec sleep 900"]));
     let (cut, ()) = tokio::join!(busy, async {
-        let is_busy = async || all[3].run(["test", "-e", "busy"]).await.unwrap().exit;
+        let is_busy = async || all[3].run(command(["test", "-e", "busy"])).await.unwrap().exit;
         until("it is busy", async || is_busy().await == Exit::Code(0)).await;
         _ = tokio::join!(
             all[2].resume(),

@@ -4,9 +4,9 @@ use std::io::Write;
 use std::net::TcpListener;
 use std::time::Duration;
 
-use umbel_sandboxes::{Command, Create, Keep, Level, PoolOptions, SandboxError, State};
+use umbel_sandboxes::{Create, Keep, Level, PoolOptions, SandboxError, State};
 
-use crate::support::{Place, python, shell, state, until};
+use crate::support::{Place, command, python, shell, state, until};
 
 #[tokio::test]
 async fn a_warm_and_a_new_sandbox_keep_their_own_variables_and_directory_through_a_hibernation() {
@@ -24,7 +24,7 @@ async fn a_warm_and_a_new_sandbox_keep_their_own_variables_and_directory_through
             assert_eq!(shell(&sandbox, script).await, "a own /my/work");
             shell(&sandbox, "cd; exec rm -r my").await;
             sandbox.hibernate(keep).await.unwrap();
-            let done = sandbox.run(Command::new(["sh", "-c", script]).env("B", "c")).await.unwrap();
+            let done = sandbox.run(command(["sh", "-c", script]).env("B", "c")).await.unwrap();
             assert_eq!(done.stdout, "a c /my/work\n");
             assert_eq!(shell(&sandbox, script).await, "a own /my/work");
         }
@@ -53,9 +53,9 @@ async fn a_file_in_the_way_of_the_directory_fails_commands_but_no_resume() {
     shell(&sandbox, "cd; mv work old; echo a >work").await;
     sandbox.hibernate(Keep::Files).await.unwrap();
     sandbox.resume().await.unwrap();
-    let done = sandbox.run(["pwd"]).await.unwrap();
+    let done = sandbox.run(command(["pwd"])).await.unwrap();
     assert!(done.stderr.contains("cannot create the working directory work"), "{done:?}");
-    let repair = Command::new(["sh", "-c", "exec rm ~/work"]).directory("/");
+    let repair = command(["sh", "-c", "exec rm ~/work"]).directory("/");
     sandbox.run(repair).await.unwrap();
     assert_eq!(shell(&sandbox, "echo ${PWD#$HOME}").await, "/work");
 }

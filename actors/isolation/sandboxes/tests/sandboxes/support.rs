@@ -112,7 +112,7 @@ impl Place {
     pub(crate) async fn create_after(&self, earlier: &SandboxRef, template: &str) -> SandboxRef {
         let file = shell(earlier, "echo a >earlier; echo $PWD/earlier").await;
         let next = self.create(template).await;
-        let done = next.run(Command::new(["cat", &file, "earlier"]).timeout(LONG)).await.unwrap();
+        let done = next.run(command(["cat", &file, "earlier"])).await.unwrap();
         assert_eq!((done.stdout.as_str(), done.exit), ("", Exit::Code(1)));
         next
     }
@@ -164,13 +164,18 @@ pub(crate) fn everywhere(test: impl AsyncFn(&Place, &SandboxRef)) {
     *common = Some((runtime, places));
 }
 
+/// Returns a command whose time limit a busy machine does not reach.
+pub(crate) fn command<const N: usize>(arguments: [&str; N]) -> Command {
+    Command::new(arguments).timeout(LONG)
+}
+
 pub(crate) async fn python(sandbox: &SandboxRef, code: &str) -> Done {
-    sandbox.run(Command::new(["/usr/bin/python3", "-S", "-c", code]).timeout(LONG)).await.unwrap()
+    sandbox.run(command(["/usr/bin/python3", "-S", "-c", code])).await.unwrap()
 }
 
 /// Returns the output of a script that must succeed.
 pub(crate) async fn shell(sandbox: &SandboxRef, script: &str) -> String {
-    let done = sandbox.run(Command::new(["sh", "-ec", script]).timeout(LONG)).await.unwrap();
+    let done = sandbox.run(command(["sh", "-ec", script])).await.unwrap();
     assert_eq!(done.exit, Exit::Code(0), "{script}: {done:?}");
     done.stdout.trim_end().into()
 }

@@ -114,7 +114,8 @@ table.plot.bar(x="day", color="red").figure.savefig("chart.png")
 from matplotlib.image import imread
 print(table.cups.sum(), (imread("chart.png") == (1, 0, 0, 1)).all(axis=2).mean() > 0.1)
 END
-jupyter run chart.py"#;
+# This is `jupyter run`, which has no option to wait for more than 10 s.
+python3 -c 'from jupyter_client import runapp as r; r.OUTPUT_TIMEOUT = None; r.main()' chart.py"#;
     assert!(shell(&sandbox, script).await.starts_with("8 True"));
 }
 
@@ -138,7 +139,7 @@ END"
 async fn web_navigator_opens_a_page_on_a_local_server_with_playwright() {
     let code = "from playwright.sync_api import sync_playwright
 with sync_playwright() as playwright:
-    page = playwright.chromium.launch(executable_path=which('chromium'), args=flags).new_page()
+    page = playwright.chromium.launch(executable_path=which('chromium'), args=flags, timeout=0).new_page()
     page.goto(url, timeout=0)
     print(page.title())";
     browse(Level::Container, code).await;
