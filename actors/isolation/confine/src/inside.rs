@@ -39,6 +39,7 @@ impl Inside {
         let (role, quota) = (order.spec.role, order.spec.quota);
         process::set_parent_process_death_signal(Some(Signal::KILL))?;
         process::setsid()?;
+        sys::reset_signals().at("signals")?;
         if let Some(cgroup) = &order.cgroup {
             cgroup.join().at(NO_CGROUP)?;
         }
@@ -100,6 +101,7 @@ impl Inside {
 
     /// Prepares the init process of a container or a virtual machine.
     pub(crate) fn guest() -> io::Result<Self> {
+        sys::reset_signals().at("signals")?;
         let user = User::guest();
         user.drop_privileges().at("dropping privileges")?;
         seccomp::program().at("seccomp")?;

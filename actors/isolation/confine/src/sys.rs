@@ -36,6 +36,26 @@ pub(crate) fn take_over_process() -> io::Result<()> {
     }
 }
 
+/// Unblocks all signals, and gives each its default action. Only SIGPIPE is ignored.
+///
+/// Ignored and blocked signals pass to every descendant, and a shell's `&` ignores SIGINT.
+/// [`Command`] restores SIGPIPE for its program.
+pub(crate) fn reset_signals() -> io::Result<()> {
+    const SET_BYTES: usize = size_of::<u64>();
+    let zeros = [0_u64; 4];
+    let zeros = zeros.as_ptr();
+    // The C library's functions refuse its own two signals, which its `posix_spawn` leaves ignored.
+    // SAFETY: the zeros outlive the calls. They are an empty set, and the kernel's default action.
+    unsafe {
+        for signal in (1..=64).filter(|signal| ![libc::SIGKILL, libc::SIGSTOP].contains(signal)) {
+            check(libc::syscall(libc::SYS_rt_sigaction, signal, zeros, 0_usize, SET_BYTES))?;
+        }
+        libc::signal(libc::SIGPIPE, libc::SIG_IGN);
+        check(libc::syscall(libc::SYS_rt_sigprocmask, libc::SIG_SETMASK, zeros, 0_usize, SET_BYTES))
+            .map(drop)
+    }
+}
+
 /// Forks into new namespaces. Returns `None` in the child.
 pub(crate) fn fork(namespaces: c_int) -> io::Result<Option<Pid>> {
     if std::fs::read_dir("/proc/self/task")?.count() > 1 {

@@ -5,10 +5,11 @@ use std::{env, fs, thread};
 
 use rustix::thread::{CapabilitySet, remove_capability_from_bounding_set};
 use umbel_actors::System;
+use umbel_code::{Code, CodeOptions, Run};
 use umbel_sandboxes::{Command, Exit, Isolation, Keep, Level, Sandboxes, SandboxesOptions};
 use umbel_testkit::skip;
 
-use crate::support::{LONG, Place, own_process, passes, python, shell};
+use crate::support::{LONG, Place, command, own_process, passes, python, shell};
 
 async fn reduced() -> Place {
     Place::new(|options| options.host.isolation = Isolation::Reduced).await
@@ -33,6 +34,35 @@ fn root_without_a_capability_that_the_limits_need_is_refused_with_its_name() {
         };
         let error = thread::spawn(start).join().unwrap().unwrap_err().to_string();
         assert!(error.contains(&format!("root lacks the capabilities {name}:")), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn commands_and_code_inherit_no_ignored_or_blocked_signals_of_the_application() {
+    if let Some(alone) = own_process() {
+        let mut test = tokio::process::Command::new("env");
+        test.args(["--ignore-signal=HUP,INT,QUIT,TERM,RTMAX", "--block-signal=ALRM,TERM,RTMAX"]);
+        test.arg(alone.as_std().get_program()).args(alone.as_std().get_args());
+        test.env("TEST_ALONE", "1").kill_on_drop(true);
+        return passes(test).await;
+    }
+    let list = ["env", "--list-signal-handling", "true"];
+    let outside = std::process::Command::new(list[0]).args(&list[1..]).output().unwrap();
+    assert!(String::from_utf8_lossy(&outside.stderr).contains("BLOCK,IGNORE"), "{outside:?}");
+    for place in Place::all().await {
+        let done = place.create("small").await.run(command(list)).await.unwrap();
+        assert_eq!((done.exit, &*done.stderr), (Exit::Code(0), ""));
+        place.sandboxes.shutdown().await;
+    }
+    // Python itself ignores two signals.
+    let script = "from signal import *
+print(*(s for s in valid_signals() - {SIGPIPE, SIGXFSZ} if getsignal(s) == SIG_IGN), *pthread_sigmask(SIG_BLOCK, []))";
+    for isolation in [Isolation::Strongest, Isolation::Reduced] {
+        let mut options = CodeOptions::from_env().unwrap();
+        (options.warm, options.limits.time, options.host.isolation) = (0, LONG, isolation);
+        let code = Code::start(&System::new("test"), options).await.unwrap();
+        let done = code.run(Run::new("py", script)).await.unwrap();
+        assert_eq!(done.stdout, "\n", "{done:?}");
     }
 }
 
