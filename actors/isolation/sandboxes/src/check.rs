@@ -52,23 +52,31 @@ impl Sandboxes {
             let mut lacks = Vec::from_iter(self.host_support().level(template.isolation).err());
             // Without its level, the template's tools can still be tried.
             let level = if lacks.is_empty() { template.isolation } else { Level::Process };
-            lacks.extend(self.try_template(&name, &template, level).await.err());
+            lacks.extend(
+                self.try_template(&name, &template, level).await.unwrap_or_else(|why| vec![why]),
+            );
             templates.insert(name, lacks);
         }
         HostCheck { levels, templates }
     }
 
+    /// Returns the lacks of a template whose sandbox starts and whose tools run.
     async fn try_template(
         &self,
         name: &str,
         template: &Template,
         level: Level,
-    ) -> Result<(), SandboxError> {
+    ) -> Result<Vec<SandboxError>, SandboxError> {
         let sandbox = self.create(Create::new("host-check").template(name).level(level)).await?;
         let trials = async {
             tools::check(&template.tools, |command| sandbox.run(command)).await?;
-            tools::check_browser(&template.tools, &sandbox).await
+            let mut lacks =
+                tools::warnings(&template.tools, |command| sandbox.run(command)).await?;
+            lacks.extend(tools::check_browser(&template.tools, &sandbox).await.err());
+            Ok(lacks)
         };
-        trials.await.and(sandbox.terminate().await)
+        let lacks = trials.await;
+        let terminated = sandbox.terminate().await;
+        lacks.and_then(|lacks| terminated.map(|()| lacks))
     }
 }

@@ -106,7 +106,11 @@ async fn start(plan: &Plan, image: Option<&Image>) -> Result<Body, SandboxError>
             && image.is_none()
             && !shared.has_tools.lock().contains(&plan.template_name)
         {
-            tools::check(&plan.template.tools, |command| instance.run(command, None)).await?;
+            let run = |command| instance.run(command, None);
+            tools::check(&plan.template.tools, run).await?;
+            for warning in tools::warnings(&plan.template.tools, run).await? {
+                tracing::warn!(template = %plan.template_name, "{warning}");
+            }
             shared.has_tools.lock().insert(plan.template_name.clone());
         }
         Ok::<_, SandboxError>(Arc::new(instance))

@@ -89,7 +89,7 @@ pub(crate) fn built_in() -> BTreeMap<String, Template> {
             "web-navigator",
             Container,
             (2.0, 4.0, 512),
-            "playwright selenium chromium chromedriver",
+            "playwright selenium chromium",
             Network::None,
         ),
     ];

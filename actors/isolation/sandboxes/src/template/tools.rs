@@ -22,16 +22,13 @@ const BROWSE: &str = "chromium --headless --no-sandbox --disable-gpu --no-proxy-
     --dump-dom about:blank";
 const BROWSE_WITHIN: Duration = Duration::from_secs(180);
 
-/// Returns the commands that must succeed for a known tool.
-fn trials(tool: &str) -> Option<Vec<Vec<&str>>> {
+/// Returns the command that must succeed for a known tool.
+fn trial(tool: &str) -> Option<Vec<&str>> {
     Some(match tool {
-        "python3" | "pip" | "git" | "chromium" | "chromedriver" => vec![vec![tool, "--version"]],
-        "java" | "javac" => vec![vec![tool, "-version"]],
-        "node" => vec![vec![tool, "-e", "0"]],
-        // Its kernels communicate by sockets, which reduced isolation refuses.
-        "jupyter" => {
-            vec![vec![tool, "--paths"], vec!["python3", "-c", "import socket; socket.socket()"]]
-        }
+        "python3" | "pip" | "git" | "chromium" | "chromedriver" => vec![tool, "--version"],
+        "java" | "javac" => vec![tool, "-version"],
+        "node" => vec![tool, "-e", "0"],
+        "jupyter" => vec![tool, "--paths"],
         _ => return None,
     })
 }
@@ -60,6 +57,36 @@ pub(crate) async fn check<F: Future<Output = Result<Done, SandboxError>>>(
     Err(SandboxError::Unsupported(format!("the sandbox {faults}, or set Tools::Wanted")))
 }
 
+/// Returns the lacks that prevent only one use of the tools, and so fail no start.
+pub(crate) async fn warnings<F: Future<Output = Result<Done, SandboxError>>>(
+    tools: &[String],
+    run: impl Fn(Command) -> F,
+) -> Result<Vec<SandboxError>, SandboxError> {
+    let has = |name| tools.iter().any(|tool| tool == name);
+    let mut warnings = Vec::new();
+    if has("jupyter") {
+        let socket = Command::new(["python3", "-c", "import socket; socket.socket()"]);
+        let done = run(socket.timeout(KNOWN_WITHIN)).await?;
+        if done.exit != Exit::Code(0) {
+            warnings.push(SandboxError::Unsupported(format!(
+                "jupyter cannot start a kernel without sockets ({}): use isolation with namespaces",
+                reason(&done)
+            )));
+        }
+    }
+    if has("selenium")
+        && has("chromium")
+        && let Some(done) = try_tool("chromedriver", &run).await?
+    {
+        warnings.push(SandboxError::Unsupported(format!(
+            "selenium cannot control chromium ({}): {}",
+            reason(&done),
+            installation(&["chromedriver"])
+        )));
+    }
+    Ok(warnings)
+}
+
 /// Opens a page, if a browser is among the tools. This takes too long for the start of a sandbox.
 pub(crate) async fn check_browser(
     tools: &[String],
@@ -83,14 +110,9 @@ async fn try_tool<F: Future<Output = Result<Done, SandboxError>>>(
     tool: &str,
     run: &impl Fn(Command) -> F,
 ) -> Result<Option<Done>, SandboxError> {
-    if let Some(trials) = trials(tool) {
-        for trial in trials {
-            let done = run(Command::new(trial).timeout(KNOWN_WITHIN)).await?;
-            if done.exit != Exit::Code(0) {
-                return Ok(Some(done));
-            }
-        }
-        return Ok(None);
+    if let Some(trial) = trial(tool) {
+        let done = run(Command::new(trial).timeout(KNOWN_WITHIN)).await?;
+        return Ok((done.exit != Exit::Code(0)).then_some(done));
     }
     let program = run(Command::new([tool, "--version"]).timeout(OTHER_WITHIN)).await?;
     if program.exit != ABSENT {
@@ -118,7 +140,8 @@ fn installation(tools: &[&str]) -> String {
         "jupyter" => " jupyter-client python3-ipykernel".into(),
         "pandas" => " python3-pandas python3-matplotlib".into(),
         "playwright" => " python3-pip".into(),
-        "pip" | "matplotlib" | "numpy" | "selenium" => format!(" python3-{tool}"),
+        "selenium" => " python3-selenium chromium-driver".into(),
+        "pip" | "matplotlib" | "numpy" => format!(" python3-{tool}"),
         _ => format!(" {tool}"),
     });
     let pip = match tools.contains(&"playwright") {

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::{fs, thread};
 
@@ -157,6 +157,55 @@ with Chrome(options=options, service=Service(which('chromedriver'))) as driver:
     if has_tools_or_skips(&["chromedriver"]) {
         browse(Level::Process, code).await;
     }
+}
+
+#[tokio::test]
+async fn with_reduced_isolation_data_analyst_runs_pandas() {
+    if !has_tools_or_skips(&["jupyter", "pandas"]) {
+        return;
+    }
+    let place = Place::new(|options| options.host.isolation = Isolation::Reduced).await;
+    let script = "exec python3 -c 'import pandas; print(pandas.Series([3, 5]).sum())'";
+    assert_eq!(shell(&place.create("data-analyst").await, script).await, "8");
+}
+
+/// Starts a built-in template with stand-ins for its tools. Returns the check of the host.
+async fn start_with_stand_ins(place: &Place, name: &str, tools: &[&str]) -> String {
+    let directory = tempfile::tempdir_in("/var/tmp").unwrap();
+    fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).unwrap();
+    symlink("/usr/bin/python3", directory.path().join("python3")).unwrap();
+    for tool in tools {
+        symlink("/bin/true", directory.path().join(tool)).unwrap();
+    }
+    let templates = place.sandboxes.templates();
+    let mut template = templates.get(name).unwrap();
+    template.isolation = Level::Process;
+    template.readable.push(directory.path().into());
+    template.env.insert("PATH".into(), directory.path().display().to_string());
+    templates.register(name, template).unwrap();
+    // The check would take seconds for the real tools of the other templates.
+    for other in templates.all().into_keys().filter(|other| other != name && other != "small") {
+        place.register(&other, "");
+    }
+    place.create(name).await;
+    place.sandboxes.check_host().await.to_string()
+}
+
+#[tokio::test]
+async fn without_chromedriver_web_navigator_starts_and_the_check_names_the_lack() {
+    let place = Place::new(|_| {}).await;
+    if place.has_cgroup_or_skips() {
+        let tools = ["playwright", "selenium", "chromium"];
+        let check = start_with_stand_ins(&place, "web-navigator", &tools).await;
+        assert!(check.contains("apt-get install chromium-driver"), "{check}");
+    }
+}
+
+#[tokio::test]
+async fn without_sockets_data_analyst_starts_and_the_check_names_the_lack() {
+    let place = Place::new(|options| options.host.isolation = Isolation::Reduced).await;
+    let check = start_with_stand_ins(&place, "data-analyst", &["jupyter", "pandas", "numpy"]).await;
+    assert!(check.contains("template data-analyst: jupyter cannot start a kernel"), "{check}");
 }
 
 #[tokio::test]
