@@ -8,6 +8,7 @@
     globalThis;
   const [parts, timers, rejections] = [new Map(), new Map(), new Map()];
   let [ticks, lastTimer, isFirstTurn, isStuck, hasEnded] = [[], 0, true, false, false];
+  let turnBegan = 0;
 
   const core = {
     host,
@@ -52,7 +53,8 @@
       this.refresh();
     }
     refresh() {
-      this.#timer.at = performance.now() + this.#timer.period;
+      // An immediate precedes all timers of its turn, however long that turn takes.
+      this.#timer.at = this.#timer.period ? performance.now() + this.#timer.period : turnBegan;
       timers.set(this.#id, this.#timer);
       return this;
     }
@@ -205,6 +207,7 @@
       if (next.at > now) return next.at - now;
       if (next.repeats) next.at = now + next.period;
       else timers.delete(next.id);
+      turnBegan = now;
       next.run();
       return 0;
     },
