@@ -126,8 +126,9 @@
   for (const name of ["Buffer", "TextEncoder", "TextDecoder"]) lazy(name, () => core.load("buffer")[name]);
 
   // The engine's own versions of these ignore their arguments, or give other results than Node's.
+  // They remain for the calls for which `locale.js` has no result.
   for (const [{ name: kind, prototype }, ...names] of [
-    [String, "localeCompare", "toLocaleLowerCase", "toLocaleUpperCase"],
+    [String, "localeCompare"],
     [Number, "toLocaleString"],
     [BigInt, "toLocaleString"],
     [Array, "toLocaleString"],
@@ -135,8 +136,9 @@
     [Date, "toLocaleString", "toLocaleDateString", "toLocaleTimeString"],
   ]) {
     for (const name of names) {
+      const own = prototype[name];
       const value = function (...values) {
-        return core.load("locale")[kind][name](this, ...values);
+        return core.load("locale")[kind][name](this, ...values) ?? own.call(this);
       };
       Object.defineProperty(prototype, name, { value, writable: true, configurable: true });
     }

@@ -1,4 +1,4 @@
-//! JavaScript gives the same results as in Node, or throws.
+//! JavaScript gives the same results as in Node, or throws. Only the locale methods fall back.
 
 use umbel_code::{Ended, Run};
 
@@ -23,11 +23,6 @@ async fn programs_with_the_idioms_of_node_print_what_node_prints() {
 async fn an_option_or_a_function_that_is_missing_throws() {
     let code = start(|_| {}).await;
     for (text, error) in [
-        ("(1).toLocaleString('de-DE')", "the locale de-DE"),
-        ("[1].toLocaleString('en', { notation: 'compact' })", "the option notation"),
-        ("new Date().toLocaleTimeString('en', { timeZone: 'Asia/Tokyo' })", "Asia/Tokyo"),
-        ("'я'.localeCompare('Б')", "the character я"),
-        ("'I'.toLocaleLowerCase('tr')", "the locale tr"),
         ("require('util').inspect({}, { sorted: true })", "the option sorted"),
         ("require('fs').writeFileSync('a', '', { flag: 'wx' })", "the option flag"),
         ("require('fs').createReadStream('a')", "not a function"),
@@ -39,6 +34,44 @@ async fn an_option_or_a_function_that_is_missing_throws() {
         let done = code.run(Run::new("js", text)).await.unwrap();
         assert!(done.ended == Ended::Raised && done.stderr.contains(error), "{text}: {done:?}");
     }
+}
+
+#[tokio::test]
+async fn a_locale_method_with_an_unknown_locale_or_option_gives_the_result_of_the_engine() {
+    let code = start(|_| {}).await;
+    for (call, wanted) in [
+        ("1234.5.toLocaleString('de-DE')", "1234.5"),
+        ("1234.5.toLocaleString(null, null)", "1234.5"),
+        ("1234.5.toLocaleString('en', { style: 'currency', currency: 'CHF' })", "1234.5"),
+        ("1234.5.toLocaleString('en', { maximumFractionDigits: 30 })", "1234.5"),
+        ("1234n.toLocaleString('fr')", "1234"),
+        ("[1000, 2].toLocaleString('en', { notation: 'compact' })", "1000,2"),
+        ("Uint16Array.of(1000, 2).toLocaleString('de')", "1000,2"),
+        ("date.toLocaleDateString('en-GB')", "01/05/2024"),
+        ("date.toLocaleDateString('en', { year: 'numeric', day: 'numeric' })", "01/05/2024"),
+        ("date.toLocaleTimeString('en', { timeZone: 'Asia/Tokyo' })", "01:07:09 PM"),
+        ("date.toLocaleString('en', { hour: '2-digit' })", "01/05/2024, 01:07:09 PM"),
+        ("new Date('0000-01-05').toLocaleDateString()", "01/05/0000"),
+        ("'I'.toLocaleLowerCase('tr') + 'i'.toLocaleUpperCase('tr')", "iI"),
+        ("'a'.localeCompare('b', null, { sensitivity: 'none', usage: 'sort' })", "-1"),
+    ] {
+        let text = format!("const date = new Date('2024-01-05T13:07:09Z'); return_val({call})");
+        let done = code.run(Run::new("js", text)).await.unwrap();
+        assert_eq!((done.ret_val.as_deref(), &*done.stderr), (Some(wanted), ""), "{call}");
+    }
+}
+
+#[tokio::test]
+async fn texts_of_any_scripts_have_one_consistent_order() {
+    let text = r"const words = ['', ...'a B á ß Ø я Б й ё Θ ϴ 李 한 が か 😀 ’ 7 a10 a9я \0 \ud800 \u0323'.split(' ')]
+words.push(...words.slice(1).map((word) => 'x' + word))
+for (const numeric of [false, true]) {
+  const compare = (a, b) => a.localeCompare(b, 'ru', { numeric })
+  words.sort(compare)
+  words.forEach((a, i) => words.forEach((b, j) => compare(a, b) === Math.sign(i - j) || console.log(a, b)))
+}";
+    let done = start(|_| {}).await.run(Run::new("js", text)).await.unwrap();
+    assert_eq!((done.ended, &*done.stdout), (Ended::Finished, ""), "{done:?}");
 }
 
 #[tokio::test]

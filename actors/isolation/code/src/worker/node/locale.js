@@ -1,6 +1,6 @@
-// The locale methods, for American English and UTC. Each throws where it might differ from Node's.
+// The locale methods, for American English and UTC. No locale, option or character makes them throw.
 (core) => {
-  const { Array, BigInt, Map, Math, Number, Object, RangeError, String } = core.builtins;
+  const { Array, BigInt, Map, Math, Number, Object, RangeError } = core.builtins;
   const english = (what, locales, options, ...names) => {
     const [first = "en"] = [locales].flat();
     if (!/^(en(-US)?|default)$/i.test(first)) core.unsupported(`the locale ${first} in ${what}`);
@@ -8,6 +8,16 @@
   };
   const choose = (table, name, key) =>
     Object.hasOwn(table, key) ? table[key] : core.unsupported(`the value ${key} of the option ${name}`);
+  // Makes a method return nothing if it refuses its arguments, so that the engine's own method runs.
+  const optional =
+    (method) =>
+    (...values) => {
+      try {
+        return method(...values);
+      } catch {
+        return undefined;
+      }
+    };
 
   // The order of Unicode's root collation, for letters and for accents.
   const ORDER = "\t\n\v\f\r _-,;:!?.'\"()[]{}@*/\\&#%`^+<=>|~$0123456789abcdefghijklmnopqrstuvwxyz";
@@ -18,25 +28,38 @@
       [letter, [at, 0]],
     ]),
   );
+  const [ZERO] = WEIGHTS.get("0");
+  const LEVELS = new Map(Object.entries({ base: [0], accent: [0, 1], case: [0, 2] }));
+
+  // Other characters sort by their code points: symbols just before the digits, and letters after "z".
+  // Returns nothing for an accent.
+  const weighOther = (character) => {
+    if (/[\u0300-\u036f]/.test(character)) return undefined;
+    const [code, lower] = [character.codePointAt(0), character.toLowerCase().codePointAt(0)];
+    if (!/[\p{L}\p{M}\p{N}]/u.test(character)) return [ZERO - 1 / (code + 2), 0];
+    return [lower, code === lower ? 0 : code];
+  };
 
   // Returns the weights of a text at three levels: its letters, their accents, and their cases.
   const weigh = (text, isNumeric) => {
     const [letters, accents, cases] = [[], [], []];
-    for (const unit of isNumeric ? (text.normalize("NFD").match(/\d+|[^]/gu) ?? []) : text.normalize("NFD")) {
-      const weights = WEIGHTS.get(unit[0]);
-      if (!weights && !ACCENTS.includes(unit)) core.unsupported(`localeCompare with the character ${unit}`);
-      accents.push(weights ? 0 : 1 + ACCENTS.indexOf(unit));
+    // The Cyrillic short I is a letter of its own.
+    const decomposed = text.normalize("NFD").replace(/[иИ]\u0306/g, (letter) => letter.normalize());
+    for (const unit of isNumeric ? (decomposed.match(/\d+|[^]/gu) ?? []) : decomposed) {
+      const weights = WEIGHTS.get(unit[0]) ?? weighOther(unit);
+      accents.push(weights ? 0 : 1 + ACCENTS.indexOf(unit) || unit.codePointAt(0));
       if (!weights) continue;
-      if (isNumeric && /\d/.test(unit)) letters.push(WEIGHTS.get("0")[0], BigInt(unit));
+      if (isNumeric && /\d/.test(unit)) letters.push(ZERO, BigInt(unit));
       else letters.push(weights[0]);
       cases.push(weights[1]);
     }
     return [letters, accents, cases];
   };
 
-  const localeCompare = (left, right, locales, options) => {
-    const { numeric, sensitivity = "variant" } = english("localeCompare", locales, options, "numeric", "sensitivity");
-    const levels = choose({ base: [0], accent: [0, 1], case: [0, 2], variant: [0, 1, 2] }, "sensitivity", sensitivity);
+  // Most languages use the root collation, so it is closer to each than the engine's order of code points.
+  const localeCompare = (left, right, _locales, options) => {
+    const { numeric, sensitivity } = options ?? {};
+    const levels = LEVELS.get(sensitivity) ?? [0, 1, 2];
     if (`${left}` === `${right}`) return 0;
     const [a, b] = [weigh(`${left}`, numeric), weigh(`${right}`, numeric)];
     for (const level of levels) {
@@ -118,9 +141,8 @@
   const time = (date) =>
     `${date.getUTCHours() % 12 || 12}:${two(date.getUTCMinutes())}:${two(date.getUTCSeconds())} ${date.getUTCHours() < 12 ? "AM" : "PM"}`;
 
-  const dated =
-    (what, plain, ...names) =>
-    (date, locales, options) => {
+  const dated = (what, plain, ...names) =>
+    optional((date, locales, options) => {
       const { timeZone = "UTC", dateStyle, ...fields } = english(what, locales, options, "timeZone", ...names);
       choose({ UTC: 0 }, "timeZone", timeZone);
       if (Number.isNaN(date.getTime())) return "Invalid Date";
@@ -132,19 +154,16 @@
         : hasFields
           ? day(date, fields)
           : plain(date);
-    };
+    });
   const FIELDS = ["dateStyle", "weekday", "year", "month", "day"];
 
-  // Only these languages have their own rules for cases.
-  const cased = (name) => (text, locales) =>
-    /^(tr|az|lt|el|hy)\b/i.test([locales].flat()[0]) ? core.unsupported(`the locale ${locales}`) : String(text)[name]();
   const list = {
     toLocaleString: (items, ...rest) => Array.from(items, (item) => item?.toLocaleString(...rest) ?? "").join(),
   };
   return {
-    String: { localeCompare, toLocaleLowerCase: cased("toLowerCase"), toLocaleUpperCase: cased("toUpperCase") },
-    Number: { toLocaleString: number },
-    BigInt: { toLocaleString: number },
+    String: { localeCompare },
+    Number: { toLocaleString: optional(number) },
+    BigInt: { toLocaleString: optional(number) },
     Array: list,
     TypedArray: list,
     Date: {
