@@ -3,6 +3,10 @@
 use std::process::{ExitCode, Termination};
 
 /// One module for each program.
+#[allow(
+    clippy::duplicate_mod,
+    reason = "the test finds a program by the two sources that it names"
+)]
 pub mod programs {
     pub mod actor;
     pub mod bug;
