@@ -3,6 +3,8 @@
 //!
 //! The fuzz targets in `cluster/fuzz` search for more such inputs. Their saved corpus is also
 //! tested here.
+//!
+//! These tests are a program of their own, because their allocator would slow all others down.
 #![allow(unsafe_code, reason = "a counting allocator checks the memory limit")]
 
 use std::alloc::{GlobalAlloc, Layout, System};

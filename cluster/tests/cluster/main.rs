@@ -2,11 +2,14 @@
 //!
 //! One program: building one for each file takes several times as long.
 
+#[cfg(target_os = "linux")]
+mod backpressure;
 mod certs;
 mod clocks;
 mod crossing;
 mod endings;
 mod extensions;
+mod floods;
 mod following;
 mod health;
 mod hostile;
@@ -14,19 +17,25 @@ mod invalid_settings;
 mod large;
 mod log;
 mod members;
+#[cfg(unix)]
+mod membership;
 mod nodes;
 mod passed_on;
 mod pending_asks;
+#[cfg(unix)]
+mod processes;
 mod publications;
 mod recipients;
 mod registry;
 mod riders;
 mod rotation;
+mod scale;
 mod shares;
 mod stalled_lanes;
 mod stuck_subscribers;
 mod timeouts;
 mod topics;
+mod traces;
 mod transport;
 mod valve;
 mod watches;

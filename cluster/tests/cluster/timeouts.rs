@@ -124,6 +124,9 @@ async fn assert_nothing_is_left(sphinx: &Address<Riddle>, what: &str) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn asks_that_time_out_leave_no_replies_and_no_memory_behind() {
+    if umbel_testkit::ran_in_own_process() {
+        return;
+    }
     let system = System::new("test");
     let sphinx = system.spawn_either(Sphinx, ()).await.unwrap();
     assert_nothing_is_left(&sphinx, "on one machine").await;

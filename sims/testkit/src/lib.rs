@@ -17,6 +17,7 @@ pub mod http;
 pub mod modules;
 #[cfg(all(feature = "postgres", unix))]
 pub mod postgres;
+mod process;
 #[cfg(feature = "publications")]
 pub mod publications;
 #[cfg(feature = "receiver")]
@@ -30,4 +31,5 @@ pub mod services;
 #[cfg(feature = "supervision")]
 pub mod supervision;
 
+pub use process::ran_in_own_process;
 pub use scope::{size, skip};

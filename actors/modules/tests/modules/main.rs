@@ -13,6 +13,8 @@ mod events;
 mod http;
 #[cfg(all(feature = "http", feature = "database"))]
 mod page;
+#[cfg(all(feature = "http", feature = "database"))]
+mod reading;
 #[cfg(feature = "http")]
 mod reconfigure;
 mod replace;
@@ -24,6 +26,8 @@ mod rollback;
 mod runtime;
 #[cfg(all(feature = "http", feature = "database"))]
 mod settings;
+#[cfg(all(feature = "http", unix))]
+mod signals;
 #[cfg(all(feature = "http", feature = "database"))]
 mod start;
 mod timers;

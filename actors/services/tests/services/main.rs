@@ -12,6 +12,7 @@ mod promises;
 mod reentrant_calls;
 mod resources;
 mod restarts;
+mod traces;
 
 use umbel_testkit::services::{self as support, guide, suite};
 

@@ -1,0 +1,7 @@
+//! Tests of the HTTP server, with real clients.
+
+mod metrics;
+mod misbehavior;
+mod routes;
+mod server;
+mod support;
