@@ -187,7 +187,7 @@ async fn a_killed_node_has_no_peers_and_its_watches_complete() {
     let network = MemoryNetwork::new();
     let a = start(&network, "a", &[]).await;
     let b = start(&network, "b", &["a"]).await;
-    let idle = b.system().spawn_either(Idle, ()).await.unwrap();
+    let idle = b.system().spawn(Idle, ()).await.unwrap();
     b.register("idle", &idle).await.unwrap();
     let remote = a.resolve::<Nothing>("idle").await.unwrap();
     let end = remote.watch();

@@ -12,7 +12,6 @@ use umbel_cluster::{
     StartError,
 };
 use umbel_protocol::{Endpoint, Identity, MemberState};
-use umbel_testkit::either::Either;
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -100,7 +99,7 @@ async fn the_members_topic_can_be_forwarded_to_an_actor() {
     let network = MemoryNetwork::new();
     let a = builder(&network, "a").start().await.unwrap();
     let (sender, mut changes) = tokio::sync::mpsc::unbounded_channel();
-    let recorder = a.system().spawn_either(Recorder(sender), ()).await.unwrap();
+    let recorder = a.system().spawn(Recorder(sender), ()).await.unwrap();
     let _forwarding = a.members_topic().forward(&recorder, Note);
     let b = builder(&network, "b").join(["a"]).start().await.unwrap();
     let Some(MemberChange::Is(event)) = changes.recv().await else { panic!() };

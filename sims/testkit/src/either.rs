@@ -62,13 +62,25 @@ impl Either for System {
         options: ChildOptions,
         make: impl Fn() -> (A, A::Arguments) + Send + Sync + 'static,
     ) -> ChildSpec<Address<A::Msg>> {
-        if rerun::is_active() {
-            self.supervised_with(name, options, move || Simple::new(make()))
-        } else {
-            self.child_with(name, options, make)
-        }
+        child(self, name.into(), options, Box::new(make))
     }
 }
+
+/// Declares a child. With a boxed constructor, this code is compiled once for each actor, and not for each call.
+fn child<A: Actor<Msg: Message>>(
+    system: &System,
+    name: String,
+    options: ChildOptions,
+    make: Constructor<A>,
+) -> ChildSpec<Address<A::Msg>> {
+    if rerun::is_active() {
+        system.supervised_with(name, options, move || Simple::new(make()))
+    } else {
+        system.child_with(name, options, make)
+    }
+}
+
+type Constructor<A> = Box<dyn Fn() -> (A, <A as Actor>::Arguments) + Send + Sync>;
 
 /// A simple actor that calls the hooks of a ractor actor.
 struct Simple<A: Actor> {
