@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use tokio::time::Instant;
 use umbel_actors::codec::{self, DecodeError, Limits};
 use umbel_cluster::__private::fuzzing::{DOORS, Door};
 
@@ -68,16 +67,27 @@ const FIXED_BYTES: usize = 256 << 10;
 /// doubles as it grows, and the input itself is held twice.
 const BYTES_PER_INPUT_BYTE: usize = 110;
 
-/// The maximum time for one megabyte, on a busy machine and without optimization.
+/// The maximum processor time for one megabyte, without optimization.
 const TIME_MAX: Duration = Duration::from_secs(20);
+
+/// Returns the processor time of this thread, which other processes do not lengthen.
+#[cfg(unix)]
+fn processor_time() -> Duration {
+    rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime).try_into().unwrap()
+}
+
+#[cfg(not(unix))]
+fn processor_time() -> Duration {
+    Duration::ZERO
+}
 
 /// Passes `bytes` to an entry point and checks the limits.
 fn check(name: &str, target: Door, bytes: &[u8]) {
     let before = HELD.get();
     PEAK.set(before);
-    let began = Instant::now();
+    let began = processor_time();
     target(bytes);
-    let (took, peak) = (began.elapsed(), (PEAK.get() - before) as usize);
+    let (took, peak) = (processor_time() - began, (PEAK.get() - before) as usize);
     let bound = FRAME_BYTES + FIXED_BYTES + BYTES_PER_INPUT_BYTE * bytes.len();
     assert!(peak <= bound, "{name}: {peak} bytes for {}", bytes.len());
     assert!(took <= TIME_MAX, "{name}: {took:?} for {} bytes", bytes.len());

@@ -163,7 +163,7 @@ async fn raw_casts_neither_take_nor_release_permits() {
     assert!(matches!(notebook.try_tell(Note::Write(0)), Err(TellError::Full(_))));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_a_handler_suspends_a_waiting_sender_gets_any_free_permit() {
     // The capacity is 4 and three messages wait: more than half, but there is room for one.
     let (_system, notebook, pace) = notebook(4).await;
@@ -177,7 +177,7 @@ async fn when_a_handler_suspends_a_waiting_sender_gets_any_free_permit() {
     tokio::time::timeout(Duration::from_secs(5), sender).await.unwrap().unwrap().unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_ask_fails_at_once_when_its_handler_panics() {
     let system = crate::builder("test").start();
     let notebook = system.spawn_either(Notebook::fast(), ()).await.unwrap();

@@ -70,7 +70,7 @@ async fn an_address_stays_valid_after_a_restart() {
     assert!(report.killed.is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_a_handler_crashes_its_ask_fails_at_once_and_the_next_one_is_answered() {
     let system = crate::builder("test").start();
     let child = system.child_either("phoenix", phoenix());

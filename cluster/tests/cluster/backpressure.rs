@@ -17,10 +17,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply, TellError};
-use umbel_cluster::{Authority, Credentials, IssueOptions, Node, NodeConfig, Overwrite};
+use umbel_cluster::{Authority, Credentials, IssueOptions, Node, Overwrite};
+use umbel_testkit::cluster::patient;
+use umbel_testkit::size;
 
-/// Duration for which each sender sends. `UMBEL_PRESSURE_SECONDS` overrides it.
-const SECONDS: u64 = 2;
 /// More senders than large messages that can be in transit at the same time.
 const SENDERS: u64 = 18;
 const SOON: Duration = Duration::from_secs(60);
@@ -112,13 +112,6 @@ impl Actor for Waker {
         self.0.notify_one();
         Ok(())
     }
-}
-
-/// Returns a configuration in which a stopped process stays linked for the whole test.
-fn patient() -> NodeConfig {
-    let mut config = NodeConfig::default();
-    config.peers.silence_max = Duration::from_secs(600);
-    config
 }
 
 async fn start(directory: &Path, name: &str, seeds: &[&str]) -> Node {
@@ -256,16 +249,24 @@ impl Fixture {
                 }
             })
         };
-        let (since, mut half_way) = (Instant::now(), None);
-        let length = std::env::var("UMBEL_PRESSURE_SECONDS").ok();
-        let length = length.map_or(SECONDS, |seconds| seconds.parse().unwrap());
-        let length = Duration::from_secs(length);
-        while since.elapsed() < length {
+        // The senders count as waiting when they have sent nothing for this long.
+        let length = match std::env::var("UMBEL_PRESSURE_SECONDS") {
+            Ok(seconds) => Duration::from_secs(seconds.parse().unwrap()),
+            Err(_) => Duration::from_millis(size(250, 2000)),
+        };
+        let began = Instant::now();
+        let (mut last_sent, mut since) = (0, began);
+        while since.elapsed() < length || full.load(Ordering::Relaxed) <= 100 {
+            assert!(began.elapsed() < length + SOON, "the senders never wait");
             for (most, process) in most.iter_mut().zip(processes) {
                 *most = resident(process).max(*most);
             }
-            if since.elapsed() > length / 2 {
-                half_way.get_or_insert(sent.load(Ordering::Relaxed));
+            let is_bounded =
+                most.iter().zip(before).all(|(most, before)| most - before < GROWTH_BYTES_MAX);
+            assert!(is_bounded, "{what}: from {before:?} to {most:?} bytes");
+            let sent = sent.load(Ordering::Relaxed);
+            if sent != last_sent {
+                (last_sent, since) = (sent, Instant::now());
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -285,9 +286,6 @@ impl Fixture {
             growth[0] >> 10,
             growth[1] >> 10,
         );
-        assert_eq!(half_way, Some(sent), "nothing is sent in the second half");
-        assert!(full > 100, "{full}");
-        assert!(growth.iter().all(|bytes| *bytes < GROWTH_BYTES_MAX), "{growth:?}");
         go_on().await;
         // Every accepted message arrives. A sender that was aborted while it waited may have sent
         // one more.

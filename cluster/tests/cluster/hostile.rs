@@ -14,6 +14,7 @@ use umbel_cluster::{
 use umbel_protocol::{
     CodecId, Held, Hello, Incarnation, Lane, LinkId, NodeId, Refusal, VersionRange, Welcome,
 };
+use umbel_testkit::clock;
 
 const SOON: Duration = Duration::from_secs(20);
 
@@ -372,18 +373,23 @@ async fn a_client_with_an_invalid_or_incomplete_greeting_is_closed() {
         .await
         .unwrap();
     let client = ManualClient::new(&issue(&shop, "b"), &node);
-    for greeting in [&b"GET / HTTP/1.1\r\n"[..], b"umbl\xff\xff\xff\xff", b"umbl\x01\0\0\0\xff"] {
-        let mut connection = client.dial().await;
-        connection.stream.write_all(greeting).await.unwrap();
-        connection.stream.flush().await.unwrap();
-        let mut rest = Vec::new();
-        let _ = connection.stream.read_to_end(&mut rest).await;
-        assert!(rest.is_empty());
-    }
-    assert_eq!(node.refusals().get("greeting"), Some(&3));
-    let mut half = client.dial().await;
-    half.stream.write_all(b"umb").await.unwrap();
-    half.stream.flush().await.unwrap();
+    let mut half = clock::frozen(async {
+        for greeting in [&b"GET / HTTP/1.1\r\n"[..], b"umbl\xff\xff\xff\xff", b"umbl\x01\0\0\0\xff"]
+        {
+            let mut connection = client.dial().await;
+            connection.stream.write_all(greeting).await.unwrap();
+            connection.stream.flush().await.unwrap();
+            let mut rest = Vec::new();
+            let _ = connection.stream.read_to_end(&mut rest).await;
+            assert!(rest.is_empty());
+        }
+        assert_eq!(node.refusals().get("greeting"), Some(&3));
+        let mut half = client.dial().await;
+        half.stream.write_all(b"umb").await.unwrap();
+        half.stream.flush().await.unwrap();
+        half
+    })
+    .await;
     let mut rest = Vec::new();
     let _ = half.stream.read_to_end(&mut rest).await;
     wait_until("the half greeting times out", async || node.refusals().contains_key("silent"))

@@ -143,7 +143,7 @@ async fn keeper(on: &Node, name: &str, seen_from: &Node) -> Address<Store> {
     seen_from.resolve_within(SOON, name).await.unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn large_messages_arrive_complete_in_both_directions() {
     let Pair { a, b, keeper: on_a, network: _ } = Pair::new().await;
     let on_b = keeper(&b, "other", &a).await;
@@ -167,7 +167,7 @@ async fn large_messages_arrive_complete_in_both_directions() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_largest_message_arrives_and_a_larger_one_is_returned_to_its_sender() {
     let Pair { keeper, .. } = Pair::new().await;
     let max = NodeConfig::default().message_bytes_max;
@@ -182,7 +182,7 @@ async fn the_largest_message_arrives_and_a_larger_one_is_returned_to_its_sender(
     assert!(matches!(answer, Err(AskError::AnswerUnencodable(_))), "{answer:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn messages_of_one_sender_keep_their_order_regardless_of_size() {
     let Pair { keeper, .. } = Pair::new().await;
     let senders: Vec<_> = (0..4_u64)
@@ -217,7 +217,7 @@ async fn messages_of_one_sender_keep_their_order_regardless_of_size() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn messages_after_a_large_one_wait_and_those_of_other_senders_do_not() {
     let Pair { a, b, keeper: first, .. } = Pair::new().await;
     let second = keeper(&a, "second", &b).await;
@@ -243,7 +243,7 @@ async fn messages_after_a_large_one_wait_and_those_of_other_senders_do_not() {
     assert!(after.ends_with(&[2, 4]), "{after:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn large_publications_keep_their_order() {
     let Pair { a, b, .. } = Pair::new().await;
     let topic = b.topic::<News>("news").unwrap();
@@ -263,7 +263,7 @@ async fn large_publications_keep_their_order() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_large_ask_stops_its_transfer_and_returns_its_credit() {
     let Pair { keeper, .. } = Pair::new().await;
     for turn in 0..60 {
@@ -289,7 +289,7 @@ async fn a_cancelled_large_ask_stops_its_transfer_and_returns_its_credit() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn unread_large_messages_block_only_senders_to_the_same_actor() {
     let Pair { a, b, keeper: stalled, .. } = Pair::new().await;
     let busy = keeper(&a, "busy", &b).await;
@@ -322,7 +322,7 @@ async fn unread_large_messages_block_only_senders_to_the_same_actor() {
     assert!(matches!(waiting.await.unwrap(), Err(TellError::Unreachable { .. })));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_a_link_is_lost_large_asks_fail_and_large_messages_become_dead_letters() {
     let Pair { a: _a, b, keeper, network } = Pair::new().await;
     let mut letters = b.system().dead_letters();
@@ -342,7 +342,7 @@ async fn when_a_link_is_lost_large_asks_fail_and_large_messages_become_dead_lett
     assert_eq!(letter.why, DeadLetterReason::Refused(Unanswered::LinkLost("a".into())));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leaving_node_sends_its_large_messages_first() {
     let Pair { a, b, keeper, network: _ } = Pair::new().await;
     let on_a: Address<Store> = a.resolve("keeper").await.unwrap();
@@ -351,7 +351,7 @@ async fn a_leaving_node_sends_its_large_messages_first() {
     assert_eq!(on_a.ask(Store::Kept).await, Ok((vec![7], 8 * MIB as u64)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_large_message_to_a_stopped_actor_is_refused() {
     let Pair { a, b, keeper, network: _ } = Pair::new().await;
     let gone = a.system().spawn_either(Keeper, ()).await.unwrap();
@@ -369,7 +369,7 @@ async fn a_large_message_to_a_stopped_actor_is_refused() {
     assert_eq!(keeper.ask(Store::Kept).await, Ok((vec![], 0)));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_smaller_size_limit_of_two_nodes_applies() {
     let network = MemoryNetwork::new();
     let start = async |name: &str, max: usize, seeds: &[&str]| {

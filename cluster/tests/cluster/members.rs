@@ -186,3 +186,23 @@ async fn two_nodes_that_do_not_listen_are_reported_as_out_of_reach() {
 #[derive(Clone, umbel_actors::Message, serde::Serialize, serde::Deserialize)]
 #[message(remote)]
 struct News;
+
+#[tokio::test(start_paused = true)]
+async fn among_ten_nodes_a_killed_one_is_down_everywhere_within_eight_seconds() {
+    let network = MemoryNetwork::new();
+    let mut nodes = vec![builder(&network, "n0").start().await.unwrap()];
+    for number in 1..10 {
+        nodes.push(builder(&network, &format!("n{number}")).join(["n0"]).start().await.unwrap());
+    }
+    for node in &nodes {
+        assert!(node.wait_for_peers(9, SOON).await);
+    }
+    let killed = nodes.pop().unwrap();
+    killed.system().shutdown(Duration::ZERO).await;
+    tokio::time::sleep(Duration::from_secs(8)).await;
+    for node in &nodes {
+        let members = node.peers().await.unwrap().members;
+        let seen = members.iter().find(|it| it.member.node == killed.id());
+        assert_eq!(seen.map(|it| it.state), Some(MemberState::Down), "{node:?}");
+    }
+}

@@ -11,6 +11,7 @@ use umbel_cluster::{
     Authority, Change, IssueOptions, MemoryNetwork, Node, NodeConfig, ResolveError,
 };
 use umbel_protocol::Identity;
+use umbel_testkit::cluster::patient;
 use umbel_testkit::either::Either;
 
 #[derive(Message, Serialize, Deserialize)]
@@ -77,6 +78,7 @@ impl House {
         let credentials = self.0.issue(&name.parse().unwrap(), &IssueOptions::new()).unwrap();
         crate::builder()
             .credentials(credentials)
+            .config(patient())
             .listen("127.0.0.1:0")
             .join(seeds.iter().map(|seed| seed.address().unwrap()))
             .start()
@@ -105,7 +107,7 @@ impl Pair {
     }
 }
 
-const SOON: Duration = Duration::from_secs(20);
+const SOON: Duration = Duration::from_secs(120);
 
 async fn linked(nodes: &[&Node]) {
     for node in nodes {
@@ -268,7 +270,7 @@ async fn a_message_larger_than_a_frame_is_delivered() {
     let Pair { remote, .. } = Pair::new().await;
     let max = NodeConfig::default().frame_bytes_max;
     for bytes in [max - 1024, max, 2 * max] {
-        let answer = remote.ask(|reply| Greet::Large(vec![7; bytes], reply)).await;
+        let answer = remote.ask_within(SOON, |reply| Greet::Large(vec![7; bytes], reply)).await;
         assert_eq!(answer, Ok(bytes));
     }
     assert!(remote.ask(Greet::Count).await.is_ok(), "the lane still works");

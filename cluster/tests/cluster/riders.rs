@@ -155,6 +155,21 @@ async fn rides_end_with_their_link_and_start_with_the_next() {
     assert!(a.linked().is_empty());
 }
 
+#[tokio::test(start_paused = true)]
+async fn after_each_crash_and_restart_a_ride_starts_within_two_seconds() {
+    let network = MemoryNetwork::new();
+    let (rider_a, mut seen) = TestRider::new(1, Then::Stay);
+    let (rider_b, _seen) = TestRider::new(2, Then::Stay);
+    let _a = start(&network, "a", "b", Some(&rider_a)).await;
+    for _ in 0..6 {
+        let b = start(&network, "b", "a", Some(&rider_b)).await;
+        let ride = tokio::time::timeout(Duration::from_secs(2), seen.recv()).await;
+        assert_eq!(ride.unwrap().unwrap().peer, b.id());
+        b.system().shutdown(Duration::ZERO).await;
+        until("the ride has ended", || (rider_a.running(), rider_b.running()) == (0, 0)).await;
+    }
+}
+
 /// Checks that a ride that fails once on `a` does not affect the link, and that another ride
 /// starts.
 async fn assert_recovers_from(then: Then) {

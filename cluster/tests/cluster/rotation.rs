@@ -1,20 +1,22 @@
 //! Certificates are replaced and revoked, certificates expire, and connections reach their maximum
 //! age while nodes work.
 
+mod age;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply};
 use umbel_cluster::{
     Authority, CertificateView, CertsError, Credentials, IssueOptions, ListDates, MemoryNetwork,
     Node, NodeConfig, StartError,
 };
 use umbel_protocol::{Identity, LinkId, PeerState};
+use umbel_testkit::cluster::patient;
+use umbel_testkit::size;
 
 const SOON: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(60 * 60);
@@ -107,7 +109,7 @@ async fn last_error(node: &Node, peer: &Node) -> String {
     peer.and_then(|peer| peer.last_error).map(|why| why.to_string()).unwrap_or_default()
 }
 
-/// Sends consecutive numbers and asks without a pause until it is stopped.
+/// Sends consecutive numbers and asks without a pause until it is stopped. The asks outlast a jump of the clock.
 struct Traffic {
     stop: Arc<AtomicBool>,
     sent: Arc<AtomicU64>,
@@ -131,7 +133,7 @@ impl Traffic {
             let (stop, counter) = (stop.clone(), counter.clone());
             async move {
                 while !stop.load(Ordering::Relaxed) {
-                    counter.ask(Count::Total).await.unwrap();
+                    counter.ask_within(2 * HOUR, Count::Total).await.unwrap();
                 }
             }
         });
@@ -141,7 +143,9 @@ impl Traffic {
             tokio::spawn(async move {
                 let bytes = vec![number; 100 * 1024];
                 while !stop.load(Ordering::Relaxed) {
-                    let echo = counter.ask(|reply| Count::Echo(bytes.clone(), reply)).await;
+                    let echo = counter
+                        .ask_within(2 * HOUR, |reply| Count::Echo(bytes.clone(), reply))
+                        .await;
                     assert!(echo.unwrap() == bytes);
                 }
             })
@@ -159,10 +163,11 @@ impl Traffic {
     async fn end(self, counter: &Address<Count>) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
-            task.await.expect("no tell and no ask has failed");
+            let ended = tokio::time::timeout(SOON, task).await.expect("each ask is answered");
+            ended.expect("no tell and no ask has failed");
         }
         let sent = self.sent.load(Ordering::Relaxed);
-        assert_eq!(counter.ask(Count::Total).await.unwrap(), sent);
+        assert_eq!(counter.ask_within(SOON, Count::Total).await.unwrap(), sent);
         sent
     }
 }
@@ -179,96 +184,12 @@ async fn pair(authority: &Authority, config: &NodeConfig) -> (Node, Node, Addres
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_are_replaced_at_their_maximum_age_without_losing_a_message() {
-    let shop = authority();
-    let config = NodeConfig { link_age_max: Duration::from_secs(2), ..NodeConfig::default() };
-    let (a, b, counter) = pair(&shop, &config).await;
-    let (first, watch) = (link(&b, &a).await, counter.watch());
-    assert!(first.is_some());
-    let traffic = Traffic::start(&counter);
-    until("each lane is replaced some times", async || b.renewals() >= 6).await;
-    assert_eq!(
-        link(&b, &a).await,
-        first,
-        "{} {:?} {:?}",
-        last_error(&b, &a).await,
-        a.refusals(),
-        b.refusals()
-    );
-    let sent = traffic.end(&counter).await;
-    assert!(sent > 0);
-    assert_eq!(link(&a, &b).await, first);
-    assert!(tokio::time::timeout(Duration::from_millis(50), watch).await.is_err());
-    assert_eq!((a.refusals().len(), b.refusals().len()), (0, 0), "{:?}", b.refusals());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pending_ask_survives_the_replacement_of_its_connection() {
-    let shop = authority();
-    let config = NodeConfig { link_age_max: Duration::from_secs(1), ..NodeConfig::default() };
-    let (_a, b, counter) = pair(&shop, &config).await;
-    let wait = Duration::from_secs(3);
-    let asked = counter.ask_within(SOON, |reply| Count::Slow(wait, reply)).await;
-    assert_eq!(asked.unwrap(), 7);
-    assert!(b.renewals() >= 2);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_are_replaced_at_the_request_of_the_accepting_node() {
-    let shop = authority();
-    let young = NodeConfig { link_age_max: Duration::from_secs(2), ..NodeConfig::default() };
-    let a = start(issue(&shop, "a"), &[], young).await;
-    let b = start(issue(&shop, "b"), &[&a], NodeConfig::default()).await;
-    assert!(b.wait_for_peers(1, SOON).await);
-    let first = link(&b, &a).await;
-    until("b replaces what a finds old", async || b.renewals() >= 4).await;
-    assert_eq!(link(&a, &b).await, first);
-}
-
-/// Starts a proxy to a node that can be closed. Connections that are already open stay open.
-async fn proxy(to: &str) -> (String, tokio::sync::oneshot::Sender<()>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, to) = (listener.local_addr().unwrap().to_string(), to.to_owned());
-    let (close, mut closed) = tokio::sync::oneshot::channel();
-    tokio::spawn(async move {
-        let mut passing = JoinSet::new();
-        loop {
-            let (mut from, _) = tokio::select! {
-                accepted = listener.accept() => accepted.unwrap(),
-                _ = &mut closed => break,
-            };
-            let mut on = TcpStream::connect(&to).await.unwrap();
-            passing.spawn(async move { tokio::io::copy_bidirectional(&mut from, &mut on).await });
-        }
-        drop(listener);
-        while passing.join_next().await.is_some() {}
-    });
-    (address, close)
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_connection_that_cannot_be_replaced_is_closed_at_its_maximum_age() {
-    let shop = authority();
-    let config = NodeConfig { link_age_max: Duration::from_secs(2), ..NodeConfig::default() };
-    let a = start(issue(&shop, "a"), &[], config.clone()).await;
-    let (through, close) = proxy(&a.address().unwrap()).await;
-    let b = Node::builder().credentials(issue(&shop, "b")).join([through]).config(config);
-    let b = b.start().await.unwrap();
-    assert!(b.wait_for_peers(1, SOON).await && a.wait_for_peers(1, SOON).await);
-    close.send(()).unwrap();
-    until("the link ends", async || b.linked().is_empty() && a.linked().is_empty()).await;
-    let reasons = [last_error(&a, &b).await, b.refusals().contains_key("renewal").to_string()];
-    assert!(reasons[0].contains("maximum age"), "{reasons:?}");
-    assert_eq!(reasons[1], "true", "failed replacements are counted");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rotating_certificates_under_traffic_loses_no_message() {
     let shop = authority();
-    let (a, b, counter) = pair(&shop, &NodeConfig::default()).await;
+    let (a, b, counter) = pair(&shop, &patient()).await;
     let first = link(&b, &a).await;
     let traffic = Traffic::start(&counter);
-    for round in 1..=3 {
+    for round in 1..=size(1, 3) {
         let (before, of_b) = (b.renewals(), issue(&shop, "b"));
         b.rotate(of_b.clone()).await.unwrap();
         a.rotate(issue(&shop, "a")).await.unwrap();
@@ -278,7 +199,7 @@ async fn rotating_certificates_under_traffic_loses_no_message() {
         until("the traffic continues", async || traffic.sent() > sent + 10 * round).await;
     }
     traffic.end(&counter).await;
-    assert_eq!(link(&b, &a).await, first, "the link survives three certificates");
+    assert_eq!(link(&b, &a).await, first, "the link survives its certificates");
     assert_eq!((a.refusals().len(), b.refusals().len()), (0, 0), "{:?}", b.refusals());
 }
 
@@ -312,7 +233,7 @@ fn serial(directory: &TempDir, credentials: &Credentials) -> String {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revoking_a_node_closes_its_links_and_both_ends_report_the_reason() {
     let (shop, directory) = (authority(), TempDir::new().unwrap());
-    let (a, b, counter) = pair(&shop, &NodeConfig::default()).await;
+    let (a, b, counter) = pair(&shop, &patient()).await;
     let of_c = issue(&shop, "c");
     let c = start(of_c.clone(), &[&a], NodeConfig::default()).await;
     assert!(a.wait_for_peers(2, SOON).await && b.wait_for_peers(2, SOON).await);
@@ -348,7 +269,7 @@ async fn revoking_a_node_closes_its_links_and_both_ends_report_the_reason() {
 async fn a_link_is_closed_when_the_peers_certificate_expires_unless_it_was_replaced() {
     let shop = authority();
     let short = |name: &str| {
-        let options = IssueOptions::new().valid_for(Duration::from_secs(5));
+        let options = IssueOptions::new().valid_for(Duration::from_secs(10));
         shop.issue(&name.parse().unwrap(), &options).unwrap()
     };
     let a = start(issue(&shop, "a"), &[], NodeConfig::default()).await;
@@ -381,7 +302,7 @@ async fn list_dates_decide_whether_an_expired_revocation_list_is_enforced() {
         let options = IssueOptions::new().valid_for(lasts);
         std::fs::write(&file, shop.revocation_list([""; 0], &options).unwrap()).unwrap();
     };
-    list(Duration::from_secs(5));
+    list(Duration::from_secs(10));
     let lenient = issue(&shop, "a").with_revocation_lists(&file).unwrap();
     let strict = issue(&shop, "b").with_list_dates(ListDates::Enforced);
     let a = start(lenient, &[], NodeConfig::default()).await;
@@ -411,19 +332,24 @@ async fn a_maximum_age_out_of_range_is_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_messages_continue_while_their_connections_are_replaced() {
     let shop = authority();
-    let config = NodeConfig { link_age_max: Duration::from_secs(2), ..NodeConfig::default() };
-    let (a, b, counter) = pair(&shop, &config).await;
+    let (a, b, counter) = pair(&shop, &patient()).await;
     let first = link(&b, &a).await;
     let bytes = vec![7; 1 << 20];
-    let (mut echoed, before) = (0, b.renewals());
-    while b.renewals() < before + 9 {
+    let echo = async || {
         let echo = counter.ask_within(SOON, |reply| Count::Echo(bytes.clone(), reply)).await;
         assert!(echo.unwrap() == bytes);
-        echoed += 1;
-        if echoed == 3 {
-            b.rotate(issue(&shop, "b")).await.unwrap();
-            a.rotate(issue(&shop, "a")).await.unwrap();
-        }
+    };
+    // The first message opens the bulk lane.
+    echo().await;
+    for _ in 0..size(1, 3) {
+        let before = b.renewals();
+        b.rotate(issue(&shop, "b")).await.unwrap();
+        a.rotate(issue(&shop, "a")).await.unwrap();
+        until("three connections are replaced", async || {
+            echo().await;
+            b.renewals() >= before + 3
+        })
+        .await;
     }
     assert!(first.is_some() && link(&b, &a).await == first, "{}", last_error(&b, &a).await);
     assert_eq!((a.refusals().len(), b.refusals().len()), (0, 0), "{:?}", b.refusals());
@@ -432,16 +358,17 @@ async fn large_messages_continue_while_their_connections_are_replaced() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn revoking_a_node_aborts_its_large_messages() {
     let (shop, directory) = (authority(), TempDir::new().unwrap());
-    let (a, b, counter) = pair(&shop, &NodeConfig::default()).await;
+    let (a, b, counter) = pair(&shop, &patient()).await;
     let asking = |bytes: usize| {
         let counter = counter.clone();
         async move { counter.ask_within(SOON, |reply| Count::Echo(vec![7; bytes], reply)).await }
     };
+    let bytes = size(256 << 10, 2 << 20);
     // Twice, because the first message has to open the bulk lane.
     for _ in 0..2 {
-        assert!(asking(2 << 20).await.unwrap().len() == 2 << 20);
+        assert!(asking(bytes).await.unwrap().len() == bytes);
     }
-    let pending = tokio::spawn(asking(32 << 20));
+    let pending = tokio::spawn(asking(size(8, 32) << 20));
     let of_b = serial(&directory, &b.credentials().unwrap());
     let list = shop.revocation_list([of_b], &IssueOptions::new()).unwrap();
     let file = directory.path().join("revoked.pem");

@@ -6,12 +6,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message};
-use umbel_cluster::{Authority, IssueOptions, Node, Offer, Query};
-use umbel_protocol::RegistryView;
+use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, Node, NodeBuilder, Offer, Query};
+use umbel_protocol::{Identity, RegistryView};
+use umbel_testkit::cluster::patient;
+use umbel_testkit::size;
 
-/// The measured limit.
-const TWO_SECONDS: Duration = Duration::from_secs(2);
-/// Timeout for waits that are not measured.
 const LONG: Duration = Duration::from_secs(120);
 
 #[derive(Message, Serialize, Deserialize)]
@@ -27,16 +26,6 @@ impl Actor for Worker {
 
     async fn pre_start(&self, _: ActorRef<Order>, (): ()) -> Result<(), ActorProcessingErr> {
         Ok(())
-    }
-}
-
-struct House(Authority);
-
-impl House {
-    async fn node(&self, name: &str, seeds: &[&Node]) -> Node {
-        let credentials = self.0.issue(&name.parse().unwrap(), &IssueOptions::new()).unwrap();
-        let builder = Node::builder().credentials(credentials).listen("127.0.0.1:0");
-        builder.join(seeds.iter().map(|seed| seed.address().unwrap())).start().await.unwrap()
     }
 }
 
@@ -58,74 +47,68 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     assert!(waited.await.is_ok(), "timed out waiting until {what}");
 }
 
-/// 10,000 actors on three nodes over TLS are known everywhere within two seconds after the last
-/// registration, and on a fourth node within two seconds after its start. The best of five attempts
-/// counts, because the machine may be busy.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn ten_thousand_entries_on_three_nodes_converge_within_two_seconds() {
-    let house = House(Authority::create("house".parse().unwrap()).unwrap());
-    let a = house.node("a", &[]).await;
-    let b = house.node("b", &[&a]).await;
-    let c = house.node("c", &[&a]).await;
+async fn many_entries_reach_all_nodes_over_tls() {
+    let authority = Authority::create("house".parse().unwrap()).unwrap();
+    spread(&|name| {
+        let credentials = authority.issue(&name.parse().unwrap(), &IssueOptions::new()).unwrap();
+        Node::builder().credentials(credentials).listen("127.0.0.1:0").config(patient())
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn on_a_paused_clock_many_entries_reach_all_nodes_within_two_seconds() {
+    let network = MemoryNetwork::new();
+    let took = spread(&|name| {
+        let identity = Identity::new("house".parse().unwrap(), name.parse().unwrap());
+        Node::builder().transport(network.transport(identity)).listen(name)
+    })
+    .await;
+    assert!(took < Duration::from_secs(2), "{took:?}");
+}
+
+/// Registers actors on three nodes, and then starts a fourth. Returns the longer wait for all entries.
+async fn spread(builder: &dyn Fn(&str) -> NodeBuilder) -> Duration {
+    let entries = size(1_200, 10_000);
+    let a = builder("a").start().await.unwrap();
+    let b = builder("b").join(a.address()).start().await.unwrap();
+    let c = builder("c").join(a.address()).start().await.unwrap();
     let nodes = [a, b, c];
     for node in &nodes {
         assert!(node.wait_for_peers(2, LONG).await);
     }
     let mut workers = Vec::new();
-    for number in 0..10_000 {
+    for number in 0..entries {
         workers.push(nodes[number % 3].spawn(Worker, ()).await.unwrap());
     }
-    let mut converged = Duration::MAX;
-    for round in 1..=5 {
-        let begun = Instant::now();
-        for (number, worker) in workers.iter().enumerate() {
-            let offer = Offer {
-                tags: BTreeSet::from([format!("shard-{}", number % 16), round_tag(round)]),
-                metadata: BTreeMap::from([("zone".to_owned(), "north".to_owned())]),
-                ..Offer::default()
-            };
-            let name = format!("orders-{}", number % 100);
-            nodes[number % 3].register_with(&name, worker, offer).await.unwrap();
-        }
-        let registered = Instant::now();
-        until("all know all", || nodes.iter().all(|node| knows_all(node, round))).await;
-        let took = registered.elapsed();
-        println!("registered in {:?}, known everywhere {took:?} later", registered - begun);
-        converged = converged.min(took);
-        if converged < TWO_SECONDS {
-            break;
-        }
+    let begun = Instant::now();
+    for (number, worker) in workers.iter().enumerate() {
+        let offer = Offer {
+            tags: BTreeSet::from([format!("shard-{}", number % 16), "all".to_owned()]),
+            metadata: BTreeMap::from([("zone".to_owned(), "north".to_owned())]),
+            ..Offer::default()
+        };
+        let name = format!("orders-{}", number % 100);
+        nodes[number % 3].register_with(&name, worker, offer).await.unwrap();
     }
-    assert!(converged < TWO_SECONDS, "known everywhere {converged:?} after the last");
-    let mut joined = Duration::MAX;
-    for number in 1..=5 {
-        let begun = Instant::now();
-        let joining = house.node(&format!("late-{number}"), &[&nodes[0]]).await;
-        // A snapshot is applied as a whole.
-        let knows = || joining.discover::<Order>("orders-99").len();
-        until("the joining node knows all", || knows() == 100).await;
-        let took = begun.elapsed();
-        println!("a joining node knows all {took:?} after its start");
-        joined = joined.min(took);
-        assert_eq!(known(&joining), known(&nodes[2]));
-        let of_both = joining.discover::<Order>(Query::name("orders-7").tag("shard-7"));
-        assert_eq!(of_both.len(), 25);
-        joining.leave(Duration::from_secs(5)).await;
-        if joined < TWO_SECONDS {
-            break;
-        }
-    }
-    assert!(joined < TWO_SECONDS, "joined after {joined:?}");
-}
+    let registered = Instant::now();
+    // Counting all entries is slow, so the last ones are checked first.
+    let knows_last = |node: &Node| node.discover::<Order>("orders-99").len() == entries / 100;
+    let knows_all =
+        |node| knows_last(node) && node.discover::<Order>(Query::tagged("all")).len() == entries;
+    until("all know all", || nodes.iter().all(knows_all)).await;
+    let converged = registered.elapsed();
+    println!("registered in {:?}, known everywhere {converged:?} later", registered - begun);
 
-fn round_tag(round: usize) -> String {
-    format!("round-{round}")
-}
-
-/// Returns whether a node knows all entries of a round. Counting all of them is slow, so it first
-/// checks the last ones.
-fn knows_all(node: &Node, round: usize) -> bool {
-    let of_round = Query::tagged(round_tag(round));
-    node.discover::<Order>(Query::name("orders-99").tag(round_tag(round))).len() == 100
-        && node.discover::<Order>(of_round).len() == 10_000
+    let begun = Instant::now();
+    let joining = builder("late").join(nodes[0].address()).start().await.unwrap();
+    // A snapshot is applied as a whole.
+    until("the joining node knows all", || knows_last(&joining)).await;
+    let joined = begun.elapsed();
+    println!("a joining node knows all {joined:?} after its start");
+    assert_eq!(known(&joining), known(&nodes[2]));
+    let of_both = joining.discover::<Order>(Query::name("orders-7").tag("shard-7"));
+    assert_eq!(of_both.len(), entries / 400);
+    converged.max(joined)
 }

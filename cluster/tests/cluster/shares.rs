@@ -94,7 +94,7 @@ async fn fill(worker: &Address<Job>) -> u64 {
     sent
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn stalled_actors_block_only_their_own_senders() {
     let works = Works::new().await;
     let (_busy_gate, busy) = works.worker("busy", Semaphore::MAX_PERMITS).await;
@@ -123,7 +123,7 @@ async fn stalled_actors_block_only_their_own_senders() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_tell_to_a_paused_actor_sends_nothing_and_uses_no_credit() {
     let works = Works::new().await;
     let (gate, worker) = works.worker("stalled", 0).await;
@@ -145,7 +145,7 @@ async fn a_cancelled_tell_to_a_paused_actor_sends_nothing_and_uses_no_credit() {
     assert_eq!(worker.ask_within(SOON, Job::Done).await, Ok(sent + 10_000));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_actor_that_stops_with_a_full_mailbox_returns_all_its_credit() {
     let works = Works::new().await;
     let (_busy_gate, busy) = works.worker("busy", Semaphore::MAX_PERMITS).await;

@@ -16,6 +16,7 @@ use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, Message, Reply, System, TraceContext, Traces,
 };
 use umbel_cluster::{Authority, IssueOptions, Node};
+use umbel_testkit::cluster::patient;
 
 /// Timeout for all waits, far longer than any of them should take.
 const SOON: Duration = Duration::from_secs(60);
@@ -153,7 +154,8 @@ async fn one_trace_spans_the_nodes_that_a_message_goes_through() {
         let credentials = authority.issue(&name.parse().unwrap(), &IssueOptions::new()).unwrap();
         let system = System::builder(name);
         let system = if traces { system.traces(collector.clone()) } else { system };
-        let node = Node::builder().credentials(credentials).system(system.start());
+        let node =
+            Node::builder().credentials(credentials).config(patient()).system(system.start());
         node.listen("127.0.0.1:0").join(seeds).start().await.unwrap()
     };
     let a = start("a", true, None).await;

@@ -1,6 +1,8 @@
 //! Nodes in one process that are linked over mutual TLS, with their own certificate authority.
 
-use umbel_cluster::{Authority, IssueOptions, Node};
+use std::time::Duration;
+
+use umbel_cluster::{Authority, IssueOptions, Node, NodeConfig};
 
 pub struct Cluster(Authority);
 
@@ -15,4 +17,12 @@ impl Cluster {
         let node = Node::builder().credentials(credentials).listen("127.0.0.1:0").join(join);
         node.start().await.unwrap()
     }
+}
+
+/// Returns a configuration in which no link and no handshake times out during a test.
+pub fn patient() -> NodeConfig {
+    let day = Duration::from_secs(24 * 3600);
+    let mut config = NodeConfig { handshake_deadline: day, ..NodeConfig::default() };
+    config.peers.silence_max = day;
+    config
 }

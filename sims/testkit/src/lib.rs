@@ -5,6 +5,8 @@
 
 #[cfg(feature = "agents")]
 pub mod agents;
+#[cfg(feature = "clock")]
+pub mod clock;
 #[cfg(feature = "cluster")]
 pub mod cluster;
 #[cfg(feature = "either")]

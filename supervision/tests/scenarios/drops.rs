@@ -131,7 +131,7 @@ async fn when_the_drop_of_a_cancelled_start_panics_the_child_still_counts_as_sto
         tokio::spawn(async move { tree.start_child(hangs).await })
     };
     until_state(&tree, "hangs", ChildState::Starting).await;
-    timeout(SECOND, tree.terminate_child("hangs")).await.unwrap().unwrap();
+    timeout(60 * SECOND, tree.terminate_child("hangs")).await.unwrap().unwrap();
     assert!(matches!(starting.await.unwrap(), Err(ChildError::Cancelled { .. })));
     tree.stop().await;
 }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use crate::support::short_timeouts;
 use parking_lot::Mutex;
 use umbel_database::{Database, Migration, sqlx};
 use umbel_modules::{
@@ -90,7 +89,7 @@ async fn migrations_run_once_and_after_those_of_required_modules() {
             .await
             .unwrap();
         assert_eq!(items, 1);
-        assert!(runtime.shutdown(std::time::Duration::from_secs(5)).await);
+        assert!(runtime.shutdown(std::time::Duration::from_secs(60)).await);
         assert!(database.is_closed(), "the runtime closes the database that it has opened");
     }
     let first = seen.lock().iter().take(2).cloned().collect::<Vec<_>>();
@@ -124,7 +123,6 @@ async fn after_an_upgrade_that_was_rolled_back_the_old_version_can_be_reloaded()
     let runtime = Runtime::builder("shop")
         .module(tables("catalog", &[], CATALOG, &seen))
         .config(at(&directory))
-        .options(short_timeouts())
         .start()
         .await
         .unwrap();
@@ -166,7 +164,7 @@ async fn a_database_from_the_program_is_used_and_stays_open() {
     // A module must declare that it needs a database, because another process might have none.
     let why = runtime.load(|| Undeclared).await.unwrap_err().to_string();
     assert!(why.contains("does not declare that it needs one"), "{why}");
-    runtime.shutdown(std::time::Duration::from_secs(5)).await;
+    runtime.shutdown(std::time::Duration::from_secs(60)).await;
     assert!(!database.is_closed());
     database.health().await.unwrap();
 }

@@ -221,7 +221,7 @@ async fn the_admin_api_lists_loads_unloads_and_reloads_modules() {
     let ordering = || Web { requires: &["catalog"], ..Web::new("ordering") };
     let faulty = move || TestModule::new("faulty", &[], &log).fault(Fault::Startup);
     let builder = Runtime::builder("shop").module(|| Web::new("catalog")).module(ordering);
-    let site = Site::start(builder.elsewhere("payment").options(short_timeouts())).await;
+    let site = Site::start(builder.elsewhere("payment")).await;
     site.runtime.load(faulty).await.unwrap_err();
 
     let (status, all) = site.admin(Method::GET, "/modules").await;

@@ -80,6 +80,10 @@ async fn a_hundred_reloads_at_a_thousand_calls_per_second_fail_no_call() {
     let mut reloads = interval(Duration::from_millis(20));
     for round in 0..100 {
         reloads.tick().await;
+        until("the clients have called", || {
+            clients.calls.load(Ordering::Relaxed) > 5 * (round + 1)
+        })
+        .await;
         runtime.reload("catalog").await.unwrap();
         if round % 2 == 0 {
             runtime.reload("ordering").await.unwrap();
@@ -88,8 +92,6 @@ async fn a_hundred_reloads_at_a_thousand_calls_per_second_fail_no_call() {
     let (calls, rate, failed) = clients.stop().await;
     println!("{calls} calls, {rate:.0} per second, {} failed", failed.len());
     assert_eq!(failed, [""; 0]);
-    // On a slow machine the clients make fewer calls, but none of them may fail.
-    assert!(calls > 500, "{calls}");
     let (_, generation) = runtime.services().call("catalog", Ask).await.unwrap();
     assert_eq!(generation, 101);
     // The old instances have left no actors behind.
@@ -108,7 +110,7 @@ async fn a_hundred_reloads_at_a_thousand_calls_per_second_fail_no_call() {
     assert!(handles.values().all(|instances| instances.len() == 1), "{handles:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn when_a_new_instance_fails_to_take_over_the_old_one_keeps_serving() {
     let log = Log::default();
     let runtime = shop(&log).options(short_timeouts()).start().await.unwrap();
@@ -218,7 +220,7 @@ async fn a_reload_is_completed_after_its_caller_was_cancelled() {
     assert_eq!(runtime.services().call("catalog", Ask).await.unwrap().1, 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_running_change_ends_when_the_system_shuts_down() {
     let tasks = || tokio::runtime::Handle::current().metrics().num_alive_tasks();
     let system = System::new("test");

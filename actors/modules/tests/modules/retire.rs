@@ -9,13 +9,17 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use futures_util::{FutureExt, StreamExt, stream};
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::timeout;
 use umbel_modules::{
     Dependents, HttpConfig, Module, ModuleContext, Runtime, RuntimeBuilder, RuntimeOptions,
     UnloadError,
 };
 
 use crate::support::{Log, TestModule};
+
+const SOON: Duration = Duration::from_secs(60);
+/// A deadline that no test waits for.
+const HOUR: Duration = Duration::from_secs(3600);
 
 /// A module with two endless responses, of which `/watchful` ends when its instance retires.
 struct Streams;
@@ -70,18 +74,16 @@ async fn ended(mut answer: reqwest::Response) -> bool {
             }
         }
     };
-    tokio::time::timeout(Duration::from_secs(20), reading).await.expect("the response ends")
+    timeout(SOON, reading).await.expect("the response ends")
 }
 
 #[tokio::test]
 async fn a_reload_returns_while_a_stream_of_the_old_instance_is_open() {
-    let runtime = streams(Duration::from_secs(60)).start().await.unwrap();
+    let runtime = streams(HOUR).start().await.unwrap();
     let mut old = open(&runtime, "endless").await;
-    let begun = Instant::now();
     for _ in 0..3 {
-        runtime.reload("streams").await.unwrap();
+        timeout(SOON, runtime.reload("streams")).await.expect("the reload does not wait").unwrap();
     }
-    assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
     assert!(old.chunk().await.unwrap().is_some(), "the old stream is still open");
     let mut new = open(&runtime, "endless").await;
     assert_eq!(new.chunk().await.unwrap().unwrap(), "4\n");
@@ -100,16 +102,13 @@ async fn a_stream_of_an_old_instance_is_cut_off_at_its_deadline() {
 
 #[tokio::test]
 async fn a_handler_can_end_its_stream_when_its_instance_retires() {
-    let runtime = streams(Duration::from_secs(60)).start().await.unwrap();
+    let runtime = streams(HOUR).start().await.unwrap();
     let first = open(&runtime, "watchful").await;
     runtime.reload("streams").await.unwrap();
     assert!(ended(first).await);
     let second = open(&runtime, "watchful").await;
-    let begun = Instant::now();
-    let (is_clean, was_ended) =
-        tokio::join!(runtime.shutdown(Duration::from_secs(60)), ended(second));
-    assert!(is_clean && was_ended);
-    assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
+    let (is_clean, was_ended) = tokio::join!(timeout(SOON, runtime.shutdown(HOUR)), ended(second));
+    assert_eq!((is_clean, was_ended), (Ok(true), true));
 }
 
 /// Starts to unload the module `streams`, and returns when it has stopped accepting requests.
@@ -126,7 +125,7 @@ async fn begin_unload(runtime: &Runtime) -> JoinHandle<Result<Vec<String>, Unloa
 async fn other_modules_can_be_changed_while_an_unloaded_one_finishes_its_work() {
     let log = Log::default();
     let catalog = move || TestModule::new("catalog", &[], &log);
-    let runtime = streams(Duration::from_secs(60)).module(catalog).start().await.unwrap();
+    let runtime = streams(HOUR).module(catalog).start().await.unwrap();
     let stream = open(&runtime, "endless").await;
     let unload = begin_unload(&runtime).await;
     let changes = async {
@@ -134,7 +133,7 @@ async fn other_modules_can_be_changed_while_an_unloaded_one_finishes_its_work() 
         runtime.unload("catalog", Dependents::Refuse).await.unwrap();
         runtime.load_known("catalog").await.unwrap();
     };
-    tokio::time::timeout(Duration::from_secs(20), changes).await.expect("no change waits");
+    timeout(SOON, changes).await.expect("no change waits");
     let mut load = pin!(runtime.load_known("streams"));
     assert!(load.as_mut().now_or_never().is_none(), "it waits until the module is unloaded");
     assert!(!unload.is_finished());
@@ -145,11 +144,11 @@ async fn other_modules_can_be_changed_while_an_unloaded_one_finishes_its_work() 
 
 #[tokio::test]
 async fn a_shutdown_does_not_wait_for_an_unload() {
-    let runtime = streams(Duration::from_secs(60)).start().await.unwrap();
+    let runtime = streams(HOUR).start().await.unwrap();
     let stream = open(&runtime, "endless").await;
     let unload = begin_unload(&runtime).await;
     let shutdown = runtime.shutdown(Duration::from_millis(100));
-    let is_clean = tokio::time::timeout(Duration::from_secs(20), shutdown).await;
+    let is_clean = timeout(SOON, shutdown).await;
     assert_eq!(is_clean, Ok(false));
     assert!(!ended(stream).await, "the client gets an error");
     assert!(matches!(unload.await.unwrap(), Err(UnloadError::Stopped)));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::{Ask, short_timeouts};
+use crate::support::Ask;
 use umbel_database::{Database, DatabaseUrl, Migration};
 use umbel_modules::{
     Dependents, Failure, Module, ModuleContext, Registration, ReplaceError, Runtime, RuntimeOptions,
@@ -48,7 +48,8 @@ impl Module for Shop {
 
 #[tokio::test]
 async fn a_module_with_an_unhealthy_service_does_not_take_over() {
-    let options = RuntimeOptions { healthy: Duration::from_millis(200), ..short_timeouts() };
+    let options =
+        RuntimeOptions { healthy: Duration::from_millis(200), ..RuntimeOptions::default() };
     let shop = Runtime::builder("shop").module(|| Shop { is_stuck: false }).options(options);
     let runtime = shop.start().await.unwrap();
     let why = runtime.upgrade("shop", || Shop { is_stuck: true }).await.unwrap_err();

@@ -14,7 +14,7 @@ use umbel_modules::{
     RuntimeOptions, UnloadError,
 };
 
-const SOON: Duration = Duration::from_secs(5);
+const SOON: Duration = Duration::from_secs(60);
 
 fn shop(log: &Log) -> umbel_modules::RuntimeBuilder {
     let (ordering, catalog, infra) = (log.clone(), log.clone(), log.clone());
@@ -42,7 +42,7 @@ async fn modules_start_in_dependency_order_and_stop_in_reverse() {
     assert_eq!(runtime.ended().await, Ended::ShutDown);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_a_shutdown_hook_fails_the_other_modules_still_stop() {
     for fault in [Fault::Shutdown, Fault::ShutdownPanics, Fault::ShutdownHangs] {
         let log = Log::default();
@@ -62,7 +62,7 @@ async fn when_a_shutdown_hook_fails_the_other_modules_still_stop() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_a_module_fails_to_start_the_modules_before_it_are_stopped() {
     for fault in STARTUP_FAULTS {
         if fault == Fault::Unhealthy {
@@ -201,7 +201,7 @@ async fn an_unregistered_module_can_be_loaded_at_run_time() {
     assert!(matches!(twice, LoadError::Loaded { .. }), "{twice}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_module_that_fails_to_load_leaves_nothing_behind() {
     let log = Log::default();
     let runtime = shop(&log).options(short_timeouts()).start().await.unwrap();

@@ -9,8 +9,12 @@ use futures_util::FutureExt;
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep};
+use tokio::time::{sleep, timeout};
 use umbel_modules::{Ended, HttpConfig, Module, ModuleContext, Runtime};
+use umbel_testkit::clock;
+
+const SOON: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Default)]
 struct Catalog {
@@ -27,7 +31,7 @@ impl Module for Catalog {
         let coffee_started = self.coffee_started.clone();
         let slow = async move || {
             coffee_started.notify_one();
-            sleep(Duration::from_secs(60)).await;
+            sleep(HOUR).await;
             "300"
         };
         Router::new().route("/tea", get(async || "250")).route("/coffee", get(slow))
@@ -52,26 +56,24 @@ async fn a_second_signal_cuts_off_requests_at_once() {
     let runtime = runtime.http(HttpConfig::new("127.0.0.1:0")).http_shutdown_delay(Duration::ZERO);
     let runtime = runtime.start().await.unwrap();
     let address = runtime.http_addresses()[0];
-    let mut ended = Box::pin(runtime.shutdown_on_signal(Duration::from_secs(50)));
+    let mut ended = Box::pin(runtime.shutdown_on_signal(HOUR));
     assert!(ended.as_mut().now_or_never().is_none(), "the first poll installs the signal handler");
     let slow = tokio::spawn(reqwest::get(format!("http://{address}/catalog/coffee")));
     coffee_started.notified().await;
 
-    let begun = Instant::now();
     kill_process(getpid(), Signal::TERM).unwrap();
     let second = async {
         // The port is closed when the first signal has been handled.
         while reqwest::get(format!("http://{address}/readyz")).await.is_ok() {}
         kill_process(getpid(), Signal::TERM).unwrap();
     };
-    let (ended, ()) = tokio::join!(ended, second);
+    let (ended, ()) = clock::frozen(async { tokio::join!(ended, second) }).await;
     assert_eq!(ended.unwrap(), Ended::ShutDown);
     assert!(slow.await.unwrap().is_err(), "the request is cut off");
-    assert!(begun.elapsed() < Duration::from_secs(20), "{:?}", begun.elapsed());
 }
 
 async fn requests_are_still_served_after_sigterm_but_not_after_ctrl_c() {
-    let delay = Duration::from_secs(2);
+    let delay = HOUR / 4;
     for (signal, is_served) in [(Signal::TERM, true), (Signal::INT, false)] {
         let runtime = Runtime::builder("shop").module(Catalog::default);
         let runtime = runtime.http(HttpConfig::new("127.0.0.1:0")).http_shutdown_delay(delay);
@@ -81,25 +83,31 @@ async fn requests_are_still_served_after_sigterm_but_not_after_ctrl_c() {
             let answer = reqwest::get(format!("http://{address}{path}")).await;
             answer.ok().map(|answer| answer.status().as_u16())
         };
-        let mut ended = Box::pin(runtime.shutdown_on_signal(Duration::from_secs(60)));
+        let mut ended = Box::pin(runtime.shutdown_on_signal(HOUR));
         assert!(
             ended.as_mut().now_or_never().is_none(),
             "the first poll installs the signal handler"
         );
         assert_eq!(status("/readyz").await, Some(200));
 
-        let begun = Instant::now();
         kill_process(getpid(), signal).unwrap();
         let clients = async {
             // The signal may take a moment to arrive.
             while status("/readyz").await == Some(200) {}
-            (status("/readyz").await, status("/catalog/tea").await)
+            if is_served {
+                clock::jump(delay / 2).await;
+            }
+            let seen = (status("/readyz").await, status("/catalog/tea").await);
+            if is_served {
+                clock::jump(delay / 2).await;
+            }
+            seen
         };
-        let (ended, seen) = tokio::join!(ended, clients);
-        assert_eq!(ended.unwrap(), Ended::ShutDown);
+        let within = if is_served { delay + SOON } else { SOON };
+        let (ended, seen) = tokio::join!(timeout(within, ended), clients);
+        assert_eq!(ended.expect("only SIGTERM delays the shutdown").unwrap(), Ended::ShutDown);
         let wanted = if is_served { (Some(503), Some(200)) } else { (None, None) };
         assert_eq!(seen, wanted, "{signal:?}");
-        assert_eq!(begun.elapsed() >= delay, is_served, "{signal:?}: {:?}", begun.elapsed());
         assert_eq!(status("/readyz").await, None, "the port is closed");
     }
 }

@@ -28,7 +28,7 @@ fn of(log: &Log, instance: &str) -> Vec<String> {
     log.all().into_iter().filter(|line| line.ends_with(instance)).collect()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_a_new_instance_fails_before_it_serves_no_other_module_is_affected() {
     let log = Log::default();
     let runtime = shop(&log).start().await.unwrap();
@@ -45,7 +45,7 @@ async fn when_a_new_instance_fails_before_it_serves_no_other_module_is_affected(
     assert_eq!(runtime.services().call("catalog", Ask).await.unwrap().1, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_an_old_instance_fails_while_it_finishes_no_other_module_is_affected() {
     let log = Log::default();
     let runtime = shop(&log).start().await.unwrap();
@@ -97,7 +97,7 @@ impl Directory for FailingDirectory {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_module_that_fails_just_before_its_replacement_is_restarted_and_serves() {
     let (log, system) = (Log::default(), System::new("shop"));
     let is_armed = Arc::new(AtomicBool::new(false));
@@ -146,7 +146,7 @@ impl Module for HangingModule {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_a_child_hangs_while_starting_the_load_times_out_and_other_changes_proceed() {
     let log = Log::default();
     let runtime = shop(&log).options(short_timeouts()).start().await.unwrap();
@@ -171,7 +171,7 @@ async fn when_a_child_hangs_while_starting_the_load_times_out_and_other_changes_
     assert_eq!(load.await.unwrap().unwrap_err().to_string(), "the runtime has stopped");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_cancelled_start_leaves_nothing_running() {
     let (log, system) = (Log::default(), System::new("shop"));
     let last = log.clone();
@@ -189,7 +189,7 @@ async fn a_cancelled_start_leaves_nothing_running() {
     .await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_module_that_cannot_restart_for_a_while_does_not_end_the_runtime() {
     let log = Log::default();
     let module = FragileModule::new("catalog", &[], &log);
@@ -205,7 +205,7 @@ async fn a_module_that_cannot_restart_for_a_while_does_not_end_the_runtime() {
     runtime.services().call("catalog", Ask).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_restarted_module_gets_no_calls_before_on_startup_has_finished() {
     let log = Log::default();
     let module = FragileModule::new("catalog", &[], &log);
@@ -227,7 +227,7 @@ async fn a_restarted_module_gets_no_calls_before_on_startup_has_finished() {
     runtime.services().call("catalog", Ask).await.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_a_module_fails_during_its_upgrade_the_upgrade_returns_an_error() {
     let log = Log::default();
     let runtime = shop(&log).start().await.unwrap();
@@ -250,7 +250,7 @@ async fn when_a_module_fails_during_its_upgrade_the_upgrade_returns_an_error() {
     assert_eq!(runtime.services().call("catalog", Ask).await.unwrap().1, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_module_cannot_register_two_services_with_the_same_name() {
     struct SameServiceTwice;
     impl Module for SameServiceTwice {
@@ -270,7 +270,7 @@ async fn a_module_cannot_register_two_services_with_the_same_name() {
     assert_eq!(why, "module 'twice' failed to register: it registers service 'same' twice");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn two_modules_cannot_have_services_with_the_same_name() {
     struct SameService(&'static str);
     impl Module for SameService {
@@ -294,7 +294,7 @@ async fn two_modules_cannot_have_services_with_the_same_name() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_upgrade_whose_services_stay_unhealthy_is_rolled_back() {
     struct UnhealthyModule;
     impl Module for UnhealthyModule {
@@ -322,7 +322,7 @@ async fn an_upgrade_whose_services_stay_unhealthy_is_rolled_back() {
     assert_eq!(runtime.services().call("catalog", Ask).await.unwrap().1, 1);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_the_runtime_stops_waiting_changes_are_cancelled() {
     let log = Log::default();
     let runtime = shop(&log).start().await.unwrap();
@@ -352,7 +352,7 @@ async fn when_the_runtime_stops_waiting_changes_are_cancelled() {
     drop(start_lock);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_shutdown_ends_within_its_time_limit() {
     let log = Log::default();
     let (first, last) = (log.clone(), log.clone());

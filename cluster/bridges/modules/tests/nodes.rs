@@ -14,7 +14,7 @@ use umbel_services::{CallError, CallOptions, Executed};
 use umbel_testkit::cluster::Cluster;
 use umbel_testkit::modules::{Ask, AskOther, Log, Placed, TestModule, until};
 
-const SOON: Duration = Duration::from_secs(5);
+const SOON: Duration = Duration::from_secs(60);
 
 fn part(
     name: &'static str,

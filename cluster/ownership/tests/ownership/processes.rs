@@ -112,9 +112,13 @@ async fn in_a_minority_owned_actors_stop_and_plain_ones_go_on() {
     others().for_each(|name| voters.signal(name, Signal::STOP));
     assert_eq!(end.await, umbel_actors::Exit::Failed("lease lost".into()));
     until(async || voters.one.ask(Order::Where).await == Err(AskError::NoOwner)).await;
-    assert!(matches!(voters.lists.tell(0, add(1)).await, Err(TellError::NoOwner(Note::Add(1, _)))));
-    let plain = voters.node.resolve::<Order>(&holder).await.unwrap();
-    assert_eq!(plain.ask(Order::Where).await, Ok((holder.clone(), 0)));
+    // The shard may be on a stopped node, whose link accepts tells until it times out.
+    until(async || {
+        matches!(voters.lists.tell(0, add(1)).await, Err(TellError::NoOwner(Note::Add(1, _))))
+    })
+    .await;
+    let plain = voters.node.resolve_within::<Order>(LONG, &holder).await.unwrap();
+    assert_eq!(plain.ask_within(LONG, Order::Where).await, Ok((holder.clone(), 0)));
     let mut beats = voters.node.topic::<Beat>(&holder).unwrap().subscribe().unwrap();
     until(async || beats.try_recv().is_some()).await;
     others().for_each(|name| voters.signal(name, Signal::CONT));

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::time::Duration;
 
 use prost::Message;
 use rustls::ClientConfig;
@@ -16,10 +15,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use umbel_actors::codec::{self, Limits};
-use umbel_cluster::{ByteStream, Credentials, NodeConfig, TcpTransport, Transport};
+use umbel_cluster::{ByteStream, Credentials, TcpTransport, Transport};
 use umbel_protocol::{
     CodecId, Held, Hello, Incarnation, Lane, LinkId, NodeId, Refusal, VersionRange, Welcome,
 };
+use umbel_testkit::clock;
 
 use crate::support::{LONG, Shop, issue};
 
@@ -196,13 +196,6 @@ enum Answer {
     Refused(Refusal),
 }
 
-/// Returns a configuration that tolerates the impostor, which answers no pings.
-fn patient() -> NodeConfig {
-    let mut config = NodeConfig::default();
-    config.peers.silence_max = 2 * LONG;
-    config
-}
-
 /// Node `c`, with a valid certificate and hand-written messages.
 struct Impostor {
     transport: TcpTransport,
@@ -267,7 +260,7 @@ async fn a_peer_that_sends_invalid_data_loses_only_the_lane() {
     if umbel_testkit::ran_in_own_process() {
         return;
     }
-    let shop = Shop::open_with(patient()).await;
+    let shop = Shop::open().await;
     let honest = shop.process();
     shop.until_ready(1).await;
     let ready = shop.lane.ready();
@@ -285,10 +278,8 @@ async fn a_peer_that_sends_invalid_data_loses_only_the_lane() {
     ];
     let count = garbage.len() as u64;
     for (what, words) in garbage {
-        let since = tokio::time::Instant::now();
-        impostor.ride(&words).await;
         // The session must end at once, not only at the deadline for becoming ready.
-        assert!(since.elapsed() < Duration::from_secs(5), "{what}: {:?}", since.elapsed());
+        clock::frozen(impostor.ride(&words)).await;
         // The honest peer's session remains.
         while sessions(&shop).await > 1 {
             tokio::task::yield_now().await;
@@ -306,7 +297,7 @@ async fn a_rider_with_another_protocol_is_refused_before_anything_is_decoded() {
     if umbel_testkit::ran_in_own_process() {
         return;
     }
-    let shop = Shop::open_with(patient()).await;
+    let shop = Shop::open().await;
     let impostor = Impostor::link(&shop).await;
     let mut stream = impostor.open(Lane::Rider).await;
     stream.write_all(b"another_rider/01").await.unwrap();

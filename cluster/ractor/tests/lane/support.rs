@@ -13,11 +13,10 @@ pub(crate) const LONG: Duration = Duration::from_secs(60);
 
 const CHILD: &str = "UMBEL_TEST_CHILD";
 
-/// Returns a configuration that detects a silent peer within 1.5 seconds.
-pub(crate) fn quick() -> NodeConfig {
+/// Returns a configuration in which a silent peer stays linked for longer than any test waits.
+fn patient() -> NodeConfig {
     let mut config = NodeConfig::default();
-    config.peers.ping_interval = Duration::from_millis(200);
-    config.peers.silence_max = Duration::from_millis(1500);
+    config.peers.silence_max = 10 * LONG;
     config
 }
 
@@ -31,7 +30,7 @@ pub(crate) struct Shop {
 
 impl Shop {
     pub(crate) async fn open() -> Self {
-        Self::open_with(quick()).await
+        Self::open_with(patient()).await
     }
 
     pub(crate) async fn open_with(config: NodeConfig) -> Self {
@@ -151,7 +150,7 @@ pub(crate) fn child() -> Option<Vec<String>> {
 /// Runs node `b` and a program until the parent exits or closes the pipe.
 pub(crate) async fn run_node<P>(directory: PathBuf, seed: &str, program: impl Future<Output = P>) {
     let lane = RactorCluster::new();
-    let node = start(load(&directory, "b"), Some(seed), quick(), &lane).await;
+    let node = start(load(&directory, "b"), Some(seed), patient(), &lane).await;
     let _program = program.await;
     parent_exits().await;
     node.leave(Duration::from_secs(5)).await;

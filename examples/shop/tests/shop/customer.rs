@@ -131,20 +131,34 @@ impl Shop {
         item["stock"].as_i64().unwrap()
     }
 
-    /// Kills the process of a module with SIGKILL.
+    /// Kills the process of a module with SIGKILL. It stays down until [`Shop::restart`].
     #[cfg(unix)]
-    pub(crate) fn kill(&self, module: &str) {
+    pub(crate) async fn kill(&mut self, module: &str) {
         let pid = i32::try_from(self.modules[module].1).unwrap();
         let pid = rustix::process::Pid::from_raw(pid).unwrap();
         rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
+        while self.event().await["event"] != "ended" {}
+        self.signal_launcher(rustix::process::Signal::STOP);
+    }
+
+    /// Lets the launcher start the killed process again, and waits until that is up.
+    #[cfg(unix)]
+    pub(crate) async fn restart(&mut self) {
+        self.signal_launcher(rustix::process::Signal::CONT);
+        while self.event().await["event"] != "up" {}
+    }
+
+    #[cfg(unix)]
+    fn signal_launcher(&self, signal: rustix::process::Signal) {
+        let pid = i32::try_from(self.launcher.id().unwrap()).unwrap();
+        let launcher = rustix::process::Pid::from_raw(pid).unwrap();
+        rustix::process::kill_process(launcher, signal).unwrap();
     }
 
     /// Stops the launcher with SIGTERM, and waits until it and all modules have stopped.
     #[cfg(unix)]
     pub(crate) async fn close(mut self) {
-        let pid = i32::try_from(self.launcher.id().unwrap()).unwrap();
-        let launcher = rustix::process::Pid::from_raw(pid).unwrap();
-        rustix::process::kill_process(launcher, rustix::process::Signal::TERM).unwrap();
+        self.signal_launcher(rustix::process::Signal::TERM);
         let status = timeout(TIMEOUT, self.launcher.wait()).await.unwrap().unwrap();
         assert!(status.success(), "{status}");
         for (module, (address, _)) in &self.modules {

@@ -121,8 +121,8 @@ async fn a_cut_holds_one_direction_of_all_connections_until_the_repair() {
 async fn a_stall_holds_existing_connections_and_ends_by_itself() {
     let pair = Pair::new().await;
     let (mut dialler, mut acceptor) = pair.connect().await;
-    assert!(pair.proxies.spoil(&Fault::Stall { from: 0, to: 1, ms: 1_000 }));
     let began = Instant::now();
+    assert!(pair.proxies.spoil(&Fault::Stall { from: 0, to: 1, ms: 1_000 }));
     send(&mut dialler, b"there").await;
     let (mut other, mut others) = pair.connect().await;
     send(&mut other, b"new").await;

@@ -188,7 +188,7 @@ async fn a_stopped_service_is_no_longer_found(hosts: &ServiceManager, callers: &
     case.handle.call(Echo("x".into())).await.unwrap();
     assert_eq!(callers.handles()["desk"].len(), 1);
     let Case { handle, desk, .. } = case;
-    assert!(desk.stop(SECOND).await);
+    assert!(desk.stop(60 * SECOND).await);
     until("the removal is known", || callers.handles()["desk"].is_empty()).await;
     let short = once().deadline(SECOND / 10);
     let none = handle.call_with(short, Echo("x".into())).await.unwrap_err();

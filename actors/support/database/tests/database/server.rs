@@ -14,8 +14,8 @@ use url::Url;
 
 fn options(url: &Url) -> DatabaseOptions {
     let mut options = DatabaseOptions::new(url.as_str().parse().unwrap());
-    options.acquire_within = Duration::from_millis(500);
-    options.health_within = Duration::from_millis(500);
+    options.acquire_within = Duration::from_secs(2);
+    options.health_within = Duration::from_secs(2);
     options
 }
 
@@ -69,10 +69,10 @@ async fn opening_waits_for_a_server_that_starts_but_not_for_one_that_refuses() {
     let url = server.url("postgres");
     server.stop();
     let mut impatient = options(&url);
-    impatient.open_within = Duration::from_millis(100);
+    impatient.open_within = Duration::from_secs(1);
     let why = Database::open_with(impatient).await.unwrap_err();
     assert!(matches!(&why, OpenError::NoAnswer { why: Some(_), .. }), "{why:?}");
-    assert!(why.to_string().contains("could not be reached within 100ms"), "{why}");
+    assert!(why.to_string().contains("could not be reached within 1s"), "{why}");
     let mut patient = options(&url);
     patient.open_within = Duration::from_secs(60);
     let opening = tokio::spawn(Database::open_with(patient));
@@ -80,7 +80,7 @@ async fn opening_waits_for_a_server_that_starts_but_not_for_one_that_refuses() {
     opening.await.unwrap().unwrap().close().await.unwrap();
     // With two consecutive dots, the name is invalid, so no DNS server is asked for it.
     let mut unknown = DatabaseOptions::new("postgres://not..there/shop".parse().unwrap());
-    unknown.open_within = Duration::from_millis(100);
+    unknown.open_within = Duration::from_secs(1);
     let why = Database::open_with(unknown).await.unwrap_err();
     assert!(matches!(&why, OpenError::NoAnswer { why: Some(_), .. }), "{why:?}");
     let why = Database::open(server.url("nowhere").as_str()).await.unwrap_err();
@@ -133,11 +133,11 @@ async fn abandoned_statements_release_their_connections() {
 async fn the_statement_timeout_applies_to_statements_but_not_to_migrations() {
     let Some(server) = Server::start() else { return };
     let mut options = DatabaseOptions::new(server.url("postgres").as_str().parse().unwrap());
-    options.statement_within = Some(Duration::from_millis(50));
+    options.statement_within = Some(Duration::from_secs(1));
     let database = Database::open_with(options).await.unwrap();
     let why = database.pool().execute("SELECT pg_sleep(86400)").await.unwrap_err();
     assert!(why.to_string().contains("statement timeout"), "{why}");
-    let slow = [Migration::new(1, "slow", "SELECT pg_sleep(0.2)")];
+    let slow = [Migration::new(1, "slow", "SELECT pg_sleep(1.2)")];
     assert_eq!(database.migrate("catalog", &slow).await.unwrap().ran, [1]);
     database.close().await.unwrap();
 }

@@ -19,11 +19,8 @@ async fn text(database: &Database, sql: &'static str) -> String {
 
 fn quick(url: DatabaseUrl) -> DatabaseOptions {
     let mut options = DatabaseOptions::new(url);
-    options.acquire_within = Duration::from_millis(200);
     options.busy_within = Duration::from_millis(100);
-    options.health_within = Duration::from_millis(200);
-    options.open_within = Duration::from_millis(200);
-    options.migrate_within = Duration::from_millis(200);
+    options.migrate_within = Duration::from_secs(2);
     options
 }
 

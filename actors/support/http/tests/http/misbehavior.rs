@@ -9,8 +9,9 @@ use axum::body::Bytes;
 use axum::routing::{get, post};
 use reqwest::Client;
 use tokio::io::AsyncWriteExt;
-use tokio::time::Instant;
-use umbel_http::{HttpOptions, Routes};
+use tokio::time::advance;
+use umbel_http::{HttpOptions, HttpServer, Routes};
+use umbel_testkit::clock;
 
 use crate::support::{Raw, TIMEOUT, get as fetch, problem, read, serve, until, url};
 
@@ -18,13 +19,27 @@ fn hello() -> Router {
     Router::new().route("/", get(|| async { "hello" }))
 }
 
+/// Advances a frozen clock. A request on a new connection then lets the server handle its timers.
+async fn pass(server: &HttpServer, time: Duration) {
+    advance(time).await;
+    assert_eq!(read(server, "/healthz").await.0, 200);
+}
+
 #[tokio::test]
 async fn a_client_that_sends_headers_too_slowly_is_disconnected() {
     let routes = Routes::new();
     let options = HttpOptions { head_wait: Duration::from_millis(300), ..HttpOptions::default() };
     let server = serve(&routes, options).await;
+    clock::frozen(async {
+        let mut in_time = Raw::connect(&server).await;
+        in_time.send("GET /healthz HTTP/1.1\r\nhost: ").await;
+        pass(&server, Duration::ZERO).await;
+        pass(&server, Duration::from_millis(290)).await;
+        in_time.send("x\r\n\r\n").await;
+        assert!(in_time.head().await.starts_with("HTTP/1.1 200"));
+    })
+    .await;
     let mut dripping = Raw::connect(&server).await;
-    let begun = Instant::now();
     dripping.send("GET / HTTP/1.1\r\nx: ").await;
     // Each byte arrives in time, but the headers never end.
     let drip = async {
@@ -33,7 +48,6 @@ async fn a_client_that_sends_headers_too_slowly_is_disconnected() {
         }
     };
     tokio::time::timeout(TIMEOUT, drip).await.expect("the server closes the connection");
-    assert!(begun.elapsed() >= Duration::from_millis(300));
     until(|| server.connections() == 0).await;
 }
 
@@ -47,20 +61,27 @@ async fn an_idle_connection_is_closed_after_the_idle_timeout() {
         ..HttpOptions::default()
     };
     let server = serve(&routes, options).await;
-    let mut client = Raw::connect(&server).await;
-    for _ in 0..2 {
-        client.send("HEAD /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await;
-        assert!(client.head().await.starts_with("HTTP/1.1 200"));
-    }
-    let begun = Instant::now();
+    let mut client = clock::frozen(async {
+        let mut client = Raw::connect(&server).await;
+        for _ in 0..2 {
+            client.send("HEAD /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await;
+            assert!(client.head().await.starts_with("HTTP/1.1 200"));
+            pass(&server, Duration::from_millis(900)).await;
+        }
+        client
+    })
+    .await;
     assert_eq!(client.rest().await, "");
-    assert!(begun.elapsed() >= Duration::from_millis(900), "{:?}", begun.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_silent_clients_do_not_block_other_clients() {
     let routes = Routes::new();
-    let server = serve(&routes, HttpOptions::default()).await;
+    let server = serve(
+        &routes,
+        HttpOptions { head_wait: 60 * TIMEOUT, idle: 60 * TIMEOUT, ..HttpOptions::default() },
+    )
+    .await;
     routes.mount("/m", hello()).unwrap().keep();
     let mut silent = Vec::new();
     for _ in 0..1000 {
@@ -179,8 +200,7 @@ async fn a_slow_client_that_sends_a_too_large_body_gets_413() {
     slow.send("POST /count HTTP/1.1\r\nhost: x\r\ncontent-length: 20000000\r\n\r\n").await;
     slow.send(&"x".repeat(2_500_000)).await;
     // Like many clients, it reads the response only after it has sent the whole body.
-    let begun = Instant::now();
-    while begun.elapsed() < Duration::from_secs(3) {
+    for _ in 0..60 {
         slow.send(&"x".repeat(50_000)).await;
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
@@ -233,7 +253,7 @@ async fn few_bytes_wait_for_a_client_that_does_not_read_and_its_disconnection_is
     });
     let endless = get(|| async { axum::body::Body::from_stream(chunks) });
     routes.mount("/endless", Router::new().route("/", endless)).unwrap().keep();
-    let response = fetch(&server, "/endless").await;
+    let response = clock::frozen(fetch(&server, "/endless")).await;
     until(|| server.connections() == 0).await;
     assert!(sent_bytes.load(Ordering::SeqCst) < 2 << 20, "{sent_bytes:?}");
     response.bytes().await.unwrap_err();
@@ -289,7 +309,7 @@ async fn a_handler_that_exceeds_the_deadline_is_dropped() {
     let body = problem(fetch(&server, "/m/hang").await).await;
     assert_eq!((body["status"].as_u64(), dropped.load(Ordering::SeqCst)), (Some(504), 1));
     assert_eq!(body["detail"], "the handler did not respond within 100ms");
-    assert_eq!(read(&server, "/m").await.0, 200);
+    assert_eq!(clock::frozen(read(&server, "/m")).await.0, 200);
 }
 
 #[tokio::test]

@@ -13,8 +13,8 @@ use reqwest::Client;
 use serde_json::json;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
-use tokio::time::Instant;
 use umbel_http::{Bearer, HttpOptions, HttpServer, Readiness, Routes, Secret, StartError};
+use umbel_testkit::clock;
 
 use crate::support::{Raw, TIMEOUT, get as fetch, problem, read, serve, until, url};
 
@@ -87,9 +87,8 @@ async fn shutdown_interrupts_requests_after_the_timeout_and_returns_their_number
     let asking = tokio::spawn(async move { Client::new().get(asked).send().await });
     until(|| is_begun.load(Ordering::SeqCst)).await;
 
-    let begun = Instant::now();
-    assert_eq!(server.shutdown(Duration::from_millis(100)).await, 1);
-    assert!(begun.elapsed() < TIMEOUT);
+    let shutdown = server.shutdown(Duration::from_millis(100));
+    assert_eq!(tokio::time::timeout(TIMEOUT, shutdown).await, Ok(1));
     asking.await.unwrap().expect_err("the request was interrupted");
     assert!(mounted.unmount().idle(TIMEOUT).await);
 }
@@ -270,11 +269,15 @@ async fn an_upgraded_connection_keeps_its_slot_and_has_no_timeouts() {
         (StatusCode::SWITCHING_PROTOCOLS, [("connection", "upgrade"), ("upgrade", "echo")])
     });
     let mounted = routes.mount("/echo", Router::new().route("/", upgrade)).unwrap();
-    let mut client = Raw::connect(&server).await;
-    client
-        .send("GET /echo HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n")
-        .await;
-    assert!(client.head().await.starts_with("HTTP/1.1 101"));
+    let mut client = clock::frozen(async {
+        let mut client = Raw::connect(&server).await;
+        client
+            .send("GET /echo HTTP/1.1\r\nhost: x\r\nconnection: upgrade\r\nupgrade: echo\r\n\r\n")
+            .await;
+        assert!(client.head().await.starts_with("HTTP/1.1 101"));
+        client
+    })
+    .await;
     assert!(mounted.unmount().idle(TIMEOUT).await, "the handler has finished");
     // Longer than the timeouts of an HTTP connection.
     tokio::time::sleep(3 * short).await;

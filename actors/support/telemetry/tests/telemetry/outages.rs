@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
-use tokio::time::Instant;
+use tokio::time::timeout;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, SubscriberExt};
@@ -65,7 +65,7 @@ fn work(telemetry: &Telemetry, spans: usize) {
 }
 
 async fn until(telemetry: &Telemetry, holds: impl Fn(TelemetryFigures) -> bool) {
-    let waited = tokio::time::timeout(TIMEOUT, async {
+    let waited = timeout(TIMEOUT, async {
         while !holds(telemetry.figures()) {
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
@@ -97,9 +97,7 @@ async fn when_the_collector_is_unreachable_lost_spans_are_counted_and_logged_onc
     assert!(lines[0].starts_with("WARN") && lines[0].contains("failed="), "{lines:?}");
 
     work(&telemetry, 3);
-    let begun = Instant::now();
     let outcome = telemetry.shutdown(TIMEOUT).await;
-    assert!(begun.elapsed() < TIMEOUT);
     // Spans that were already being exported before the shutdown are not included in its result.
     assert!(matches!(outcome, Ok(()) | Err(ShutdownError::Lost { spans: 1..=3 })), "{outcome:?}");
 }
@@ -119,17 +117,20 @@ async fn a_collector_that_hangs_delays_neither_work_nor_shutdown() {
             kept.push(listener.accept().await.unwrap());
         }
     });
-    let telemetry = builder(&format!("http://{hangs}")).queue(8).start().unwrap();
+    let telemetry =
+        builder(&format!("http://{hangs}")).export_within(60 * TIMEOUT).queue(8).start().unwrap();
     work(&telemetry, 1);
     until(&telemetry, |figures| figures.waiting == 0).await;
     work(&telemetry, 100_000);
     let figures = telemetry.figures();
     assert_eq!((figures.waiting, figures.dropped), (8, 100_000 - 8), "{figures}");
 
-    let (begun, within) = (Instant::now(), Duration::from_millis(200));
-    assert_eq!(telemetry.shutdown(within).await, Err(ShutdownError::TimedOut { within }));
-    // The exporter's own timeout is ten seconds.
-    assert!(begun.elapsed() < Duration::from_secs(8), "{:?}", begun.elapsed());
+    let within = Duration::from_millis(200);
+    let outcome = timeout(TIMEOUT, telemetry.shutdown(within)).await;
+    assert_eq!(
+        outcome.expect("it does not wait for the export"),
+        Err(ShutdownError::TimedOut { within })
+    );
     connections.abort();
 }
 
@@ -160,21 +161,23 @@ async fn the_export_timeout_includes_all_retries() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let (first, within) = (Duration::from_millis(1500), Duration::from_secs(2));
-    // The collector asks for a retry shortly before the timeout, and then hangs.
+    // The collector asks for a retry shortly before the timeout. It accepts the retry too late for the
+    // export, but in time for a timeout that would begin anew.
     let collector = tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.unwrap();
         stream.read_exact(&mut [0; 16]).await.unwrap();
         tokio::time::sleep(first).await;
         let answer = b"HTTP/1.1 503 Later\r\ncontent-length: 0\r\nconnection: close\r\n\r\n";
         stream.write_all(answer).await.unwrap();
-        let _hangs = listener.accept().await.unwrap();
+        let (mut retry, _) = listener.accept().await.unwrap();
+        tokio::time::sleep(first).await;
+        let _ = retry.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await;
         std::future::pending::<()>().await;
     });
     let telemetry = builder(&format!("http://{address}")).export_within(within).start().unwrap();
-    let begun = Instant::now();
     work(&telemetry, 1);
-    until(&telemetry, |figures| figures.failed == 1).await;
-    assert!(begun.elapsed() < first + within, "{:?}", begun.elapsed());
+    until(&telemetry, |figures| figures.failed + figures.exported == 1).await;
+    assert_eq!(telemetry.figures().failed, 1);
     collector.abort();
 }
 
