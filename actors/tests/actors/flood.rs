@@ -1,6 +1,6 @@
 //! A flood of messages to a slow actor: its senders wait, and memory does not grow.
 //!
-//! The full test sends ten million messages. In a debug build, each costs several times the
+//! At full size, the test sends ten million messages. In a debug build, each costs several times the
 //! microsecond that the actor takes for it, so a debug build sends a tenth of them.
 //! `UMBEL_FLOOD=10000000` sets another number in any build.
 
@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, MAILBOX_CAPACITY, Message, System};
+use umbel_testkit::size;
 
 const MESSAGES: u64 = if cfg!(debug_assertions) { 1_000_000 } else { 10_000_000 };
 const WORK: Duration = Duration::from_micros(1);
@@ -105,7 +106,7 @@ async fn during_a_flood_the_sender_waits_and_memory_does_not_grow() {
     }
     let messages = match std::env::var("UMBEL_FLOOD") {
         Ok(number) => number.parse().expect("UMBEL_FLOOD is a number of messages"),
-        Err(_) => MESSAGES,
+        Err(_) => size(150_000, MESSAGES),
     };
     let before = resident_bytes();
     let begun = Instant::now();

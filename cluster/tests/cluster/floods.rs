@@ -19,6 +19,7 @@ use umbel_cluster::{
     Authority, Credentials, IssueOptions, Node, NodeConfig, TcpTransport, Transport,
 };
 use umbel_testkit::cluster::patient;
+use umbel_testkit::size;
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -139,17 +140,18 @@ fn client_hello() -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_silent_clients_affect_neither_peers_nor_new_nodes() {
+async fn many_silent_clients_affect_neither_peers_nor_new_nodes() {
     if umbel_testkit::ran_in_own_process() {
         return;
     }
     let scene = Scene::new(patient()).await;
     let mut silent = Vec::new();
-    for _ in 0..1000 {
+    let clients = size(200, 1000);
+    for _ in 0..clients {
         silent.push(connect(&scene.address()).await);
     }
     let node = scene.check_service().await;
-    assert!(node.refusals().get("busy").is_some_and(|refused| *refused >= 900));
+    assert!(node.refusals().get("busy").is_some_and(|refused| *refused >= clients - 100));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -157,7 +159,7 @@ async fn incomplete_handshakes_affect_neither_peers_nor_new_nodes() {
     let scene = Scene::new(patient()).await;
     let hello = client_hello();
     let mut half_open = Vec::new();
-    for turn in 0..300 {
+    for turn in 0..size(100, 300) {
         let said: &[u8] = match turn % 4 {
             // In turn: a whole hello whose answer is never read, a part of it, the header of a
             // record, and an alert.

@@ -13,6 +13,7 @@ use umbel_cluster::{
 use umbel_protocol::Identity;
 use umbel_testkit::cluster::patient;
 use umbel_testkit::either::Either;
+use umbel_testkit::size;
 
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -279,11 +280,12 @@ async fn a_message_larger_than_a_frame_is_delivered() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn remote_messages_arrive_once_and_in_order_from_many_senders() {
     let Pair { remote, .. } = Pair::new().await;
+    let each = size(4_000, 20_000);
     let senders: Vec<_> = (0..4)
         .map(|_| {
             let remote = remote.clone();
             tokio::spawn(async move {
-                for _ in 0..20_000 {
+                for _ in 0..each {
                     remote.tell(Greet::Quiet).await.unwrap();
                 }
             })
@@ -293,7 +295,7 @@ async fn remote_messages_arrive_once_and_in_order_from_many_senders() {
         sender.await.unwrap();
     }
     let count = remote.ask_within(Duration::from_secs(60), Greet::Count).await;
-    assert_eq!(count, Ok(80_001));
+    assert_eq!(count, Ok(4 * each + 1));
 }
 
 #[derive(Message, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

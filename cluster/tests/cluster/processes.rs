@@ -14,6 +14,7 @@ use umbel_actors::{
 };
 use umbel_cluster::{Authority, Credentials, IssueOptions, Node, NodeConfig, Overwrite};
 use umbel_testkit::cluster::patient;
+use umbel_testkit::size;
 
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -261,9 +262,9 @@ async fn a_sender_to_a_blocked_actor_waits_and_uses_bounded_memory() {
 }
 
 #[tokio::test]
-async fn after_fifty_restarts_there_is_one_link_and_one_entry() {
+async fn after_many_restarts_there_is_one_link_and_one_entry() {
     let cluster = Cluster::new(&["b"], patient()).await;
-    for round in 0..50 {
+    for round in 0..size(8, 50) {
         let process = cluster.start("b");
         let id = process.0.id();
         let answered = async {

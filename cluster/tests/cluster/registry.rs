@@ -13,6 +13,7 @@ use umbel_cluster::{
     RoundRobin,
 };
 use umbel_protocol::{Identity, RegistryView};
+use umbel_testkit::size;
 
 /// Time is paused: it advances only when no task has anything left to do.
 const LONG: Duration = Duration::from_secs(600);
@@ -217,9 +218,9 @@ async fn after_a_link_returns_both_nodes_agree_on_all_entries() {
     assert!(!knows.keys().any(|(name, ..)| name == "a-0" || name == "b-99"));
 }
 
-/// The entries have almost the maximum size. Together they exceed the limit of a control lane.
+/// The entries have almost the maximum size. At full size, they together exceed the limit of a control lane.
 #[tokio::test(start_paused = true)]
-async fn entries_larger_than_the_control_lane_limit_reach_all_nodes_without_breaking_a_link() {
+async fn many_large_entries_reach_all_nodes_without_breaking_a_link() {
     let network = MemoryNetwork::new();
     let a = start(&network, "a", &[]).await;
     let b = start(&network, "b", &["a"]).await;
@@ -229,7 +230,7 @@ async fn entries_larger_than_the_control_lane_limit_reach_all_nodes_without_brea
     let tags = (0..16).map(|tag| format!("{tag:063}")).collect();
     let offer = Offer { metadata, tags, check: HealthCheck::None, ..Offer::default() };
     // Each entry takes about 6,200 bytes on the wire.
-    let count = 64 * 1024 * 1024 / 5_800;
+    let count = size(4, 64) * 1024 * 1024 / 5_800;
     a.register_with("first", &worker, offer.clone()).await.unwrap();
     until("b knows the first", || !b.discover::<Order>("first").is_empty()).await;
     let mut first = b.discovery::<Order>("first");

@@ -13,6 +13,7 @@ use umbel_actors::{
 };
 use umbel_cluster::{Authority, IssueOptions};
 use umbel_testkit::either::Either;
+use umbel_testkit::size;
 
 const QUESTIONS: usize = if cfg!(debug_assertions) { 20_000 } else { 1_000_000 };
 const ASKERS: usize = 500;
@@ -100,7 +101,7 @@ async fn ask(sphinx: &Address<Riddle>, questions: usize) {
 fn questions() -> usize {
     match std::env::var("UMBEL_TIMEOUTS") {
         Ok(number) => number.parse().expect("UMBEL_TIMEOUTS is a number of questions"),
-        Err(_) => QUESTIONS,
+        Err(_) => size(5_000, QUESTIONS),
     }
 }
 

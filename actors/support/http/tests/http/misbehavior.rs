@@ -12,6 +12,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::advance;
 use umbel_http::{HttpOptions, HttpServer, Routes};
 use umbel_testkit::clock;
+use umbel_testkit::size;
 
 use crate::support::{Raw, TIMEOUT, get as fetch, problem, read, serve, until, url};
 
@@ -75,7 +76,7 @@ async fn an_idle_connection_is_closed_after_the_idle_timeout() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_thousand_silent_clients_do_not_block_other_clients() {
+async fn many_silent_clients_do_not_block_other_clients() {
     let routes = Routes::new();
     let server = serve(
         &routes,
@@ -84,14 +85,15 @@ async fn a_thousand_silent_clients_do_not_block_other_clients() {
     .await;
     routes.mount("/m", hello()).unwrap().keep();
     let mut silent = Vec::new();
-    for _ in 0..1000 {
+    let clients = size(200, 1000);
+    for _ in 0..clients {
         silent.push(Raw::connect(&server).await);
     }
-    until(|| server.connections() == 1000).await;
-    for _ in 0..50 {
+    until(|| server.connections() == clients).await;
+    for _ in 0..size(5, 50) {
         assert_eq!(read(&server, "/m").await, (200, "hello".into()));
     }
-    assert!(server.connections() >= 1000, "the silent clients are still connected");
+    assert!(server.connections() >= clients, "the silent clients are still connected");
     // They do not delay the shutdown either.
     assert_eq!(server.shutdown(TIMEOUT).await, 0);
 }
