@@ -1,4 +1,6 @@
 //! The storage in a directory.
+//!
+//! A test that reopens a directory runs alone, because a child that another test starts briefly shares its locks.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -44,6 +46,9 @@ proptest! {
 
 #[tokio::test]
 async fn written_data_is_there_after_reopening() {
+    if umbel_testkit::ran_in_own_process() {
+        return;
+    }
     let directory = TempDir::new().unwrap();
     let below = directory.path().join("made/on/the/way");
     let path: StoragePath = "a".parse().unwrap();
@@ -59,6 +64,9 @@ async fn written_data_is_there_after_reopening() {
 #[cfg(unix)]
 #[tokio::test]
 async fn only_one_storage_can_use_a_directory() {
+    if umbel_testkit::ran_in_own_process() {
+        return;
+    }
     let directory = TempDir::new().unwrap();
     let storage = open(directory.path()).await;
     let taken = || async {
@@ -77,6 +85,9 @@ async fn only_one_storage_can_use_a_directory() {
 #[cfg(unix)]
 #[tokio::test]
 async fn each_of_the_two_locks_blocks_another_storage() {
+    if umbel_testkit::ran_in_own_process() {
+        return;
+    }
     let directory = TempDir::new().unwrap();
     drop(open(directory.path()).await);
     for path in [directory.path().join(".lock:umbel"), directory.path().to_owned()] {

@@ -363,8 +363,7 @@ async fn a_registry_entry_in_the_name_of_another_node_closes_the_link() {
 #[tokio::test]
 async fn a_client_with_an_invalid_or_incomplete_greeting_is_closed() {
     let shop = authority("shop");
-    let config =
-        NodeConfig { handshake_deadline: Duration::from_millis(300), ..NodeConfig::default() };
+    let config = NodeConfig { handshake_deadline: 10 * SOON, ..NodeConfig::default() };
     let node = Node::builder()
         .credentials(issue(&shop, "a"))
         .listen("127.0.0.1:0")
@@ -373,23 +372,19 @@ async fn a_client_with_an_invalid_or_incomplete_greeting_is_closed() {
         .await
         .unwrap();
     let client = ManualClient::new(&issue(&shop, "b"), &node);
-    let mut half = clock::frozen(async {
-        for greeting in [&b"GET / HTTP/1.1\r\n"[..], b"umbl\xff\xff\xff\xff", b"umbl\x01\0\0\0\xff"]
-        {
-            let mut connection = client.dial().await;
-            connection.stream.write_all(greeting).await.unwrap();
-            connection.stream.flush().await.unwrap();
-            let mut rest = Vec::new();
-            let _ = connection.stream.read_to_end(&mut rest).await;
-            assert!(rest.is_empty());
-        }
-        assert_eq!(node.refusals().get("greeting"), Some(&3));
-        let mut half = client.dial().await;
-        half.stream.write_all(b"umb").await.unwrap();
-        half.stream.flush().await.unwrap();
-        half
-    })
-    .await;
+    for greeting in [&b"GET / HTTP/1.1\r\n"[..], b"umbl\xff\xff\xff\xff", b"umbl\x01\0\0\0\xff"] {
+        let mut connection = client.dial().await;
+        connection.stream.write_all(greeting).await.unwrap();
+        connection.stream.flush().await.unwrap();
+        let mut rest = Vec::new();
+        let _ = connection.stream.read_to_end(&mut rest).await;
+        assert!(rest.is_empty());
+    }
+    assert_eq!(node.refusals().get("greeting"), Some(&3));
+    let mut half = client.dial().await;
+    half.stream.write_all(b"umb").await.unwrap();
+    half.stream.flush().await.unwrap();
+    clock::jump(10 * SOON).await;
     let mut rest = Vec::new();
     let _ = half.stream.read_to_end(&mut rest).await;
     wait_until("the half greeting times out", async || node.refusals().contains_key("silent"))

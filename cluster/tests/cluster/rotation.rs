@@ -133,7 +133,7 @@ impl Traffic {
             let (stop, counter) = (stop.clone(), counter.clone());
             async move {
                 while !stop.load(Ordering::Relaxed) {
-                    counter.ask_within(2 * HOUR, Count::Total).await.unwrap();
+                    counter.ask_within(HOUR, Count::Total).await.unwrap();
                 }
             }
         });
@@ -143,9 +143,8 @@ impl Traffic {
             tokio::spawn(async move {
                 let bytes = vec![number; 100 * 1024];
                 while !stop.load(Ordering::Relaxed) {
-                    let echo = counter
-                        .ask_within(2 * HOUR, |reply| Count::Echo(bytes.clone(), reply))
-                        .await;
+                    let echo =
+                        counter.ask_within(HOUR, |reply| Count::Echo(bytes.clone(), reply)).await;
                     assert!(echo.unwrap() == bytes);
                 }
             })

@@ -314,6 +314,9 @@ async fn warnings(file: &str) -> String {
 
 #[tokio::test]
 async fn settings_of_an_unknown_service_are_logged_with_the_known_names() {
+    if umbel_testkit::ran_in_own_process() {
+        return;
+    }
     let logged = warnings("[services.services.catalgo]\nretries = 1").await;
     assert!(
         logged.contains("'catalgo'") && logged.contains("known services: 'catalog'"),

@@ -251,7 +251,8 @@ impl Impostor {
         stream.write_all(b"ractor_cluster/1").await.unwrap();
         stream.write_all(words).await.unwrap();
         stream.flush().await.unwrap();
-        read_to_end(&mut stream).await
+        // The session must end at once, not only at the deadline for becoming ready.
+        clock::frozen(read_to_end(&mut stream)).await
     }
 }
 
@@ -278,8 +279,7 @@ async fn a_peer_that_sends_invalid_data_loses_only_the_lane() {
     ];
     let count = garbage.len() as u64;
     for (what, words) in garbage {
-        // The session must end at once, not only at the deadline for becoming ready.
-        clock::frozen(impostor.ride(&words)).await;
+        impostor.ride(&words).await;
         // The honest peer's session remains.
         while sessions(&shop).await > 1 {
             tokio::task::yield_now().await;

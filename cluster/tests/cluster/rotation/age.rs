@@ -1,4 +1,4 @@
-//! TLS connections at their maximum age. The clock jumps there, so a replacement has minutes to succeed.
+//! TLS connections at their maximum age. The clock jumps there, so a replacement has most of a minute to succeed.
 
 use std::time::Duration;
 
@@ -9,26 +9,28 @@ use umbel_cluster::{Node, NodeConfig};
 use umbel_testkit::cluster::patient;
 use umbel_testkit::{clock, size};
 
-use super::{Count, HOUR, SOON, Traffic, authority, issue, last_error, link, pair, start, until};
+use super::{Count, SOON, Traffic, authority, issue, last_error, link, pair, start, until};
 
-/// The age at which both ends want to replace a connection that may last an hour.
-const OLD: Duration = Duration::from_secs(55 * 60);
+const AGE_MAX: Duration = Duration::from_secs(600);
+/// The age at which both ends want to replace a connection.
+const OLD: Duration = Duration::from_secs(550);
 
-fn hourly() -> NodeConfig {
-    NodeConfig { link_age_max: HOUR, ..patient() }
+fn aging() -> NodeConfig {
+    NodeConfig { link_age_max: AGE_MAX, ..patient() }
 }
 
 #[tokio::test]
 async fn connections_are_replaced_at_their_maximum_age_without_losing_a_message() {
-    let (a, b, counter) = pair(&authority(), &hourly()).await;
+    let (a, b, counter) = pair(&authority(), &aging()).await;
     let (first, watch) = (link(&b, &a).await, counter.watch());
     assert!(first.is_some());
     let traffic = Traffic::start(&counter);
     for _ in 0..size(2, 3) {
         let sent = traffic.sent();
-        until("the traffic flows", async || traffic.sent() > sent + 20).await;
+        until("the traffic flows", async || traffic.sent() > sent + 10).await;
+        counter.ask_within(SOON, Count::Total).await.unwrap();
         let before = b.renewals();
-        clock::jump(HOUR * 85 / 100).await;
+        clock::jump(AGE_MAX * 85 / 100).await;
         until("both lanes are replaced", async || b.renewals() >= before + 2).await;
     }
     assert_eq!(link(&b, &a).await, first, "{}", last_error(&b, &a).await);
@@ -40,15 +42,15 @@ async fn connections_are_replaced_at_their_maximum_age_without_losing_a_message(
 
 #[tokio::test]
 async fn a_pending_ask_survives_the_replacement_of_its_connection() {
-    let (_a, b, counter) = pair(&authority(), &hourly()).await;
-    let asking = counter.ask_within(HOUR + 2 * SOON, |reply| Count::Slow(HOUR, reply));
+    let (_a, b, counter) = pair(&authority(), &aging()).await;
+    let asking = counter.ask_within(AGE_MAX + 2 * SOON, |reply| Count::Slow(AGE_MAX, reply));
     let replacing = async {
         // This answer proves that the first ask has arrived.
         counter.ask_within(SOON, Count::Total).await.unwrap();
         clock::jump(OLD).await;
         until("both lanes are replaced", async || b.renewals() >= 2).await;
         counter.ask_within(SOON, Count::Total).await.unwrap();
-        clock::jump(HOUR - OLD).await;
+        clock::jump(AGE_MAX - OLD).await;
     };
     let (answer, ()) = tokio::join!(biased; asking, replacing);
     assert_eq!(answer, Ok(7));
@@ -57,7 +59,7 @@ async fn a_pending_ask_survives_the_replacement_of_its_connection() {
 #[tokio::test]
 async fn connections_are_replaced_at_the_request_of_the_accepting_node() {
     let shop = authority();
-    let a = start(issue(&shop, "a"), &[], hourly()).await;
+    let a = start(issue(&shop, "a"), &[], aging()).await;
     let b = start(issue(&shop, "b"), &[&a], patient()).await;
     assert!(b.wait_for_peers(1, SOON).await && a.wait_for_peers(1, SOON).await);
     let first = link(&b, &a).await;
@@ -92,15 +94,15 @@ async fn proxy(to: &str) -> (String, tokio::sync::oneshot::Sender<()>) {
 #[tokio::test]
 async fn a_connection_that_cannot_be_replaced_is_closed_at_its_maximum_age() {
     let shop = authority();
-    let a = start(issue(&shop, "a"), &[], hourly()).await;
+    let a = start(issue(&shop, "a"), &[], aging()).await;
     let (through, close) = proxy(&a.address().unwrap()).await;
-    let b = Node::builder().credentials(issue(&shop, "b")).join([through]).config(hourly());
+    let b = Node::builder().credentials(issue(&shop, "b")).join([through]).config(aging());
     let b = b.start().await.unwrap();
     assert!(b.wait_for_peers(1, SOON).await && a.wait_for_peers(1, SOON).await);
     close.send(()).unwrap();
     clock::jump(OLD).await;
     until("a failed replacement is counted", async || b.refusals().contains_key("renewal")).await;
-    clock::jump(HOUR - OLD).await;
+    clock::jump(AGE_MAX - OLD).await;
     until("the link ends", async || b.linked().is_empty() && a.linked().is_empty()).await;
     let reason = last_error(&a, &b).await;
     assert!(reason.contains("maximum age"), "{reason}");
