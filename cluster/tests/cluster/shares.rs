@@ -7,6 +7,7 @@ use tokio::sync::Semaphore;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply, TellError};
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_protocol::Identity;
+use umbel_testkit::size;
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -149,7 +150,7 @@ async fn a_cancelled_tell_to_a_paused_actor_sends_nothing_and_uses_no_credit() {
 async fn an_actor_that_stops_with_a_full_mailbox_returns_all_its_credit() {
     let works = Works::new().await;
     let (_busy_gate, busy) = works.worker("busy", Semaphore::MAX_PERMITS).await;
-    for round in 0..12 {
+    for round in 0..size(4, 12) {
         let (gate, worker) = works.worker(&format!("doomed {round}"), 0).await;
         worker.tell(Job::Fail).await.unwrap();
         let sent = fill(&worker).await;

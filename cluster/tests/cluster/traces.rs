@@ -17,6 +17,7 @@ use umbel_actors::{
 };
 use umbel_cluster::{Authority, IssueOptions, Node};
 use umbel_testkit::cluster::patient;
+use umbel_testkit::size;
 
 /// Timeout for all waits, far longer than any of them should take.
 const SOON: Duration = Duration::from_secs(60);
@@ -195,7 +196,8 @@ async fn one_trace_spans_the_nodes_that_a_message_goes_through() {
     // A message on the bulk lane carries the trace as well.
     let request = info_span!("carried");
     // Large messages are handled by threads of low priority, which may wait long on a busy machine.
-    let asking = first.ask_within(SOON, |reply| Hop::Carry(vec![0; 2 << 20], reply));
+    let asking =
+        first.ask_within(SOON, |reply| Hop::Carry(vec![0; size(256 << 10, 2 << 20)], reply));
     asking.instrument(request).await.unwrap();
     let request = collector.named("carried").pop().unwrap();
     let handled = collector.named("handle").pop().unwrap();
@@ -207,9 +209,10 @@ async fn one_trace_spans_the_nodes_that_a_message_goes_through() {
     let (news, there) = (a.topic::<News>("news").unwrap(), b.topic::<News>("news").unwrap());
     let _heard = there.forward(&heard, Hop::Heard).unwrap();
     let _told = there.forward(&told, Hop::Heard).unwrap();
-    for (name, span, bytes) in
-        [("small", info_span!("small"), 1), ("large", info_span!("large"), 2 << 20)]
-    {
+    for (name, span, bytes) in [
+        ("small", info_span!("small"), 1),
+        ("large", info_span!("large"), size(256 << 10, 2 << 20)),
+    ] {
         let publish = async {
             while news.publish(News(vec![0; bytes])).await.unwrap().nodes == 0 {
                 // The subscription has not reached this node yet.

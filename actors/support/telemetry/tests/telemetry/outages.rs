@@ -15,6 +15,7 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{Layer, Registry};
 use umbel_telemetry::{ShutdownError, Telemetry, TelemetryBuilder, TelemetryFigures};
 use umbel_testkit::receiver::{Receiver, TIMEOUT};
+use umbel_testkit::size;
 
 /// The log entries of the target `umbel::telemetry`.
 #[derive(Clone, Copy)]
@@ -121,9 +122,10 @@ async fn a_collector_that_hangs_delays_neither_work_nor_shutdown() {
         builder(&format!("http://{hangs}")).export_within(60 * TIMEOUT).queue(8).start().unwrap();
     work(&telemetry, 1);
     until(&telemetry, |figures| figures.waiting == 0).await;
-    work(&telemetry, 100_000);
+    let spans = size(5_000, 100_000);
+    work(&telemetry, spans);
     let figures = telemetry.figures();
-    assert_eq!((figures.waiting, figures.dropped), (8, 100_000 - 8), "{figures}");
+    assert_eq!((figures.waiting, figures.dropped), (8, spans as u64 - 8), "{figures}");
 
     let within = Duration::from_millis(200);
     let outcome = timeout(TIMEOUT, telemetry.shutdown(within)).await;
