@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use reqwest::{Client, StatusCode};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::timeout;
@@ -50,7 +50,18 @@ impl Shop {
         let (modules, admin) = (BTreeMap::new(), BTreeMap::new());
         let mut shop = Self { launcher, output, modules, admin, client: Client::new() };
         while shop.event().await["event"] != "ready" {}
+        shop.until_linked().await;
         shop
+    }
+
+    /// Waits until orders reach the catalog and the payments. A process is up before it has its links.
+    async fn until_linked(&self) {
+        // The item is in stock, but too dear. So this order changes nothing.
+        let (status, order) = self.order(&json!({ "sku": "samovar", "customer": "Eve" })).await;
+        if status != StatusCode::CONFLICT {
+            let path = format!("/ordering/orders/{}", order["id"].as_str().unwrap());
+            self.until(&path, |_, order| order["status"] == "refused").await;
+        }
     }
 
     /// Returns the next event that the launcher prints.
@@ -146,6 +157,7 @@ impl Shop {
     pub(crate) async fn restart(&mut self) {
         self.signal_launcher(rustix::process::Signal::CONT);
         while self.event().await["event"] != "up" {}
+        self.until_linked().await;
     }
 
     #[cfg(unix)]

@@ -138,7 +138,8 @@ async fn while_the_catalog_is_down_an_order_is_pending_and_is_placed_when_it_is_
     assert!(order["why"].as_str().unwrap().starts_with("catalog: "), "{order}");
     let id = order["id"].as_str().unwrap();
     let (status, listed) = shop.get("/ordering/orders").await;
-    assert_eq!((status, &listed[0]["status"]), (StatusCode::OK, &json!("pending")));
+    let listed = listed.as_array().unwrap().iter().find(|order| order["id"] == id).unwrap();
+    assert_eq!((status, &listed["status"]), (StatusCode::OK, &json!("pending")));
 
     shop.restart().await;
     shop.fulfilled(id).await;
@@ -197,14 +198,14 @@ async fn customers(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_hundred_reloads_at_a_thousand_requests_per_second_fail_no_request() {
+async fn reloads_at_a_thousand_requests_per_second_fail_no_request() {
     let shop = Shop::open("mixed", &["--admin-token", "open-sesame"]).await;
     let (stop, begun) = (AtomicBool::new(false), Instant::now());
     let requests = AtomicUsize::new(0);
     let reloads = async {
         let url = format!("http://{}/modules/catalog/reload", shop.admin["catalog"]);
         let mut ticks = interval(Duration::from_millis(20));
-        for round in 1..=100 {
+        for round in 1..=umbel_testkit::size(15, 100) {
             ticks.tick().await;
             while requests.load(Ordering::Relaxed) <= 2 * round {
                 ticks.tick().await;
