@@ -200,7 +200,8 @@ async fn one_trace_spans_the_nodes_that_a_message_goes_through() {
         first.ask_within(SOON, |reply| Hop::Carry(vec![0; size(256 << 10, 2 << 20)], reply));
     asking.instrument(request).await.unwrap();
     let request = collector.named("carried").pop().unwrap();
-    let handled = collector.named("handle").pop().unwrap();
+    let handled =
+        collector.named("handle").into_iter().rfind(|seen| seen.actor == "first").unwrap();
     assert_eq!(handled.context.trace(), request.context.trace());
     assert_eq!(handled.parent, Some(request.context.span()));
 
