@@ -45,7 +45,7 @@ impl DerefMut for Loan {
 
 impl Drop for Loan {
     fn drop(&mut self) {
-        // SQLite has no network, and its driver keeps track of each transaction.
+        // SQLite has no network, so its connection cannot go silent.
         let is_remote = self.kind == DatabaseKind::Postgres;
         match self.connection.take() {
             Some(mut connection) if is_remote && self.is_reusable => {

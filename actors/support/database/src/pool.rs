@@ -1,12 +1,15 @@
 //! Hooks of the connection pool. They set up each new connection, and check each one that is lent or
-//! returned.
+//! returned. No connection enters the pool inside a transaction: its next user would write into that
+//! transaction, which never commits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use sqlx::any::AnyPoolOptions;
-use sqlx::{AnyConnection, Connection, Executor, Row};
+use sqlx::any::{AnyPoolOptions, AnyTransactionManager as Driver};
+use sqlx::{AnyConnection, Connection, Executor, Row, SqlStr};
+use sqlx_core::transaction::{TransactionManager, begin_ansi_transaction_sql};
 use tokio::time::timeout;
 
 use crate::options::DatabaseOptions;
@@ -34,6 +37,13 @@ const PROBE_CLIENT: &str = "SELECT set_config(name, value, false)
          ('tcp_keepalives_count', '3')) AS wanted (name, value)
      JOIN pg_catalog.pg_settings USING (name) WHERE source = 'default'";
 
+/// Fails in an open or a failed transaction of PostgreSQL, which the driver does not reveal. The two
+/// times are equal only in the first statement of a transaction. Plain SQL cannot raise an error, so
+/// the name of an unknown setting brings the reason into the log.
+const FAIL_IN_TRANSACTION: &str = "SELECT current_setting(\
+     'umbel: a connection returned to the pool inside a transaction, which is rolled back') \
+     WHERE transaction_timestamp() <> statement_timestamp()";
+
 /// Returns the options of a pool. `foreign_keys_off` is set when a SQLite connection may have its
 /// foreign keys switched off.
 pub(crate) fn options(
@@ -44,15 +54,7 @@ pub(crate) fn options(
         .max_connections(options.connections_max)
         .acquire_timeout(options.acquire_within);
     if options.url.is_memory() {
-        // A database in memory is lost when its connection is closed. So the connection is kept
-        // even if SQLite has ended a transaction by itself, after which it cannot begin another
-        // one.
-        return pool.idle_timeout(None).max_lifetime(None).after_release(move |connection, _| {
-            let foreign_keys_off = foreign_keys_off.clone();
-            Box::pin(async move {
-                restore_foreign_keys(connection, &foreign_keys_off).await.map(|()| true)
-            })
-        });
+        return memory(pool, foreign_keys_off);
     }
     let pool = pool.idle_timeout(options.idle_max).max_lifetime(options.age_max);
     match options.url.kind() {
@@ -84,15 +86,29 @@ fn postgres(pool: AnyPoolOptions) -> AnyPoolOptions {
             Ok(matches!(checked, Ok(Ok(true))))
         })
     })
-    // If the future of a statement was dropped, the driver would wait for the statement without a
-    // limit, and the connection would be missing from the pool. `flush` only waits for outstanding
-    // responses, so it costs nothing if there are none.
     .after_release(|connection, _| {
         Box::pin(async move {
+            // If the future of a statement was dropped, the driver would wait for the statement without
+            // a limit, and the connection would be missing from the pool. `flush` only waits for
+            // outstanding responses, so it costs nothing if there are none.
             let done = timeout(DONE_WITHIN, connection.flush()).await;
-            Ok(matches!(done, Ok(Ok(()))))
+            if !matches!(done, Ok(Ok(()))) || connection.is_in_transaction() {
+                return Ok(false);
+            }
+            // The driver pings the connection after this hook, and closes it on an error. The ping also
+            // reads the answer to this statement, so both share one round trip.
+            send(connection, FAIL_IN_TRANSACTION).map(|()| true)
         })
     })
+}
+
+/// Sends a statement, and leaves its answer to the next request. The connection must have no
+/// outstanding responses: only then does the first poll put the statement into the driver's buffer.
+fn send(connection: &mut AnyConnection, sql: &'static str) -> Result<(), sqlx::Error> {
+    match connection.execute(sql).as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(answer) => answer.map(drop),
+        Poll::Pending => Ok(()),
+    }
 }
 
 async fn is_usable(connection: &mut AnyConnection, age: Duration) -> Result<bool, sqlx::Error> {
@@ -123,12 +139,44 @@ fn sqlite(
     .after_release(move |connection, _| {
         let foreign_keys_off = foreign_keys_off.clone();
         Box::pin(async move {
-            // After this, any pending rollback has finished.
-            connection.ping().await?;
+            count_transaction(connection).await?;
             restore_foreign_keys(connection, &foreign_keys_off).await?;
             Ok(!connection.is_in_transaction())
         })
     })
+}
+
+/// Never closes the connection, because a database in memory is lost with it.
+fn memory(pool: AnyPoolOptions, foreign_keys_off: Arc<AtomicBool>) -> AnyPoolOptions {
+    // A caller that is cancelled during a check before the loan would drop the connection.
+    let pool = pool.test_before_acquire(false).idle_timeout(None).max_lifetime(None);
+    pool.after_release(move |connection, _| {
+        let foreign_keys_off = foreign_keys_off.clone();
+        Box::pin(async move {
+            count_transaction(connection).await?;
+            for depth in (0..Driver::get_transaction_depth(connection)).rev() {
+                // The driver can only end a transaction that exists, and SQLite may have ended this one.
+                // Otherwise this statement fails, or adds a savepoint, and neither matters.
+                let _ = connection.execute(begin_ansi_transaction_sql(depth)).await;
+                Driver::rollback(connection).await?;
+            }
+            restore_foreign_keys(connection, &foreign_keys_off).await.map(|()| true)
+        })
+    })
+}
+
+/// Waits for a pending rollback, and makes the driver count a transaction that a statement has begun
+/// on SQLite. The driver accepts an empty statement as a beginning only if such a transaction is open.
+async fn count_transaction(connection: &mut AnyConnection) -> Result<(), sqlx::Error> {
+    match Driver::begin(connection, Some(SqlStr::from_static(""))).await {
+        Ok(()) => tracing::warn!(
+            "a connection returned to the pool inside a transaction, which is rolled back; use `Database::begin`"
+        ),
+        // There is no transaction, or the driver already counts one.
+        Err(sqlx::Error::BeginFailed | sqlx::Error::InvalidSavePointStatement) => {}
+        Err(why) => return Err(why),
+    }
+    Ok(())
 }
 
 /// Switches foreign keys on again if a migration may have left them off.

@@ -45,8 +45,8 @@ impl Transaction {
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Self, sqlx::Error> {
         let mut it = Self { loan, is_open: true, _write_permit: permit };
-        // The driver does not roll back a `BEGIN` whose future was dropped. The next user of the
-        // connection would write into that transaction.
+        // sqlx 0.9.0 does not roll back a `BEGIN` whose future was dropped. The pool would then close
+        // the connection too, but with a warning.
         it.loan.is_reusable = false;
         Driver::begin(&mut it.loan, Some(AssertSqlSafe(statement).into_sql_str())).await?;
         it.loan.is_reusable = true;

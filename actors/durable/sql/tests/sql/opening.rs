@@ -1,11 +1,13 @@
 //! The opening of a store, and the deployments that it serves.
 
 use futures_util::future::join_all;
+use umbel::database::Database;
+use umbel::database::sqlx::Executor;
 use umbel::durable::store::Deployment::{Alone, Development, Production};
 use umbel::durable::{OpenStoreError, SqlStore, Store};
 
 use crate::account::Bank;
-use crate::site::{Site, database};
+use crate::site::{Site, database, options};
 
 on!(sqlite, postgres, pgbouncer: a_state_and_a_receipt_outlive_their_system);
 async fn a_state_and_a_receipt_outlive_their_system(site: &Site) {
@@ -70,9 +72,10 @@ async fn a_server_serves_every_deployment(site: &Site) {
 
 on!(postgres: statements_are_prepared_if_no_pooler_shares_the_connection);
 async fn statements_are_prepared_if_no_pooler_shares_the_connection(site: &Site) {
-    let store = site.open().await;
+    let mut options = options(&site.url);
+    options.connections_max = 1;
+    let store = SqlStore::new(Database::open_with(options).await.unwrap()).await.unwrap();
     store.claim("order", &[0], 1).await.unwrap();
-    let prepared = "SELECT count(*) FROM pg_stat_activity
-        WHERE datname = current_database() AND query LIKE 'SELECT * FROM umbel_claim_1($1,%'";
-    assert_eq!(site.number(prepared).await, 1);
+    let prepared = "SELECT 1 FROM pg_prepared_statements WHERE statement LIKE 'SELECT * FROM umbel_claim_1($1,%'";
+    assert_eq!(store.database().pool().fetch_all(prepared).await.unwrap().len(), 1);
 }

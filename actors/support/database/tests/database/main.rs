@@ -4,6 +4,7 @@ mod conformance;
 mod pgbouncer;
 mod processes;
 mod rebuild;
+mod returns;
 mod server;
 mod silence;
 mod sqlite;
