@@ -102,9 +102,8 @@ impl Database {
     pub async fn open_with(options: impl Into<DatabaseOptions>) -> Result<Self, OpenError> {
         let options = options.into().sane();
         sqlx::any::install_default_drivers();
-        open::reach(&options).await?;
+        let connect = open::reach(&options).await?;
         let url = &options.url;
-        let connect = options.connect().map_err(|why| OpenError::refused(url, why))?;
         let foreign_keys_off = Arc::new(AtomicBool::new(false));
         let pool = pool::options(&options, foreign_keys_off.clone()).connect_lazy_with(connect);
         tracing::debug!(url = %url, connections = options.connections_max, "opened a database");

@@ -69,6 +69,9 @@
 //! [`Database::transact`] switches the second one on by itself. A failover to an asynchronous
 //! replica loses the last commits.
 //!
+//! The pool never lends a connection with an open transaction. If a connection returns with one, for
+//! example after a statement `BEGIN`, that transaction is rolled back.
+//!
 //! Each migration runs exactly once, completely or not at all, even if several processes migrate at
 //! the same time. A program that is older than the schema [is accepted](Database::migrate), so that
 //! a deployment can return to the previous version.
@@ -109,6 +112,7 @@ mod open;
 mod operation;
 mod options;
 mod pool;
+mod session;
 mod transaction;
 mod url;
 

@@ -5,13 +5,15 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use sqlx::{AnyConnection, Connection, Executor, Row};
+use sqlx::any::AnyConnectOptions;
+use sqlx::{AnyConnection, ConnectOptions, Connection, Executor, Row};
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout_at};
 use umbel_derive::DebugAsDisplay;
 
 use crate::driver_error;
 use crate::options::DatabaseOptions;
+use crate::session::Session;
 use crate::url::{Access, DatabaseKind, DatabaseUrl, UrlError};
 
 /// Error returned when a database cannot be opened. Its text never contains the password.
@@ -53,8 +55,8 @@ pub enum OpenError {
         #[source]
         why: sqlx::Error,
     },
-    /// The database refused the connection. Examples are a wrong password, an unknown database, and
-    /// a file that is not a SQLite database.
+    /// The database refused the connection. Examples are a wrong password, an unknown database, a
+    /// file that is not a SQLite database, and a pooler that has ignored the URL's `search_path`.
     #[error("{url} could not be opened: {why}{}", advice(why))]
     Refused {
         /// The URL of the database.
@@ -79,13 +81,13 @@ fn advice(why: &sqlx::Error) -> &'static str {
         "; set `ignore_startup_parameters = extra_float_digits` in pgbouncer.ini, and `pool_mode = session` or \
          `max_prepared_statements`"
     } else {
-        "; remove `options` from the URL and leave `statement_within` unset, or, to have both ignored, set \
-         `ignore_startup_parameters = extra_float_digits,options` in pgbouncer.ini"
+        "; set these settings for a role instead, as in `ALTER ROLE shop SET search_path = shop`, with one \
+         role for each schema; then remove `options` from the URL, and leave `statement_within` unset"
     }
 }
 
 impl OpenError {
-    pub(crate) fn refused(url: &DatabaseUrl, why: sqlx::Error) -> Self {
+    fn refused(url: &DatabaseUrl, why: sqlx::Error) -> Self {
         let url = url.clone();
         match why {
             why @ sqlx::Error::Tls(_) => Self::Untrusted { url, why },
@@ -103,7 +105,8 @@ impl OpenError {
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 
 /// Waits until the database answers a query. Retries while the server may still be starting.
-pub(crate) async fn reach(options: &DatabaseOptions) -> Result<(), OpenError> {
+/// Returns the driver's options for further connections.
+pub(crate) async fn reach(options: &DatabaseOptions) -> Result<AnyConnectOptions, OpenError> {
     let url = &options.url;
     if let (Some(path), Some(Access::Create)) = (url.path(), url.access()) {
         create(path)?;
@@ -121,7 +124,7 @@ pub(crate) async fn reach(options: &DatabaseOptions) -> Result<(), OpenError> {
     let mut last = None;
     loop {
         match timeout_at(deadline, try_connect(options)).await {
-            Ok(Ok(())) => return Ok(()),
+            Ok(Ok(connect)) => return Ok(connect),
             Ok(Err(why)) if !driver_error::is_transient(&why) => {
                 return Err(OpenError::refused(url, why));
             }
@@ -139,9 +142,10 @@ pub(crate) async fn reach(options: &DatabaseOptions) -> Result<(), OpenError> {
 /// Returns a row if PostgreSQL confirms a commit before it is on disk.
 const UNSYNCED: &str = "SELECT 1 WHERE current_setting('synchronous_commit') = 'off'";
 
-async fn try_connect(options: &DatabaseOptions) -> Result<(), sqlx::Error> {
+async fn try_connect(options: &DatabaseOptions) -> Result<AnyConnectOptions, sqlx::Error> {
     let url = &options.url;
-    let mut connection = AnyConnection::connect_with(&options.connect()?).await?;
+    let mut connect = options.connect()?;
+    let mut connection = AnyConnection::connect_with(&connect).await?;
     if url.access().is_some_and(|access| access != Access::Read) {
         // The mode is stored in the file. Changing it does not wait for a lock, so the caller
         // retries.
@@ -161,7 +165,15 @@ async fn try_connect(options: &DatabaseOptions) -> Result<(), sqlx::Error> {
              write with `Database::transact`"
         );
     }
-    connection.close().await
+    if url.kind() == DatabaseKind::Postgres {
+        let session = Session::read(&mut connection).await?;
+        session.check(url, &connect)?;
+        if session.is_pooled {
+            // Behind a pooler, the store of durable actors writes its values into the statements.
+            connect = connect.disable_statement_logging();
+        }
+    }
+    connection.close().await.map(|()| connect)
 }
 
 /// Returns a small query that checks whether the database responds. On SQLite it reads the file.

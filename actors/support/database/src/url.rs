@@ -86,6 +86,12 @@ impl fmt::Display for DatabaseKind {
 ///   `statement-cache-capacity=0` does not prevent this. Only migrations are safe then, and queries
 ///   in a [transaction](crate::Database::begin) with `.persistent(false)`.
 ///
+/// Do not let PgBouncer ignore `options`. Set such settings for a role instead: `ALTER ROLE shop SET
+/// search_path = shop`. A database does not open if the `search_path` of its URL was ignored.
+///
+/// Behind PgBouncer, sqlx logs no statements, not even slow ones. Those of durable actors contain
+/// their states there.
+///
 /// The server's keepalive probes end at PgBouncer. Set `tcp_keepidle`, `tcp_keepintvl` and
 /// `tcp_keepcnt` there, so that it notices a vanished client. The limits of transactions in
 /// [`DatabaseOptions`](crate::DatabaseOptions) pass it.

@@ -3,9 +3,14 @@
 
 use std::time::Duration;
 
-use umbel_database::sqlx;
+use tracing::instrument::WithSubscriber;
+use tracing::subscriber::NoSubscriber;
+use tracing::{Dispatch, Level};
+use umbel_database::sqlx::{self, Executor};
 use umbel_database::{Database, DatabaseOptions, Migration};
 use umbel_testkit::postgres::{IGNORED, PgBouncer, Server};
+
+use crate::support::routes::open;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_refusal_by_pgbouncer_names_the_setting_that_it_needs() {
@@ -20,7 +25,7 @@ async fn a_refusal_by_pgbouncer_names_the_setting_that_it_needs() {
     let mut options = DatabaseOptions::new(bouncer.url.parse().unwrap());
     options.statement_within = Some(Duration::from_secs(1));
     let why = Database::open_with(options).await.map(drop).unwrap_err().to_string();
-    assert!(why.contains("extra_float_digits,options"), "{why}");
+    assert!(why.contains("ALTER ROLE") && !why.contains("ignore_startup"), "{why}");
 }
 
 const ITEM: &[Migration] = &[
@@ -56,4 +61,70 @@ async fn migrations_and_unnamed_statements_in_transactions_work_on_shared_connec
         });
     }
     assert_eq!(clients.join_all().await.into_iter().sum::<usize>(), ITEM.len());
+}
+
+/// Returns all that `work` logs, at any level.
+async fn log_of(work: impl Future<Output = ()>) -> String {
+    // With a single subscriber, the thread of another test could disable an event for all threads.
+    let _second = Dispatch::new(NoSubscriber::new());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let log = tracing_subscriber::fmt().with_max_level(Level::TRACE);
+    work.with_subscriber(log.with_writer(file.reopen().unwrap()).finish()).await;
+    std::fs::read_to_string(file).unwrap()
+}
+
+#[tokio::test]
+async fn statements_are_logged_only_without_a_pooler() {
+    let Some(server) = Server::start() else { return };
+    let direct = open(server.url("postgres").as_str(), |_| {}).await;
+    let Some(bouncer) = PgBouncer::start(&server.url("postgres"), IGNORED) else { return };
+    let pooled = open(&bouncer.url, |_| {}).await;
+    let log = log_of(async {
+        direct.pool().execute("SELECT 'no secret'").await.unwrap();
+        pooled.pool().execute("SELECT 'IBAN'").await.unwrap();
+        pooled.pool().execute("SELECT 'IBAN', pg_sleep(1.1)::text").await.unwrap();
+        let why = pooled.pool().execute("SELECT 'IBAN', 1 / 0").await.unwrap_err();
+        tracing::warn!(?why, "{why}");
+    });
+    let log = log.await;
+    assert!(log.contains("no secret") && !log.contains("IBAN"), "{log}");
+}
+
+#[tokio::test]
+async fn a_database_does_not_open_in_another_schema_than_that_of_its_url() {
+    let Some(server) = Server::start() else { return };
+    let direct = server.url("postgres");
+    let admin = open(direct.as_str(), |_| {}).await;
+    for sql in [
+        "CREATE SCHEMA one",
+        "CREATE DATABASE own",
+        "ALTER DATABASE own SET search_path = one, public",
+    ] {
+        admin.pool().execute(sql).await.unwrap();
+    }
+    let Some(bouncer) = PgBouncer::start(&direct, &format!("{IGNORED},options")) else { return };
+    let opened = async |url: &str, options: &str| {
+        let mut url = url::Url::parse(url).unwrap();
+        url.query_pairs_mut().append_pair("options", options);
+        Database::open(url.as_str()).await.map(drop)
+    };
+    for options in [
+        "-c search_path=one",
+        "-csearch_path=one,public",
+        "--Search-Path=ONE",
+        r#"-c search_path=public  -c work_mem=1MB -c search_path="$user",\ "one""#,
+    ] {
+        opened(direct.as_str(), options).await.unwrap();
+        opened(&bouncer.url.replace("/postgres?", "/own?"), options).await.unwrap();
+        let why = opened(&bouncer.url, options).await.unwrap_err().to_string();
+        assert!(why.contains("public") && why.contains("ALTER ROLE"), "{why}");
+    }
+    opened(&bouncer.url, "-c search_path=missing,public").await.unwrap_err();
+    let log = log_of(async {
+        opened(&bouncer.url, "-c search_path=public -c lock_timeout=5").await.unwrap();
+        opened(direct.as_str(), r#"-c search_path="Not,""yet",public"#).await.unwrap();
+    });
+    let log = log.await;
+    assert!(log.contains("may ignore the setting `lock_timeout`"), "{log}");
+    assert!(log.contains("schema `Not,\"yet` is missing"), "{log}");
 }

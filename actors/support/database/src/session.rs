@@ -1,0 +1,123 @@
+//! The session that PostgreSQL has given to a connection. A pooler may have dropped the settings that
+//! the connection asked for.
+
+use std::collections::BTreeMap;
+use std::mem::take;
+
+use sqlx::any::AnyConnectOptions;
+use sqlx::postgres::PgConnectOptions;
+use sqlx::{AnyConnection, Executor, Row};
+
+use crate::url::DatabaseUrl;
+
+/// Returns the fields of a [`Session`]. The driver sends `extra_float_digits` when it connects, and
+/// PgBouncer drops it. The store of durable actors recognizes a pooler in the same way.
+const FACTS: &str = "SELECT
+    NOT EXISTS (SELECT 1 FROM pg_catalog.pg_settings WHERE name = 'extra_float_digits' AND source = 'client'),
+    current_setting('search_path'), current_schema()::text,
+    (SELECT nspname::text FROM pg_catalog.pg_namespace WHERE nspname = current_user)";
+
+pub(crate) struct Session {
+    /// True if a pooler is between the driver and the server.
+    pub(crate) is_pooled: bool,
+    search_path: String,
+    /// The schema that gets new tables.
+    schema: Option<String>,
+    /// The schema that `$user` stands for, if it exists.
+    user_schema: Option<String>,
+}
+
+impl Session {
+    pub(crate) async fn read(connection: &mut AnyConnection) -> Result<Self, sqlx::Error> {
+        let row = connection.fetch_one(FACTS).await?;
+        Ok(Self {
+            is_pooled: row.try_get(0)?,
+            search_path: row.try_get(1)?,
+            schema: row.try_get(2)?,
+            user_schema: row.try_get(3)?,
+        })
+    }
+
+    /// Compares the session with the settings that the driver has sent, which include `PGOPTIONS`.
+    pub(crate) fn check(
+        &self,
+        url: &DatabaseUrl,
+        connect: &AnyConnectOptions,
+    ) -> Result<(), sqlx::Error> {
+        let sent = PgConnectOptions::try_from(connect)?;
+        for (name, value) in settings(sent.get_options().unwrap_or_default()) {
+            if name == "search_path" {
+                self.check_path(url, &value)?;
+            } else if self.is_pooled {
+                tracing::warn!(%url, "the pooler may ignore the setting `{name}`; set it by `ALTER ROLE` instead");
+            }
+        }
+        Ok(())
+    }
+
+    fn check_path(&self, url: &DatabaseUrl, path: &str) -> Result<(), sqlx::Error> {
+        let wanted = self.schemas(path);
+        let got = self.schemas(&self.search_path);
+        // Further schemas at the end of one path hide no table, and get no new one.
+        if wanted.first() != got.first() || !(wanted.starts_with(&got) || got.starts_with(&wanted))
+        {
+            let why = format!(
+                "`options` asks for the search path `{path}`, but the connection has `{}`, because a pooler \
+                 has ignored it; connect as a role of its own, after `ALTER ROLE NAME SET search_path = {path}`; \
+                 tables that were created through this pooler are in the other path, so move them first",
+                self.search_path
+            );
+            return Err(sqlx::Error::Configuration(why.into()));
+        }
+        // This is no error, because the program may create its schema next.
+        if let (Some(wanted), Some(schema)) = (wanted.first(), &self.schema)
+            && wanted != schema
+        {
+            tracing::warn!(
+                %url,
+                "the schema `{wanted}` is missing or not granted to the role, so new tables go to `{schema}`; \
+                 create and grant it first"
+            );
+        }
+        Ok(())
+    }
+
+    /// Returns the names in a search path, as the server reads them.
+    fn schemas(&self, path: &str) -> Vec<String> {
+        let mut names = Vec::new();
+        let mut name = String::new();
+        let mut is_quoted = false;
+        let mut letters = path.chars().chain([',']).peekable();
+        while let Some(letter) = letters.next() {
+            match letter {
+                '"' if is_quoted && letters.next_if_eq(&'"').is_some() => name.push('"'),
+                '"' => is_quoted = !is_quoted,
+                _ if is_quoted => name.push(letter),
+                ',' => names.push(take(&mut name)),
+                _ if letter.is_ascii_whitespace() => {}
+                _ => name.push(letter.to_ascii_lowercase()),
+            }
+        }
+        let resolve = |name| if name == "$user" { self.user_schema.clone() } else { Some(name) };
+        names.into_iter().filter_map(resolve).collect()
+    }
+}
+
+/// Returns the settings in `options`. Each has the form `-c NAME=VALUE`, `-cNAME=VALUE` or
+/// `--NAME=VALUE`, and a backslash escapes a space. The last value of a name counts.
+fn settings(options: &str) -> BTreeMap<String, String> {
+    let mut settings = BTreeMap::new();
+    let mut word = String::new();
+    let mut letters = options.chars().chain([' ']);
+    while let Some(letter) = letters.next() {
+        if letter == '\\' {
+            word.extend(letters.next());
+        } else if !letter.is_ascii_whitespace() {
+            word.push(letter);
+        } else if let Some((name, value)) = take(&mut word).split_once('=') {
+            let name = name.strip_prefix("--").or(name.strip_prefix("-c")).unwrap_or(name);
+            settings.insert(name.replace('-', "_").to_ascii_lowercase(), value.to_owned());
+        }
+    }
+    settings
+}
