@@ -37,7 +37,7 @@ pub const ENVIRONMENT_PREFIX: &str = "UMBEL_SERVICES_";
 ///     retries = 5
 ///     middleware = [
 ///         { circuit_breaker = { open_for = "5s" } },
-///         { cache = { within = "30s", entries = 1000 } },
+///         { cache = { methods = ["price"], within = "30s", entries = 1000 } },
 ///     ]
 ///
 ///     [services.orders.host]           # options of the host, on the node that runs it

@@ -1,6 +1,6 @@
 //! Applying a configuration to the options set by a program.
 
-use super::middleware::chain;
+use super::middleware::{MiddlewareConfig, chain};
 use super::value::{Count, PositiveDuration};
 use super::{HostConfig, ServiceConfig, ServicesConfig};
 use crate::host::HostOptions;
@@ -10,6 +10,22 @@ impl ServicesConfig {
     /// Returns whether this service has settings of its own.
     pub(crate) fn has(&self, service: &str) -> bool {
         self.services.contains_key(service)
+    }
+
+    /// Returns the keys of the middleware lists that have a cache without methods.
+    pub(crate) fn caches_without_methods(&self) -> Vec<String> {
+        let own = self.services.iter().map(|(name, own)| (format!("services.{name}"), own));
+        let mut keys = Vec::new();
+        for (section, config) in own.chain([("default".to_owned(), &self.default)]) {
+            for (key, list) in
+                [("middleware", &config.middleware), ("host.middleware", &config.host.middleware)]
+            {
+                if list.iter().flatten().any(MiddlewareConfig::is_cache_without_methods) {
+                    keys.push(format!("{section}.{key}"));
+                }
+            }
+        }
+        keys
     }
 
     /// Applies the settings for calling a service.

@@ -72,6 +72,8 @@ struct BulkheadConfig {
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "a table")]
 struct CacheConfig {
+    #[serde(default)]
+    methods: Vec<String>,
     entries: Option<Count>,
     within: Option<PositiveDuration>,
 }
@@ -91,6 +93,12 @@ struct BreakerConfig {
     failed_share: Option<Share>,
     open_for: Option<PositiveDuration>,
     trials: Option<Count>,
+}
+
+impl MiddlewareConfig {
+    pub(super) fn is_cache_without_methods(&self) -> bool {
+        matches!(&self.0, Kind::Cache(cache) if cache.methods.is_empty())
+    }
 }
 
 impl<'de> Deserialize<'de> for MiddlewareConfig {
@@ -162,12 +170,13 @@ pub(super) fn chain(steps: &[MiddlewareConfig], service: &str) -> Chain {
                 wait: wait.map_or(default.wait, |duration| duration.0),
             })
         }
-        Kind::Cache(CacheConfig { entries, within }) => {
+        Kind::Cache(CacheConfig { methods, entries, within }) => {
             let default = CacheOptions::default();
-            chain.cache(Cache::new(CacheOptions {
+            let cache = Cache::new(CacheOptions {
                 entries_max: entries.map_or(default.entries_max, |count| count.0 as u64),
                 within: within.map_or(default.within, |duration| duration.0),
-            }))
+            });
+            chain.cache_unchecked(cache.methods(methods))
         }
         Kind::Fallback(FallbackConfig { method, value }) => {
             chain.with(Fallback::value(method, value.clone()))

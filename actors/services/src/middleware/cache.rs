@@ -1,7 +1,8 @@
+use std::collections::BTreeSet;
 use std::collections::hash_map::DefaultHasher;
 use std::fmt;
 use std::hash::BuildHasherDefault;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -27,13 +28,14 @@ impl Default for CacheOptions {
     }
 }
 
-/// Caches the answers of idempotent methods, by service, method, headers and request. Uses `moka`,
-/// but measures the age of answers by tokio's clock.
+/// Caches the answers of the [methods](Self::methods) that it names, by service, method, headers and
+/// request. Uses `moka`, but measures the age of answers by tokio's clock.
 ///
 /// Errors are not cached, nor are answers to requests that JSON [cannot represent](Payload). Add a
 /// cache with [`Chain::cache`].
 #[derive(Clone)]
 pub struct Cache {
+    methods: BTreeSet<String>,
     within: Duration,
     answers: moka::sync::Cache<Key, CachedAnswer, BuildHasherDefault<DefaultHasher>>,
 }
@@ -47,13 +49,23 @@ struct CachedAnswer {
 }
 
 impl Cache {
-    /// Creates an empty cache.
+    /// Creates an empty cache. It keeps no answers until it has [`methods`](Self::methods).
     #[must_use]
     pub fn new(options: CacheOptions) -> Self {
         let answers = moka::sync::Cache::builder()
             .max_capacity(options.entries_max)
             .build_with_hasher(BuildHasherDefault::default());
-        Self { within: options.within, answers }
+        Self { methods: BTreeSet::new(), within: options.within, answers }
+    }
+
+    /// Adds the names of methods whose answers are kept. They apply to each service that uses this cache.
+    ///
+    /// Name only methods that read, because a call that the cache answers is not executed. A call must
+    /// also be [idempotent](crate::Method::IDEMPOTENT) to be cached.
+    #[must_use]
+    pub fn methods(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.methods.extend(names.into_iter().map(Into::into));
+        self
     }
 
     /// Removes all answers.
@@ -76,23 +88,38 @@ impl Cache {
 }
 
 impl Chain {
-    /// Adds a cache inside the middleware added before.
+    /// Adds a cache inside the middleware added before. Logs a warning if the cache names no
+    /// [methods](Cache::methods).
     #[must_use]
     pub fn cache(self, cache: Cache) -> Self {
-        self.link(move |next| Arc::new(CacheLink { cache: cache.clone(), next }))
+        if cache.methods.is_empty() {
+            tracing::warn!(
+                "a cache keeps no answers: name the methods that only read, by `Cache::methods`"
+            );
+        }
+        self.cache_unchecked(cache)
+    }
+
+    /// Adds a cache without the warning. A configuration has its own, which names the key.
+    pub(crate) fn cache_unchecked(self, cache: Cache) -> Self {
+        self.link(move |next| {
+            Arc::new(CacheLink { cache: cache.clone(), next, warning: Once::new() })
+        })
     }
 }
 
 struct CacheLink {
     cache: Cache,
     next: Arc<dyn Link>,
+    /// The warning of a named method that is not idempotent.
+    warning: Once,
 }
 
 impl Link for CacheLink {
     fn call(&self, call: Call) -> BoxFuture<'_, Outcome> {
-        let Some(key) = key(&call) else { return self.next.call(call) };
+        let Some(key) = self.key(&call) else { return self.next.call(call) };
         Box::pin(async move {
-            let Cache { within, answers } = &self.cache;
+            let Cache { within, answers, .. } = &self.cache;
             let labels = [("service", call.context.service.to_string())];
             if let Some(cached) = answers.get(&key).filter(|cached| Instant::now() < cached.until) {
                 metrics::counter!("umbel_service_cache_hits_total", &labels).increment(1);
@@ -107,20 +134,33 @@ impl Link for CacheLink {
     }
 }
 
-/// Returns the key of a call. `None` if its method is not idempotent, or if its request cannot be
-/// encoded.
-fn key(call: &Call) -> Option<Key> {
-    let context = &call.context;
-    if !context.is_idempotent {
-        return None;
+impl CacheLink {
+    /// Returns the key of a call, or `None` if its answer is not cached.
+    fn key(&self, call: &Call) -> Option<Key> {
+        let context = &call.context;
+        if !self.cache.methods.contains(&*context.method) {
+            return None;
+        }
+        if !context.is_idempotent {
+            self.warning.call_once(|| {
+                tracing::warn!(
+                    service = %context.service, method = %context.method,
+                    "the cache skips a call that is not idempotent: mark the method `#[idempotent]` if it only reads"
+                );
+        });
+            return None;
+        }
+        let headers = context.headers.clone().into_iter().collect();
+        let request = call.request.cache_key().ok()?;
+        Some((context.service.clone(), context.method.to_string(), headers, request))
     }
-    let headers = context.headers.clone().into_iter().collect();
-    let request = call.request.cache_key().ok()?;
-    Some((context.service.clone(), context.method.to_string(), headers, request))
 }
 
 impl fmt::Debug for Cache {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Cache").field("within", &self.within).finish_non_exhaustive()
+        f.debug_struct("Cache")
+            .field("methods", &self.methods)
+            .field("within", &self.within)
+            .finish_non_exhaustive()
     }
 }

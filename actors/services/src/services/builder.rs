@@ -90,6 +90,11 @@ impl ServiceManagerBuilder {
     /// Panics if called outside a tokio runtime.
     #[must_use]
     pub fn build(self) -> ServiceManager {
+        for key in self.config.caches_without_methods() {
+            tracing::warn!(
+                "the cache in `{key}` keeps no answers: name the methods that only read, in `methods`"
+            );
+        }
         let configured = &self.config.handles;
         let handles_max = configured.max.map_or(self.handles_max, |max| max.0);
         let idle = configured.idle.map_or(self.handles_idle, |idle| idle.0);

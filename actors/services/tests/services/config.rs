@@ -35,7 +35,7 @@ middleware = [
     { rate_limit = { per_second = 10, burst = 5 } },
     { concurrency_limit = { calls = 8 } },
     { bulkhead = { concurrent = 4, waiting = 0, wait = "1s" } },
-    { cache = { entries = 10, within = "30s" } },
+    { cache = { methods = ["echo"], entries = 10, within = "30s" } },
     { fallback = { method = "work", value = { sorry = [1, "two"] } } },
     { circuit_breaker = { window = 10, calls_min = 2, failed_share = 0.5, open_for = "1m", trials = 1 } },
 ]
@@ -75,7 +75,7 @@ services:
       - rate_limit: { per_second: 10, burst: 5 }
       - concurrency_limit: { calls: 8 }
       - bulkhead: { concurrent: 4, waiting: 0, wait: 1s }
-      - cache: { entries: 10, within: 30s }
+      - cache: { methods: [echo], entries: 10, within: 30s }
       - fallback: { method: work, value: { sorry: [1, two] } }
       - circuit_breaker: { window: 10, calls_min: 2, failed_share: 0.5, open_for: 1m, trials: 1 }
     host:

@@ -2,6 +2,7 @@
 //!
 //! One program: building one for each file takes several times as long.
 
+mod cached_methods;
 mod calls;
 mod config;
 mod failures;

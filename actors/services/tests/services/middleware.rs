@@ -268,7 +268,7 @@ async fn a_bulkhead_limits_the_running_and_the_waiting_calls() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cache_answers_repeated_requests_until_the_answer_expires() {
-    let cache = Cache::new(CacheOptions::default());
+    let cache = Cache::new(CacheOptions::default()).methods([Echo::NAME, Work::NAME]);
     let (desk, book) = through(Chain::new().cache(cache.clone())).await;
     for _ in 0..3 {
         assert_eq!(desk.call(Echo("x".into())).await.as_deref(), Ok("x"));
@@ -294,7 +294,8 @@ async fn a_cache_answers_repeated_requests_until_the_answer_expires() {
 
 #[tokio::test(start_paused = true)]
 async fn a_cache_stores_no_errors_and_is_limited_in_size() {
-    let cache = Cache::new(CacheOptions { entries_max: 10, ..CacheOptions::default() });
+    let cache = Cache::new(CacheOptions { entries_max: 10, ..CacheOptions::default() })
+        .methods([Echo::NAME, Fail::NAME]);
     let (desk, book) = through(Chain::new().cache(cache.clone())).await;
     let idempotent = || CallOptions::new().idempotent(true);
     for _ in 0..2 {
@@ -445,7 +446,7 @@ impl Handle<Below> for Prices {
 
 #[tokio::test(start_paused = true)]
 async fn a_request_that_json_cannot_represent_gets_no_cached_answer() {
-    let middleware = Chain::new().cache(Cache::new(CacheOptions::default()));
+    let middleware = Chain::new().cache(Cache::new(CacheOptions::default()).methods([Below::NAME]));
     let options = ServiceOptions { middleware, ..ServiceOptions::default() };
     let services = ServiceManager::builder(&system()).service("prices", options).build();
     services.start(ServiceHost::new("prices", || Prices)).await.unwrap();
