@@ -69,10 +69,10 @@ pub struct RuntimeConfig {
     /// The HTTP server for the modules' routes. Default: no server.
     #[cfg(feature = "http")]
     pub http: Option<HttpConfig>,
-    /// The modules' sections in their original form. `modules` is JSON, which has no infinity, and
+    /// The settings in their original form. `modules` is JSON, which has no infinity, and
     /// in which a text that looks like a number would have become one.
     #[serde(skip)]
-    sections: Option<Arc<Tree>>,
+    pub(crate) tree: Option<Arc<Tree>>,
     /// The source of this configuration.
     #[serde(skip)]
     origin: Origin,
@@ -183,6 +183,8 @@ pub struct HttpConfig {
 /// * `POST /modules/{name}/load`, `/reload` and `/unload` change a module.
 /// * `/unload?cascade=true` also unloads the modules that require it.
 ///
+/// The answer to a load or a reload lists the changed keys that it could not apply, in `needs_restart`.
+///
 /// Errors are returned as problem details (RFC 9457) with status 404, 409, 422 or 503, and 504 if a
 /// module took too long to start.
 #[cfg(feature = "http")]
@@ -194,7 +196,7 @@ pub struct AdminConfig {
     #[serde(default = "admin_address")]
     pub listen: String,
     /// The token that clients must send in the header `Authorization: Bearer <token>`. `Debug`
-    /// hides it.
+    /// hides it. A [reload](crate::Runtime::reload) applies a changed token.
     pub token: umbel_secret::Secret,
 }
 
@@ -368,14 +370,13 @@ impl RuntimeConfig {
     ) -> Result<Self, ConfigError> {
         let reader = ConfigReader::new(ENVIRONMENT_PREFIX).adapt(adapt);
         let (config, tree) = reader.load::<Self>(source, variables)?;
-        let sections = tree.get("modules").cloned().map(Arc::new);
-        Ok(Self { sections, ..config })
+        Ok(Self { tree: Some(Arc::new(tree)), ..config })
     }
 
     /// Returns a module's section in its original form. Returns `None` if there is none, or if the
     /// program has changed it.
     pub(crate) fn written(&self, module: &str) -> Option<&Tree> {
-        let written = self.sections.as_ref()?.get(module)?;
+        let written = self.tree.as_ref()?.get("modules")?.get(module)?;
         let is_same = written.read::<Value>().ok().as_ref() == self.modules.get(module);
         is_same.then_some(written)
     }

@@ -97,6 +97,11 @@ pub enum LoadError {
         /// The modules that may have a section.
         known: Vec<String>,
     },
+    /// The configuration now has an unusable admin token. The runtime keeps the previous
+    /// configuration, and its token.
+    #[cfg(feature = "http")]
+    #[error("invalid `http.admin.token`, so the previous one stays valid: {0}")]
+    AdminToken(#[source] umbel_http::BearerError),
     /// The module needs a database, but the runtime was started without one.
     #[error("module '{module}' needs a database, but the runtime was started without one")]
     NoDatabase {

@@ -1,7 +1,7 @@
 //! Running modules.
 //!
 //! Each layer imports only the ones before it:
-//! * `parts`, `requests`, `retiring` and `unloading` hold data;
+//! * `admin_token`, `parts`, `requests`, `retiring` and `unloading` hold data;
 //! * `lifecycle` and `pump` are the actors in an `instance`, `http` mounts its routes, and `loaded`
 //!   switches from one instance to the next;
 //! * `table` lists the loaded modules, and `shared` is the whole state;
@@ -11,6 +11,8 @@
 
 #[cfg(feature = "http")]
 mod admin;
+#[cfg(feature = "http")]
+mod admin_token;
 mod change;
 #[cfg(feature = "http")]
 mod http;
@@ -229,10 +231,12 @@ impl Runtime {
     /// Replaces the configuration of a program that does not use a file; a file is read again by each reload
     /// anyway. Each module gets its new section when it is loaded or reloaded next.
     ///
-    /// Only the modules' sections take effect. Other settings are read when the runtime starts.
+    /// A new admin token takes effect at once, except that one from a file or a text never replaces one that
+    /// was set in code. All other settings are read when the runtime starts.
     ///
     /// # Errors
-    /// Returns [`LoadError::Section`] if a section belongs to an unknown module. Nothing is changed then.
+    /// Returns [`LoadError::Section`] if a section belongs to an unknown module, and `LoadError::AdminToken` if
+    /// the token is unusable. Nothing is changed then.
     pub fn reconfigure(&self, config: RuntimeConfig) -> Result<(), LoadError> {
         self.shared.reconfigure(config)
     }
@@ -242,8 +246,9 @@ impl Runtime {
     /// start or to become healthy, the old one keeps serving.
     ///
     /// The new instance gets its current section of the configuration: the file that [`RuntimeConfig::read`]
-    /// has read is read again, and so is the environment. All other settings keep their values from the start
-    /// of the runtime. Loading and upgrading do the same.
+    /// has read is read again, and so is the environment. A changed admin token takes effect as soon as it is
+    /// read, unless the program has set its own. All other settings keep their values from the start of the
+    /// runtime, and a warning names the changed ones. Loading and upgrading do the same.
     ///
     /// Returns as soon as the new instance serves. The old one then finishes its work and runs its
     /// `on_shutdown`, while other changes of the modules may proceed. Work that is unfinished after

@@ -1,11 +1,12 @@
 //! The configuration, which may change while modules run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use serde_json::Value;
+use umbel_config::Tree;
 use umbel_services::ConfigError;
 
 use crate::config::RuntimeConfig;
@@ -14,6 +15,8 @@ use crate::error::LoadError;
 /// The configuration as it was last read. Each instance of a module keeps the one with which it was
 /// created.
 pub(crate) struct Settings {
+    /// The settings as they were written when the runtime started.
+    first: Option<Arc<Tree>>,
     latest: ArcSwap<RuntimeConfig>,
     /// Sections that the program has set itself. They are kept when the file is read again.
     by_program: ArcSwap<BTreeMap<String, Value>>,
@@ -22,11 +25,19 @@ pub(crate) struct Settings {
 impl Settings {
     pub(crate) fn new(config: RuntimeConfig) -> Self {
         let by_program = ArcSwap::from_pointee(set_by_program(&config));
-        Self { latest: ArcSwap::from_pointee(config), by_program }
+        Self { first: config.tree.clone(), latest: ArcSwap::from_pointee(config), by_program }
     }
 
     pub(crate) fn latest(&self) -> Arc<RuntimeConfig> {
         self.latest.load_full()
+    }
+
+    /// Returns the keys outside the modules' sections that were added, removed or changed since the start.
+    pub(crate) fn changed_keys(&self) -> BTreeSet<String> {
+        let latest = self.latest();
+        // A configuration that the program has built has no written keys to compare.
+        let Some(latest) = latest.tree.as_deref() else { return BTreeSet::new() };
+        changed_keys(&[], [self.first.as_deref(), Some(latest)])
     }
 
     /// Replaces the configuration, including the sections that the program has set.
@@ -75,4 +86,21 @@ impl Settings {
 fn set_by_program(config: &RuntimeConfig) -> BTreeMap<String, Value> {
     let changed = config.modules.iter().filter(|(module, _)| config.written(module).is_none());
     changed.map(|(module, section)| (module.clone(), section.clone())).collect()
+}
+
+/// Returns the keys at or below `path` in which two trees differ.
+fn changed_keys(path: &[&str], trees: [Option<&Tree>; 2]) -> BTreeSet<String> {
+    if path == ["modules"] {
+        return BTreeSet::new();
+    }
+    let keys: BTreeSet<_> = trees.into_iter().flatten().flat_map(Tree::keys).collect();
+    let below = |key| changed_keys(&[path, &[key]].concat(), trees.map(|tree| tree?.get(key)));
+    let mut changed: BTreeSet<_> = keys.into_iter().flat_map(below).collect();
+    let [old, new] = trees.map(|tree| tree.filter(|it| !it.is_table())?.read::<Value>().ok());
+    if old != new {
+        // The tree has the long form of `services.NAME`.
+        let short = if path.starts_with(&["services", "services"]) { &path[1..] } else { path };
+        changed.insert(short.join("."));
+    }
+    changed
 }

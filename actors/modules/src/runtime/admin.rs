@@ -1,12 +1,13 @@
 //! The admin API, which lists, loads, unloads and reloads modules over HTTP.
 
+use std::collections::BTreeSet;
 use std::sync::Weak;
 
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use umbel_http::Problem;
 
@@ -49,6 +50,20 @@ impl Admin {
         };
         view.map(Json).ok_or_else(unknown)
     }
+
+    fn started(&self, module: &str) -> Result<Json<Started>, Problem> {
+        let Json(module) = self.view(module)?;
+        Ok(Json(Started { module, needs_restart: self.runtime()?.shared.needs_restart() }))
+    }
+}
+
+/// The answer to `load` and `reload`.
+#[derive(Serialize)]
+struct Started {
+    #[serde(flatten)]
+    module: ModuleView,
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    needs_restart: BTreeSet<String>,
 }
 
 async fn list(State(admin): State<Admin>) -> Result<Json<Value>, Problem> {
@@ -66,15 +81,15 @@ async fn show(
 async fn load(
     State(admin): State<Admin>,
     Path(module): Path<String>,
-) -> Result<Json<ModuleView>, Problem> {
+) -> Result<Json<Started>, Problem> {
     admin.runtime()?.load_known(&module).await.map_err(|why| not_loaded(&why))?;
-    admin.view(&module)
+    admin.started(&module)
 }
 
 async fn reload(
     State(admin): State<Admin>,
     Path(module): Path<String>,
-) -> Result<Json<ModuleView>, Problem> {
+) -> Result<Json<Started>, Problem> {
     let reloaded = admin.runtime()?.reload(&module).await;
     reloaded.map_err(|why| match &why {
         ReplaceError::Load(why) => not_loaded(why),
@@ -83,7 +98,7 @@ async fn reload(
         }
         _ => problem(StatusCode::UNPROCESSABLE_ENTITY, &why),
     })?;
-    admin.view(&module)
+    admin.started(&module)
 }
 
 /// The query of `unload`.

@@ -3,7 +3,7 @@
 mod cut_off;
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
@@ -17,6 +17,7 @@ use umbel_actors::Signal;
 use umbel_http::{HttpServer, MountError, Mounted, Problem, Routes};
 
 pub(super) use self::cut_off::is_handling;
+use super::admin_token::AdminToken;
 use super::instance::Instance;
 use super::lifecycle::InstanceStatus;
 use super::parts::{HttpParts, RouterLayer};
@@ -37,6 +38,8 @@ pub(super) struct Http {
     layer: Option<RouterLayer>,
     shutdown_delay: Duration,
     servers: Mutex<Servers>,
+    /// Unset if there is no admin API.
+    pub(super) admin_token: OnceLock<AdminToken>,
 }
 
 #[derive(Default)]

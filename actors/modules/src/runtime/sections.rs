@@ -1,5 +1,9 @@
 //! Changes of the configuration, whose sections must belong to known modules.
 
+use std::collections::BTreeSet;
+
+#[cfg(feature = "http")]
+use super::admin_token::AdminToken;
 use super::shared::Shared;
 use crate::config::RuntimeConfig;
 use crate::error::LoadError;
@@ -7,17 +11,51 @@ use crate::error::LoadError;
 impl Shared {
     /// Reads the configuration's file and the environment again, for a new instance of `module`.
     pub(super) async fn read_settings(&self, module: &str) -> Result<(), LoadError> {
-        self.resources
-            .settings
-            .read_again(module, |config| self.check_sections(config, module))
-            .await
+        let accept = |config: &RuntimeConfig| {
+            self.check_sections(config, module)?;
+            #[cfg(feature = "http")]
+            if let Some(token) = self.http.admin_token.get() {
+                token.reload(config).map_err(LoadError::AdminToken)?;
+            }
+            Ok(())
+        };
+        self.resources.settings.read_again(module, accept).await?;
+        self.warn_of_restart();
+        Ok(())
     }
 
     /// Replaces the configuration for instances that are created from now on.
     pub(super) fn reconfigure(&self, config: RuntimeConfig) -> Result<(), LoadError> {
         self.check_sections(&config, "")?;
+        #[cfg(feature = "http")]
+        if let Some(token) = self.http.admin_token.get() {
+            let old = self.resources.settings.latest();
+            token.reconfigure(&old, &config).map_err(LoadError::AdminToken)?;
+        }
         self.resources.settings.set(config);
+        self.warn_of_restart();
         Ok(())
+    }
+
+    /// Returns the keys that have changed since the start, and whose new values are not in force.
+    pub(super) fn needs_restart(&self) -> BTreeSet<String> {
+        let settings = &self.resources.settings;
+        let changed = settings.changed_keys();
+        #[cfg(feature = "http")]
+        if self.http.admin_token.get().is_some_and(|it| it.is_written_in(&settings.latest())) {
+            return changed.into_iter().filter(|key| key != AdminToken::KEY).collect();
+        }
+        changed
+    }
+
+    fn warn_of_restart(&self) {
+        let keys = self.needs_restart();
+        if !keys.is_empty() {
+            tracing::warn!(
+                target: "umbel::module", runtime = %self.name, ?keys,
+                "changed settings are not in force: restart the process to apply them"
+            );
+        }
     }
 
     /// Checks that each section belongs to a known module, or to the one that is being loaded.

@@ -2,9 +2,11 @@
 
 use std::sync::{Arc, Weak};
 
-use umbel_http::{Bearer, HttpOptions, HttpServer, Readiness, Routes};
+use axum::middleware::from_fn_with_state;
+use umbel_http::{HttpOptions, HttpServer, Readiness, Routes};
 
 use super::admin;
+use super::admin_token::AdminToken;
 use super::parts::HttpParts;
 use super::shared::Shared;
 use crate::error::StartRuntimeError;
@@ -16,7 +18,11 @@ impl Shared {
         let options = config.options(parts.options);
         // Check the token before any server starts.
         let guard = match &config.admin {
-            Some(admin) => Some((admin, Bearer::new(admin.token.clone())?)),
+            Some(admin) => {
+                let token = AdminToken::new(&admin.token, &self.resources.settings.latest())?;
+                let token = self.http.admin_token.get_or_init(|| token).clone();
+                Some((admin, from_fn_with_state(token, AdminToken::guard)))
+            }
             None => None,
         };
         self.http.routes().set_incomplete(true);
