@@ -62,7 +62,7 @@ async fn a_result_of_100_mb_is_not_stored_and_the_next_turn_answers() {
     assert!(grown < 100_000 + 40_000, "{grown} KiB");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_end_of_a_turn_has_its_own_name_and_the_amounts_spent() {
     let (all, finish) = (Budget::default(), |finish| {
         Script::new().answers(Answer { finish, ..Answer::text("so") })

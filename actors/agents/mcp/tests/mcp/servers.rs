@@ -37,27 +37,30 @@ pub(crate) async fn connect(
 }
 
 #[tokio::test]
-async fn when_a_server_is_killed_its_call_fails_within_a_second_and_another_server_starts() {
+async fn when_a_server_is_killed_its_call_fails_at_once_and_another_server_starts() {
     let mut place = Place::new().await;
     let (_, ada) = connect(
         &place,
         [server(&place, "s", &tool("Reads.")).env("NAMED", "pot").deadline(9 * MINUTE)],
     )
     .await;
-    let (file, hangs, mut times) = (place.path("s.pid"), place.path("s.hangs"), Vec::new());
+    let (file, hangs) = (place.path("s.pid"), place.path("s.hangs"));
     let pid = || std::fs::read_to_string(&file).unwrap().trim().parse().unwrap();
     for _ in 0..3 {
         let turn = ada.begin(r#"s.read {"hang": 1}"#).await.unwrap();
         until(async || std::fs::remove_file(&hangs).is_ok()).await;
-        let since = tokio::time::Instant::now();
+        // A paused clock stands still while a blocking task runs, so no timer can end the call.
+        tokio::time::pause();
+        let (_running, ended) = std::sync::mpsc::channel::<()>();
+        let guard = tokio::task::spawn_blocking(move || ended.recv_timeout(MINUTE));
         kill_process(Pid::from_raw(pid()).unwrap(), Signal::KILL).unwrap();
-        has(turn.outcome().await.unwrap().text, "outcome unknown");
-        times.push(since.elapsed());
+        tokio::select! {
+            outcome = turn.outcome() => has(outcome.unwrap().text, "outcome unknown"),
+            _ = guard => panic!("the call still runs"),
+        }
+        tokio::time::resume();
         until(async || say(&ada, "s.read {}").await == "teapot").await;
     }
-    let failed = median(times);
-    println!("the call failed after {failed:?}");
-    assert!(failed < MINUTE / 60);
     place.restart().await;
     until(async || contents(format!("/proc/{}/cmdline", pid()).as_ref()).is_empty()).await;
 }

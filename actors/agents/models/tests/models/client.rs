@@ -1,11 +1,8 @@
 //! The client against servers that differ and fail.
 
-use std::time::Duration;
-
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tokio::time::Instant;
 use umbel_agents::*;
 use umbel_models::{Fault, ModelServer, OpenAi};
 use umbel_testkit::agents::*;
@@ -124,7 +121,7 @@ async fn a_broken_stream_is_repeated_and_charged_and_requests_stay_valid() {
 }
 
 #[tokio::test]
-async fn a_dropped_turn_closes_its_connection_to_the_model_within_100_ms() {
+async fn a_dropped_turn_closes_its_connection_to_the_model_at_once() {
     let (place, server) = (Place::new().await, ModelServer::start(obedient()).await.unwrap());
     let client = server
         .client()
@@ -138,16 +135,16 @@ async fn a_dropped_turn_closes_its_connection_to_the_model_within_100_ms() {
     }))
     .await;
     until(async || server.open_responses() == streams).await;
-    let mut times = Vec::new();
-    while times.len() < 9 {
-        let since = Instant::now();
-        turns.pop();
-        until(async || server.open_responses() == turns.len()).await;
-        times.push(since.elapsed());
+    // A paused clock stands still while a blocking task runs, so no timer can close a connection.
+    tokio::time::pause();
+    let (_running, ended) = std::sync::mpsc::channel::<()>();
+    let guard = tokio::task::spawn_blocking(move || ended.recv_timeout(MINUTE));
+    while turns.pop().is_some() {
+        while server.open_responses() != turns.len() {
+            assert!(!guard.is_finished(), "the connection stays open");
+            tokio::task::yield_now().await;
+        }
     }
-    let closed = median(times);
-    println!("one of {streams} streams was closed after {closed:?}");
-    assert!(closed < Duration::from_millis(100));
 }
 
 #[tokio::test]

@@ -1,7 +1,5 @@
 //! Agents whose shards move as planned.
 
-use umbel::database::Database;
-use umbel::memory::DatabaseSessions;
 use umbel_agents::*;
 use umbel_cluster::MemoryNetwork;
 use umbel_cluster_agents::ClusterAgents;
@@ -9,11 +7,9 @@ use umbel_testkit::agents::*;
 
 use crate::members::Member;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn when_its_shard_moves_an_agent_finishes_its_running_tool_and_continues_on_the_next_node() {
     let (shared, network) = (Place::new().await, MemoryNetwork::new());
-    let database = Database::open(&shared.database_url()).await.unwrap();
-    let sessions = DatabaseSessions::open(&database).await.unwrap();
     let host = async |name: &'static str| {
         let (member, shop) = (Member::start(&network, name).await, shared.shop.clone());
         // Unlike a service, a function cannot be asked later for its outcome.
@@ -30,7 +26,9 @@ async fn when_its_shard_moves_an_agent_finishes_its_running_tool_and_continues_o
             Ok(Answer::text(format!("{name}: {}", request.messages.last().unwrap().text())))
         });
         let model = model.when("hello", Script::new().says(name));
-        let builder = member.place.builder(model).sessions(sessions.clone()).agent(kind);
+        // A paused clock waits for files, but not for the thread of a database.
+        let sessions = FileSessions::new(shared.storage.clone()).await.unwrap();
+        let builder = member.place.builder(model).sessions(sessions).agent(kind);
         let agents = ClusterAgents::start(&member.node, &member.ownership, builder).await;
         (member, agents.unwrap())
     };
