@@ -53,6 +53,7 @@ mod agents;
 mod approval;
 mod arguments;
 mod attachment;
+mod attempt;
 mod budget;
 mod builder;
 mod builtin;
@@ -149,6 +150,7 @@ pub mod __private {
     pub use umbel_config::read_text;
     pub use umbel_trail::__private::digest;
 
+    pub use crate::attempt::is_single_attempt;
     pub use crate::declared::Declared;
     pub use crate::description::{describe, parse};
     pub use crate::expectation::{Expectation, Judged, concluded};

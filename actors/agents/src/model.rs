@@ -12,6 +12,7 @@ use serde_json::Value;
 
 pub use self::error::ModelError;
 pub use self::script::Script;
+use crate::attempt::SINGLE_ATTEMPT;
 use crate::budget::Cost;
 use crate::{Attachment, BoxFuture, Tool};
 
@@ -29,6 +30,22 @@ pub trait Model: Send + Sync + 'static {
         request: &'a ModelRequest,
         text: TextSink<'a>,
     ) -> BoxFuture<'a, Result<Answer, ModelError>>;
+
+    /// Does the same as [`call`](Self::call), but makes one attempt only. Agents use this method, because they
+    /// repeat a call themselves, and may choose another server.
+    ///
+    /// The default runs `call`, and Umbel's clients within that future make one attempt. So a wrapper of a client
+    /// needs only `call`. Implement this method if your own `call` repeats.
+    ///
+    /// # Errors
+    /// Returns the errors of [`call`](Self::call).
+    fn call_once<'a>(
+        &'a self,
+        request: &'a ModelRequest,
+        text: TextSink<'a>,
+    ) -> BoxFuture<'a, Result<Answer, ModelError>> {
+        Box::pin(SINGLE_ATTEMPT.scope((), self.call(request, text)))
+    }
 
     /// Returns the model's limits and prices.
     fn about(&self) -> About;

@@ -144,7 +144,7 @@ impl Slot<'_> {
         };
         let answer = tokio::select! {
             biased;
-            answer = self.model.call(request, &text) => answer,
+            answer = self.model.call_once(request, &text) => answer,
             why = silence => return Err(why),
         };
         pool.learn(server, answer.as_ref().err());

@@ -24,6 +24,8 @@ const OPAQUE: &str = "openai-chat/1";
 /// [`Client`] has the settings. A request for embeddings is repeated three times if the server is unavailable. It may
 /// take two minutes, or the client's `start_max`.
 ///
+/// Without an agent, `Model::call` repeats a request three times after the statuses 429 and 503.
+///
 /// ```
 /// use umbel::agents::About;
 /// use umbel::models::{EndpointError, OpenAi};
@@ -46,6 +48,7 @@ pub struct Chat;
 
 impl Protocol for Chat {
     const PROVIDER: &str = "openai";
+    const RETRIES_MAX: u32 = 3;
 
     fn call<'a>(
         endpoint: &'a Endpoint,

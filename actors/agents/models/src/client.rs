@@ -1,5 +1,6 @@
 //! The settings of a client, and the part of a call that all protocols share.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -7,6 +8,7 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use serde_json::{Map, Value};
+use umbel_agents::__private::is_single_attempt;
 use umbel_agents::{About, Answer, BoxFuture, Model, ModelError, ModelRequest, TextSink};
 use umbel_secret::Secret;
 
@@ -17,8 +19,8 @@ use crate::key::Key;
 
 /// A model on a server that speaks the protocol `P`. Use it by a name such as [`OpenAi`](crate::OpenAi).
 ///
-/// The client reads no key from the environment, and follows no redirect. It does not repeat a call after an outage,
-/// because the agent does. If a server does not support an optional field, the client continues without it.
+/// The client reads no key from the environment, and follows no redirect. For an agent it makes one attempt,
+/// because the agent repeats the call. If a server does not support an optional field, the client continues without it.
 #[derive(Clone, Debug)]
 #[must_use]
 pub struct Client<P> {
@@ -37,6 +39,9 @@ pub trait Protocol: Send + Sync + 'static {
     const KEY_HEADER: &str = "authorization";
     /// The default of [`Client::silence_max`].
     const SILENCE_MAX: Duration = Duration::from_secs(30);
+    /// Number of times that [`Model::call`] repeats a request after the statuses 429 and 503.
+    #[doc(hidden)]
+    const RETRIES_MAX: u32 = 0;
 
     /// Sends one request, and reads its answer.
     #[doc(hidden)]
@@ -148,10 +153,14 @@ impl<P: Protocol> Client<P> {
     ) -> Result<Answer, ModelError> {
         let mut conversation = Conversation::new(request, &self.about, &self.parameters);
         conversation.concessions = Concessions(self.learned.concessions.load(Relaxed));
+        let mut endpoint = Cow::Borrowed(&self.endpoint);
+        if !is_single_attempt() {
+            endpoint.to_mut().retries_max = P::RETRIES_MAX;
+        }
         let mut lasting = Concessions::default();
         // Each repetition adds a concession, and there are only a few.
         let mut answer = loop {
-            let why = match P::call(&self.endpoint, &conversation, text).await {
+            let why = match P::call(&endpoint, &conversation, text).await {
                 Ok(answer) => break answer,
                 Err(why) => why,
             };

@@ -6,16 +6,13 @@ use serde::Deserialize;
 use serde_json::json;
 use tokio::time::sleep;
 use umbel_agents::{BoxFuture, Embedder, ModelError};
-use umbel_supervision::Backoff;
 
 use crate::OpenAi;
-use crate::endpoint::Post;
+use crate::endpoint::{Post, RETRY, WAIT_MAX};
 use crate::events::{Patience, Progress};
 use crate::refusal::excerpt;
 
-const RETRY: Backoff = Backoff::exponential(Duration::from_millis(500), WAIT_MAX);
 const RETRIES_MAX: u32 = 3;
-const WAIT_MAX: Duration = Duration::from_secs(60);
 /// The limit for one request, unless the client has a `start_max`.
 const TIME_MAX: Duration = Duration::from_secs(120);
 const BYTES_MAX: usize = 64 << 20;

@@ -7,17 +7,22 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use reqwest::{Client, Response, StatusCode, Url, redirect};
 use serde_json::Value;
 use thiserror::Error;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use umbel_agents::__private::Declared;
 use umbel_agents::ModelError;
 use umbel_derive::DebugAsDisplay;
 use umbel_secret::Secret;
+use umbel_supervision::Backoff;
 
 use crate::events::{Body, Events, Patience, Progress};
 use crate::key::Key;
 use crate::refusal::{Refusal, Secrets, retry_after};
 
 const REFUSAL_BYTES_MAX: usize = 8192;
+
+pub(crate) const RETRY: Backoff = Backoff::exponential(Duration::from_millis(500), WAIT_MAX);
+/// Maximum wait before a request is repeated.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// A server, with the credentials and the time limits for it.
 #[derive(Clone, Debug)]
@@ -29,6 +34,8 @@ pub struct Endpoint {
     pub(crate) headers: BTreeMap<String, Secret>,
     pub(crate) silence_max: Duration,
     pub(crate) start_max: Duration,
+    /// Number of repetitions after the statuses 429 and 503. Those precede all output, so no text arrives twice.
+    pub(crate) retries_max: u32,
 }
 
 /// Error returned when no client can be made for a URL.
@@ -61,6 +68,7 @@ impl Endpoint {
             headers: BTreeMap::new(),
             silence_max,
             start_max: Duration::MAX,
+            retries_max: 0,
         })
     }
 
@@ -74,7 +82,35 @@ impl Endpoint {
     }
 
     /// Returns the body of a successful response.
-    pub(crate) async fn post(&self, post: &Post, patience: Patience) -> Result<Body, ModelError> {
+    pub(crate) async fn post(
+        &self,
+        post: &Post,
+        mut patience: Patience,
+    ) -> Result<Body, ModelError> {
+        let mut retries = 0;
+        loop {
+            let mut body = self.attempt(post, patience).await?;
+            let status = body.response.status();
+            if status.is_success() {
+                return Ok(body);
+            }
+            let why = self.refusal(&mut body).await;
+            patience = body.patience;
+            retries += 1;
+            let (429 | 503, ModelError::Unavailable { retry_after, .. }) = (status.as_u16(), &why)
+            else {
+                return Err(why);
+            };
+            let wait = retry_after.unwrap_or(RETRY.ceiling(retries));
+            if retries > self.retries_max || wait > WAIT_MAX || wait >= patience.until_start() {
+                return Err(why);
+            }
+            sleep(wait).await;
+        }
+    }
+
+    /// Returns the body of a response with any status. A refused key is renewed once.
+    async fn attempt(&self, post: &Post, patience: Patience) -> Result<Body, ModelError> {
         let mut key = self.key.get(None).await?;
         let mut response = self.send(post, &key, &patience).await?;
         if response.status() == StatusCode::UNAUTHORIZED {
@@ -84,16 +120,16 @@ impl Endpoint {
                 response = self.send(post, &key, &patience).await?;
             }
         }
-        let (status, retry_after) = (response.status(), retry_after(response.headers()));
-        let secrets = Secrets::new(key, self.headers.values());
-        let mut body = Body { response, patience, secrets };
-        if status.is_success() {
-            return Ok(body);
-        }
+        Ok(Body { response, patience, secrets: Secrets::new(key, self.headers.values()) })
+    }
+
+    async fn refusal(&self, body: &mut Body) -> ModelError {
+        let status = body.response.status().as_u16();
+        let retry_after = retry_after(body.response.headers());
         let text = timeout(self.silence_max, body.up_to(REFUSAL_BYTES_MAX)).await;
         let text = text.ok().and_then(Result::ok).unwrap_or_default();
         let text = body.secrets.hide(&String::from_utf8_lossy(&text));
-        Err(Refusal { status: status.as_u16(), text: &text, retry_after }.error())
+        Refusal { status, text: &text, retry_after }.error()
     }
 
     async fn send(

@@ -165,11 +165,16 @@ impl Patience {
         Self { since: Instant::now(), start_max, silence_max, progress }
     }
 
+    /// Returns the time that is left until the answer must begin.
+    pub(crate) fn until_start(&self) -> Duration {
+        self.start_max.saturating_sub(self.since.elapsed())
+    }
+
     /// Waits for the server's next bytes.
     pub(crate) async fn wait<T>(&self, bytes: impl Future<Output = T>) -> Result<T, ModelError> {
         // A server that reasons in secret sends a first event at once, so only output counts as the start.
         let (setting, limit, left) = match self.progress.bytes() {
-            0 => ("start_max", self.start_max, self.start_max.saturating_sub(self.since.elapsed())),
+            0 => ("start_max", self.start_max, self.until_start()),
             _ => ("silence_max", self.silence_max, self.silence_max),
         };
         timeout(left, bytes).await.map_err(|_| {

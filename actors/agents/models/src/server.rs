@@ -218,7 +218,7 @@ async fn answer(shared: &Shared, body: Value, stop: CancellationToken) -> Respon
         Some(Fault::Slow(delay)) => (usize::MAX, Some(*delay)),
         Some(Fault::Aborted | Fault::Stalled) | None => (usize::MAX, None),
     };
-    let mut events = match shared.model.call(&request, &|_| {}).await {
+    let mut events = match shared.model.call_once(&request, &|_| {}).await {
         Ok(answer) => wire::events(&request, &answer),
         Err(why) => return failure(why),
     };

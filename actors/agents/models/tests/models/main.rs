@@ -9,5 +9,6 @@ mod port;
 #[cfg(target_os = "linux")]
 mod real;
 mod requests;
+mod retries;
 mod settings;
 mod stub;

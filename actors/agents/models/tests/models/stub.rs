@@ -70,6 +70,7 @@ pub(crate) fn hi() -> ModelRequest {
     ModelRequest { messages, output_tokens_max: 100, ..ModelRequest::default() }
 }
 
+/// Calls the model as an agent does.
 pub(crate) async fn call(client: &OpenAi) -> Result<Answer, ModelError> {
-    client.call(&hi(), &|_| {}).await
+    client.call_once(&hi(), &|_| {}).await
 }

@@ -21,7 +21,7 @@ pub(super) async fn each_error_has_its_class_and_is_not_repeated<D: Dialect>() {
     mock.push(Reply::Status(307, json!({})));
     let (mut errors, client) = (Vec::new(), mock.client());
     while errors.len() < 5 {
-        errors.push(ask(&client, &hi()).await.unwrap_err());
+        errors.push(client.call_once(&hi(), &|_| {}).await.unwrap_err());
     }
     let is_right = matches!(
         errors[..],
