@@ -110,7 +110,12 @@ impl Agents {
             // A tool that the current policy restricts may be missing for now.
             let current = restrictions::restricted(&*self.0.enforcer.policy()).unwrap_or_default();
             restrictions::check(&it, &self.0.kinds, |it| current.contains(it))?;
-            self.0.enforcer.replace(Arc::new(it)).map_err(|why| PolicyError(why.to_string()))
+            let labels = restrictions::labels(&it, &self.0.kinds)?;
+            let spelling = self.0.enforcer.spelling.lock().under(labels)?;
+            self.0
+                .enforcer
+                .replace(Arc::new(it), spelling)
+                .map_err(|why| PolicyError(why.to_string()))
         });
         if replaced.is_err() {
             let _ = self.trail().append(Entry::new("policy", "", "rejected"));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -24,10 +24,11 @@ use crate::router::Router;
 use crate::runtime::Runtime;
 use crate::sealing::Sealing;
 use crate::shell::Shell;
+use crate::spelling::Spelling;
 use crate::tally::Tally;
 use crate::{
-    Action, Agent, Agents, AgentsConfig, Budget, FileSessions, Model, Policy, PolicyError, Recall,
-    Resources, Rules, SessionStore, StartError, StoreError, ToolSource, restrictions,
+    Action, Agent, Agents, AgentsConfig, Budget, FileSessions, Labels, Model, Policy, PolicyError,
+    Recall, Resources, Rules, SessionStore, StartError, StoreError, ToolSource, restrictions,
 };
 
 /// Time for which a start waits for the services of its tools.
@@ -51,6 +52,7 @@ pub struct AgentsBuilder {
     router: Option<Arc<dyn Router>>,
     sealing: Option<Sealing>,
     policy: Arc<dyn Policy>,
+    labels: Option<Labels>,
     models: BTreeMap<String, Vec<Arc<dyn Model>>>,
     sources: Vec<Arc<dyn ToolSource>>,
     places: Vec<(String, Resources)>,
@@ -98,6 +100,7 @@ impl AgentsBuilder {
             router: None,
             sealing: None,
             policy,
+            labels: None,
             models: BTreeMap::new(),
             sources: Vec::new(),
             places: Vec::new(),
@@ -124,6 +127,15 @@ impl AgentsBuilder {
     /// Sets the policy. Without one, every action is denied.
     pub fn policy(self, policy: impl Policy) -> Self {
         Self { policy: Arc::new(policy), ..self }
+    }
+
+    /// Declares the labels that prompts and notes bring, which may be none. Those of tools are known already.
+    ///
+    /// The start and [`Agents::reload_policy`] then refuse a restriction for any other label, and a tool's label that
+    /// only resembles a restricted one. Without this call, they [report](crate::Health::doubtful_labels) such labels.
+    pub fn labels<'a>(mut self, labels: impl IntoIterator<Item = &'a str>) -> Self {
+        self.labels.get_or_insert_default().extend(labels.into_iter().map(String::from));
+        self
     }
 
     /// Sets the operator's settings.
@@ -247,6 +259,9 @@ impl AgentsBuilder {
             let lacks_tools = !kinds.values().all(|it| it.has_all_tools());
             restrictions::check(&*self.policy, &kinds, |it| lacks_tools && it.may_be_tool())
                 .map_err(|why| StartError::Invalid(why.0))?;
+            let spelling = restrictions::labels(&*self.policy, &kinds)
+                .and_then(|it| Spelling::new(self.labels.take()).under(it))
+                .map_err(|why| StartError::Invalid(why.0))?;
             let bus = Bus::new(&self.agents, self.config.messages_per_second)
                 .map_err(StartError::Invalid)?;
             self.find_services().await.map_err(StartError::Invalid)?;
@@ -267,7 +282,7 @@ impl AgentsBuilder {
             let Self { system, config, sources, memory, router, policy, .. } = self;
             let tally = |kind: &String| (kind.clone(), Tally::new(&system, store.clone(), kind));
             let (enforcer, policy_error, active) = (
-                Enforcer::new(policy, trail, kinds.keys().map(tally).collect())?,
+                Enforcer::new(policy, spelling, trail, kinds.keys().map(tally).collect())?,
                 Mutex::default(),
                 Mutex::default(),
             );
@@ -288,6 +303,7 @@ impl AgentsBuilder {
                 policy_error,
                 active,
                 sweep_error: Mutex::default(),
+                unfenced_warning: Arc::new(Once::new()),
                 start: Shell::start,
             }));
             system.publish_view("agents", Arc::downgrade(&agents.0) as _);

@@ -14,6 +14,7 @@ use umbel_trail::{Entry, Trail, TrailError};
 use crate::description::parse;
 use crate::policy::a_day;
 use crate::session::{Grant, Session};
+use crate::spelling::{self, Spelling};
 use crate::tally::{Limits, Tally};
 use crate::text::clip;
 use crate::{
@@ -136,6 +137,7 @@ pub(crate) struct Case<'a> {
 
 pub(crate) struct Enforcer {
     policy: Mutex<(Arc<dyn Policy>, Arc<str>)>,
+    pub(crate) spelling: Mutex<Spelling>,
     pub(crate) tallies: BTreeMap<String, Tally>,
     pub(crate) trail: Trail,
 }
@@ -143,17 +145,28 @@ pub(crate) struct Enforcer {
 impl Enforcer {
     pub(crate) fn new(
         policy: Arc<dyn Policy>,
+        spelling: Spelling,
         trail: Trail,
         tallies: BTreeMap<String, Tally>,
     ) -> Result<Self, TrailError> {
-        let enforcer =
-            Self { policy: Mutex::new((policy.clone(), Arc::default())), tallies, trail };
-        enforcer.replace(policy).map(|()| enforcer)
+        let enforcer = Self {
+            policy: Mutex::new((policy.clone(), Arc::default())),
+            spelling: Mutex::default(),
+            tallies,
+            trail,
+        };
+        enforcer.replace(policy, spelling).map(|()| enforcer)
     }
 
-    pub(crate) fn replace(&self, policy: Arc<dyn Policy>) -> Result<(), TrailError> {
+    pub(crate) fn replace(
+        &self,
+        policy: Arc<dyn Policy>,
+        spelling: Spelling,
+    ) -> Result<(), TrailError> {
         let (version, mut current) = (policy.version(), self.policy.lock());
         self.trail.append(Entry::new("policy", &version, "loaded"))?;
+        spelling::warn(spelling.doubts().into_values());
+        *self.spelling.lock() = spelling;
         *current = (policy, version.into());
         Ok(())
     }
@@ -170,8 +183,12 @@ impl Enforcer {
         self.enforce(case, self.judge(&case.request)).await
     }
 
-    /// Asks the policy, and records nothing.
+    /// Asks the policy, and writes nothing to the trail.
     pub(crate) fn judge(&self, request: &PolicyRequest<'_>) -> Judgement {
+        if !request.labels.is_empty() {
+            let doubts = self.spelling.lock().see(request.labels);
+            spelling::warn(doubts);
+        }
         let (policy, version) = self.policy.lock().clone();
         let conditions = match catch_unwind(AssertUnwindSafe(|| policy.decide(request))) {
             Ok(Ok(Decision::Allow)) => Ok(Vec::new()),

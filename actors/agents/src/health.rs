@@ -21,6 +21,11 @@ const OVERDUE: Duration = Duration::from_secs(15 * 60);
 pub struct Health {
     /// The unhealthy parts among `model`, `policy`, `sessions`, `cleanup`, `tools`, `trail` and `anchors`.
     pub problems: BTreeMap<&'static str, String>,
+    /// The labels that may be misspelt, each with the reason. A restriction may be off because of them.
+    ///
+    /// They are no `problems`, because a correct program has them until it [declares](crate::AgentsBuilder::labels)
+    /// the labels of its prompts and notes.
+    pub doubtful_labels: BTreeMap<String, String>,
     /// Number of agents with an actor.
     pub active: usize,
     /// Number of turns that wait for a free model.
@@ -36,8 +41,10 @@ impl Agents {
     pub fn health(&self) -> Health {
         let (problems, waiting_for_model) =
             (self.0.problems(), self.0.pools.values().map(|it| it.places.waiting()).sum());
+        let doubtful_labels = self.0.enforcer.spelling.lock().doubts();
         Health {
             problems,
+            doubtful_labels,
             waiting_for_model,
             waiting_for_place: self.0.places.waiting(),
             policy: self.0.enforcer.version(),
@@ -134,10 +141,18 @@ impl View for Runtime {
                 format!("{overdue} agents have waited for more than 15 minutes"),
             );
         }
-        let Some(first) = problems.keys().next() else { return Vec::new() };
+        let doubts = Vec::from_iter(self.enforcer.spelling.lock().doubts().into_values().take(8));
+        if !doubts.is_empty() {
+            problems.insert("labels", doubts.join("; "));
+        }
+        // A mere doubt must not hide the cause of a failure.
+        let Some(first) = problems.keys().min_by_key(|it| **it == "labels") else {
+            return Vec::new();
+        };
         let (cause, consequence) = match *first {
             "approvals" => ("No person has decided.", "The calls are refused when they expire."),
             "cleanup" => ("A store has failed.", "Old sessions or notes are kept too long."),
+            "labels" => ("A label may be misspelt.", "Its restrictions would not apply."),
             "model" => (
                 "The model's server has failed or refused.",
                 "Turns wait, or end without an answer.",

@@ -91,6 +91,7 @@ mod schedule;
 mod sealing;
 mod session;
 mod shell;
+mod spelling;
 pub mod store;
 mod tally;
 mod text;

@@ -34,6 +34,8 @@ pub trait Policy: Send + Sync + 'static {
     fn version(&self) -> String;
 
     /// Returns the exact names in its denials and conditions. Agents refuse the policy if one does not exist.
+    ///
+    /// An unknown label is only reported, unless the program [declares its labels](crate::AgentsBuilder::labels).
     fn restricted(&self) -> Vec<Subject> {
         Vec::new()
     }
@@ -137,6 +139,8 @@ pub enum Subject {
     Kind(String),
     /// The resource of one of these actions.
     Resource(Vec<Action>, String),
+    /// A label of the session.
+    Label(String),
 }
 
 impl Subject {

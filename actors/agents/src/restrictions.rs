@@ -6,11 +6,12 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use crate::kind::Kind;
+use crate::spelling::Named;
 use crate::{Action, Policy, PolicyError, Subject};
 
 type Kinds = BTreeMap<String, Arc<Kind>>;
 
-/// Checks that each name in a restriction exists, or is excused.
+/// Checks that each name in a restriction exists, or is excused. [`crate::spelling`] checks the labels.
 pub(crate) fn check(
     policy: &dyn Policy,
     kinds: &Kinds,
@@ -20,6 +21,7 @@ pub(crate) fn check(
     let resources = LazyCell::new(|| resources(kinds));
     for subject in restricted(policy)?.into_iter().filter(|it| !is_excused(it)) {
         let (noun, name, known): (_, _, BTreeSet<_>) = match subject {
+            Subject::Label(_) => continue,
             Subject::Kind(name) if kinds.contains_key(&name) => continue,
             Subject::Kind(name) => ("agent kind".into(), name, kinds.keys().collect()),
             Subject::Resource(actions, name)
@@ -46,6 +48,21 @@ pub(crate) fn check(
 pub(crate) fn restricted(policy: &dyn Policy) -> Result<Vec<Subject>, PolicyError> {
     catch_unwind(AssertUnwindSafe(|| policy.restricted()))
         .map_err(|_| PolicyError("the policy has panicked while it listed its restrictions".into()))
+}
+
+/// Returns the labels of a policy and of the current tools.
+pub(crate) fn labels(policy: &dyn Policy, kinds: &Kinds) -> Result<Named, PolicyError> {
+    let mut named = Named::default();
+    for subject in restricted(policy)? {
+        if let Subject::Label(label) = subject {
+            named.restricted.insert(label);
+        }
+    }
+    for kind in kinds.values() {
+        named.of_tools.extend(kind.agent.labels.iter().map(|it| it.1.clone()));
+        named.of_tools.extend(kind.tools().values().flat_map(|it| it.0.labels.clone()));
+    }
+    Ok(named)
 }
 
 /// Returns the resources with their actions, including tools that no kind has selected.

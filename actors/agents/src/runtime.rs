@@ -1,8 +1,8 @@
 //! The parts that the agents of a node share, and the list of those that have an actor.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -40,6 +40,8 @@ pub(crate) struct Runtime {
     pub(crate) policy_error: Mutex<Option<PolicyError>>,
     pub(crate) sweep_error: Mutex<Option<String>>,
     pub(crate) active: Mutex<BTreeMap<Arc<str>, Active>>,
+    /// The warning that the store ignores grants.
+    pub(crate) unfenced_warning: Arc<Once>,
     pub(crate) start: Start,
 }
 

@@ -41,7 +41,9 @@ pub trait SessionStore: Send + Sync + 'static {
     /// Returns [`StoreError::Failed`] if the store has failed.
     fn remove<'a>(&'a self, agent: &'a str) -> BoxFuture<'a, Result<(), StoreError>>;
 
-    /// Does the same as [`open`](Self::open) for a node of a cluster. The default ignores the grant.
+    /// Does the same as [`open`](Self::open) for a node of a cluster.
+    ///
+    /// The default ignores the grant, and the node warns of that once. A wrapper should pass this call on.
     ///
     /// # Errors
     /// Returns [`StoreError::Fenced`] if the holder of a later grant has opened the journal, and the errors of
@@ -51,11 +53,13 @@ pub trait SessionStore: Send + Sync + 'static {
         agent: &'a str,
         grant: &'a Grant,
     ) -> BoxFuture<'a, Result<OpenSession, StoreError>> {
-        let _ = grant;
+        grant.ignored_by(std::any::type_name::<Self>());
         self.open(agent)
     }
 
-    /// Does the same as [`remove`](Self::remove) for a node of a cluster. The default ignores the grant.
+    /// Does the same as [`remove`](Self::remove) for a node of a cluster.
+    ///
+    /// The default ignores the grant, and the node warns of that once. A wrapper should pass this call on.
     ///
     /// # Errors
     /// Returns [`StoreError::Fenced`] if the holder of a later grant has opened the journal, and the errors of
@@ -65,7 +69,7 @@ pub trait SessionStore: Send + Sync + 'static {
         agent: &'a str,
         grant: &'a Grant,
     ) -> BoxFuture<'a, Result<(), StoreError>> {
-        let _ = grant;
+        grant.ignored_by(std::any::type_name::<Self>());
         self.remove(agent)
     }
 

@@ -9,10 +9,12 @@ use cedar_policy::{
     PrincipalConstraint, ResourceConstraint,
 };
 use umbel_agents::__private::{digest, read_text};
-use umbel_agents::{Action, Condition, Decision, Policy, PolicyError, PolicyRequest, Subject};
+use umbel_agents::{
+    Action, Condition, Decision, Labels, Policy, PolicyError, PolicyRequest, Subject,
+};
 
 use crate::request::Types;
-use crate::schema;
+use crate::{labels, schema};
 
 /// A parsed set of Cedar policies.
 ///
@@ -33,6 +35,8 @@ pub struct Cedar {
     /// The policies by their resource, so that a decision reads only a few.
     sets: BTreeMap<Option<EntityUid>, PolicySet>,
     annotations: BTreeMap<PolicyId, (String, Vec<Condition>)>,
+    /// The labels of all policies. A `permit` restricts by `unless`, too.
+    labels: Labels,
     types: Types,
     version: String,
 }
@@ -84,6 +88,7 @@ impl Cedar {
         let mut cedar = Self {
             sets: BTreeMap::new(),
             annotations: BTreeMap::new(),
+            labels: Labels::new(),
             types: Types::new(),
             version,
         };
@@ -130,6 +135,7 @@ impl Cedar {
             let conditions =
                 conditions.map(|it| it.map(|it| it.grouped(&name))).collect::<Result<_, _>>()?;
             self.annotations.insert(id.clone(), (name, conditions));
+            self.labels.extend(labels::tested(policy)?);
             let resource = self.scope(policy).map_err(|it| format!("no request has {it}"))?;
             self.sets.entry(resource).or_default().add(policy.new_id(id))?;
         }
@@ -222,7 +228,7 @@ impl Policy for Cedar {
     }
 
     fn restricted(&self) -> Vec<Subject> {
-        let mut subjects = Vec::new();
+        let mut subjects = Vec::from_iter(self.labels.iter().cloned().map(Subject::Label));
         for policy in self.sets.values().flat_map(PolicySet::policies) {
             if policy.effect() == Effect::Permit && self.annotations[policy.id()].1.is_empty() {
                 continue;

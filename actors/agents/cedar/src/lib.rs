@@ -28,6 +28,7 @@
 //! This crate switches on serde_json's feature `preserve_order` for the whole program.
 
 mod cedar;
+mod labels;
 mod request;
 mod schema;
 

@@ -8,6 +8,7 @@ impl AgentRef {
     #[doc(hidden)]
     #[must_use]
     pub fn under(self, grant: Option<Grant>) -> Self {
+        let grant = grant.map(|it| it.sharing(&self.runtime.unfenced_warning));
         Self { grant, ..self }
     }
 

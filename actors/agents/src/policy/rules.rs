@@ -257,7 +257,8 @@ impl Policy for Rules {
             if rule.effect == Effect::Allow && rule.conditions.is_empty() {
                 continue;
             }
-            let Rule { agent, action, resource, test, .. } = rule.clone();
+            let Rule { agent, action, resource, label, test, .. } = rule.clone();
+            subjects.extend(label.map(Subject::Label));
             subjects.extend(agent.filter(|it| !it.contains('*')).map(Subject::Kind));
             // The compiler has checked the method of a closure.
             if test.is_none() && !resource.contains('*') {

@@ -1,7 +1,7 @@
 //! The right of a node to run an agent.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use super::StoreError;
 use crate::BoxFuture;
@@ -15,6 +15,7 @@ use crate::BoxFuture;
 pub struct Grant {
     epoch: u64,
     is_current: Arc<dyn Fn() -> BoxFuture<'static, Result<bool, StoreError>> + Send + Sync>,
+    unfenced_warning: Option<Arc<Once>>,
 }
 
 impl Grant {
@@ -23,7 +24,7 @@ impl Grant {
     where
         F: Future<Output = Result<bool, StoreError>> + Send + 'static,
     {
-        Self { epoch, is_current: Arc::new(move || Box::pin(is_current())) }
+        Self { epoch, is_current: Arc::new(move || Box::pin(is_current())), unfenced_warning: None }
     }
 
     /// Returns the number of the grant. Each later holder has a higher one, until epochs begin anew.
@@ -37,6 +38,24 @@ impl Grant {
     /// Returns [`StoreError::Failed`] if the voters do not answer.
     pub async fn is_current(&self) -> Result<bool, StoreError> {
         (self.is_current)().await
+    }
+
+    /// Returns the grant with the warning that all grants of a node share.
+    pub(crate) fn sharing(self, warning: &Arc<Once>) -> Self {
+        Self { unfenced_warning: Some(warning.clone()), ..self }
+    }
+
+    /// Warns that a store ignores grants, unless the node has done so.
+    pub(super) fn ignored_by(&self, store: &str) {
+        let Some(warning) = &self.unfenced_warning else { return };
+        warning.call_once(|| {
+            tracing::warn!(
+                target: "umbel::agent",
+                store,
+                "the store of sessions is not fenced, so a former holder of an agent can take or remove its \
+                 session; implement `open_under` and `remove_under`, or pass them on to the wrapped store"
+            );
+        });
     }
 }
 

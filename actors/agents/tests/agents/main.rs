@@ -6,6 +6,7 @@ mod chat;
 mod crashes;
 mod endings;
 mod expiry;
+mod labels;
 mod limits;
 mod models;
 mod operation;

@@ -251,3 +251,23 @@ async fn spans_are_named_by_the_conventions_of_opentelemetry_and_show_a_failure(
     }
     assert!(fields.contains("gen_ai.provider.name") && !fields.contains("secret"), "{fields}");
 }
+
+#[tokio::test]
+async fn a_store_that_ignores_grants_and_a_doubtful_label_are_each_logged_once() {
+    if std::env::var_os("TEST_CHILD").is_none() {
+        return assert!(child("".as_ref()).status().await.unwrap().success());
+    }
+    let place = Place::new().await;
+    let log = Arc::new(std::fs::File::create(place.path("log")).unwrap());
+    tracing_subscriber::fmt().with_writer(log).init();
+    let count = |text| std::fs::read_to_string(place.path("log")).unwrap().matches(text).count();
+    let (agents, ada) = start(place.builder(obedient()), desk().label("pay", "Private")).await;
+    say(&ada, r#"pay {"cents": 1}"#).await;
+    assert_eq!(count("is not fenced"), 0);
+    for key in ["bob", "eve"] {
+        let agent = agents.get("desk", key).unwrap().under(Some(Grant::new(1, async || Ok(true))));
+        say(&agent, Prompt::new(r#"pay {"cents": 1}"#).label("untrsuted")).await;
+        agent.forget().await.unwrap();
+    }
+    assert_eq!(["is not fenced", "Private", "untrsuted"].map(count), [1; 3]);
+}

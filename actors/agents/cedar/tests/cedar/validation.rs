@@ -71,3 +71,23 @@ async fn a_restriction_with_a_misspelt_name_is_refused_at_a_reload() {
         has(agents.reload_policy(Cedar::from_text(text)).unwrap_err(), name);
     }
 }
+
+#[tokio::test]
+async fn a_misspelt_label_is_refused_in_each_form_of_test() {
+    let place = Place::new().await;
+    let (agents, _) = start(place.builder(obedient()).labels(["health"]), desk()).await;
+    for test in [
+        r#"context.labels.contains("health") && context.key == "ada""#,
+        r#"context["labels"].containsAny(["private", "health", context.key])"#,
+        r#"if true then ["health"].containsAll(context.labels) else false"#,
+        r#"context.labels == ["health"] || context.arguments.labels.contains("bug")"#,
+        &format!(r#"{}context.labels.contains("health"){}"#, "[".repeat(25), "]".repeat(25)),
+    ] {
+        for (effect, clause) in [("forbid", "when"), ("permit", "unless")] {
+            let right = format!("{effect} (principal, action, resource) {clause} {{ {test} }};");
+            agents.reload_policy(Cedar::from_text(&right)).unwrap();
+            let wrong = Cedar::from_text(&right.replace("health", "helth"));
+            has(agents.reload_policy(wrong).unwrap_err(), r#"the label "helth""#);
+        }
+    }
+}
