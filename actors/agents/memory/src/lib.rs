@@ -7,6 +7,7 @@
 mod embedding;
 mod index;
 mod memory;
+mod operation;
 mod pgvector;
 mod schema;
 mod sessions;

@@ -17,13 +17,14 @@ use self::indexing::short_digest;
 use self::search::Cache;
 use crate::VectorIndex;
 use crate::embedding::{TEXT_BYTES_MAX, embed};
+use crate::operation::fetch;
 use crate::pgvector::PgVector;
 use crate::schema::{Fallible, NOTES, stored, write};
 
 /// Number of notes in one request to the embedder, and in one transaction.
 const BATCH: usize = 64;
 
-/// Number of notes that a removal examines in one transaction, so that each keeps its deadline.
+/// Number of notes that a removal examines in one transaction, so that each holds its locks briefly.
 const PAGE: i64 = 1024;
 
 /// The long-term memory of agents, for `AgentsBuilder::memory`.
@@ -227,7 +228,7 @@ impl Memory {
                 );
                 let stale = stale.bind(last).bind(self.embedder_name());
                 let stale: Vec<i64> =
-                    self.database.run(async |it| stale.fetch_all(it).await).await?;
+                    fetch(&self.database, async |it| stale.fetch_all(it).await).await?;
                 let Some(end) = stale.last() else { break };
                 let notes = self.fetch(&stale).await?;
                 let vectors = self.embed_notes(notes.values()).await?;

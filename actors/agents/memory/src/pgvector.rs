@@ -8,6 +8,7 @@ use umbel_agents::{BoxFuture, StoreError};
 use umbel_database::sqlx::{AnyConnection, AssertSqlSafe, Executor, query, query_as, query_scalar};
 use umbel_database::{Database, DatabaseKind};
 
+use crate::operation::{fetch, transact};
 use crate::schema::{Fallible, stored};
 use crate::{IndexEntry, IndexQuery, Partition, VectorIndex};
 
@@ -129,7 +130,8 @@ impl VectorIndex for PgVector {
     ) -> BoxFuture<'a, Result<(), StoreError>> {
         stored(async move {
             let table = table(partition);
-            if !self.0.run(async |it| exists(it, &table).await).await? {
+            if !fetch(&self.0, async |it| exists(it, &table).await).await? {
+                // All writers queue behind this lock, so the wait for it has a deadline.
                 self.0.transact(async |it| create(it, partition).await).await?;
             }
             let row =
@@ -144,7 +146,7 @@ impl VectorIndex for PgVector {
             );
             let insert =
                 query(AssertSqlSafe(insert)).persistent(false).bind(&partition.id).bind(rows);
-            self.0.transact(async |it| Ok(insert.execute(it).await.map(drop)?)).await
+            transact(&self.0, async |it| Ok(insert.execute(it).await.map(drop)?)).await
         })
     }
 
@@ -159,7 +161,7 @@ impl VectorIndex for PgVector {
                 "SELECT part, n FROM {table} WHERE part <= $1 ORDER BY part DESC, n DESC LIMIT 1"
             );
             let last = query_as::<_, (String, i64)>(AssertSqlSafe(last)).bind(&partition.id);
-            let last = self.0.run(async |it| match exists(it, &table).await? {
+            let last = fetch(&self.0, async |it| match exists(it, &table).await? {
                 true => last.fetch_optional(it).await,
                 false => Ok(None),
             });
@@ -172,7 +174,7 @@ impl VectorIndex for PgVector {
         partition: &'a Partition,
         query: &'a IndexQuery,
     ) -> BoxFuture<'a, Result<Vec<i64>, StoreError>> {
-        stored(self.0.transact(async |it| search(it, partition, query).await))
+        stored(transact(&self.0, async |it| search(it, partition, query).await))
     }
 
     // The foreign key does the work of the other methods.

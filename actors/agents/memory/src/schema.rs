@@ -1,12 +1,11 @@
 //! The tables, and the rules for writing to them.
 
-use std::error::Error;
-
 use umbel_agents::{BoxFuture, StoreError};
 use umbel_database::sqlx::{self, AnyConnection};
 use umbel_database::{Database, DatabaseKind, Migration};
 
-pub(crate) type Fallible<T> = Result<T, Box<dyn Error + Send + Sync>>;
+pub(crate) use crate::operation::Fallible;
+use crate::operation::transact;
 
 pub(crate) const SESSIONS: &[Migration] = &[Migration::new(1, "sessions",
     "CREATE TABLE agent_session (agent TEXT PRIMARY KEY, holder TEXT NOT NULL, busy SMALLINT NOT NULL);
@@ -65,7 +64,7 @@ pub(crate) async fn write<T>(
         }
         work(connection).await
     };
-    database.transact(securely).await
+    transact(database, securely).await
 }
 
 /// Empties SQLite's write-ahead log, which still has the data of committed deletions.

@@ -5,6 +5,7 @@ use umbel_agents::{BoxFuture, Grant, OpenSession, SessionLog, SessionStore, Stor
 use umbel_database::Database;
 use umbel_database::sqlx::{AnyConnection, query, query_as, query_scalar};
 
+use crate::operation::fetch;
 use crate::schema::{Fallible, SESSIONS, erase, stored, write};
 
 /// The beginning of the column `holder`, before an epoch and a random text. Without an epoch, that text is alone.
@@ -14,7 +15,7 @@ const HOLDER_FORMAT: &str = "umbel-holder 1 ";
 ///
 /// In a cluster, a former holder of the agent can neither open nor remove a session that a later one has opened.
 ///
-/// On PostgreSQL, each call has the deadline and the settings of [`Database::transact`].
+/// On PostgreSQL, a call fails if its connection is silent for the database's `operation_within`. A slow call continues.
 #[derive(Clone, Debug)]
 pub struct DatabaseSessions(Database);
 
@@ -139,7 +140,7 @@ impl SessionStore for DatabaseSessions {
 
     fn busy(&self) -> BoxFuture<'_, Result<Vec<String>, StoreError>> {
         let busy = query_scalar("SELECT agent FROM agent_session WHERE busy = 1 ORDER BY agent");
-        stored(async { Ok(self.0.run(async |it| busy.fetch_all(it).await).await?) })
+        stored(fetch(&self.0, async |it| busy.fetch_all(it).await))
     }
 
     fn dated(&self, until_ms: u64) -> BoxFuture<'_, Result<Vec<(String, u64)>, StoreError>> {
@@ -148,7 +149,7 @@ impl SessionStore for DatabaseSessions {
                 "SELECT agent, dated_ms FROM agent_session WHERE dated_ms BETWEEN 1 AND $1",
             );
             let old: Vec<(String, i64)> =
-                self.0.run(async |it| old.bind(until_ms as i64).fetch_all(it).await).await?;
+                fetch(&self.0, async |it| old.bind(until_ms as i64).fetch_all(it).await).await?;
             Ok(old.into_iter().map(|(agent, ms)| (agent, ms as u64)).collect())
         })
     }

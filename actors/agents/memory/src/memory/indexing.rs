@@ -10,6 +10,7 @@ use umbel_agents::{Note, StoreError};
 use umbel_database::sqlx::{AssertSqlSafe, query_as, query_scalar};
 
 use super::{Memory, PAGE, marks};
+use crate::operation::fetch;
 use crate::schema::{Fallible, stored};
 use crate::{IndexEntry, IndexQuery, Partition, VectorIndex};
 
@@ -69,7 +70,7 @@ impl Memory {
             None => query_scalar("SELECT MIN(name) FROM agent_space"),
             Some(it) => query_scalar("SELECT MIN(name) FROM agent_space WHERE name > $1").bind(it),
         };
-        Ok(self.database.run(async |it| next.fetch_one(it).await).await?)
+        fetch(&self.database, async |it| next.fetch_one(it).await).await
     }
 
     /// Passes a committed write on to the index. If that fails, later steps make up for it.
@@ -184,7 +185,7 @@ impl Memory {
         let list: String = numbers.iter().map(|it| format!(",{it}")).collect();
         let sql = format!("SELECT n FROM agent_note WHERE n IN (0{list})");
         let known = query_scalar(AssertSqlSafe(sql)).persistent(false);
-        let known: Vec<i64> = self.database.run(async |it| known.fetch_all(it).await).await?;
+        let known: Vec<i64> = fetch(&self.database, async |it| known.fetch_all(it).await).await?;
         let orphans = Vec::from_iter(numbers.iter().copied().filter(|it| !known.contains(it)));
         if !orphans.is_empty() {
             index.remove(&orphans).await?;
@@ -200,7 +201,7 @@ impl Memory {
         );
         let read = read.bind(space).bind(self.embedder_name()).bind(first).bind(STEP as i64);
         let rows: Vec<(i64, Vec<u8>, String, String, i64)> =
-            self.database.run(async |it| read.fetch_all(it).await).await?;
+            fetch(&self.database, async |it| read.fetch_all(it).await).await?;
         let entry = |(number, vector, marks, author, time_ms): (_, Vec<_>, String, String, _)| {
             let (vector, tags, author) = (floats(&vector), digests(&marks), short_digest(&author));
             IndexEntry { number, vector, tags, author, time_ms }

@@ -10,6 +10,7 @@ use umbel_database::sqlx::{Any, query, query_as, query_scalar};
 
 use super::indexing::short_digest;
 use super::{Memory, PAGE, count};
+use crate::operation::fetch;
 use crate::schema::{Fallible, erase, stored, write};
 
 impl Memory {
@@ -28,7 +29,7 @@ impl Memory {
                 );
                 let page = page.bind(last).bind(PAGE);
                 let (end, oldest_ms): (i64, i64) =
-                    self.database.run(async |it| page.fetch_one(it).await).await?;
+                    fetch(&self.database, async |it| page.fetch_one(it).await).await?;
                 if end == 0 {
                     erase(&self.database).await?;
                     let Some(index) = &self.index else { return Ok(()) };
@@ -50,7 +51,7 @@ impl Memory {
     pub(super) async fn remove_by(&self, author: &str) -> Fallible<()> {
         loop {
             let any = query("SELECT n FROM agent_note WHERE author = $1 LIMIT 1").bind(author);
-            if self.database.run(async |it| any.fetch_optional(it).await).await?.is_none() {
+            if fetch(&self.database, async |it| any.fetch_optional(it).await).await?.is_none() {
                 erase(&self.database).await?;
                 let Some(index) = &self.index else { return Ok(()) };
                 return Ok(index.forget(&short_digest(author)).await?);

@@ -12,6 +12,7 @@ use umbel_database::sqlx::{AssertSqlSafe, query, query_as, query_scalar};
 
 use super::Memory;
 use crate::embedding::{Embedding, embed};
+use crate::operation::fetch;
 use crate::schema::Fallible;
 use crate::vectors::Vectors;
 
@@ -76,7 +77,7 @@ impl Memory {
                  ORDER BY ts_rank(words, wanted) DESC, n LIMIT 20"),
         };
         let search = query_scalar(sql).bind(words.join(or)).bind(space).bind(&self.filter);
-        Ok(self.database.run(async |it| search.fetch_all(it).await).await?)
+        fetch(&self.database, async |it| search.fetch_all(it).await).await
     }
 
     async fn by_meaning(
@@ -135,7 +136,7 @@ impl Memory {
                      ORDER BY embedder, n LIMIT 1) above",
             );
             let any = any.bind(space).bind(self.embedder_name());
-            if !self.database.run(async |it| any.fetch_all(it).await).await?.is_empty() {
+            if !fetch(&self.database, async |it| any.fetch_all(it).await).await?.is_empty() {
                 return Ok(true);
             }
         }
@@ -147,7 +148,7 @@ impl Memory {
         let shared = self.cached(space);
         let notes = query_scalar("SELECT notes FROM agent_space WHERE name = $1").bind(space);
         let notes: i64 =
-            self.database.run(async |it| notes.fetch_optional(it).await).await?.unwrap_or(0);
+            fetch(&self.database, async |it| notes.fetch_optional(it).await).await?.unwrap_or(0);
         let mut vectors = shared.clone().write_owned().await;
         if vectors.count() as i64 > notes + notes / 4 {
             *vectors = Vectors::default();
@@ -160,7 +161,7 @@ impl Memory {
             let new =
                 new.bind(space).bind(self.embedder_name()).bind(vectors.last()).bind(&self.filter);
             let new: Vec<(i64, Vec<u8>)> =
-                self.database.run(async |it| new.fetch_all(it).await).await?;
+                fetch(&self.database, async |it| new.fetch_all(it).await).await?;
             if new.is_empty() {
                 return Ok(shared);
             }
@@ -186,7 +187,7 @@ impl Memory {
         );
         let read = query_as(AssertSqlSafe(sql)).persistent(false);
         let rows: Vec<(i64, _, _, _, _, _, String, String)> =
-            self.database.run(async |it| read.fetch_all(it).await).await?;
+            fetch(&self.database, async |it| read.fetch_all(it).await).await?;
         let notes =
             rows.into_iter().map(|(number, space, id, text, source, author, labels, tags)| {
                 Ok((

@@ -31,7 +31,7 @@ async fn silenced<T>(
         advance(MINUTE).await;
         resume();
     };
-    let both = timeout(MINUTE + MINUTE / 2, async { tokio::join!(work, skip).0 });
+    let both = timeout(2 * MINUTE, async { tokio::join!(work, skip).0 });
     both.await.expect("the call has a deadline").err().expect("the call fails")
 }
 
@@ -55,7 +55,7 @@ async fn when_a_node_vanishes_in_a_write_another_one_takes_the_session() {
             }
         };
         tokio::select! { () = silent => {}, () = write => {} }
-        let opened = timeout(MINUTE / 2, survivor.open("a/b")).await.expect("the lock is freed");
+        let opened = timeout(MINUTE, survivor.open("a/b")).await.expect("the lock is freed");
         assert_eq!(opened.unwrap().1, ["kept"]);
     })
     .await;
@@ -103,7 +103,8 @@ async fn writes_are_synced_and_read_committed_whatever_the_defaults_of_the_serve
         let mut unfit = url::Url::parse(url).unwrap();
         let defaults = "-c default_transaction_isolation=serializable -c synchronous_commit=off";
         unfit.query_pairs_mut().append_pair("options", defaults);
-        let store = DatabaseSessions::open(&open(unfit.as_str(), MINUTE).await).await.unwrap();
+        let store =
+            DatabaseSessions::open(&open(unfit.as_str(), Duration::MAX).await).await.unwrap();
         store.open("a/b").await.unwrap().0.append(vec!["one".into()]).await.unwrap();
 
         let other = open(url, MINUTE).await;
@@ -122,6 +123,52 @@ async fn writes_are_synced_and_read_committed_whatever_the_defaults_of_the_serve
             ADD CHECK (current_setting('synchronous_commit') = 'on') NOT VALID";
         other.pool().execute(synced).await.unwrap();
         log.append(vec!["two".into()]).await.unwrap();
+    })
+    .await;
+}
+
+/// A limit on silence. The server's own clock takes part, so it is real, and long enough for a busy machine.
+const SILENCE_MAX: Duration = Duration::from_secs(9);
+
+#[tokio::test]
+async fn calls_outlast_the_deadline_while_the_server_works_on_them_even_if_the_pool_is_exhausted() {
+    on_postgres("slow", async |url| {
+        let mut options = DatabaseOptions::new(url.parse().unwrap());
+        (options.operation_within, options.acquire_within) = (SILENCE_MAX, MINUTE);
+        options.connections_max = 3;
+        let database = Database::open_with(options).await.unwrap();
+        let store = DatabaseSessions::open(&database).await.unwrap();
+        let (memory, spaces) = (Memory::open(&database).await.unwrap(), ["s".to_owned()]);
+        memory.remember(Note::new("s", "1", "tea")).await.unwrap();
+        let mut log = store.open("a/b").await.unwrap().0;
+
+        let other = open(url, MINUTE).await;
+        let slow = "ALTER TABLE agent_record ADD CHECK (pg_sleep(0.1)::text = '')";
+        other.pool().execute(slow).await.unwrap();
+        let mut maintenance = other.begin().await.unwrap();
+        maintenance.execute("LOCK TABLE agent_note").await.unwrap();
+        let append = async {
+            let appended = log.append(vec!["slow".into(); 110]).await;
+            maintenance.commit().await.unwrap();
+            appended
+        };
+        let note = Note::new("s", "2", "coffee");
+        let (appended, written, read) =
+            tokio::join!(append, memory.remember(note), memory.recall(&spaces, "tea"));
+        assert_eq!((appended, written, read.map(|it| it.notes.len())), (Ok(()), Ok(()), Ok(1)));
+        assert_eq!(store.open("a/b").await.unwrap().1.len(), 110);
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_call_on_a_silent_connection_fails_although_the_server_answers_on_others() {
+    on_postgres("half", async |url| {
+        let relay = Relay::start(url).await;
+        let store = DatabaseSessions::open(&open(&relay.url, SILENCE_MAX).await).await.unwrap();
+        drop(relay.silence_at(Moment::After("FROM agent_")));
+        has(timeout(MINUTE, store.busy()).await.unwrap().unwrap_err(), "did not respond within 9s");
+        store.busy().await.unwrap();
     })
     .await;
 }
