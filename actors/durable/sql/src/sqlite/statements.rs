@@ -4,6 +4,8 @@
 //! loop is always the list of the request, which gives the rows their order without a sort.
 //!
 //! SQLite would compile a statement with `LIMIT $1` again for each call. `LIMIT +$1` avoids that.
+//!
+//! In newer releases of SQLite, JSON that leaves a subquery is plain text. It needs `json(..)` to be nested.
 
 /// Expands to the columns of a row of mail `m`.
 macro_rules! mail {
@@ -107,12 +109,12 @@ pub(super) const READ_MAIL: &str = concat!(
 
 pub(super) const READ_SHARDS: &str = "
     SELECT json_array(
-        (SELECT json_group_array((SELECT stamp FROM umbel_shard WHERE kind = $1 AND shard = w.value))
-            FROM json_each($2) w),
-        (SELECT json_group_array((SELECT due FROM umbel_mail INDEXED BY umbel_mail_due
+        json((SELECT json_group_array((SELECT stamp FROM umbel_shard WHERE kind = $1 AND shard = w.value))
+            FROM json_each($2) w)),
+        json((SELECT json_group_array((SELECT due FROM umbel_mail INDEXED BY umbel_mail_due
                 WHERE kind = $1 AND shard = w.value AND due > $7 AND due < 9223372036854775807
                 ORDER BY due LIMIT 1))
-            FROM json_each($5) w))";
+            FROM json_each($5) w)))";
 
 pub(crate) const EVENTS: &str = "
     SELECT json_group_array(json_array(shard, events)), '' FROM umbel_shard WHERE kind = $1
