@@ -119,7 +119,7 @@ pub enum Deployment {
 }
 
 /// The reason why a call of a [`Store`] has failed. It can have taken effect only after
-/// [`Unknown`](Self::Unknown).
+/// [`Unknown`](Self::Unknown) and [`Malformed`](Self::Malformed).
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum StoreError {
@@ -138,6 +138,11 @@ pub enum StoreError {
     /// The database refuses a value of the commit, for example because of a unique index.
     #[error("the database has rejected a value: {0}")]
     Rejected(String),
+    /// The database has answered, and the store cannot read the result. Waiting does not help.
+    #[error(
+        "the database has returned a malformed result ({0}): undo edits of its tables and functions, or upgrade Umbel"
+    )]
+    Malformed(String),
 }
 
 /// Returns the shard of a key. This never changes, because the database has mail and events by shard.

@@ -153,7 +153,7 @@ impl SqlStore {
     ///
     /// It outlasts any outage of the database. It logs an error and returns only if a page has failed eight
     /// times in a row, which takes about six seconds, if the name or the cursor is unusable, or if the
-    /// database was closed.
+    /// database was closed or returns a malformed result.
     ///
     /// From this call on, `umbel status` and the metrics report the projection if it stops or falls behind,
     /// also while no process runs it. To retire it, set its `umbel_cursor.followed` to 0.
@@ -173,7 +173,7 @@ impl SqlStore {
                     }
                 }
                 Err(why) if self.database().is_closed() => return why,
-                Err(ProjectError::Store(why)) => {
+                Err(ProjectError::Store(why)) if !matches!(why, StoreError::Malformed(_)) => {
                     if outages == 0 {
                         tracing::warn!(kind, name, %why, "a projection waits for the database");
                     }

@@ -141,5 +141,5 @@ fn is_cut(rows: &[Row]) -> bool {
 
 /// Returns the error for a result that the store's statements cannot give. The call has succeeded.
 pub(crate) fn malformed(why: impl ToString) -> StoreError {
-    StoreError::Unknown(format!("its result is malformed: {}", why.to_string()))
+    StoreError::Malformed(why.to_string())
 }

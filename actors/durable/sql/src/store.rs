@@ -9,8 +9,8 @@ use thiserror::Error;
 use umbel_database::sqlx::{self, AnyConnection, Executor};
 use umbel_database::{Database, DatabaseKind, MigrateError, Migration, OpenError, OperationError};
 use umbel_derive::DebugAsDisplay;
-use umbel_durable::Letter;
-use umbel_durable::store::{Deployment, Posted, shard_of};
+use umbel_durable::store::{Deployment, Posted, Read, shard_of};
+use umbel_durable::{Letter, Store, StoreError};
 
 use crate::lock::Lock;
 use crate::postgres::{self, Postgres};
@@ -102,6 +102,9 @@ pub enum OpenStoreError {
         "the tables of durable actors have version {0}, which this program does not know; upgrade Umbel"
     )]
     Newer(u32),
+    /// The store cannot read the result of a trial query.
+    #[error(transparent)]
+    Malformed(StoreError),
 }
 
 impl SqlStore {
@@ -135,7 +138,13 @@ impl SqlStore {
             if let Some(&version) = database.migrate(MODULE, MIGRATIONS).await?.ahead.last() {
                 return Err(OpenStoreError::Newer(version));
             }
-            Ok(Self(Arc::new(Inner { database, postgres, lock: Mutex::default() })))
+            let store = Self(Arc::new(Inner { database, postgres, lock: Mutex::default() }));
+            // The program's build chooses the release of SQLite. Any other failure can pass by itself.
+            let trial = Read { stamps: vec![0], mail: vec![0], ..Read::default() };
+            if let Err(why @ StoreError::Malformed(_)) = store.read(&trial).await {
+                return Err(OpenStoreError::Malformed(why));
+            }
+            Ok(store)
         })
     }
 

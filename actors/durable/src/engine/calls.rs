@@ -13,11 +13,13 @@ use super::batch::{BATCH_TURNS_MAX, Done};
 use super::ending::Ending;
 use super::shard::MOVING;
 use super::{Engine, Note, Output};
-use crate::DurableError::{Failed, Unavailable, Unknown};
+use crate::DurableError::{Failed, Unavailable, Unknown, Unreadable};
 use crate::limits::reason;
 use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
-use crate::store::{Claimed, Commit, Fence, NEVER, Posted, Read, Snapshot, StoreError, shard_of};
+use crate::store::{
+    Claimed, Commit, Fence, NEVER, Posted, Read, Snapshot, StoreError, shard_of, shards,
+};
 
 /// The pauses between the calls during an outage.
 const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(20), Duration::from_millis(500));
@@ -137,17 +139,50 @@ impl Engine {
         if self.flight.outage.replace(why.to_string()).is_none() {
             self.note(Note::Outage(why.to_string()));
         }
+        let is_malformed = matches!(why, StoreError::Malformed(_));
         match &call {
             Call::Claim { .. } => {}
             Call::Read(read) => {
                 self.put_back();
                 self.read_again(read, 0);
             }
+            // A repetition would get the same result.
+            Call::Commit(_) if is_malformed => return self.abandon_batch(&why.to_string()),
             Call::Commit(_) => {
                 self.flight.is_in_doubt |= matches!(why, StoreError::Unknown(_));
                 self.flight.call = Some(call);
             }
         }
+        if is_malformed {
+            self.fail_waiting(&why.to_string());
+        }
+    }
+
+    /// Fails the requests that wait for the store. None of them has been in a commit.
+    fn fail_waiting(&mut self, why: &str) {
+        let outcome = Outcome::Failed(Unreadable(why.into()));
+        for number in shards() {
+            self.dismiss(number, |job| matches!(job, Job::Request(_)), &outcome);
+        }
+        for done in self.take_pending(|_| true) {
+            self.abandon(done, why, outcome.clone());
+        }
+    }
+
+    /// Ends the turns of a commit that may have taken effect, and may still do so until the next claim.
+    fn abandon_batch(&mut self, why: &str) {
+        self.flight.is_in_doubt = false;
+        for done in take(&mut self.flight.batch) {
+            self.abandon(done, why, Outcome::Failed(Unknown(why.into())));
+        }
+    }
+
+    /// Ends a turn that the store has not confirmed, and drops the memory that has its changes.
+    fn abandon(&mut self, done: Done, why: &str, outcome: Outcome) {
+        if self.is_current(&done) {
+            self.lose(done.shard, why);
+        }
+        self.finish(done.job, outcome);
     }
 
     fn committed(&mut self, commit: &Commit) {
@@ -228,14 +263,7 @@ impl Engine {
     fn refused(&mut self, why: &StoreError) {
         let len = self.flight.batch.len();
         if self.flight.is_in_doubt && !self.omits(Safeguard::DoubtStays) {
-            // The earlier try may have taken effect, and may still do so until the next claim.
-            let why = format!("{why}, after a commit whose outcome was lost");
-            for done in take(&mut self.flight.batch) {
-                if self.is_current(&done) {
-                    self.lose(done.shard, &why);
-                }
-                self.finish(done.job, Outcome::Failed(Unknown(why.clone())));
-            }
+            self.abandon_batch(&format!("{why}, after a commit whose outcome was lost"));
         } else if let StoreError::Fenced { shard } = why {
             self.put_back();
             self.fenced(*shard);

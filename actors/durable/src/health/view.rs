@@ -116,7 +116,9 @@ async fn change(shared: &Shared, call: Stored<'_, u64>) -> Result<Value, String>
     let result = bounded(CHANGE_WITHIN, call).await;
     shared.health.changed.notify_one();
     result.map(Value::from).map_err(|why| match why {
-        StoreError::Unknown(_) => format!("the change may still take effect, because {why}"),
+        StoreError::Unknown(_) | StoreError::Malformed(_) => {
+            format!("the change may still take effect, because {why}")
+        }
         _ => format!("nothing was changed, because {why}"),
     })
 }

@@ -31,6 +31,8 @@ pub(crate) struct Bench {
 #[derive(Debug, Default)]
 pub(crate) struct Faults {
     pub(crate) is_down: bool,
+    /// True if calls take effect, and their results cannot be read.
+    pub(crate) is_malformed: bool,
     /// The number of further commits that take effect, and whose answers are lost.
     pub(crate) lost_answers: usize,
     /// A commit is rejected if one of its states contains this text.
@@ -74,6 +76,9 @@ impl Bench {
             }
             let result = call().await;
             sleep(LATENCY).await;
+            if self.faults.lock().is_malformed {
+                return Err(StoreError::Malformed("a row is missing".into()));
+            }
             result
         })
     }

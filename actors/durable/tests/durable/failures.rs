@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
-use umbel::durable::DurableError::{Failed, Unavailable, Unknown};
+use umbel::durable::DurableError::{Failed, Unavailable, Unknown, Unreadable};
 use umbel::durable::Options;
 use umbel::durable::store::{NEVER, shard_of};
 
@@ -130,4 +130,32 @@ async fn a_value_that_the_database_rejects_fails_only_its_own_turn() {
     until(|| stage.bench.mail(KIND).iter().all(|it| it.mail.due == NEVER)).await;
     assert_eq!(stage.texts("b"), ["good", "fine"]);
     assert!(stage.actors.dead(None).await.unwrap()[0].error.contains("contains bad"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_malformed_result_fails_requests_at_once_and_only_that_of_a_commit_leaves_a_doubt() {
+    let stage = Stage::new().await;
+    for (key, steps) in [("reader", vec![]), ("writer", vec![push(2)])] {
+        let writes = !steps.is_empty();
+        stage.play(key, [push(1)]).await;
+        // After a read, the next call is the commit.
+        stage.play(key, []).await;
+        stage.bench.faults.lock().is_malformed = true;
+        let began = Instant::now();
+        let first = stage.actors.ask(key, steps).await;
+        assert!(
+            matches!((&first, writes), (Err(Unknown(_)), true) | (Err(Unreadable(_)), false)),
+            "{first:?}"
+        );
+        for key in [key, "new"] {
+            let later = stage.actors.ask_once(key, "id", vec![push(3)]).await;
+            assert!(
+                matches!(&later, Err(Unreadable(why)) if why.contains("malformed")),
+                "{later:?}"
+            );
+        }
+        assert!(began.elapsed() < SECOND);
+        stage.bench.faults.lock().is_malformed = false;
+        assert_eq!(stage.play(key, [push(4)]).await.concat(), if writes { "124" } else { "14" });
+    }
 }
