@@ -75,7 +75,7 @@ pub trait Home<Form> {
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum StartError {
-    /// The store cannot serve this deployment.
+    /// The store cannot serve this deployment, or other nodes run the kind with another database.
     #[error("{0}")]
     Store(String),
     /// The name, the format or an option of a kind is wrong.
@@ -176,7 +176,7 @@ impl Durables {
         }
         drop(running);
         match &self.shared.cluster {
-            Some(cluster) => cluster.host(kind, inbox).await.map_err(not_started),
+            Some(cluster) => cluster.host(kind, inbox, self.shared.store.clone()).await,
             None => Ok(()),
         }
     }

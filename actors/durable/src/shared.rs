@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use umbel_actors::__private::rendezvous::mixed;
 use umbel_actors::System;
 
+use crate::durables::StartError;
 use crate::health::Health;
 use crate::inbox::Inbox;
 use crate::probe::Probe;
@@ -18,8 +19,14 @@ use crate::store::Store;
 /// The nodes that share the shards. A cluster only says which node should claim a shard, and the store
 /// decides which one holds it.
 pub trait Cluster: Send + Sync + 'static {
-    /// Lets the cluster [grant](Inbox::grant) shards of a kind to this node.
-    fn host(&self, kind: &'static str, inbox: Arc<Inbox>) -> BoxFuture<'_, Result<(), String>>;
+    /// Lets the cluster [grant](Inbox::grant) shards of a kind to this node, if the other holders have the
+    /// same store.
+    fn host(
+        &self,
+        kind: &'static str,
+        inbox: Arc<Inbox>,
+        store: Arc<dyn Store>,
+    ) -> BoxFuture<'_, Result<(), StartError>>;
 
     /// Sends a request to the holder of its key, once.
     fn send(

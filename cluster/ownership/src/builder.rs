@@ -91,7 +91,7 @@ impl OwnershipBuilder {
     /// fixed name. This replaces [`voters`](Self::voters) and [`storage`](Self::storage), on every node.
     ///
     /// The database then decides who leads. If it is away for three quarters of the [lease](Self::lease),
-    /// all owned actors stop until it returns.
+    /// all owned actors stop until it returns. A node with another database than the leader does not start.
     pub fn shared_log(self, log: impl SharedLog) -> Self {
         Self { log: Some(Box::new(log)), ..self }
     }
@@ -153,6 +153,11 @@ impl OwnershipBuilder {
             let Self {
                 node, storage, log, lease, move_within, start_within, may_form, probe, ..
             } = self;
+            // A simulated world has only one database, and its faults are planned for fixed times.
+            let leads_after = match node.simulation() {
+                Some(_) => Duration::ZERO,
+                None => GREETING.min(start_within / 2),
+            };
             let links = Links::new(node.id().name, node.system().random());
             let handle = node.extend(links.clone()).await.map_err(|why| match why {
                 ExtendError::NameTaken(_) => StartError::AlreadyStarted,
@@ -164,7 +169,7 @@ impl OwnershipBuilder {
                 lease,
                 move_within,
                 first_voters,
-                log: log.map(|log| Client::new(log, lease)),
+                log: log.map(|log| Client::new(log, lease, leads_after)),
                 runtime,
                 links,
                 state,
@@ -178,16 +183,19 @@ impl OwnershipBuilder {
             };
             let (started, outcome) = oneshot::channel();
             let mut root = tokio::spawn(root::run(shared.clone(), handle, voter, outcome));
+            let refusal = || shared.log.as_ref().and_then(Client::refusal);
             let has_lease = tokio::select! {
                 biased;
                 _ = &mut root => return Err(StartError::Stopping),
+                _ = shared.until(|_| refusal()), if shared.log.is_some() => false,
                 waited = timeout(start_within, wait_for_lease(&shared, may_form)) => waited.is_ok(),
             };
             if !has_lease {
                 let why = missing_voters(&shared, may_form);
                 drop(started);
                 let _ = root.await;
-                return Err(StartError::NoQuorum { waited: start_within, why });
+                let late = StartError::NoQuorum { waited: start_within, why };
+                return Err(refusal().map_or(late, StartError::SharedLog));
             }
             let _ = started.send(());
             for peer in
@@ -242,9 +250,15 @@ pub(crate) fn has_dev_name(node: &Node) -> bool {
 
 async fn wait_for_lease(shared: &Shared, may_form: bool) {
     loop {
+        let started = async {
+            shared.until(|state| state.session()).await;
+            if let Some(log) = &shared.log {
+                log.start().await;
+            }
+        };
         tokio::select! {
             biased;
-            _ = shared.until(|state| state.session()) => return,
+            () = started => return,
             () = sleep(PROGRESS_INTERVAL) => {}
         }
         let awaited = if shared.log.is_some() { "a leader" } else { "the voters" };

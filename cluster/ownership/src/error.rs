@@ -29,7 +29,7 @@ pub enum StartError {
         "this node is a voter: give it a disk with `.storage(Arc::new(DirStorage::open(path).await?))`"
     )]
     NoStorage,
-    /// The shared log cannot serve this node.
+    /// The shared log cannot serve this node, cannot be read, or is not that of the cluster's leader.
     #[error("cannot use the shared log: {0}")]
     SharedLog(String),
     /// The lease is out of range.

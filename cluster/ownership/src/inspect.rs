@@ -129,12 +129,17 @@ fn no_quorum(me: &NodeName, outage: &Outage) -> Trouble {
             "The database of the shared log is down, read-only or too slow, or this node is cut from it.",
             "Repair the database, or the path to it. The nodes then go on by themselves.",
         ),
+        Outage::OtherLog(_) => (
+            "This node has another database than the rest of the cluster.",
+            "Restart it with the URL of the cluster's database.",
+        ),
         Outage::SharedLog(None) => (
             "This node is cut off from the leader, or the database has just gone back.",
             "Check the links of this node: `umbel links`. After a restore, wait for one lease.",
         ),
     };
-    let of = if let Outage::SharedLog(_) = outage { "" } else { " of the voters" };
+    let of =
+        if let Outage::SharedLog(_) | Outage::OtherLog(_) = outage { "" } else { " of the voters" };
     Trouble {
         rule: "no_quorum",
         title: format!("{me} reaches no leader{of}."),

@@ -40,6 +40,7 @@
 mod balancing;
 mod builder;
 mod clean_up;
+mod database;
 pub mod entities;
 mod error;
 mod follower;
@@ -86,6 +87,7 @@ pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, Vot
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::database::{DATABASE, Marks, require_database};
     pub use crate::entities::root::locate;
     pub use crate::entities::shard_of;
     pub use crate::shared_log::{Found, LogError, Write};

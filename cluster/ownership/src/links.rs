@@ -11,6 +11,7 @@ use umbel_cluster::{Extension, ExtensionHandle, PacketError};
 use umbel_grants::Name;
 use umbel_protocol::{NodeId, NodeName};
 
+use crate::database::{Lookup, Report};
 use crate::packet::{Answer, Packet, Path, Reign, Relayed, Request, Status, Update};
 use crate::quorum::format::{decode, encode};
 use crate::quorum::{Quorum, Wire};
@@ -38,6 +39,7 @@ pub(crate) struct Links {
     /// The path to the leader of this node's group, if one is known.
     pub(crate) leader: watch::Sender<Option<(Path, Reign)>>,
     pub(crate) requests: Requests,
+    pub(crate) lookups: Requests<Report>,
     pub(crate) receivers: RwLock<Receivers>,
     /// The states that leaving nodes have lost, by the name of their entities.
     pub(crate) losses: Mutex<BTreeMap<Name, u64>>,
@@ -50,6 +52,7 @@ pub(crate) struct Receivers {
     /// The group that this node leads, and its requests with their senders and ids.
     pub(crate) leader: Option<(u64, mpsc::Sender<Call>)>,
     pub(crate) follower: Option<mpsc::Sender<(u64, Update)>>,
+    pub(crate) lookups: Option<mpsc::Sender<(Path, Lookup)>>,
 }
 
 /// A request that has reached the leader.
@@ -64,7 +67,8 @@ impl Links {
         let (handle, leader, receivers, losses) = Default::default();
         let roster = Mutex::new(Roster::new(me.clone()));
         let requests = Requests::new(random);
-        Arc::new(Self { me, handle, roster, leader, requests, receivers, losses })
+        let lookups = Requests::new(random);
+        Arc::new(Self { me, handle, roster, leader, requests, lookups, receivers, losses })
     }
 
     /// Returns the status of this node.
@@ -275,6 +279,12 @@ impl Links {
             }
             Packet::Lost { entities, states } => self.count_loss(&from.node, entities, states),
             Packet::Answer { id, answer } => self.requests.complete(id, answer),
+            Packet::Report { id, report } => self.lookups.complete(id, report),
+            Packet::Lookup(lookup) => {
+                if let Some(lookups) = &self.receivers.read().lookups {
+                    return lookups.try_send((from.clone(), lookup)).map_err(|_| PacketError::Full);
+                }
+            }
             Packet::Update { group, update } => {
                 if let Some(follower) = &self.receivers.read().follower {
                     return follower.try_send((group, update)).map_err(|_| PacketError::Full);

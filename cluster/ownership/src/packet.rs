@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 use umbel_grants::{Name, Refusal, SessionId};
 use umbel_protocol::NodeName;
 
+use crate::database::{Lookup, Report};
+
 /// A packet from one node to another, or to itself.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Packet {
@@ -36,6 +38,13 @@ pub(crate) enum Packet {
     Lost {
         entities: Name,
         states: u64,
+    },
+    /// Asks a node to look for a mark in its database. Older nodes are not asked.
+    Lookup(Lookup),
+    /// The answer to a lookup.
+    Report {
+        id: u64,
+        report: Report,
     },
 }
 

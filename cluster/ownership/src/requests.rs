@@ -11,7 +11,7 @@ use umbel_grants::{Command, Refusal};
 
 use crate::clean_up::on_drop;
 use crate::links::Links;
-use crate::packet::{Answer, Packet, Request};
+use crate::packet::{Answer, Packet, Path, Request};
 use crate::quorum::format::encode;
 use crate::seeker::ROUND;
 
@@ -21,14 +21,14 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The requests that wait for an answer.
-pub(crate) struct Requests {
+pub(crate) struct Requests<A = Answer> {
     next: AtomicU64,
-    waiting: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
+    waiting: Mutex<BTreeMap<u64, oneshot::Sender<A>>>,
     /// Notified while a request is overdue.
     pub(crate) doubts: Notify,
 }
 
-impl Requests {
+impl<A> Requests<A> {
     /// Creates the list. `first` is random, so that no answer to an earlier process fits.
     pub(crate) fn new(first: u64) -> Self {
         Self { next: AtomicU64::new(first), waiting: Mutex::default(), doubts: Notify::new() }
@@ -48,7 +48,17 @@ impl Requests {
         }
     }
 
-    pub(crate) fn complete(&self, id: u64, answer: Answer) {
+    /// Sends a request under a new id, and waits for its answer. Returns `None` if `send` returns `false`.
+    /// The caller limits the time.
+    pub(crate) async fn call(&self, send: impl FnOnce(u64) -> bool) -> Option<A> {
+        let id = self.next_id();
+        let (caller, answer) = oneshot::channel();
+        self.waiting.lock().insert(id, caller);
+        let _waiting = on_drop(|| drop(self.waiting.lock().remove(&id)));
+        if send(id) { answer.await.ok() } else { None }
+    }
+
+    pub(crate) fn complete(&self, id: u64, answer: A) {
         if let Some(caller) = self.waiting.lock().remove(&id) {
             let _ = caller.send(answer);
         }
@@ -62,17 +72,19 @@ impl Links {
         let Some((leader, reign)) = leaders.borrow_and_update().clone() else {
             return Answer::NotExecuted;
         };
-        let id = self.requests.next_id();
-        let (caller, answer) = oneshot::channel();
-        self.requests.waiting.lock().insert(id, caller);
-        let _waiting = on_drop(|| drop(self.requests.waiting.lock().remove(&id)));
-        if self.send(&leader, Packet::Request { group: reign.group, id, request }).is_err() {
-            return Answer::NotExecuted;
-        }
         tokio::select! {
             biased;
-            Ok(answer) = answer => answer,
+            answer = self.ask_leader(&leader, reign.group, request) => answer,
             _ = leaders.wait_for(|it| it.as_ref().is_none_or(|it| it.1 != reign)) => Answer::Unknown,
+        }
+    }
+
+    /// Sends one request to the leader of any group.
+    pub(crate) async fn ask_leader(&self, leader: &Path, group: u64, request: Request) -> Answer {
+        let send = |id| self.send(leader, Packet::Request { group, id, request }).is_ok();
+        tokio::select! {
+            biased;
+            answer = self.requests.call(send) => answer.unwrap_or(Answer::NotExecuted),
             () = self.requests.time_out() => Answer::Unknown,
         }
     }

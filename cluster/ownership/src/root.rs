@@ -11,11 +11,12 @@ use umbel_cluster::ExtensionHandle;
 use umbel_grants::Grants;
 
 use crate::clean_up::on_drop;
+use crate::packet::Status;
 use crate::probe::Safeguard;
 use crate::shared::Shared;
 use crate::voter::Voter;
 use crate::voters::{SECOND_QUORUM_ADVICE, SecondQuorum, second_quorum};
-use crate::{follower, inbox, seeker, session, shared_log, supervised};
+use crate::{database, follower, inbox, seeker, session, shared_log, supervised};
 
 /// Interval at which a node looks for the leader of another group.
 const RIVAL_INTERVAL: Duration = Duration::from_millis(500);
@@ -55,6 +56,15 @@ pub(crate) async fn run(
                 (None, None) => pending().await,
             }
         };
+        let keep_table = async {
+            tokio::select! {
+                biased;
+                why = shared_log::refused(&shared) => Some(why),
+                () = database::serve(&shared) => None,
+                () = vote => None,
+            }
+        };
+        let mut refusal = None;
         // In random order: a busy part could use up the task's budget before each later one.
         let yields = tokio::select! {
             () = &mut stopped => false,
@@ -62,12 +72,24 @@ pub(crate) async fn run(
             () = shared.links.run() => false,
             () = seeker::run(&shared.links), if !shared.omits(Safeguard::Relay) => false,
             () = follower::run(&shared) => false,
-            () = vote => false,
+            why = keep_table => {
+                refusal = why;
+                false
+            }
             () = outranked(&shared) => true,
         };
         let forms_after = voter.as_ref().and_then(|it| it.forms_after);
         if let Some(voter) = voter.take() {
             voter.stop().await;
+        }
+        if let Some(why) = refusal {
+            tracing::error!(target: "umbel", why, "this node cannot use its shared log, and runs no owned actors");
+            // No other node may take the index of this table for that of its own log.
+            shared.links.update(|it| *it = Status { is_leaving: true, ..Status::default() });
+            shared.links.handle.write().take();
+            shared.links.leader.send_replace(None);
+            // Operators see the reason until the node stops.
+            return stopped.await;
         }
         if !yields {
             return;

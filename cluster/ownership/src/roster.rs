@@ -57,6 +57,8 @@ pub(crate) enum Outage {
     NoLeader,
     /// The cluster has no voters. Contains the failure of this node's calls of the database.
     SharedLog(Option<String>),
+    /// This node has ended its ownership, because its log is not that of the cluster.
+    OtherLog(String),
 }
 
 impl Roster {
@@ -231,7 +233,9 @@ impl fmt::Display for Outage {
             }
             Self::LeaderAbsent(leader) => write!(f, "no link with the leader {leader}"),
             Self::NoLeader => f.write_str("no leader among the voters that it reaches"),
-            Self::SharedLog(Some(why)) => write!(f, "no use of the shared log ({why})"),
+            Self::SharedLog(Some(why)) | Self::OtherLog(why) => {
+                write!(f, "no use of the shared log ({why})")
+            }
             Self::SharedLog(None) => {
                 f.write_str("no link with a node that leads by the shared log")
             }

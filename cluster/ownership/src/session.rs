@@ -4,6 +4,7 @@ use std::future::pending;
 use std::sync::Arc;
 
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until};
 use umbel_actors::__private::owned::Lease;
@@ -11,6 +12,7 @@ use umbel_grants::{Changed, Command, Enrolment, SessionId, Tenure};
 use umbel_protocol::NodeId;
 
 use crate::clean_up::on_drop;
+use crate::database;
 use crate::holdings::Holdings;
 use crate::packet::{Answer, Request};
 use crate::shared::Shared;
@@ -38,6 +40,7 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: &NodeId) {
     let set = |holdings| {
         shared.update(|state| {
             state.holdings = holdings;
+            state.runners.databases.values().for_each(|it| it.reset());
             Changed::AnyRow
         });
     };
@@ -46,11 +49,15 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: &NodeId) {
         shared.until(|it| (lease.is_valid() && it.table.index() >= session.0).then_some(())).await;
         set(Some(Holdings::new(session, lease.clone())));
         let kinds = shared.state.lock().runners.signatures.clone();
+        // A database may be down, and no other kind should wait for it.
+        let (stored, kinds): (Vec<_>, Vec<_>) =
+            kinds.into_iter().partition(|(kind, _)| shared.database(kind).is_some());
         for (kind, signature) in kinds {
             if let Err(why) = shared.offer(session, &kind, &signature).await {
                 tracing::warn!(target: "umbel", ?kind, %why, "this node cannot offer a kind again");
             }
         }
+        join_all(stored.iter().map(|(kind, _)| database::offer_again(shared, session, kind))).await;
         pending().await
     };
     tokio::select! {

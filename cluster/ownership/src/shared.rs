@@ -17,6 +17,7 @@ use umbel_cluster::Node;
 use umbel_grants::{Changed, Grants, Key, Kind, Name, SessionId, Signature};
 use umbel_protocol::NodeName;
 
+use crate::database::Database;
 use crate::entities::{Families, Gates};
 use crate::holding::Runner;
 use crate::holdings::Holdings;
@@ -71,6 +72,8 @@ pub(crate) struct Runners {
     pub(crate) offered: BTreeMap<Kind, Arc<dyn Runner>>,
     /// The types of the offered kinds.
     pub(crate) signatures: BTreeMap<Kind, Signature>,
+    /// The databases that all nodes with a kind must share, by the name of the kind.
+    pub(crate) databases: BTreeMap<String, Arc<Database>>,
     /// The actors of the claims in progress, by their tokens.
     pub(crate) claimed: BTreeMap<u64, Arc<dyn Runner>>,
 }
@@ -89,6 +92,9 @@ impl Shared {
 
     /// Returns the reason why this node reaches no leader, or `None` if it reaches one.
     pub(crate) fn outage(&self) -> Option<Outage> {
+        if let Some(why) = self.log.as_ref().and_then(Client::refusal) {
+            return Some(Outage::OtherLog(why));
+        }
         let outage = self.links.outage(&self.first_voters)?;
         Some(self.log.as_ref().map_or(outage, |log| Outage::SharedLog(log.failure())))
     }

@@ -5,6 +5,7 @@
 //! voters would. The other nodes watch the stamp, and claim it when it stands still.
 
 mod client;
+mod comparison;
 mod records;
 mod recovery;
 mod watch;
@@ -18,6 +19,7 @@ use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 
 pub(crate) use self::client::Client;
+pub(crate) use self::comparison::refused;
 use self::records::{Head, Pen};
 use self::watch::{Candidate, Watch};
 pub(crate) use self::writer::Writer;
@@ -79,6 +81,8 @@ pub enum LogError {
     Fenced,
     /// The call may have taken effect, or may still do so.
     Failed(String),
+    /// The call may have taken effect, and its result cannot be read.
+    Malformed(String),
 }
 
 /// Watches the leader, and leads when it is this node's turn, for ever.
@@ -89,7 +93,7 @@ pub(crate) async fn run(shared: &Shared, client: &Client) {
         wait_for_turn(shared, client).await;
         match lead(shared, client, &mut has_resigned).await {
             Ok(()) | Err(LogError::Fenced) => {}
-            Err(LogError::Failed(why)) => {
+            Err(LogError::Failed(why) | LogError::Malformed(why)) => {
                 client.fails(why);
                 sleep(ABSTENTION).await;
             }
@@ -108,13 +112,23 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
     loop {
         // The index comes first, so that a log that has not gone back is at least as long.
         let index = shared.index();
+        let newest = comparison::newest_peer(shared, client);
         match Head::read(shared, client).await {
             Ok((stamp, head)) => {
                 if watch.has_moved(stamp) {
                     client.works();
                 }
-                let candidate = candidate(shared, index, head.as_ref());
-                if watch.observe(pause, stamp, head.as_ref(), &candidate) {
+                let mut candidate = candidate(shared, index, head.as_ref());
+                if newest.is_some() {
+                    // A running node leads first, so that this one can compare its log.
+                    candidate.rank = usize::MAX;
+                }
+                let is_due = watch.observe(pause, stamp, head.as_ref(), &candidate);
+                if comparison::is_pending(shared, client) {
+                    watch.postpone();
+                } else if is_due
+                    && comparison::covers(client, head.map_or(0, |it| it.index), newest)
+                {
                     let Some(voter) = voter(shared) else { return };
                     client.fails(format!("node {voter} uses voters, so no node leads by the log"));
                 }
@@ -150,6 +164,9 @@ fn voter(shared: &Shared) -> Option<impl fmt::Display> {
 /// Claims the log, and leads until this node resigns or another one claims it.
 async fn lead(shared: &Shared, client: &Client, has_resigned: &mut bool) -> Result<(), LogError> {
     let (mut pen, mut table) = Pen::claim(shared, client).await?;
+    if !comparison::covers(client, pen.head.index, comparison::newest_peer(shared, client)) {
+        return Ok(());
+    }
     recovery::run(shared, &mut pen, &mut table).await?;
     let (writer, jobs) = Writer::new(table, patience(shared));
     let resigns = || {

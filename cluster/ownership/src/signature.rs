@@ -30,8 +30,8 @@ pub(crate) fn of<K: DeserializeOwned, M: Message>() -> Signature {
 }
 
 impl Shared {
-    /// Offers a kind in a session, unless another node has it with other types. Returns the index of
-    /// the offer.
+    /// Offers a kind in a session, unless another node has it with other types or another database.
+    /// Returns the index of the offer.
     pub(crate) async fn offer(
         &self,
         session: SessionId,
@@ -44,6 +44,9 @@ impl Shared {
         if let Some(labelling) = labelling {
             self.catch_up(self.links.decide(labelling).await?).await;
             self.agree(kind, own).await?;
+        }
+        if let Some(database) = self.database(kind) {
+            database.check(self, session, kind).await?;
         }
         Ok(self.links.decide(Command::Offer { session, kind: kind.clone() }).await?)
     }

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use umbel::Node;
 use umbel::durable::store::{Commit, Fence, Read, State, shard_of};
 use umbel::durable::{Durables, Failure, Options, Store, StoreError, Turn};
+use umbel::ownership::Ownership;
 use umbel_sims::__private::Mutant;
 use umbel_sims::{Fault, Faults, Host, Plan, StoreFault, World};
 
@@ -252,4 +253,25 @@ fn a_call_takes_effect_although_its_answer_is_lost_or_its_caller_has_given_up() 
         sleep(Duration::from_secs(1)).await;
         assert_eq!(stamps(&host).await.unwrap()[0], Some(7));
     });
+}
+
+#[test]
+fn nodes_start_while_they_cannot_compare_their_databases_and_then_take_shards() {
+    for fault in [StoreFault::Down { ms: 20_000 }, StoreFault::Cut { node: 0, ms: 20_000 }] {
+        let program = |host: Host| async move {
+            let node = host.node().start().await?;
+            let durables = Durables::start(&Ownership::start(&node).await?, host.store()).await?;
+            durables.run::<Account>().await?.get("a").deposit(1).await?;
+            Ok::<_, Failure>(node)
+        };
+        let world = World::new(0).nodes(3, program).plan(Plan::new().at(0, fault));
+        let world = world.finally("sum", |snapshot| {
+            match snapshot.durable::<Account>().states.values().map(|it| it.cents).sum::<u64>() {
+                3 => Ok(()),
+                sum => Err(sum.to_string()),
+            }
+        });
+        let outcome = world.lasts(Duration::from_secs(25)).run_once();
+        assert!(outcome.ok, "{outcome}");
+    }
 }

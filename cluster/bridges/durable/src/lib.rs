@@ -17,6 +17,7 @@
 #![cfg(feature = "durable")]
 
 mod log;
+mod marks;
 mod nodes;
 mod shard;
 

@@ -72,9 +72,10 @@ impl SharedLog for StoreLog {
     }
 }
 
-fn error(why: StoreError) -> LogError {
+pub(crate) fn error(why: StoreError) -> LogError {
     match why {
         StoreError::Fenced { .. } => LogError::Fenced,
+        StoreError::Malformed(_) => LogError::Malformed(why.to_string()),
         why => LogError::Failed(why.to_string()),
     }
 }

@@ -10,9 +10,11 @@ use tokio::time::{Instant, timeout};
 use umbel_actors::{AskError, System};
 use umbel_durable::__private::{Cluster, Inbox, Outcome, Request};
 use umbel_durable::store::{Deployment, SHARDS, shard_of};
-use umbel_durable::{DurableError, Home};
-use umbel_ownership::{Entities, EntityOptions, Ownership};
+use umbel_durable::{DurableError, Home, StartError, Store};
+use umbel_ownership::__private::{DATABASE, require_database};
+use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
+use crate::marks::StoreMarks;
 use crate::shard::{Keys, Shard, ToShard};
 
 /// Minimum time between two searches that hints cause for a kind that no node runs.
@@ -55,16 +57,59 @@ impl Nodes {
         self.known.lock().kinds.insert(kind, shards.clone());
         Ok(shards)
     }
+
+    async fn declare(&self, kind: &'static str, inbox: &Arc<Inbox>) -> Result<(), OwnershipError> {
+        let options = EntityOptions::with_resources((inbox.clone(), self.keys.clone()));
+        let options = options.shards(SHARDS as u16).remember(self.keys.clone());
+        let shards = self.owned.entities_with(&name(kind), options).await?;
+        self.known.lock().kinds.insert(kind, shards);
+        Ok(())
+    }
+
+    /// Repeats a declaration until it is decided, or until the node stops.
+    async fn declare_later(self, kind: &'static str, inbox: Arc<Inbox>) {
+        loop {
+            tracing::warn!(
+                target: "umbel", kind,
+                "this node takes no shards until it has compared its database with the other nodes: check that all reach it"
+            );
+            let declared = tokio::select! {
+                biased;
+                () = self.owned.node().system().stopped() => return,
+                declared = self.declare(kind, &inbox) => declared,
+            };
+            match declared {
+                Ok(()) => return,
+                Err(OwnershipError::Unknown) => {}
+                Err(why) => {
+                    return tracing::error!(target: "umbel", kind, %why, "this node takes no shards");
+                }
+            }
+        }
+    }
 }
 
 impl Cluster for Nodes {
-    fn host(&self, kind: &'static str, inbox: Arc<Inbox>) -> BoxFuture<'_, Result<(), String>> {
+    fn host(
+        &self,
+        kind: &'static str,
+        inbox: Arc<Inbox>,
+        store: Arc<dyn Store>,
+    ) -> BoxFuture<'_, Result<(), StartError>> {
         Box::pin(async move {
-            let options = EntityOptions::with_resources((inbox, self.keys.clone()));
-            let options = options.shards(SHARDS as u16).remember(self.keys.clone());
-            let shards = self.owned.entities_with(&name(kind), options).await;
-            self.known.lock().kinds.insert(kind, shards.map_err(|why| why.to_string())?);
-            Ok(())
+            require_database(&self.owned, &name(kind), Box::new(StoreMarks(store)));
+            match self.declare(kind, &inbox).await {
+                Ok(()) => Ok(()),
+                // An outage of the database does not fail a start.
+                Err(OwnershipError::Unknown) if self.owned.has_lease() => {
+                    tokio::spawn(self.clone().declare_later(kind, inbox));
+                    Ok(())
+                }
+                Err(OwnershipError::Invalid { what: DATABASE, why }) => {
+                    Err(StartError::Store(format!("cannot run the durable actors `{kind}`: {why}")))
+                }
+                Err(why) => Err(StartError::NotStarted { kind, why: why.to_string() }),
+            }
         })
     }
 

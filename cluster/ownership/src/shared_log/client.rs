@@ -1,11 +1,14 @@
 //! A node's calls of the shared log, and their last failure.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use super::comparison::Comparison;
 use super::{Found, LogError, SharedLog, Write};
 
 /// A shared log whose calls have a deadline.
@@ -15,13 +18,57 @@ pub(crate) struct Client {
     failure: Mutex<Option<String>>,
     /// The last time at which this node has found that the log has gone back.
     pub(crate) went_back: Mutex<Option<Instant>>,
+    /// The time until which this node waits for its first links, and does not claim the log.
+    pub(super) listens_until: Instant,
+    pub(super) comparison: watch::Sender<Comparison>,
+    has_started: AtomicBool,
 }
 
 impl Client {
     /// Creates the client. A call on a silent connection can be repeated within the lease.
-    pub(crate) fn new(log: Box<dyn SharedLog>, lease: Duration) -> Self {
-        let (failure, went_back) = Default::default();
-        Self { log, within: (lease / 2).max(Duration::from_secs(2)), failure, went_back }
+    pub(crate) fn new(log: Box<dyn SharedLog>, lease: Duration, listening: Duration) -> Self {
+        let (failure, went_back, comparison, has_started) = Default::default();
+        let listens_until = Instant::now() + listening;
+        Self {
+            log,
+            within: (lease / 2).max(Duration::from_secs(2)),
+            failure,
+            went_back,
+            listens_until,
+            comparison,
+            has_started,
+        }
+    }
+
+    /// Ends the start of this node, once it has compared its log or has found that it cannot.
+    pub(crate) async fn start(&self) {
+        let is_over = |it: &Comparison| matches!(it, Comparison::Same | Comparison::Impossible);
+        let _ = self.comparison.subscribe().wait_for(is_over).await;
+        self.has_started.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_started(&self) -> bool {
+        self.has_started.load(Ordering::Relaxed)
+    }
+
+    /// Returns the reason why this node has given up the log for good.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        match &*self.comparison.borrow() {
+            Comparison::Refused(why) => Some(why.clone()),
+            _ => None,
+        }
+    }
+
+    /// Records an outcome, unless a more definite one is known.
+    pub(super) fn conclude(&self, outcome: Comparison) {
+        self.comparison.send_modify(|known| *known = outcome.max(std::mem::take(known)));
+    }
+
+    /// Fails the start of this node. A running node keeps trying, so that a repair needs no restart.
+    pub(super) fn cannot_read(&self, why: &str) {
+        if !self.has_started() {
+            self.conclude(Comparison::Refused(why.to_owned()));
+        }
     }
 
     /// Returns the reason why this node cannot use the log.
@@ -47,7 +94,7 @@ impl Client {
 
     pub(super) async fn read(&self, keys: &[Arc<str>]) -> Result<Found, String> {
         self.in_time(self.log.read(keys)).await.map_err(|why| match why {
-            LogError::Failed(why) => why,
+            LogError::Failed(why) | LogError::Malformed(why) => why,
             LogError::Fenced => "the database has refused a read".to_owned(),
         })
     }
@@ -61,6 +108,12 @@ impl Client {
         call: impl Future<Output = Result<T, LogError>>,
     ) -> Result<T, LogError> {
         let late = |_| format!("the database has not answered within {:?}", self.within);
-        timeout(self.within, call).await.map_err(late).map_err(LogError::Failed)?
+        match timeout(self.within, call).await.map_err(late).map_err(LogError::Failed)? {
+            Err(LogError::Malformed(why)) => {
+                self.cannot_read(&why);
+                Err(LogError::Failed(why))
+            }
+            outcome => outcome,
+        }
     }
 }

@@ -70,7 +70,8 @@ impl Head {
     ) -> Result<(Option<i64>, Option<Self>), String> {
         let found = client.read(&[HEAD.into()]).await?;
         let head = found.records.into_iter().flatten().next();
-        Ok((found.stamp, head.map(|json| Self::parse(shared, &json)).transpose()?))
+        let head = head.map(|json| Self::parse(shared, &json)).transpose();
+        Ok((found.stamp, head.inspect_err(|why| client.cannot_read(why))?))
     }
 
     fn parse(shared: &Shared, json: &str) -> Result<Self, String> {
@@ -108,7 +109,9 @@ impl<'a> Pen<'a> {
         let Head { index, batches, .. } = head.map_err(LogError::Failed)?.unwrap_or_default();
         let keys = [TABLE.into()].into_iter().chain((0..batches).map(batch));
         let records = read_all(client, stamp, keys.collect()).await?;
-        let table = replay(&records).map_err(LogError::Failed)?;
+        let table = replay(&records)
+            .inspect_err(|why| client.cannot_read(why))
+            .map_err(LogError::Failed)?;
         let (cluster, leader) = (shared.node.cluster().to_string(), shared.links.me.to_string());
         let head =
             Head { format: FORMAT, cluster, stamp, leader, index, batches, ..Head::default() };

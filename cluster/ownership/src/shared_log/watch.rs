@@ -43,6 +43,11 @@ impl Watch {
         self.stamp.is_some() && self.stamp != stamp
     }
 
+    /// Counts the wait after an invitation anew, so that candidates that cannot claim yet keep their order.
+    pub(super) fn postpone(&mut self) {
+        self.invited = None;
+    }
+
     /// Takes the result of a read, and returns whether the candidate should claim the log. `pause` is the
     /// time between two reads: that of a slow read counts against no leader.
     pub(super) fn observe(

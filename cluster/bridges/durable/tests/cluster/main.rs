@@ -1,4 +1,5 @@
-//! Durable actors and the shared log, on nodes of one process with a paused clock.
+//! Durable actors and the shared log, on nodes of one process.
 
+mod databases;
 mod log;
 mod nodes;

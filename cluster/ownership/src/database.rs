@@ -1,0 +1,261 @@
+//! The check that all nodes with one type of entities have the same database.
+//!
+//! Before a node offers the type in a session, it writes a random *mark* to its database, and asks the other
+//! nodes to look for it in theirs. A stored identity would not do: a copy of a database has it too, and a
+//! restore can remove it.
+
+mod verdict;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::{FuturesUnordered, poll_fn};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use umbel_actors::Backoff;
+use umbel_grants::{Command, Grants, Kind, Name, Refusal, SessionId};
+use umbel_protocol::NodeName;
+
+pub(crate) use self::verdict::Report;
+use self::verdict::{Stage, Verdict};
+use crate::clean_up::on_drop;
+use crate::error::OwnershipError;
+use crate::ownership::Ownership;
+use crate::packet::{Packet, Path};
+use crate::shared::Shared;
+use crate::shared_log::LogError;
+use crate::signature::NotOffered;
+
+/// The argument that [`OwnershipError::Invalid`] names if the check has failed.
+pub const DATABASE: &str = "database";
+
+/// The label of a session whose node answers lookups.
+const LABEL: &str = "$umbel/marks/1";
+
+/// Time after which a call of the database counts as failed.
+const CALL_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Time after which the answer to a lookup counts as lost.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pauses after attempts that have proved nothing.
+const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(20), Duration::from_millis(500));
+
+/// Maximum number of lookups in progress. As many again wait, and the senders of further ones try again.
+const LOOKUPS_MAX: usize = 1024;
+
+/// The place for marks in a database.
+pub trait Marks: Send + Sync + 'static {
+    /// Stores a mark. It may replace any other one.
+    fn write(&self, mark: i64) -> BoxFuture<'_, Result<(), LogError>>;
+
+    /// Returns whether the database has a mark.
+    fn has(&self, mark: i64) -> BoxFuture<'_, Result<bool, LogError>>;
+}
+
+/// The database of a type of entities, and this node's progress with its check.
+pub(crate) struct Database {
+    marks: Box<dyn Marks>,
+    own: Mutex<Report>,
+    /// Held during a check, because a node reports only one stage.
+    checking: tokio::sync::Mutex<()>,
+}
+
+/// A request to look for a mark in the database of a kind.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Lookup {
+    id: u64,
+    kind: Kind,
+    mark: i64,
+}
+
+/// Sets the database of the entities that this node declares next under a name.
+pub fn require_database(owned: &Ownership, name: &str, marks: Box<dyn Marks>) {
+    let runners = &mut owned.shared.state.lock().runners;
+    // A second declaration keeps the first runner.
+    let is_declared = |kind: &Kind| matches!(kind, Kind::Entities(it, _) if it.as_str() == name);
+    if !runners.offered.keys().any(is_declared) {
+        let (own, checking) = Default::default();
+        runners.databases.insert(name.to_owned(), Arc::new(Database { marks, own, checking }));
+    }
+}
+
+impl Shared {
+    pub(crate) fn database(&self, kind: &Kind) -> Option<Arc<Database>> {
+        let Kind::Entities(name, _) = kind else { return None };
+        self.state.lock().runners.databases.get(name.as_str()).cloned()
+    }
+}
+
+impl Database {
+    /// Forgets the check of a session that has ended.
+    pub(crate) fn reset(&self) {
+        self.own.lock().stage = Stage::Idle;
+    }
+
+    /// Returns when it is proved whether the other nodes share this database, or when the session has ended.
+    pub(crate) async fn check(
+        &self,
+        shared: &Shared,
+        session: SessionId,
+        kind: &Kind,
+    ) -> Result<(), NotOffered> {
+        let _checking = self.checking.lock().await;
+        let attempts = async {
+            let mut failures = 0_u32;
+            while self.own.lock().stage != Stage::Admitted
+                && !self.attempt(shared, session, kind).await?
+            {
+                failures = failures.saturating_add(1);
+                sleep(PAUSES.ceiling(failures)).await;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            biased;
+            () = shared.until(|it| (it.session() != Some(session)).then_some(())) => Err(Refusal::Outdated.into()),
+            checked = attempts => checked,
+        }
+    }
+
+    /// Tries one mark. Returns `false` if that has proved nothing.
+    async fn attempt(
+        &self,
+        shared: &Shared,
+        session: SessionId,
+        kind: &Kind,
+    ) -> Result<bool, NotOffered> {
+        let system = shared.node.system();
+        // The time keeps a system with a fixed seed from repeating its marks.
+        let mark = (system.random() ^ system.clock().now().as_nanos() as u64).cast_signed();
+        if in_time(self.marks.write(mark)).await?.is_none() {
+            return Ok(false);
+        }
+        self.own.lock().stage = Stage::Checking;
+        let _attempt = on_drop(|| {
+            let mut own = self.own.lock();
+            if own.stage == Stage::Checking {
+                own.stage = Stage::Idle;
+            }
+        });
+        // The log orders the labels. Of two nodes that check at once, the later one therefore asks the other.
+        shared
+            .catch_up(shared.links.decide(Command::Offer { session, kind: label() }).await?)
+            .await;
+        match self.consult(shared, kind, mark).await {
+            Verdict::Same => {
+                let mut own = self.own.lock();
+                // The end of the session may have reset the stage.
+                if own.stage == Stage::Checking {
+                    (own.stage, own.has_run) = (Stage::Admitted, true);
+                }
+                Ok(own.stage == Stage::Admitted)
+            }
+            // Another mark or a restore may have removed the mark from this database, too.
+            Verdict::Differs(node) if in_time(self.marks.has(mark)).await? == Some(true) => {
+                let why = format!(
+                    "node {node} has them in another database; give all nodes the same one"
+                );
+                Err(OwnershipError::invalid(DATABASE, why).into())
+            }
+            Verdict::Differs(_) | Verdict::Open => Ok(false),
+        }
+    }
+
+    /// Asks the other nodes for a mark, until their reports decide or all have arrived.
+    async fn consult(&self, shared: &Shared, kind: &Kind, mark: i64) -> Verdict {
+        let me = &shared.links.me;
+        let peers: BTreeSet<_> =
+            labelled(&shared.state.lock().table).filter(|it| *it != me).cloned().collect();
+        let ask = |node| async move { (look_up(shared, &node, kind, mark).await, node) };
+        let mut lookups: FuturesUnordered<_> = peers.into_iter().map(ask).collect();
+        let mut reports = Vec::new();
+        while let Some((report, node)) = lookups.next().await {
+            reports.push((node, report));
+            if report.is_some_and(Report::decides) {
+                break;
+            }
+        }
+        Verdict::of(me, *self.own.lock(), &reports)
+    }
+
+    async fn report(&self, mark: i64) -> Report {
+        let own = *self.own.lock();
+        if own == Report::default() {
+            return own;
+        }
+        Report { has_mark: in_time(self.marks.has(mark)).await.ok().flatten(), ..own }
+    }
+}
+
+/// Answers the lookups of other nodes, for ever.
+pub(crate) async fn serve(shared: &Shared) {
+    let (sender, mut lookups) = mpsc::channel(LOOKUPS_MAX);
+    shared.links.receivers.write().lookups = Some(sender);
+    let answer = |(from, Lookup { id, kind, mark }): (Path, Lookup)| async move {
+        let report = match shared.database(&kind) {
+            Some(database) => database.report(mark).await,
+            None => Report::default(),
+        };
+        // The other node tries again.
+        let _ = shared.links.send(&from, Packet::Report { id, report });
+    };
+    poll_fn(|context| lookups.poll_recv(context)).for_each_concurrent(LOOKUPS_MAX, answer).await;
+}
+
+/// Offers a kind in a new session. After a refusal, it waits for the nodes with the other database to stop.
+pub(crate) async fn offer_again(shared: &Shared, session: SessionId, kind: &Kind) {
+    let signature = || shared.state.lock().runners.signatures.get(kind).cloned();
+    let mut is_reported = false;
+    while let Some(signature) = signature()
+        && let Err(why) = shared.offer(session, kind, &signature).await
+    {
+        if !std::mem::replace(&mut is_reported, true) {
+            tracing::error!(target: "umbel", entities = %kind.name(), %why, "this node takes no shards");
+        }
+        sleep(shared.lease).await;
+    }
+}
+
+/// Returns the report of a node, or `None` if it is lost. A node without a session counts as idle.
+async fn look_up(shared: &Shared, node: &NodeName, kind: &Kind, mark: i64) -> Option<Report> {
+    let links = &shared.links;
+    let relay = links.leader.borrow().clone().map(|(path, _)| path.via.unwrap_or(path.node));
+    let path = Path { node: node.clone(), via: relay.filter(|_| links.status(node).is_none()) };
+    let send =
+        |id| links.send(&path, Packet::Lookup(Lookup { id, kind: kind.clone(), mark })).is_ok();
+    let expired = shared.until(|state| labelled(&state.table).all(|it| it != node).then_some(()));
+    tokio::select! {
+        biased;
+        report = timeout(LOOKUP_TIMEOUT, links.lookups.call(send)) => report.ok().flatten(),
+        () = expired => Some(Report::default()),
+    }
+}
+
+/// Returns the result of a call of the database, or `None` during an outage.
+async fn in_time<T>(call: BoxFuture<'_, Result<T, LogError>>) -> Result<Option<T>, OwnershipError> {
+    match timeout(CALL_TIMEOUT, call).await {
+        Ok(Ok(value)) => Ok(Some(value)),
+        Ok(Err(LogError::Malformed(why))) => Err(OwnershipError::invalid(DATABASE, why)),
+        Ok(Err(_)) | Err(_) => Ok(None),
+    }
+}
+
+/// Returns the node of each session that has the label.
+fn labelled(table: &Grants) -> impl Iterator<Item = &NodeName> {
+    let label = label();
+    table
+        .sessions()
+        .values()
+        .filter(move |it| it.kinds.contains(&label))
+        .map(|it| &it.enrolment.node.name)
+}
+
+fn label() -> Kind {
+    Kind::Actor(Name::new(LABEL).expect("the label is short"))
+}

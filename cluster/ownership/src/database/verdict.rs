@@ -1,0 +1,62 @@
+//! The decision whether a node may use its database, from the reports of the other nodes.
+
+use std::cmp::Reverse;
+
+use serde::{Deserialize, Serialize};
+use umbel_protocol::NodeName;
+
+/// The outcome of an attempt.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// No node has or can get shards with another database.
+    Same,
+    /// This node lacks the mark, and its database has precedence.
+    Differs(NodeName),
+    /// A report is missing, or a node with another database has yet to give up.
+    Open,
+}
+
+/// A node's answer to a lookup. The default is that of a node without the kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(super) stage: Stage,
+    /// True if the node was admitted in any session.
+    pub(super) has_run: bool,
+    /// `None` if the node has not read its database.
+    pub(super) has_mark: Option<bool>,
+}
+
+/// The progress of a node's check in its current session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Stage {
+    /// The node will ask all others before it takes a shard.
+    #[default]
+    Idle,
+    Checking,
+    Admitted,
+}
+
+impl Report {
+    /// Returns whether this report is enough, because all admitted nodes have one database.
+    pub(super) fn decides(self) -> bool {
+        self.stage == Stage::Admitted && self.has_mark.is_some()
+    }
+}
+
+impl Verdict {
+    /// Returns the verdict. An admitted node has precedence, then one that has run, then the lower name.
+    pub(super) fn of(me: &NodeName, own: Report, reports: &[(NodeName, Option<Report>)]) -> Self {
+        let arrived = || reports.iter().filter_map(|(node, it)| Some((node, (*it)?)));
+        let rank = |node, it: Report| (it.stage == Stage::Admitted, it.has_run, Reverse(node));
+        let first = arrived()
+            .filter(|&(node, it)| it.has_mark.is_some() && rank(node, it) > rank(me, own))
+            .max_by_key(|&(node, it)| rank(node, it));
+        let agrees = |it: Report| it.stage == Stage::Idle || it.has_mark == Some(true);
+        match first {
+            Some((node, it)) if it.has_mark == Some(false) => Self::Differs(node.clone()),
+            Some((_, it)) if it.decides() => Self::Same,
+            _ if reports.iter().all(|(_, it)| it.is_some_and(agrees)) => Self::Same,
+            _ => Self::Open,
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The check that a node has the same log as the leader.
+//!
+//! A leader of any release answers a request for the index only after a new write, with a random stamp. A
+//! node that does not find that write has another database, or a copy.
+
+use std::cmp::Reverse;
+use std::future::pending;
+
+use tokio::time::{Instant, timeout};
+use umbel_protocol::NodeName;
+
+use super::records::Head;
+use super::{Client, HEARTBEAT, voter};
+use crate::packet::{Answer, Path, Reign, Request};
+use crate::shared::Shared;
+
+/// A node's knowledge of its log. It only moves on to later variants.
+#[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Comparison {
+    #[default]
+    Open,
+    /// The node does not reach its database, or the cluster has voters. It may start, and compares later.
+    Impossible,
+    /// The node has led, or has read a write of its leader.
+    Same,
+    /// The node must end its ownership, for this reason.
+    Refused(String),
+}
+
+/// Returns when this node has a log that it must not use.
+pub(crate) async fn refused(shared: &Shared) -> String {
+    let Some(client) = &shared.log else { return pending().await };
+    let mut leaders = shared.links.leader.subscribe();
+    loop {
+        if let Some(leader) = authority(shared, client) {
+            let mut outcome = compare(shared, client, &leader).await;
+            // A restore between the two reads can hide one write.
+            if let Comparison::Refused(_) = outcome {
+                outcome = compare(shared, client, &leader).await;
+            }
+            if authority(shared, client) == Some(leader) {
+                client.conclude(outcome);
+            }
+        }
+        if let Some(why) = client.refusal() {
+            return why;
+        }
+        let _ = timeout(HEARTBEAT, leaders.changed()).await;
+    }
+}
+
+/// Returns whether this node must not claim its log yet, because a leader may have another one.
+pub(super) fn is_pending(shared: &Shared, client: &Client) -> bool {
+    let has_leader = shared.links.leader.borrow().is_some();
+    *client.comparison.borrow() != Comparison::Same
+        && (has_leader || Instant::now() < client.listens_until)
+}
+
+/// Returns the running node with the newest table and its index, while this node starts with an unchecked log.
+pub(super) fn newest_peer(shared: &Shared, client: &Client) -> Option<(u64, NodeName)> {
+    if client.has_started() || *client.comparison.borrow() == Comparison::Same {
+        return None;
+    }
+    let mut peers = shared.links.present();
+    peers.retain(|node, it| *node != shared.links.me && it.group.is_some() && !it.leaves());
+    peers.into_iter().map(|(node, status)| (status.index, node)).max()
+}
+
+/// Returns whether a log of this index has the table of the [`newest_peer`]. Only a running node may continue
+/// a shorter log, because a starting one cannot tell a restore from another database.
+pub(super) fn covers(client: &Client, index: u64, peer: Option<(u64, NodeName)>) -> bool {
+    let Some((_, node)) = peer.filter(|(newest, _)| *newest > index) else { return true };
+    client.fails(format!(
+        "node {node} has a later table than this log, so it may have another database: correct the URL, or stop that node"
+    ));
+    false
+}
+
+/// Returns the leader whose log this node must have. That is first its own, and later the leader of any
+/// group that is larger, or as large and older.
+fn authority(shared: &Shared, client: &Client) -> Option<(Path, Reign)> {
+    let links = &shared.links;
+    if *client.comparison.borrow() != Comparison::Same {
+        return links.leader.borrow().clone();
+    }
+    let own = links.own().group?;
+    let present = links.present();
+    let rank =
+        |group| (present.values().filter(|it| it.group == Some(group)).count(), Reverse(group));
+    let mut leaders = present.iter().filter_map(|(node, status)| Some((node, status.leads?)));
+    let (node, reign) = leaders.find(|(_, reign)| rank(reign.group) > rank(own))?;
+    Some((Path::direct(node.clone()), reign))
+}
+
+/// Lets a leader write between two reads of this node's log.
+async fn compare(shared: &Shared, client: &Client, (path, reign): &(Path, Reign)) -> Comparison {
+    let node = &path.node;
+    if *node == shared.links.me {
+        return Comparison::Same;
+    }
+    if voter(shared).is_some() {
+        return Comparison::Impossible;
+    }
+    let Ok((before, _)) = Head::read(shared, client).await else { return Comparison::Impossible };
+    let answer = shared.links.ask_leader(path, reign.group, Request::Index).await;
+    let Ok((after, head)) = Head::read(shared, client).await else { return Comparison::Impossible };
+    if after != before
+        && head.is_some_and(|it| Some(it.stamp) == after && it.leader == node.as_str())
+    {
+        Comparison::Same
+    } else if let Answer::Done(_) = answer {
+        Comparison::Refused(format!(
+            "node {node} leads the cluster with another database; give all nodes the same one"
+        ))
+    } else {
+        Comparison::Open
+    }
+}
