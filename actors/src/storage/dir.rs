@@ -39,7 +39,16 @@ struct Root {
     path: PathBuf,
     /// The open files that hold the locks. The operating system releases a lock when the last
     /// process that has its file open ends, even after a crash.
-    _locks: Vec<File>,
+    locks: Vec<File>,
+}
+
+impl Drop for Root {
+    fn drop(&mut self) {
+        // A child process that is just starting has copies of the handles, so closing them is not enough.
+        for lock in self.locks.iter().rev() {
+            let _ = lock.unlock();
+        }
+    }
 }
 
 impl DirStorage {
@@ -59,7 +68,7 @@ impl DirStorage {
                 fs::TryLockError::WouldBlock => StorageError::InUse { path: shown.clone() },
                 fs::TryLockError::Error(why) => failed(why),
             })?;
-            Ok(Root { path, _locks: locks })
+            Ok(Root { path, locks })
         });
         Ok(Self { root: Arc::new(opened.await?) })
     }

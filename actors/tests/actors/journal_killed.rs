@@ -1,6 +1,4 @@
 //! A journal of a real process that is killed.
-//!
-//! The test has a process of its own, because each starting child briefly shares the file locks of its parent.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -62,9 +60,6 @@ async fn child() {
 
 #[tokio::test]
 async fn after_a_kill_synced_records_are_there_and_the_directory_is_unlocked() {
-    if umbel_testkit::ran_in_own_process() {
-        return;
-    }
     let directory = TempDir::new().unwrap();
     let mut last = 0;
     for round in 0..10 {

@@ -1,6 +1,4 @@
 //! The sizes of a journal's reads and writes.
-//!
-//! The directory is reopened, which needs a process in which no other test starts a child.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -100,9 +98,6 @@ async fn open(
 
 #[tokio::test]
 async fn a_journal_of_any_length_is_read_in_chunks() {
-    if umbel_testkit::ran_in_own_process() {
-        return;
-    }
     let directory = TempDir::new().unwrap();
     let (opened, _) = open(&directory, 1000).await;
     let (mut journal, _) = opened.unwrap();
@@ -117,9 +112,6 @@ async fn a_journal_of_any_length_is_read_in_chunks() {
 
 #[tokio::test]
 async fn a_record_larger_than_a_chunk_is_read_at_once() {
-    if umbel_testkit::ran_in_own_process() {
-        return;
-    }
     let directory = TempDir::new().unwrap();
     let length = 1_000_000;
     let (opened, _) = open(&directory, length).await;

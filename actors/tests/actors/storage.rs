@@ -1,6 +1,4 @@
 //! The storage in a directory.
-//!
-//! A test that reopens a directory runs alone, because a child that another test starts briefly shares its locks.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -46,9 +44,6 @@ proptest! {
 
 #[tokio::test]
 async fn written_data_is_there_after_reopening() {
-    if umbel_testkit::ran_in_own_process() {
-        return;
-    }
     let directory = TempDir::new().unwrap();
     let below = directory.path().join("made/on/the/way");
     let path: StoragePath = "a".parse().unwrap();
@@ -64,9 +59,6 @@ async fn written_data_is_there_after_reopening() {
 #[cfg(unix)]
 #[tokio::test]
 async fn only_one_storage_can_use_a_directory() {
-    if umbel_testkit::ran_in_own_process() {
-        return;
-    }
     let directory = TempDir::new().unwrap();
     let storage = open(directory.path()).await;
     let taken = || async {
@@ -85,6 +77,7 @@ async fn only_one_storage_can_use_a_directory() {
 #[cfg(unix)]
 #[tokio::test]
 async fn each_of_the_two_locks_blocks_another_storage() {
+    // A child that another test starts would briefly share the lock that this test takes.
     if umbel_testkit::ran_in_own_process() {
         return;
     }
@@ -143,4 +136,19 @@ async fn a_full_device_returns_the_error_full() {
     assert!(matches!(full, StorageError::Full { .. }), "{full:?}");
     assert!(full.to_string().contains("nothing was changed"), "{full}");
     assert_eq!(storage.list(&StoragePath::root()).await.unwrap(), [], "it is not a file");
+}
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_directory_can_be_reopened_while_child_processes_start() {
+    let directory = TempDir::new().unwrap();
+    let children = std::thread::spawn(|| {
+        for _ in 0..200 {
+            std::process::Command::new("true").status().unwrap();
+        }
+    });
+    while !children.is_finished() {
+        drop(open(directory.path()).await);
+    }
+    children.join().unwrap();
 }
