@@ -130,8 +130,9 @@ fn no_answer(database: &Database) -> String {
     format!("{}; nothing was written", silence(database))
 }
 
-/// Logs a silent connection, and returns the beginning of its error.
+/// Counts and logs a silent connection, and returns the beginning of its error.
 fn silence(database: &Database) -> String {
+    database.count_unanswered();
     let why =
         format!("the database did not respond within {:?}", database.options().operation_within);
     tracing::warn!(target: "umbel::memory", url = %database.url(), "{why}");

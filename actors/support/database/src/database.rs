@@ -214,7 +214,8 @@ impl Database {
         closed.map_err(|_| CloseError { in_use: self.in_use(), waited })
     }
 
-    pub(crate) fn count_unanswered(&self) {
+    #[doc(hidden)]
+    pub fn count_unanswered(&self) {
         self.unanswered.fetch_add(1, Ordering::Relaxed);
     }
 
