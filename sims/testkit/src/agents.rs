@@ -208,12 +208,6 @@ pub async fn until(mut holds: impl AsyncFnMut() -> bool) {
     }
 }
 
-/// Returns the median, which one stall of the machine does not change.
-pub fn median(mut times: Vec<Duration>) -> Duration {
-    times.sort();
-    times[times.len() / 2]
-}
-
 /// Returns the contents of all files below a path.
 pub fn contents(path: &Path) -> Vec<u8> {
     match path.read_dir() {

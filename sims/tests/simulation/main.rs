@@ -16,6 +16,7 @@ mod every_state;
 mod following;
 mod journal;
 mod leases;
+mod leavings;
 mod life_cycle;
 mod mutants;
 mod network;

@@ -9,6 +9,7 @@ mod pages;
 mod released;
 mod surface;
 mod tidy;
+mod unit_tests;
 mod words;
 
 use std::path::{Path, PathBuf};

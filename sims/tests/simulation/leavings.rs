@@ -1,4 +1,4 @@
-//! A world leaves nothing behind in its process. This test is alone in its file, because it reads
+//! A world leaves nothing behind in its process. This test runs alone, because it reads
 //! tables that are global to the process.
 
 use umbel_actors::ractor::{pg, registry};
@@ -6,6 +6,9 @@ use umbel_sims::{Options, Scenario};
 
 #[test]
 fn a_world_leaves_nothing_in_ractors_tables() {
+    if umbel_testkit::ran_in_own_process() {
+        return;
+    }
     let scenario = Scenario::named("standard").expect("it is the first of the list");
     for seed in 0..4 {
         let outcome = scenario.run_once(seed, &Options::default());
