@@ -4,17 +4,19 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io;
 use std::iter::successors;
+use std::pin::pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::{join, maybe_done};
 use ractor::ActorCell;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use umbel_supervision::__private::time_to_drain;
 use umbel_supervision::SupervisorRef;
 
-use super::turns::turns;
+use super::turns::{Pace, turns};
 use super::{Losses, ShutdownReport, SpawnError, System};
 use crate::clock::after;
 use crate::hooks;
@@ -28,6 +30,10 @@ pub const SHUTDOWN_PER_ACTOR: Duration = Duration::from_secs(5);
 
 /// Maximum time to wait for killed actors, which may be in loops that never await.
 const KILL_TAKES: Duration = Duration::from_millis(200);
+
+/// The time without progress after which older actors of the same turn no longer wait for an actor. It
+/// may be waiting for their ends, so this is shorter than [`SHUTDOWN_PER_ACTOR`].
+const STALL: Duration = Duration::from_millis(4_500);
 
 type Actor = Arc<dyn AnySlot>;
 
@@ -63,8 +69,9 @@ impl System {
     /// everything that was lost.
     ///
     /// Each actor handles the messages in its mailbox, so an older actor gets what a younger one
-    /// sends in its last hook. Actors of one type that were started in a row stop together. So do
-    /// those of several types that were started in turns, if each type has at least 64. A supervision
+    /// sends in its last hook. Actors of one type that were started in a row stop one by one while
+    /// `deadline` leaves time for that, and then together. From 64 such actors, that time is at most 100 ms.
+    /// Types that were started in turns stop type by type, if each has at least 64 actors. A supervision
     /// tree stops in its own order, and has all the remaining time. One that is still starting stops
     /// last, or is killed if its start takes another [`SHUTDOWN_PER_ACTOR`].
     ///
@@ -140,7 +147,7 @@ impl System {
         let mut report = tokio::select! {
             biased;
             report = hurry => report,
-            report = self.stop_in_turns(end, caller) => report,
+            report = self.stop_in_turns(drains_end, end, caller) => report,
         };
         self.root().stop(None);
         let _ = self.root().wait(None).await;
@@ -170,7 +177,12 @@ impl System {
         draining.for_each(|incarnation| incarnation.request(Request::Stop));
     }
 
-    async fn stop_in_turns(&self, end: Instant, mut caller: Option<Caller>) -> ShutdownReport {
+    async fn stop_in_turns(
+        &self,
+        drains_end: Instant,
+        end: Instant,
+        mut caller: Option<Caller>,
+    ) -> ShutdownReport {
         let mut report = ShutdownReport::default();
         let is_top_level = |actor: &&Actor| matches!(actor.head().place, Place::TopLevel);
         let mut actors: Vec<_> = self.running().slots().filter(is_top_level).cloned().collect();
@@ -195,12 +207,10 @@ impl System {
                 match turn.clone().next() {
                     Some(Part::Tree(tree)) => stop_tree(tree, end, &mut report).await,
                     _ => {
-                        stop_together(
-                            turn.filter_map(Part::actor).cloned().collect(),
-                            end,
-                            &mut report,
-                        )
-                        .await
+                        let actors: Vec<_> = turn.filter_map(Part::actor).cloned().collect();
+                        let now = Instant::now();
+                        let pace = Pace::new(actors.len(), end - now, drains_end - now);
+                        stop_actors(actors, pace, end, &mut report).await;
                     }
                 }
             }
@@ -302,15 +312,17 @@ async fn stop_tree(tree: &SupervisorRef, end: Instant, report: &mut ShutdownRepo
     report.unasked += stopped.unasked;
 }
 
-/// Drains actors side by side, and kills those that do not stop in time.
-async fn stop_together(mut actors: Vec<Actor>, end: Instant, report: &mut ShutdownReport) {
+/// Drains the actors of one turn, and kills those that do not stop in time.
+async fn stop_actors(
+    mut actors: Vec<Actor>,
+    pace: Pace,
+    end: Instant,
+    report: &mut ShutdownReport,
+) {
     let is_left = |actor: &Actor| !actor.head().is_gone();
     let (all, is_in_time) = (actors.len(), Instant::now() < end);
     if is_in_time {
-        actors.iter().for_each(|actor| actor.dismiss(Request::Drain));
-        let _ =
-            timeout_at(end, while_draining(&actors, SHUTDOWN_PER_ACTOR, all_gone(&actors), || ()))
-                .await;
+        let _ = timeout_at(end, drain(&actors, pace)).await;
     }
     actors.retain(is_left);
     report.stopped += all - actors.len();
@@ -321,6 +333,39 @@ async fn stop_together(mut actors: Vec<Actor>, end: Instant, report: &mut Shutdo
         report.killed.extend(actors.iter().map(|actor| actor.head().to_string()));
         // A kill takes effect at the actor's next await point, which it may never reach.
         let _ = timeout_at(end.min(after(KILL_TAKES)), all_gone(&actors)).await;
+    }
+}
+
+/// Drains actors one by one until one is too slow, and then the rest together. Returns when all have
+/// stopped, or no longer make progress.
+async fn drain(actors: &[Actor], pace: Pace) {
+    let began = Instant::now();
+    for (place, actor) in actors.iter().enumerate() {
+        let left = &actors[place..];
+        let (youngest, older) = left.split_at(1);
+        let ended = |patience| while_draining(youngest, patience, all_gone(youngest), || ());
+        let wait = pace.wait(began.elapsed(), left.len());
+        let mut own_time = pin!(maybe_done(ended(SHUTDOWN_PER_ACTOR)));
+        actor.dismiss(Request::Drain);
+        if !wait.is_zero() {
+            tokio::select! {
+                biased;
+                () = &mut own_time => {}
+                _ = timeout(wait, ended(STALL)) => {}
+            }
+            if actor.head().is_gone() {
+                continue;
+            }
+        }
+        if !older.is_empty() {
+            tracing::info!(
+                target: "umbel", actor = %actor.head(), older = older.len(),
+                "the shutdown has no time to stop these actors one by one, so they stop together"
+            );
+        }
+        older.iter().for_each(|actor| actor.dismiss(Request::Drain));
+        join(own_time, while_draining(left, SHUTDOWN_PER_ACTOR, all_gone(older), || ())).await;
+        return;
     }
 }
 

@@ -1,15 +1,49 @@
 //! The order in which a shutdown stops the actors and trees directly under a system.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::shutdown::SHUTDOWN_PER_ACTOR;
 
 /// The number of actors from which a type is a *crowd*, such as the sessions of a server.
 const CROWD: usize = 64;
 
-/// Returns the places of the parts that stop together, turn by turn. `kinds` has the type of each
+/// Maximum time for which the actors of a crowd stop one by one.
+const CROWD_IN_ORDER: Duration = Duration::from_millis(100);
+
+/// The time for which the actors of one turn stop one by one. All times count from its beginning.
+///
+/// The stages of a pipeline need the order, and slow independent actors need to stop together. A
+/// shutdown cannot distinguish them, so it keeps the order while its deadline allows that.
+pub(super) struct Pace {
+    /// The time that the turn can spare, even if its actors then have to stop together.
+    spare: Duration,
+    /// The time by which all actors must have stopped, if they stop one by one.
+    whole: Duration,
+}
+
+impl Pace {
+    /// Creates the pace of `count` actors, from the times until the deadline and the end of drains.
+    pub(super) fn new(count: usize, to_end: Duration, to_drains_end: Duration) -> Self {
+        if count >= CROWD {
+            return Self { spare: CROWD_IN_ORDER.min(to_end / 100), whole: Duration::ZERO };
+        }
+        let spare = (to_end.saturating_sub(SHUTDOWN_PER_ACTOR) / 2).max(to_end / 10);
+        Self { spare, whole: to_drains_end }
+    }
+
+    /// Returns how long the older actors wait for the youngest of the `left` ones.
+    pub(super) fn wait(&self, elapsed: Duration, left: usize) -> Duration {
+        let share = self.whole.saturating_sub(elapsed).div_f64(left as f64);
+        share.max(self.spare.saturating_sub(elapsed))
+    }
+}
+
+/// Returns the places of the parts, turn by turn. `kinds` has the type of each
 /// actor and `None` for each tree, the youngest first.
 ///
 /// An actor may need an older one until it has stopped, so the youngest stops first. Neighbours of
-/// one type are taken to be independent. So are the members of crowds that were started in turns, as
+/// one type share a turn and its [`Pace`]. So do the members of crowds that were started in turns, as
 /// the reader and the writer of each connection are: these stop type by type.
 pub(super) fn turns(kinds: &[Option<&str>]) -> Vec<Vec<usize>> {
     let mut counts = BTreeMap::<_, usize>::new();
@@ -38,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_of_one_type_stop_together_and_each_tree_alone() {
+    fn neighbours_of_one_type_share_a_turn_and_each_tree_has_its_own() {
         let kinds = [Some("a"), Some("a"), Some("b"), Some("a"), None, None];
         assert_eq!(turns(&kinds), [vec![0, 1], vec![2], vec![3], vec![4], vec![5]]);
     }

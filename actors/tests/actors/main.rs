@@ -21,6 +21,7 @@ mod journal_killed;
 mod journal_memory;
 mod messaging;
 mod model;
+mod pipelines;
 mod probes;
 mod ractor_drains;
 mod restart_buffer;
