@@ -82,8 +82,8 @@ pub trait Transport: Send + Sync + 'static {
     fn dial(&self, address: &str) -> BoxFuture<'static, Result<Connection, TransportError>>;
 
     /// Connects like [`dial`](Self::dial), with options. Nodes open all their connections with this
-    /// method. The default implementation ignores the options, so a transport that wraps another
-    /// one should pass them on.
+    /// method. The default implementation calls `dial`. If that dials a [`TcpTransport`] in the same
+    /// task, the options apply there. Any other wrapper should pass them on.
     ///
     /// # Errors
     /// Returns the same errors as [`dial`](Self::dial).
@@ -92,8 +92,7 @@ pub trait Transport: Send + Sync + 'static {
         address: &str,
         options: DialOptions,
     ) -> BoxFuture<'static, Result<Connection, TransportError>> {
-        let _ = options;
-        self.dial(address)
+        Box::pin(options.apply_to(|| self.dial(address)))
     }
 
     /// Returns whether large messages should use a separate thread with low priority, so that they

@@ -1,5 +1,7 @@
 //! The options of one dial.
 
+use tokio::task::futures::TaskLocalFuture;
+
 use super::Sensor;
 
 /// The options of [`Transport::dial_with`](super::Transport::dial_with).
@@ -13,4 +15,21 @@ pub struct DialOptions {
     /// connection with small packets still works there.
     pub packet_bytes_max: Option<u16>,
     pub(crate) sensor: Sensor,
+}
+
+tokio::task_local! {
+    /// The options of a dial through a wrapper that implements only `dial`, which has no room for them.
+    static INHERITED: DialOptions;
+}
+
+impl DialOptions {
+    /// Lets the dials in `dial` and in its future inherit these options.
+    pub(super) fn apply_to<F: Future>(self, dial: impl FnOnce() -> F) -> TaskLocalFuture<Self, F> {
+        INHERITED.scope(self.clone(), INHERITED.sync_scope(self, dial))
+    }
+
+    /// Returns the options of the surrounding dial, or the defaults.
+    pub(super) fn inherited() -> Self {
+        INHERITED.try_with(Self::clone).unwrap_or_default()
+    }
 }

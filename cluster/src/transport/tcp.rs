@@ -127,7 +127,7 @@ impl Transport for TcpTransport {
     }
 
     fn dial(&self, address: &str) -> BoxFuture<'static, Result<Connection, TransportError>> {
-        self.dial_with(address, DialOptions::default())
+        self.dial_with(address, DialOptions::inherited())
     }
 
     fn dial_with(
@@ -332,6 +332,49 @@ mod tests {
         let (mut stream, _) = listener.accept().await.unwrap();
         stream.read_u8().await.unwrap();
         assert_eq!(sensor.step(), Step::Securing);
+    }
+
+    /// A wrapper without `dial_with`. It dials at once, or only when its future is polled.
+    struct Wrapper {
+        inner: Arc<TcpTransport>,
+        is_lazy: bool,
+    }
+
+    impl Transport for Wrapper {
+        fn identity(&self) -> &Identity {
+            self.inner.identity()
+        }
+
+        fn listen(
+            &self,
+            at: &str,
+        ) -> BoxFuture<'static, Result<Box<dyn Listener>, TransportError>> {
+            self.inner.listen(at)
+        }
+
+        fn dial(&self, at: &str) -> BoxFuture<'static, Result<Connection, TransportError>> {
+            let (inner, at) = (self.inner.clone(), at.to_owned());
+            if self.is_lazy {
+                async move { inner.dial(&at).await }.boxed()
+            } else {
+                inner.dial(&at)
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn the_options_of_a_dial_pass_a_wrapper_that_does_not_know_them() {
+        for is_lazy in [false, true] {
+            let wrapper = Wrapper { inner: Arc::new(transport()), is_lazy };
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let options = DialOptions::default();
+            let dial =
+                wrapper.dial_with(&listener.local_addr().unwrap().to_string(), options.clone());
+            let _dial = crate::task::spawn_owned(dial.map(drop));
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.read_u8().await.unwrap();
+            assert_eq!(options.sensor.step(), Step::Securing);
+        }
     }
 
     #[cfg(target_os = "linux")]
