@@ -13,7 +13,7 @@ mod voters;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::failure::Failure;
 
@@ -185,8 +185,17 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = parse_with_file_of_accounts().unwrap_or_else(Cli::parse);
     run(cli.command).unwrap_or_else(|failure| ExitCode::from(failure.report()))
+}
+
+/// Parses the arguments as if the demo had no subject `accounts`, if a file has that name.
+fn parse_with_file_of_accounts() -> Option<Cli> {
+    std::fs::metadata("accounts").ok().filter(|it| !it.is_dir())?;
+    // clap cannot remove a subcommand, but no argument can contain this name.
+    let hide = |demo: clap::Command| demo.mut_subcommand("accounts", |it| it.name("\0"));
+    let matches = Cli::command().mut_subcommand("demo", hide).try_get_matches().ok()?;
+    Cli::from_arg_matches(&matches).ok()
 }
 
 fn run(command: Command) -> Result<ExitCode, Failure> {

@@ -37,6 +37,8 @@ What happens:
   until you press q. With --kills or --json, or without a terminal, it ends by itself. In the end, each
   account must have exactly the transfers that were acknowledged.
 
+  If the current folder has a file named accounts, its words are counted instead, unless you give --kills.
+
 What --json prints, as one object:
   correct                    whether all of the following agrees
   acknowledged, declined     the transfers that their account accepted, and those it had no money for

@@ -257,3 +257,18 @@ fn the_demo_needs_no_home_directory_and_ends_silently_when_its_output_is_closed(
     let output = demo.wait_with_output().unwrap();
     assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(141), ""));
 }
+
+#[test]
+fn a_file_named_accounts_is_counted_unless_an_option_asks_for_the_other_subject() {
+    let directory = tempfile::tempdir().unwrap();
+    file(directory.path(), "accounts", "one two three");
+    let demo = |arguments: &[&str]| {
+        let mut command = umbel(&[&["demo", "accounts"], arguments].concat());
+        command.current_dir(directory.path());
+        run(command)
+    };
+    let output = demo(&["--json", "--kill", "none", "--repeat", "2"]);
+    assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
+    assert_eq!(serde_json::from_str::<Value>(&stdout(&output)).unwrap()["words"], 6);
+    assert!(stderr(&demo(&["--kills", "0"])).contains("0 is not in 1..=1000"));
+}
