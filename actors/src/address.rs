@@ -39,6 +39,9 @@ use crate::slot::Slot;
 use crate::wire::{self, ActorPath, Deliver, Imported, Route};
 
 /// The default deadline of an ask: 5 s, OTP's default for `gen_server:call`.
+///
+/// An ask to an owned actor or an entity has longer if it begins while no holder can be reached. It then
+/// has the lease of the caller's node plus 6 s, which is enough for a failover.
 pub const ASK_DEADLINE: Duration = Duration::from_secs(5);
 
 /// The handle to an actor. It is cheap to clone and stays valid when the actor restarts. It works
@@ -209,7 +212,7 @@ impl<M: Message> Address<M> {
         }
     }
 
-    /// Sends a request and waits for its answer, for at most [`ASK_DEADLINE`].
+    /// Sends a request and waits for its answer, until the [default deadline](ASK_DEADLINE).
     ///
     /// # Errors
     /// Returns an [`AskError`] as soon as the request has failed, not only at the deadline.
@@ -230,7 +233,7 @@ impl<M: Message> Address<M> {
         &self,
         request: impl MakeRequest<T, M>,
     ) -> impl Future<Output = Result<T, AskError>> {
-        Ask::new(self, ASK_DEADLINE, request)
+        Ask::new(self, self.ask_deadline(), request)
     }
 
     /// Sends a request and waits for its answer, for at most `deadline`. This includes the time

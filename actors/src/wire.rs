@@ -147,6 +147,12 @@ pub trait Route: Send + Sync + 'static {
     /// Watches an actor of that node.
     fn watch(&self, to: &ActorPath) -> Watch;
 
+    /// Returns whether a link to the node is up.
+    #[doc(hidden)]
+    fn is_linked(&self) -> bool {
+        true
+    }
+
     /// Returns the target for messages of this type, if the route leads to a name and not to a node.
     #[doc(hidden)]
     fn named(&self, _message: &str, _fingerprint: u32) -> Option<Arc<Named>> {

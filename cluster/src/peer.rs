@@ -111,6 +111,10 @@ impl Route for Peer {
         Box::pin(async move { self.room(&target).await })
     }
 
+    fn is_linked(&self) -> bool {
+        self.link.load().as_ref().is_some_and(|link| !link.data.is_closed())
+    }
+
     fn watch(&self, to: &ActorPath) -> Watch {
         match self.link.load().as_ref() {
             Some(link) => link.data.own_watches.open(to.actor, &link.control),

@@ -9,7 +9,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use umbel_supervision::Backoff;
 
-use super::{Address, Target};
+use super::{ASK_DEADLINE, Address, Target};
 use crate::clock::{after, time_out};
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::error::TellError;
@@ -56,6 +56,17 @@ impl<M: RemoteMessage> Address<M> {
 }
 
 impl<M: Message> Address<M> {
+    /// Returns the deadline of an ask that begins now, if its caller sets none.
+    #[doc(hidden)]
+    #[inline]
+    #[must_use]
+    pub fn ask_deadline(&self) -> Duration {
+        match &self.target {
+            Target::Owned(whereabouts) => whereabouts.ask_deadline(),
+            _ => ASK_DEADLINE,
+        }
+    }
+
     /// Returns the epoch of a local actor that is owned.
     pub(crate) fn epoch(&self) -> Option<u64> {
         let Target::Local(slot) = &self.target else { return None };

@@ -13,7 +13,7 @@ use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::runtime::Handle;
 
-use super::{ASK_DEADLINE, Address, AddressKey};
+use super::{Address, AddressKey};
 use crate::ask::reply::{Answer, Repeatable, Reply};
 use crate::codec::Limits;
 use crate::error::{AskError, TellError};
@@ -88,7 +88,7 @@ impl<T: Message> Recipient<T> {
         &self,
         request: impl FnOnce(Reply<R>) -> T,
     ) -> Result<R, AskError> {
-        self.ask_within(ASK_DEADLINE, request).await
+        self.ask_within(self.0.ask_deadline(), request).await
     }
 
     /// Sends a request and waits for its answer, as [`Address::ask_within`] does.
@@ -122,6 +122,7 @@ trait Receive<T>: Send + Sync + 'static {
         ask: Arc<dyn Repeatable>,
         within: Duration,
     ) -> BoxFuture<'_, Result<(), AskError>>;
+    fn ask_deadline(&self) -> Duration;
     fn watch(&self) -> Watch;
     fn runtime(&self) -> Option<&Handle>;
     fn key(&self) -> AddressKey;
@@ -177,6 +178,10 @@ impl<T: Message, M: Message, F: Convert<T, M>> Receive<T> for Converted<M, F, T>
         within: Duration,
     ) -> BoxFuture<'_, Result<(), AskError>> {
         Box::pin(self.address.send_request(self.convert.convert(message), ask, within))
+    }
+
+    fn ask_deadline(&self) -> Duration {
+        self.address.ask_deadline()
     }
 
     fn watch(&self) -> Watch {

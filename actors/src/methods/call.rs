@@ -13,7 +13,7 @@ use super::returns::{AnswerOf, ErrOf, OkOf, name};
 use super::route::{Asking, EntityPath, Route};
 use super::target::Receiver;
 use super::{Error, Interface, Invocation, Method, Responder, Returns, Target};
-use crate::address::{ASK_DEADLINE, Ask, Compose};
+use crate::address::{Ask, Compose};
 use crate::ask::reply::{Answer, Reply};
 
 /// A call of the method `M` that was not sent yet. Await it for the answer, or [`tell`](Call::tell) it.
@@ -46,8 +46,8 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     }
 
     /// Limits the time for the answer, or that for which a tell waits for room. By default an answer has
-    /// [`ASK_DEADLINE`], a service and a durable actor have their own deadlines, and any other tell waits
-    /// as long as necessary.
+    /// [`ASK_DEADLINE`](crate::ASK_DEADLINE), a service and a durable actor have their own deadlines, and
+    /// any other tell waits as long as necessary.
     #[inline]
     pub fn within(self, deadline: Duration) -> Self {
         Self { within: Some(deadline), ..self }
@@ -156,7 +156,8 @@ impl<'a, A: Interface, M: Method<A>> IntoFuture for Call<'a, A, M> {
         CallFuture(match &self.target.0 {
             Receiver::Address(address) => {
                 let request = Request(self.arguments, PhantomData);
-                Way::Direct(Ask::new(address, self.within.unwrap_or(ASK_DEADLINE), request))
+                let within = self.within.unwrap_or_else(|| address.ask_deadline());
+                Way::Direct(Ask::new(address, within, request))
             }
             Receiver::Route(route) => {
                 Way::Routed(Box::pin(ask_by(&**route, (self.arguments, None), self.within)))

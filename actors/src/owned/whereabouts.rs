@@ -11,7 +11,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::held_back::HeldBack;
-use crate::address::Address;
+use crate::address::{ASK_DEADLINE, Address};
 use crate::message::Message;
 use crate::system::System;
 use crate::wire::{ActorPath, Imported};
@@ -85,6 +85,17 @@ impl Whereabouts {
     #[must_use]
     pub fn holds_back(&self) -> bool {
         !self.held_back.is_empty()
+    }
+
+    /// Returns the default deadline of an ask that begins now. It allows for a failover if no holder
+    /// can be reached.
+    pub(crate) fn ask_deadline(&self) -> Duration {
+        let Location::At(residence) = &*self.location.borrow() else { return self.patience };
+        match &residence.actor {
+            Imported::Here(_) => ASK_DEADLINE,
+            Imported::There(route) if route.is_linked() => ASK_DEADLINE,
+            Imported::There(_) | Imported::Gone => self.patience,
+        }
     }
 
     pub(crate) fn path(&self) -> ActorPath {

@@ -313,6 +313,10 @@ impl DataLane {
         self.send_pauses.wait_for_flows(&Target::Actor(actor), || self.outbox.is_closed()).await;
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.outbox.is_closed()
+    }
+
     pub(super) fn unreachable(&self) -> RouteError {
         RouteError::Unreachable(self.peer.to_string())
     }

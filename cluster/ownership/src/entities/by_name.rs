@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use umbel_actors::__private::methods::{Asking, EntityPath, Route, owner};
 use umbel_actors::methods::{Error, Keyed};
 use umbel_actors::simple::ActorResult;
-use umbel_actors::{AskError, RemoteMessage, System};
+use umbel_actors::{ASK_DEADLINE, AskError, RemoteMessage, System};
 use umbel_grants::{Kind, Name};
 
 use super::{AsyncEntity, Entities, EntityContext, EntityError, KEY_BYTES_MAX, parcel};
@@ -151,6 +151,10 @@ impl<M: RemoteMessage> Route<M> for ByName {
             }
             route?.send(message, ask, within).await
         })
+    }
+
+    fn deadline(&self) -> Duration {
+        self.resolve::<M>().map_or(ASK_DEADLINE, |route| route.deadline())
     }
 
     fn try_send(&self, message: M) -> Result<(), Error> {

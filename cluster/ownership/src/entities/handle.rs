@@ -90,7 +90,7 @@ impl<E: AsyncEntity> Entities<E> {
         address.try_tell(Mail::new(shard, key, message)).map_err(Mail::not_sent)
     }
 
-    /// Sends a request to an entity and waits for its answer, for at most [`ASK_DEADLINE`].
+    /// Sends a request to an entity and waits for its answer, until the [default deadline](ASK_DEADLINE).
     ///
     /// # Errors
     /// Returns an [`AskError`].
@@ -99,7 +99,12 @@ impl<E: AsyncEntity> Entities<E> {
         key: E::Key,
         request: impl FnOnce(Reply<T>) -> E::Message,
     ) -> Result<T, AskError> {
-        self.ask_within(ASK_DEADLINE, key, request).await
+        self.ask_within(self.ask_deadline(&key), key, request).await
+    }
+
+    /// Returns the deadline of an ask that begins now, if its caller sets none.
+    pub(super) fn ask_deadline(&self, key: &E::Key) -> Duration {
+        hash_of(key).map_or(ASK_DEADLINE, |hash| self.shard(hash).1.ask_deadline())
     }
 
     /// Sends a request to an entity and waits for its answer, for at most `deadline`.

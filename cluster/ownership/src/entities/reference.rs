@@ -60,6 +60,10 @@ impl<E: AsyncEntity> Route<E::Message> for Reference<E> {
         }
     }
 
+    fn deadline(&self) -> Duration {
+        self.entities.ask_deadline(&self.key)
+    }
+
     fn try_send(&self, message: E::Message) -> Result<(), Error> {
         Ok(self.entities.try_tell(self.key.clone(), message)?)
     }

@@ -3,6 +3,7 @@
 
 mod actors;
 mod cluster;
+mod deadlines;
 mod endings;
 mod entities;
 mod fencing;
