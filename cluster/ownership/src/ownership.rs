@@ -11,8 +11,8 @@ use tokio::time::{Instant, timeout};
 use umbel_actors::{Address, RemoteMessage, codec};
 use umbel_cluster::Node;
 use umbel_grants::{
-    self as grants, ARGUMENT_BYTES_MAX, Command, GATHERING, Grants, Key, Name, Purpose, RESERVED,
-    Refusal, SessionId, Signature,
+    self as grants, ARGUMENT_BYTES_MAX, Command, GATHERING, Grants, Key, Name, Purpose, Refusal,
+    SessionId, Signature,
 };
 use umbel_protocol::NodeId;
 
@@ -432,10 +432,11 @@ fn checked(name: &str) -> Result<Name, OwnershipError> {
     if name.is_empty() {
         return Err(OwnershipError::invalid("name", "it is empty"));
     }
-    if name.starts_with(RESERVED) {
-        return Err(OwnershipError::invalid("name", format!("`{RESERVED}` is reserved")));
+    let name = Name::new(name).map_err(|why| OwnershipError::invalid("name", why))?;
+    if Key::from(name.clone()).is_note() {
+        return Err(OwnershipError::invalid("name", format!("`{name}` is reserved")));
     }
-    Name::new(name).map_err(|why| OwnershipError::invalid("name", why))
+    Ok(name)
 }
 
 /// Returns whether the row that was created at this index has been removed.

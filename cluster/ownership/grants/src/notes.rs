@@ -15,8 +15,12 @@ use crate::grants::Grants;
 use crate::row::{Key, Kind, Name, Policy, Purpose, Row};
 use crate::session::{Enrolment, Session, SessionId};
 
-/// The beginning of the names that programs cannot use.
+/// The beginning of the names of notes and labels. [`Key::is_note`] decides which ones these are.
 pub const RESERVED: &str = "$umbel/";
+
+/// The reserved families of names after [`RESERVED`]. Programs may use all others, so this list never
+/// grows: the name of a new note begins with `note/`.
+const FAMILIES: [&str; 4] = ["clerk/", "note/", "type/", "voter/"];
 
 /// The name of the node in the session of a clerk.
 const CLERK: &str = "umbel-clerk";
@@ -99,7 +103,7 @@ impl Key {
     /// Returns whether the row is a note, and not an actor.
     #[must_use]
     pub fn is_note(&self) -> bool {
-        self.name.as_str().starts_with(RESERVED)
+        is_reserved(&self.name)
     }
 }
 
@@ -110,6 +114,13 @@ impl Session {
         let node = &self.enrolment.node;
         node.name.as_str() == CLERK && node.incarnation == Incarnation(0)
     }
+}
+
+/// Returns whether a name is one of Umbel's own, which programs cannot use.
+pub(crate) fn is_reserved(name: &Name) -> bool {
+    name.as_str().strip_prefix(RESERVED).is_some_and(|rest| {
+        rest == BALANCING_PAUSED || FAMILIES.iter().any(|family| rest.starts_with(family))
+    })
 }
 
 fn reserved(name: &str) -> Result<Name, Refusal> {

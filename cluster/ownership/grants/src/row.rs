@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use umbel_protocol::{NodeName, Role, Text};
 
 use crate::command::Ending;
-use crate::notes::RESERVED;
+use crate::notes::is_reserved;
 use crate::session::SessionId;
 
 /// The name of an owned actor, of a kind of actors, or of a type of entities.
@@ -155,7 +155,7 @@ impl Kind {
     /// Returns whether this is a fact about the node, and no constructor.
     #[must_use]
     pub fn is_label(&self) -> bool {
-        self.name().as_str().starts_with(RESERVED)
+        is_reserved(self.name())
     }
 }
 

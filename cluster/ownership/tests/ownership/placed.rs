@@ -186,3 +186,14 @@ async fn a_tell_that_waits_for_a_move_is_delivered_before_its_node_has_left() {
     assert_eq!(from_a.ask(Order::Where).await.unwrap().0, "a");
     assert!(since.elapsed() > SECOND, "the next holder has not done the work");
 }
+
+#[tokio::test(start_paused = true)]
+async fn of_the_names_with_umbels_prefix_only_its_own_are_refused() {
+    let a = Cluster::new().dev("a", &[]).await;
+    let one = a.owned.singleton("$umbel/voters", Scout::default).await.unwrap();
+    assert_eq!(one.ask(Order::Where).await.unwrap().0, "a");
+    for name in ["balancing-paused", "clerk/1", "note/x", "type/1/x", "voter/floor"] {
+        let refused = a.owned.singleton(&format!("$umbel/{name}"), Scout::default).await;
+        assert!(refused.unwrap_err().to_string().contains("is reserved"), "{name}");
+    }
+}
