@@ -54,6 +54,7 @@ mod reference;
 mod remembered;
 mod runner;
 mod shard;
+mod state;
 mod timers;
 mod turn;
 mod worker;

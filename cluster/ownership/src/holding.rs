@@ -54,6 +54,8 @@ pub(crate) struct Successor {
     pub(crate) enrolment: Enrolment,
     /// False for a node of an older release, which knows neither parcels nor loans.
     pub(crate) is_current: bool,
+    /// False for a node that reads states by order only in their bare form, without a layout.
+    pub(crate) checks_layouts: bool,
 }
 
 /// A grant that this node holds.
@@ -177,7 +179,8 @@ impl Holding {
         let enrolment =
             self.shared.state.lock().table.sessions().get(&moving.to)?.enrolment.clone();
         let is_current = self.shared.links.is_current(&enrolment.node.name);
-        Some(Successor { session: moving.to, enrolment, is_current })
+        let checks_layouts = self.shared.links.checks_layouts(&enrolment.node.name);
+        Some(Successor { session: moving.to, enrolment, is_current, checks_layouts })
     }
 
     /// Waits until the previous holder can run no entity of this shard any more, and announces the loan

@@ -135,6 +135,11 @@ impl Links {
         *node == self.me || self.roster.lock().current.contains(node)
     }
 
+    /// Returns whether a node has announced that it reads states by order with their layouts.
+    pub(crate) fn checks_layouts(&self, node: &NodeName) -> bool {
+        *node == self.me || self.roster.lock().checking.contains(node)
+    }
+
     /// Changes the status of this node, and announces it if it differs in more than its index.
     pub(crate) fn update(&self, change: impl FnOnce(&mut Status)) {
         let mut roster = self.roster.lock();
@@ -247,13 +252,18 @@ impl Links {
     fn dispatch(&self, from: &Path, packet: Packet) -> Result<(), PacketError> {
         match packet {
             // Only a node's own link shows that it is present.
-            Packet::Status(_) | Packet::Standing(..) if from.via.is_some() => {}
+            Packet::Status(_) | Packet::Standing(..) | Packet::ChecksLayouts
+                if from.via.is_some() => {}
             Packet::Status(_) if self.is_current(&from.node) => {}
             Packet::Status(status) => self.hear(&from.node, status),
             Packet::Standing(status, standing) => {
-                self.roster.lock().current.insert(from.node.clone());
+                let is_first = self.roster.lock().current.insert(from.node.clone());
                 self.hear(&from.node, Status { standing, ..status });
+                if is_first {
+                    return self.send(from, Packet::ChecksLayouts);
+                }
             }
+            Packet::ChecksLayouts => _ = self.roster.lock().checking.insert(from.node.clone()),
             Packet::Seek { round } => {
                 let leader = self.leader.borrow().clone();
                 match leader {
@@ -341,3 +351,6 @@ impl Wire for Arc<Links> {
         node.parse().is_ok_and(|node| self.send_bytes(&node, packet).is_ok())
     }
 }
+
+#[cfg(test)]
+mod tests;

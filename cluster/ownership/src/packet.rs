@@ -46,6 +46,8 @@ pub(crate) enum Packet {
         id: u64,
         report: Report,
     },
+    /// Announces that the sender reads states by order with their layouts. Older nodes drop it.
+    ChecksLayouts,
 }
 
 /// A packet on its way through a relay. Older nodes drop it.

@@ -25,6 +25,8 @@ pub(crate) struct Roster {
     pub(crate) linked: BTreeMap<NodeName, NodeId>,
     /// The linked nodes that have announced a standing.
     pub(crate) current: BTreeSet<NodeName>,
+    /// The linked nodes that read states by order with their layouts.
+    pub(crate) checking: BTreeSet<NodeName>,
     heard: BTreeMap<NodeName, (Instant, Status)>,
     /// The incarnations that were present, and no longer are.
     lost: BTreeSet<NodeId>,
@@ -65,7 +67,20 @@ impl Roster {
     pub(crate) fn new(me: NodeName) -> Self {
         let (own, linked, current, heard, best, detour, last_leader, recovery) = Default::default();
         let lost = BTreeSet::new();
-        Self { me, own, linked, current, heard, lost, best, detour, last_leader, recovery }
+        let checking = BTreeSet::new();
+        Self {
+            me,
+            own,
+            linked,
+            current,
+            checking,
+            heard,
+            lost,
+            best,
+            detour,
+            last_leader,
+            recovery,
+        }
     }
 
     /// Returns the status of each node that is present, including this one.
@@ -109,6 +124,7 @@ impl Roster {
         if self.linked.get(&peer.name) == Some(peer) {
             self.linked.remove(&peer.name);
             self.current.remove(&peer.name);
+            self.checking.remove(&peer.name);
             self.heard.remove(&peer.name);
             self.lose(peer.clone());
             self.detour.take_if(|it| it.path.via.as_ref() == Some(&peer.name));

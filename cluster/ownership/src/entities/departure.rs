@@ -26,7 +26,7 @@ use super::queue::Queue;
 use super::shard::{Departing, Shard};
 use super::timers::{Timer, after};
 use super::turn::{self, Hook, Outcome, Parked};
-use super::{AsyncEntity, Parting};
+use super::{AsyncEntity, Parting, state};
 use crate::holding::{Holding, Successor};
 use crate::inbox;
 use crate::loan::Loan;
@@ -92,6 +92,7 @@ impl<E: AsyncEntity> Departure<E> {
         let pack = |parcel: Parcel<&E::Key, &Luggage<E::Message>>| parcel::encode(&parcel).ok();
         let unsaved = unsaved.iter().filter_map(|(key, runs)| pack(Parcel::Unsaved(key, *runs)));
         let (mut parcels, mut late, mut ahead) = (unsaved.collect::<Vec<_>>(), Vec::new(), 0);
+        let mut bare = Vec::new();
         self.losses.expect(travellers.len());
         for traveller in travellers {
             consume_budget().await;
@@ -102,6 +103,14 @@ impl<E: AsyncEntity> Departure<E> {
                 let luggage = self.pack(&entity.key, parted);
                 if luggage.is_empty() {
                     self.losses.spare(1);
+                    continue;
+                }
+                if !next.checks_layouts
+                    && luggage.timers.is_empty()
+                    && let Some(state) = &luggage.state
+                    && let Some(state) = state::bare(&entity.key, state)
+                {
+                    bare.push(state);
                     continue;
                 }
                 // This fails if a timer's message has an address or a reply. Only a worker can get those.
@@ -115,6 +124,7 @@ impl<E: AsyncEntity> Departure<E> {
             parcels.extend(pack(Parcel::Late(&entity.key)));
             late.push(entity);
         }
+        self.confirm(bare.len(), &inbox::send_states(holding, next, bare).await);
         let sent = inbox::send_parcels(holding, next, parcels).await;
         self.confirm(ahead, &sent);
         let loan = match sent {

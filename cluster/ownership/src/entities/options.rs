@@ -9,8 +9,8 @@ use serde::de::DeserializeOwned;
 use umbel_actors::MAILBOX_CAPACITY;
 use umbel_grants::SHARDS_MAX;
 
-use super::parcel::StateCodec;
 use super::remembered::{AnyKeyStore, KeyStore};
+use super::state::StateCodec;
 use super::{AsyncEntity, Entity};
 use crate::error::OwnershipError;
 
@@ -108,6 +108,9 @@ impl<E: AsyncEntity> EntityOptions<E> {
     /// Fields and variants are identified by their names, so a new version may reorder them, and add
     /// fields with `#[serde(default)]`. A state may contain no `Address` or `Reply`, and take 63 MiB as
     /// text. One that cannot be encoded or decoded is logged and dropped.
+    ///
+    /// A state that its names do not restore, as with `#[serde(rename = "@id")]`, travels by the order of
+    /// its fields, which must then stay as they are. To check this, both nodes decode and drop copies.
     pub fn move_states(self) -> Self
     where
         E: Serialize + DeserializeOwned,

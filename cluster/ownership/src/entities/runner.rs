@@ -26,7 +26,7 @@ use super::remembered::{Remembered, Unsaved};
 use super::shard::Shard;
 use super::timers::after;
 use super::worker::Worker;
-use super::{AsyncEntity, Entities, EntityOptions, Parting, arrival, parcel, shard_of};
+use super::{AsyncEntity, Entities, EntityOptions, Parting, arrival, parcel, shard_of, state};
 use crate::holding::{Cargo, Fate, Holding, Order, Outcome, Runner};
 use crate::shared::Shared;
 use crate::supervised::{STOP_TIME_MIN, Supervised};
@@ -39,6 +39,9 @@ const REVIVALS: (usize, Duration) = (100, Duration::from_millis(10));
 
 /// Interval at which a shard that must drain checks whether its entities are still busy.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(5);
+
+/// Number of entities from which a shard concludes how its states travel.
+const SAMPLE_SIZE: usize = 64;
 
 /// Number of hooks `stopped` that a worker runs at once. Thousands would exhaust a database's pool.
 const PARTINGS_MAX: usize = 64;
@@ -188,7 +191,12 @@ impl<E: AsyncEntity> OpenShard<'_, E> {
             Parting::Moving => deadline,
             _ => after(self.runner.options.finish_within),
         };
-        while lender.is_none()
+        // A node of an earlier release takes a state by order only ahead of its shard.
+        let must_drain = match lender {
+            Some(next) => !next.checks_layouts && self.with(moves_by_order).await?,
+            None => true,
+        };
+        while must_drain
             && Instant::now() + STOP_TIME_MIN < deadline
             && self.with(|shard, _| shard.queues().len()).await? > 0
         {
@@ -278,4 +286,10 @@ impl<E: AsyncEntity> Runner for ShardRunner<E> {
     fn census(&self) -> Option<Census> {
         Some(self.ledger.census())
     }
+}
+
+/// Returns whether a sample of the idle entities has a state that travels by order.
+fn moves_by_order<E: AsyncEntity>(shard: &mut Shard<E>, desk: &mut Desk<E>) -> bool {
+    let Some(codec) = &desk.host.options.codec else { return false };
+    shard.idle_entities().take(SAMPLE_SIZE).flat_map(codec.write).any(|it| state::is_by_order(&it))
 }

@@ -90,6 +90,11 @@ impl<E: AsyncEntity> Shard<E> {
         self.busy.values().map(|busy| &busy.queue)
     }
 
+    /// Returns the entities that are between two turns.
+    pub(super) fn idle_entities(&mut self) -> impl Iterator<Item = &E> {
+        self.idle.values_mut().filter_map(|idle| Some(&idle.get_mut().as_ref()?.entity))
+    }
+
     pub(super) fn has(&self, key: &E::Key) -> bool {
         self.idle.contains_key(key) || self.busy.contains_key(key)
     }

@@ -5,6 +5,7 @@ mod moves;
 mod overlaps;
 mod queues;
 mod remembered;
+mod states;
 mod wallet;
 
 use tokio::time::{sleep, timeout};

@@ -1,0 +1,125 @@
+//! The encoding of a state that moves.
+//!
+//! A state travels as RON, so that a new version can change its fields. But RON takes only identifiers
+//! as names, and serde can write a field under another name than it reads. So the sender reads its own
+//! text. If that does not restore the state, the state travels *by order*, in the encoding of messages.
+
+mod digest;
+mod renames;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use umbel_actors::supervision::__private::contained;
+
+use super::AsyncEntity;
+use super::parcel::{self, PARCEL_BYTES_MAX, guarded};
+
+/// The beginning of a state by order, with the version of its format. No RON begins like this.
+///
+/// Three parts follow, with spaces between them: the digest of the layout, the hexadecimal bytes, and
+/// the RON, which may be empty.
+const BY_ORDER: &str = "%1 ";
+
+const OTHER_LAYOUT: &str =
+    "the state travels by the order of its fields, which differ on this node";
+
+/// The functions that encode and decode the state of an entity.
+pub(super) struct StateCodec<E: AsyncEntity> {
+    pub(super) write: fn(&E) -> Result<String, String>,
+    pub(super) read: fn(&str) -> Result<E, String>,
+    /// The bare form by order, which nodes of all releases know.
+    pub(super) write_by_order: fn(&Keyed<E>) -> Result<Vec<u8>, String>,
+    pub(super) read_by_order: fn(&[u8]) -> Result<Keyed<E>, String>,
+}
+
+type Keyed<E> = (<E as AsyncEntity>::Key, E);
+
+impl<E: AsyncEntity + Serialize + DeserializeOwned> StateCodec<E> {
+    pub(super) fn new() -> Self {
+        Self {
+            // Both functions drop copies of the state, and the user's `Drop` may panic.
+            write: |state| guarded(|| write(state)),
+            read: |text| guarded(|| read(text)),
+            write_by_order: parcel::encode,
+            read_by_order: parcel::decode,
+        }
+    }
+}
+
+/// Returns whether an encoded state travels by order.
+pub(super) fn is_by_order(state: &str) -> bool {
+    state.starts_with(BY_ORDER)
+}
+
+/// Converts a state that travels by order to the bare form, which begins with its key.
+pub(super) fn bare(key: &impl Serialize, state: &str) -> Option<Vec<u8>> {
+    let (_, bytes, _) = split(state)?;
+    Some([parcel::encode(key).ok()?, bytes].concat())
+}
+
+fn write<T: Serialize + DeserializeOwned>(state: &T) -> Result<String, String> {
+    let written = guarded(|| ron::to_string(state));
+    let text = written.as_deref().ok().filter(|text| text.len() <= PARCEL_BYTES_MAX);
+    let is_same = |copy: &T| digest::of_value(copy) == digest::of_value(state);
+    let by_name = text.and_then(|text| guarded(|| ron::from_str::<T>(text)).ok());
+    if by_name.as_ref().is_some_and(is_same) {
+        return written;
+    }
+    let Some((head, by_order)) = write_by_order(state) else { return written };
+    let text = text.unwrap_or_default();
+    // Some states differ after any round trip, for example if they write the age of an instant.
+    if by_name.is_some() && !is_same(&by_order) && renames::read::<T>(text).is_none() {
+        return written;
+    }
+    Ok(if head.len() + text.len() <= PARCEL_BYTES_MAX { head + text } else { head })
+}
+
+/// Returns the form by order without its RON, and the copy that a receiver would read.
+fn write_by_order<T: Serialize + DeserializeOwned>(state: &T) -> Option<(String, T)> {
+    let bytes = parcel::encode(state).ok().filter(|it| 2 * it.len() < PARCEL_BYTES_MAX)?;
+    let copy = parcel::decode(&bytes).ok()?;
+    Some((format!("{BY_ORDER}{} {} ", digest::of_layout(&copy)?, hex::encode(bytes)), copy))
+}
+
+fn read<T: Serialize + DeserializeOwned>(state: &str) -> Result<T, String> {
+    let Some((layout, bytes, text)) = split(state) else { return read_by_name(state) };
+    if let Ok(state) = parcel::decode(&bytes)
+        && digest::of_layout(&state) == Some(layout)
+    {
+        return Ok(state);
+    }
+    // This version may read the names that the sender's version only wrote.
+    let state = read_by_name(text).map_err(|_| OTHER_LAYOUT)?;
+    tracing::warn!(
+        target: "umbel", state = std::any::type_name::<T>(),
+        "a moved state may lack fields: its type has changed, and its sender could not read it by name"
+    );
+    Ok(state)
+}
+
+/// Reads RON. A node of an earlier release also sends names that the state only writes.
+fn read_by_name<T: Serialize + DeserializeOwned>(text: &str) -> Result<T, String> {
+    let writes_text = |state: &T| ron::to_string(state).is_ok_and(|it| words(&it) == words(text));
+    match contained::run(|| renames::read(text).filter(writes_text)) {
+        Ok(Some(state)) => Ok(state),
+        _ => ron::from_str(text).map_err(|why| why.to_string()),
+    }
+}
+
+/// Returns the pieces of RON between its brackets and commas. They are sorted, because each hash map has
+/// its own order.
+fn words(text: &str) -> Vec<&str> {
+    let mut words: Vec<_> = text.split([',', '(', ')', '[', ']', '{', '}']).collect();
+    words.sort_unstable();
+    words
+}
+
+/// Returns the three parts of a state by order.
+fn split(state: &str) -> Option<(u64, Vec<u8>, &str)> {
+    let (layout, rest) = state.strip_prefix(BY_ORDER)?.split_once(' ')?;
+    let (bytes, text) = rest.split_once(' ')?;
+    Some((layout.parse().ok()?, hex::decode(bytes).ok()?, text))
+}
+
+#[cfg(test)]
+mod tests;

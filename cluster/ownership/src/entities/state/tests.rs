@@ -1,0 +1,118 @@
+use std::collections::{HashMap, HashSet};
+use std::net::{Ipv6Addr, SocketAddrV6};
+
+use serde::{Deserialize, Deserializer};
+
+use super::*;
+
+macro_rules! states {
+    ($($state:item)*) => {$(#[derive(Debug, PartialEq, Serialize, Deserialize)] $state)*};
+}
+
+states! {
+    struct Linked { #[serde(rename = "@id")] id: u32, debt: u32, tags: Vec<Option<String>> }
+}
+
+fn linked() -> Linked {
+    Linked { id: 7, debt: 9, tags: vec![Some("a".into()), None] }
+}
+
+fn moved<T: Serialize + DeserializeOwned>(state: &T) -> T {
+    read(&write(state).unwrap()).unwrap()
+}
+
+#[test]
+fn format_1_is_written_and_read() {
+    let fixture = "%1 7664482383702739260 07090201016100 ";
+    assert_eq!(write(&linked()).unwrap(), fixture);
+    assert_eq!(read(fixture), Ok(linked()));
+    assert_eq!(parcel::decode(&bare(&"key", fixture).unwrap()), Ok(("key".to_owned(), linked())));
+    for bad in [&fixture.replace("%1", "%2"), "%1 ", "%1 1 0x ", "%1 1 07 "] {
+        read::<Linked>(bad).unwrap_err();
+    }
+}
+
+#[test]
+fn a_state_that_names_can_carry_is_plain_ron() {
+    let set: HashSet<u8> = (0..50).collect();
+    let map: HashMap<u8, u8> = (0..50).zip(1..).collect();
+    let address = SocketAddrV6::new(Ipv6Addr::LOCALHOST, 1, 0, 2);
+    let state = (set, map, -f32::NAN, Some(None::<u8>), address);
+    assert_eq!(write(&state).ok(), ron::to_string(&state).ok());
+}
+
+#[test]
+fn a_state_that_the_form_by_order_cannot_carry_travels_by_name() {
+    states! {
+        struct Flat { #[serde(flatten)] rest: HashMap<String, u8> }
+        struct Cached { count: u8, #[serde(skip_deserializing)] cache: u8 }
+    }
+    let flat = Flat { rest: [("a b".into(), 1)].into() };
+    assert_eq!(moved(&flat), flat);
+    assert_eq!(moved(&Cached { count: 1, cache: 2 }), Cached { count: 1, cache: 0 });
+}
+
+#[test]
+fn fields_that_are_written_under_each_others_names_keep_their_values() {
+    states! {
+        struct Crossed {
+            #[serde(rename(serialize = "b"))] a: u8,
+            #[serde(rename(serialize = "a"))] b: u8,
+        }
+    }
+    assert_eq!(moved(&Crossed { a: 1, b: 2 }), Crossed { a: 1, b: 2 });
+}
+
+#[test]
+fn a_state_that_each_reading_changes_travels_by_order_only_if_its_names_need_that() {
+    fn older<'de, D: Deserializer<'de>>(from: D) -> Result<u8, D::Error> {
+        u8::deserialize(from).map(|age| age + 1)
+    }
+    states! {
+        struct Age(#[serde(deserialize_with = "older")] u8);
+        struct Paid { #[serde(default, rename(serialize = "sum"))] cents: u8 }
+    }
+    assert_eq!(write(&Age(1)).unwrap(), "(1)");
+    assert_eq!(moved(&(Age(1), Paid { cents: 7 })), (Age(2), Paid { cents: 7 }));
+}
+
+#[test]
+fn a_state_by_order_is_refused_if_its_fields_have_changed_places() {
+    states! {
+        struct Swapped { debt: u32, #[serde(rename = "@id")] id: u32, tags: Vec<Option<String>> }
+        struct Wider { #[serde(rename = "@id")] id: u64, debt: u64, tags: Vec<Option<String>> }
+    }
+    let state = write(&linked()).unwrap();
+    assert_eq!(read::<Swapped>(&state).unwrap_err(), OTHER_LAYOUT);
+    assert_eq!(read(&state), Ok(Wider { id: 7, debt: 9, tags: linked().tags }));
+}
+
+#[test]
+fn a_new_version_reads_a_name_that_the_old_one_only_wrote() {
+    states! {
+        struct Old { #[serde(rename(serialize = "sum"))] cents: u8 }
+        struct New { points: Option<u8>, sum: u8 }
+    }
+    assert_eq!(read(&write(&Old { cents: 7 }).unwrap()), Ok(New { points: None, sum: 7 }));
+}
+
+#[test]
+fn unchecked_ron_of_an_earlier_release_is_read_with_its_renames() {
+    states! {
+        #[serde(rename_all(serialize = "kebab-case"))]
+        enum Order { InProgress { #[serde(rename(serialize = "sum"))] cents: Option<u8> } }
+        #[serde(rename_all(serialize = "camelCase"))]
+        struct Shop { open_orders: Option<HashMap<u8, Vec<Order>>> }
+    }
+    let orders = (0..20).map(|it| (it, vec![Order::InProgress { cents: Some(it) }]));
+    let shop = Shop { open_orders: Some(orders.collect()) };
+    assert_eq!(read(&ron::to_string(&shop).unwrap()), Ok(shop));
+}
+
+#[test]
+fn a_new_field_does_not_get_the_value_of_a_dropped_one() {
+    states! {
+        struct New { points: Option<u8> }
+    }
+    assert_eq!(read("(debt:Some(7))"), Ok(New { points: None }));
+}

@@ -1,0 +1,70 @@
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use umbel_actors::{Message, Reply};
+use umbel_cluster::{MemoryNetwork, Node};
+use umbel_protocol::Identity;
+
+use crate::{Entity, EntityContext, EntityOptions, Ownership};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Waits for a second and counts, or asks for the count.
+#[derive(Message, Serialize, Deserialize)]
+#[message(remote)]
+struct Count(Option<Reply<u64>>);
+
+#[derive(Default, Serialize, Deserialize)]
+struct Sent {
+    #[serde(rename = "@count")]
+    count: u64,
+}
+
+/// A state with another layout, so that only the bare form can arrive.
+#[derive(Default, Serialize, Deserialize)]
+struct Received(u64);
+
+impl Entity for Sent {
+    type Key = u64;
+    type Message = Count;
+
+    fn handle(&mut self, Count(reply): Count, context: &mut EntityContext<'_, Self>) {
+        match reply {
+            Some(reply) => reply.send(self.count),
+            None => context.wait(tokio::time::sleep(SECOND), |this, (), _| this.count += 1),
+        }
+    }
+}
+
+impl Entity for Received {
+    type Key = u64;
+    type Message = Count;
+
+    fn handle(&mut self, Count(reply): Count, _: &mut EntityContext<'_, Self>) {
+        reply.unwrap().send(self.0);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_does_not_check_layouts_gets_idle_and_busy_states_in_the_bare_form() {
+    let network = MemoryNetwork::new();
+    let start = async |name: &str, seed: Option<&str>| {
+        let identity = Identity::new("dev".parse().unwrap(), name.parse().unwrap());
+        let node = Node::builder().transport(network.transport(identity)).listen(name);
+        Ownership::start(&node.join(seed).start().await.unwrap()).await.unwrap()
+    };
+    let a = start("a", None).await;
+    let b = start("b", Some("a")).await;
+    let options = EntityOptions::<Sent>::new().shards(1).move_states();
+    let sent = b.entities_with("counts", options).await.unwrap();
+    sent.tell(0, Count(None)).await.unwrap();
+    assert_eq!(sent.ask(0, |reply| Count(Some(reply))).await, Ok(1));
+    let options = EntityOptions::<Received>::new().shards(1).move_states();
+    let received = a.entities_with("counts", options).await.unwrap();
+    assert!(b.shared.links.roster.lock().checking.remove(&a.shared.links.me));
+    sent.tell(1, Count(None)).await.unwrap();
+    assert!(b.shared.node.leave(30 * SECOND).await.is_clean());
+    for key in [0, 1] {
+        assert_eq!(received.ask(key, |reply| Count(Some(reply))).await, Ok(1));
+    }
+}
