@@ -35,7 +35,7 @@ use crate::signature::NotOffered;
 pub const DATABASE: &str = "database";
 
 /// The label of a session whose node answers lookups.
-const LABEL: &str = "$umbel/marks/1";
+const LABEL: &str = "$umbel/note/marks/1";
 
 /// Time after which a call of the database counts as failed.
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);

@@ -214,6 +214,7 @@ impl Database {
         closed.map_err(|_| CloseError { in_use: self.in_use(), waited })
     }
 
+    /// Counts an operation for [`Health::unanswered`](crate::Health::unanswered).
     #[doc(hidden)]
     pub fn count_unanswered(&self) {
         self.unanswered.fetch_add(1, Ordering::Relaxed);
