@@ -67,8 +67,13 @@ fn write<T: Serialize + DeserializeOwned>(state: &T) -> Result<String, String> {
     }
     let Some((head, by_order)) = write_by_order(state) else { return written };
     let text = text.unwrap_or_default();
-    // Some states differ after any round trip, for example if they write the age of an instant.
-    if by_name.is_some() && !is_same(&by_order) && renames::read::<T>(text).is_none() {
+    // Some states differ after any round trip, for example if they write the age of an instant or a field that they
+    // do not read. They travel by order only if that restores a renamed field.
+    if let Some(by_name) = &by_name
+        && !is_same(&by_order)
+        && (renames::read::<T>(text).is_none()
+            || digest::of_value(by_name) == digest::of_value(&by_order))
+    {
         return written;
     }
     Ok(if head.len() + text.len() <= PARCEL_BYTES_MAX { head + text } else { head })
@@ -100,9 +105,10 @@ fn read<T: Serialize + DeserializeOwned>(state: &str) -> Result<T, String> {
 /// Reads RON. A node of an earlier release also sends names that the state only writes.
 fn read_by_name<T: Serialize + DeserializeOwned>(text: &str) -> Result<T, String> {
     let writes_text = |state: &T| ron::to_string(state).is_ok_and(|it| words(&it) == words(text));
+    let plain = ron::from_str(text).map_err(|why| why.to_string());
     match contained::run(|| renames::read(text).filter(writes_text)) {
-        Ok(Some(state)) => Ok(state),
-        _ => ron::from_str(text).map_err(|why| why.to_string()),
+        Ok(Some(guessed)) if !plain.as_ref().is_ok_and(writes_text) => Ok(guessed),
+        _ => plain,
     }
 }
 

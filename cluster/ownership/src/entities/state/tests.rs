@@ -116,3 +116,19 @@ fn a_new_field_does_not_get_the_value_of_a_dropped_one() {
     }
     assert_eq!(read("(debt:Some(7))"), Ok(New { points: None }));
 }
+
+#[test]
+fn a_field_that_is_only_read_does_not_get_the_value_of_one_that_is_only_written() {
+    states! {
+        struct Cart {
+            #[serde(default = "ten", skip_serializing)] discount: u32,
+            #[serde(skip_deserializing)] total: u32,
+        }
+    }
+    fn ten() -> u32 {
+        10
+    }
+    for total in [0, 900] {
+        assert_eq!(moved(&Cart { discount: 10, total }), Cart { discount: 10, total: 0 });
+    }
+}
