@@ -154,9 +154,9 @@ impl OwnershipBuilder {
                 node, storage, log, lease, move_within, start_within, may_form, probe, ..
             } = self;
             // A simulated world has only one database, and its faults are planned for fixed times.
-            let leads_after = match node.simulation() {
+            let listening_max = match node.simulation() {
                 Some(_) => Duration::ZERO,
-                None => GREETING.min(start_within / 2),
+                None => start_within / 2,
             };
             let links = Links::new(node.id().name, node.system().random());
             let handle = node.extend(links.clone()).await.map_err(|why| match why {
@@ -169,7 +169,7 @@ impl OwnershipBuilder {
                 lease,
                 move_within,
                 first_voters,
-                log: log.map(|log| Client::new(log, lease, leads_after)),
+                log: log.map(|log| Client::new(log, lease, listening_max)),
                 runtime,
                 links,
                 state,

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use umbel_actors::Backoff;
-use umbel_grants::{Command, Grants, Kind, Name, Refusal, SessionId};
+use umbel_grants::{Command, Grants, Key, Kind, Name, Refusal, SessionId};
 use umbel_protocol::NodeName;
 
 pub(crate) use self::verdict::Report;
@@ -56,12 +56,17 @@ pub trait Marks: Send + Sync + 'static {
 
     /// Returns whether the database has a mark.
     fn has(&self, mark: i64) -> BoxFuture<'_, Result<bool, LogError>>;
+
+    /// Returns whether any node has held a shard of the type in this database.
+    fn is_used(&self) -> BoxFuture<'_, Result<bool, LogError>>;
 }
 
 /// The database of a type of entities, and this node's progress with its check.
 pub(crate) struct Database {
     marks: Box<dyn Marks>,
     own: Mutex<Report>,
+    /// The reason why the last check has refused this node.
+    pub(crate) refusal: Mutex<Option<String>>,
     /// Held during a check, because a node reports only one stage.
     checking: tokio::sync::Mutex<()>,
 }
@@ -80,8 +85,10 @@ pub fn require_database(owned: &Ownership, name: &str, marks: Box<dyn Marks>) {
     // A second declaration keeps the first runner.
     let is_declared = |kind: &Kind| matches!(kind, Kind::Entities(it, _) if it.as_str() == name);
     if !runners.offered.keys().any(is_declared) {
-        let (own, checking) = Default::default();
-        runners.databases.insert(name.to_owned(), Arc::new(Database { marks, own, checking }));
+        let (own, refusal, checking) = Default::default();
+        runners
+            .databases
+            .insert(name.to_owned(), Arc::new(Database { marks, own, refusal, checking }));
     }
 }
 
@@ -107,6 +114,7 @@ impl Database {
     ) -> Result<(), NotOffered> {
         let _checking = self.checking.lock().await;
         let attempts = async {
+            let _ = timeout(shared.lease, self.until_used(shared, kind)).await;
             let mut failures = 0_u32;
             while self.own.lock().stage != Stage::Admitted
                 && !self.attempt(shared, session, kind).await?
@@ -114,12 +122,28 @@ impl Database {
                 failures = failures.saturating_add(1);
                 sleep(PAUSES.ceiling(failures)).await;
             }
+            *self.refusal.lock() = None;
             Ok(())
         };
         tokio::select! {
             biased;
             () = shared.until(|it| (it.session() != Some(session)).then_some(())) => Err(Refusal::Outdated.into()),
             checked = attempts => checked,
+        }
+    }
+
+    /// Waits while the database lacks a kind that has run under an earlier leader. After a restart of all nodes, one
+    /// that has the data is therefore admitted first.
+    async fn until_used(&self, shared: &Shared, kind: &Kind) {
+        let is_old = {
+            let table = &shared.state.lock().table;
+            let first = Key { name: kind.name().clone(), shard: Some(0) };
+            table.rows().get(&first).is_some_and(|row| row.created < table.reign())
+        };
+        if is_old && !self.own.lock().has_run {
+            while matches!(in_time(self.marks.is_used()).await, Ok(Some(false))) {
+                sleep(PAUSES.ceiling(u32::MAX)).await;
+            }
         }
     }
 
@@ -161,6 +185,7 @@ impl Database {
                 let why = format!(
                     "node {node} has them in another database; give all nodes the same one"
                 );
+                *self.refusal.lock() = Some(why.clone());
                 Err(OwnershipError::invalid(DATABASE, why).into())
             }
             Verdict::Differs(_) | Verdict::Open => Ok(false),
@@ -170,8 +195,11 @@ impl Database {
     /// Asks the other nodes for a mark, until their reports decide or all have arrived.
     async fn consult(&self, shared: &Shared, kind: &Kind, mark: i64) -> Verdict {
         let me = &shared.links.me;
-        let peers: BTreeSet<_> =
-            labelled(&shared.state.lock().table).filter(|it| *it != me).cloned().collect();
+        let mut peers: BTreeSet<_> = labelled(&shared.state.lock().table).cloned().collect();
+        peers.extend(
+            shared.links.present().into_keys().filter(|node| answers_lookups(shared, node)),
+        );
+        peers.remove(me);
         let ask = |node| async move { (look_up(shared, &node, kind, mark).await, node) };
         let mut lookups: FuturesUnordered<_> = peers.into_iter().map(ask).collect();
         let mut reports = Vec::new();
@@ -222,7 +250,7 @@ pub(crate) async fn offer_again(shared: &Shared, session: SessionId, kind: &Kind
     }
 }
 
-/// Returns the report of a node, or `None` if it is lost. A node without a session counts as idle.
+/// Returns the report of a node, or `None` if it is lost. An absent node without a session counts as idle.
 async fn look_up(shared: &Shared, node: &NodeName, kind: &Kind, mark: i64) -> Option<Report> {
     let links = &shared.links;
     let relay = links.leader.borrow().clone().map(|(path, _)| path.via.unwrap_or(path.node));
@@ -233,8 +261,14 @@ async fn look_up(shared: &Shared, node: &NodeName, kind: &Kind, mark: i64) -> Op
     tokio::select! {
         biased;
         report = timeout(LOOKUP_TIMEOUT, links.lookups.call(send)) => report.ok().flatten(),
-        () = expired => Some(Report::default()),
+        () = expired, if !answers_lookups(shared, node) => Some(Report::default()),
     }
+}
+
+/// Returns whether a node is present and can be asked without a label, which it lacks during an outage.
+fn answers_lookups(shared: &Shared, node: &NodeName) -> bool {
+    // Lookups and layouts came with the same release.
+    shared.links.checks_layouts(node) && shared.links.status(node).is_some_and(|it| !it.leaves())
 }
 
 /// Returns the result of a call of the database, or `None` during an outage.

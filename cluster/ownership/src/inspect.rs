@@ -92,6 +92,16 @@ impl View for Owned {
         {
             troubles.push(no_quorum(me, &outage));
         }
+        for (name, database) in &self.shared.state.lock().runners.databases {
+            troubles.extend(database.refusal.lock().clone().map(|evidence| Trouble {
+                rule: "other_database",
+                title: format!("{me} takes no shards of {name}."),
+                cause: "This node has another database than the rest of the cluster.",
+                evidence,
+                consequence: "The other nodes run all of these actors.",
+                next: "Restart it with the URL of the cluster's database.",
+            }));
+        }
         let went_back = self.shared.log.as_ref().and_then(|log| *log.went_back.lock());
         if went_back.is_some_and(|at| at.elapsed() < SETBACK_SHOWN) {
             troubles.push(Trouble {

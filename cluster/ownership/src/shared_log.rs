@@ -124,7 +124,7 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
                     candidate.rank = usize::MAX;
                 }
                 let is_due = watch.observe(pause, stamp, head.as_ref(), &candidate);
-                if comparison::is_pending(shared, client) {
+                if comparison::is_pending(shared, client, stamp) {
                     watch.postpone();
                 } else if is_due
                     && comparison::covers(client, head.map_or(0, |it| it.index), newest)

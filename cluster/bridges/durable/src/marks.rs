@@ -12,19 +12,30 @@ use crate::log::error;
 /// The kind whose stamps are the marks. No durable actor can have it.
 const KIND: &str = "$umbel/marks/1";
 
-pub(crate) struct StoreMarks(pub(crate) Arc<dyn Store>);
+pub(crate) struct StoreMarks {
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) kind: &'static str,
+}
 
 impl Marks for StoreMarks {
     fn write(&self, mark: i64) -> BoxFuture<'_, Result<(), LogError>> {
-        Box::pin(
-            async move { self.0.claim(KIND, &[shard(mark)], mark).await.map(drop).map_err(error) },
-        )
+        Box::pin(async move {
+            self.store.claim(KIND, &[shard(mark)], mark).await.map(drop).map_err(error)
+        })
     }
 
     fn has(&self, mark: i64) -> BoxFuture<'_, Result<bool, LogError>> {
         Box::pin(async move {
             let read = Read { kind: KIND, stamps: vec![shard(mark)], ..Read::default() };
-            Ok(self.0.read(&read).await.map_err(error)?.stamps == [Some(mark)])
+            Ok(self.store.read(&read).await.map_err(error)?.stamps == [Some(mark)])
+        })
+    }
+
+    fn is_used(&self) -> BoxFuture<'_, Result<bool, LogError>> {
+        Box::pin(async move {
+            let read =
+                Read { kind: self.kind, stamps: (0..SHARDS as u8).collect(), ..Read::default() };
+            Ok(self.store.read(&read).await.map_err(error)?.stamps.iter().any(Option::is_some))
         })
     }
 }

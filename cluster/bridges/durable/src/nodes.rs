@@ -97,7 +97,7 @@ impl Cluster for Nodes {
         store: Arc<dyn Store>,
     ) -> BoxFuture<'_, Result<(), StartError>> {
         Box::pin(async move {
-            require_database(&self.owned, &name(kind), Box::new(StoreMarks(store)));
+            require_database(&self.owned, &name(kind), Box::new(StoreMarks { store, kind }));
             match self.declare(kind, &inbox).await {
                 Ok(()) => Ok(()),
                 // An outage of the database does not fail a start.

@@ -51,7 +51,12 @@ impl Verdict {
         let first = arrived()
             .filter(|&(node, it)| it.has_mark.is_some() && rank(node, it) > rank(me, own))
             .max_by_key(|&(node, it)| rank(node, it));
-        let agrees = |it: Report| it.stage == Stage::Idle || it.has_mark == Some(true);
+        // A node that has run may only be waiting for its database. A new node must not replace that database.
+        let is_known =
+            own.has_run || arrived().any(|(_, it)| it.has_run && it.has_mark == Some(true));
+        let agrees = |it: Report| {
+            it.has_mark == Some(true) || (it.stage == Stage::Idle && (is_known || !it.has_run))
+        };
         match first {
             Some((node, it)) if it.has_mark == Some(false) => Self::Differs(node.clone()),
             Some((_, it)) if it.decides() => Self::Same,

@@ -18,26 +18,32 @@ pub(crate) struct Client {
     failure: Mutex<Option<String>>,
     /// The last time at which this node has found that the log has gone back.
     pub(crate) went_back: Mutex<Option<Instant>>,
-    /// The time until which this node waits for its first links, and does not claim the log.
-    pub(super) listens_until: Instant,
+    created: Instant,
+    /// Maximum time for which a starting node lets other nodes lead first.
+    listening_max: Duration,
     pub(super) comparison: watch::Sender<Comparison>,
     has_started: AtomicBool,
 }
 
 impl Client {
     /// Creates the client. A call on a silent connection can be repeated within the lease.
-    pub(crate) fn new(log: Box<dyn SharedLog>, lease: Duration, listening: Duration) -> Self {
+    pub(crate) fn new(log: Box<dyn SharedLog>, lease: Duration, listening_max: Duration) -> Self {
         let (failure, went_back, comparison, has_started) = Default::default();
-        let listens_until = Instant::now() + listening;
         Self {
             log,
             within: (lease / 2).max(Duration::from_secs(2)),
             failure,
             went_back,
-            listens_until,
+            created: Instant::now(),
+            listening_max,
             comparison,
             has_started,
         }
+    }
+
+    /// Returns whether this node is within the first `time` of its start.
+    pub(super) fn listens(&self, time: Duration) -> bool {
+        self.created.elapsed() < time.min(self.listening_max)
     }
 
     /// Ends the start of this node, once it has compared its log or has found that it cannot.

@@ -5,14 +5,18 @@
 
 use std::cmp::Reverse;
 use std::future::pending;
+use std::time::Duration;
 
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use umbel_protocol::NodeName;
 
 use super::records::Head;
-use super::{Client, HEARTBEAT, voter};
+use super::{Client, HEARTBEAT, patience, voter};
 use crate::packet::{Answer, Path, Reign, Request};
 use crate::shared::Shared;
+
+/// Time for which a starting node waits for its first links.
+const FIRST_LINKS: Duration = Duration::from_secs(1);
 
 /// A node's knowledge of its log. It only moves on to later variants.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,10 +54,12 @@ pub(crate) async fn refused(shared: &Shared) -> String {
 }
 
 /// Returns whether this node must not claim its log yet, because a leader may have another one.
-pub(super) fn is_pending(shared: &Shared, client: &Client) -> bool {
+pub(super) fn is_pending(shared: &Shared, client: &Client, stamp: Option<i64>) -> bool {
+    // After a restart of all nodes, one with the used log first waits for the former leader. An empty log waits longer.
+    let yields = stamp.is_none() && shared.links.present().len() > 1;
+    let time = if yields { 2 * FIRST_LINKS + patience(shared) } else { FIRST_LINKS };
     let has_leader = shared.links.leader.borrow().is_some();
-    *client.comparison.borrow() != Comparison::Same
-        && (has_leader || Instant::now() < client.listens_until)
+    *client.comparison.borrow() != Comparison::Same && (has_leader || client.listens(time))
 }
 
 /// Returns the running node with the newest table and its index, while this node starts with an unchecked log.

@@ -85,6 +85,11 @@ impl Cluster {
 }
 
 impl Member {
+    fn reports_another_database(&self) -> bool {
+        let views = self.owned.node().system().views().into_iter();
+        views.flat_map(|(_, it)| it.troubles()).any(|it| it.evidence.contains("another database"))
+    }
+
     /// Raises counters in many shards, and expects this count of each.
     async fn counts(&self, count: u64) {
         for key in 0..40 {
@@ -143,6 +148,48 @@ async fn of_nodes_that_start_at_once_only_those_with_one_database_run() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn when_all_nodes_of_a_kind_restart_an_empty_database_yields_to_the_used_one() {
+    for cluster in [Log, Voters].map(Cluster::new) {
+        let (store, empty) = (MemoryStore::new(), MemoryStore::new());
+        let first = cluster.member("f", &[], &store).await.unwrap();
+        first.counts(1).await;
+        let other = cluster.node("z", &["f"]).await;
+        if cluster.1 == Voters {
+            // This node keeps the table, as a disk would.
+            Ownership::start(&other).await.unwrap();
+            sleep(MINUTE).await;
+            first.owned.node().leave(MINUTE).await;
+        } else {
+            first.owned.node().system().shutdown(Duration::ZERO).await;
+        }
+        let (wrong, right) = tokio::join!(
+            cluster.member("0", &["z", "a"], &empty),
+            cluster.member("a", &["z", "0"], &store)
+        );
+        assert!(wrong.unwrap_err().to_string().contains("another database"));
+        right.unwrap().counts(2).await;
+    }
+}
+
+#[tokio::test]
+async fn during_an_outage_a_node_with_a_copy_takes_no_shards() {
+    let (cluster, folder) = (Cluster::new(Log), tempfile::tempdir().unwrap());
+    let folder = folder.path().display();
+    let open = async |name| SqlStore::open(&format!("sqlite:{folder}/{name}")).await.unwrap();
+    let store = open("a.db").await;
+    let a = cluster.member("a", &[], &store).await.unwrap();
+    a.counts(1).await;
+    let _ = store.database().close().await;
+    while a.owned.has_lease() {
+        sleep(MINUTE / 600).await;
+    }
+    execute(&open("a.db").await, &format!("VACUUM INTO '{folder}/b.db'")).await;
+    let b = cluster.member("b", &["a"], &open("b.db").await).await.unwrap();
+    let why = b.counters.get("0").add().within(MINUTE / 6).await.unwrap_err();
+    assert!(why.was_not_handled(), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn when_nodes_with_two_databases_meet_later_one_side_gives_up_its_shards() {
     for cluster in [Log, Voters].map(Cluster::new) {
         let (store, other) = (MemoryStore::new(), MemoryStore::new());
@@ -155,6 +202,7 @@ async fn when_nodes_with_two_databases_meet_later_one_side_gives_up_its_shards()
         let count = b.counters.get("0").add().await;
         assert_eq!(count.ok(), (cluster.1 == Voters).then_some(3));
         assert_eq!(other.tables().states("Counter", None, 1), []);
+        assert!(b.reports_another_database() && !a.reports_another_database());
     }
 }
 
@@ -169,10 +217,7 @@ async fn one_node_with_an_older_log_does_not_stop_two_and_reports_why_it_has_sto
     sleep(MINUTE).await;
     b.counts(2).await;
     assert!(!stray.owned.has_lease());
-    let views = stray.owned.node().system().views().into_iter();
-    assert!(
-        views.flat_map(|(_, it)| it.troubles()).any(|it| it.evidence.contains("another database"))
-    );
+    assert!(stray.reports_another_database());
 }
 
 #[tokio::test(start_paused = true)]
