@@ -16,7 +16,7 @@ use futures_util::stream::{FuturesUnordered, poll_fn};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::Backoff;
 use umbel_grants::{Command, Grants, Key, Kind, Name, Refusal, SessionId};
 use umbel_protocol::NodeName;
@@ -26,7 +26,7 @@ use self::verdict::{Stage, Verdict};
 use crate::clean_up::on_drop;
 use crate::error::OwnershipError;
 use crate::ownership::Ownership;
-use crate::packet::{Packet, Path};
+use crate::packet::{Packet, Path, Version};
 use crate::shared::Shared;
 use crate::shared_log::LogError;
 use crate::signature::NotOffered;
@@ -114,7 +114,10 @@ impl Database {
     ) -> Result<(), NotOffered> {
         let _checking = self.checking.lock().await;
         let attempts = async {
-            let _ = timeout(shared.lease, self.until_used(shared, kind)).await;
+            if self.refusal.lock().is_some() {
+                self.until_shared(shared, kind).await?;
+            }
+            self.until_used(shared, kind).await;
             let mut failures = 0_u32;
             while self.own.lock().stage != Stage::Admitted
                 && !self.attempt(shared, session, kind).await?
@@ -132,18 +135,39 @@ impl Database {
         }
     }
 
-    /// Waits while the database lacks a kind that has run under an earlier leader. After a restart of all nodes, one
-    /// that has the data is therefore admitted first.
+    /// Waits until an admitted node has this database. A refused node must not compete before that: it would be
+    /// alone during a restart of the others, and its database would replace theirs.
+    async fn until_shared(&self, shared: &Shared, kind: &Kind) -> Result<(), OwnershipError> {
+        let confirms = |it: Report| it.decides() && it.has_mark == Some(true);
+        loop {
+            if let Some(mark) = self.write_mark(shared).await?
+                && consult(shared, kind, mark).await.iter().any(|(_, it)| it.is_some_and(confirms))
+            {
+                return Ok(());
+            }
+            sleep(shared.lease).await;
+        }
+    }
+
+    /// Waits for up to a lease while the database lacks a kind that has run under an earlier leader. After a restart of
+    /// all nodes, one that has the data is therefore admitted first. An outage begins the wait anew.
     async fn until_used(&self, shared: &Shared, kind: &Kind) {
         let is_old = {
             let table = &shared.state.lock().table;
             let first = Key { name: kind.name().clone(), shard: Some(0) };
             table.rows().get(&first).is_some_and(|row| row.created < table.reign())
         };
-        if is_old && !self.own.lock().has_run {
-            while matches!(in_time(self.marks.is_used()).await, Ok(Some(false))) {
-                sleep(PAUSES.ceiling(u32::MAX)).await;
+        if !is_old || self.own.lock().has_run {
+            return;
+        }
+        let mut since = Instant::now();
+        loop {
+            match in_time(self.marks.is_used()).await {
+                Ok(None) => since = Instant::now(),
+                Ok(Some(false)) if since.elapsed() < shared.lease => {}
+                Ok(Some(_)) | Err(_) => return,
             }
+            sleep(PAUSES.ceiling(u32::MAX)).await;
         }
     }
 
@@ -154,14 +178,9 @@ impl Database {
         session: SessionId,
         kind: &Kind,
     ) -> Result<bool, NotOffered> {
-        let system = shared.node.system();
-        // The time keeps a system with a fixed seed from repeating its marks.
-        let mark = (system.random() ^ system.clock().now().as_nanos() as u64).cast_signed();
-        if in_time(self.marks.write(mark)).await?.is_none() {
-            return Ok(false);
-        }
+        let Some(mark) = self.write_mark(shared).await? else { return Ok(false) };
         self.own.lock().stage = Stage::Checking;
-        let _attempt = on_drop(|| {
+        let attempt = on_drop(|| {
             let mut own = self.own.lock();
             if own.stage == Stage::Checking {
                 own.stage = Stage::Idle;
@@ -171,7 +190,9 @@ impl Database {
         shared
             .catch_up(shared.links.decide(Command::Offer { session, kind: label() }).await?)
             .await;
-        match self.consult(shared, kind, mark).await {
+        let reports = consult(shared, kind, mark).await;
+        let verdict = Verdict::of(&shared.links.me, *self.own.lock(), &reports);
+        match verdict {
             Verdict::Same => {
                 let mut own = self.own.lock();
                 // The end of the session may have reset the stage.
@@ -186,30 +207,25 @@ impl Database {
                     "node {node} has them in another database; give all nodes the same one"
                 );
                 *self.refusal.lock() = Some(why.clone());
+                self.own.lock().has_run = false;
                 Err(OwnershipError::invalid(DATABASE, why).into())
+            }
+            Verdict::Behind => {
+                // The other node needs an attempt during which this one is idle.
+                drop(attempt);
+                sleep(PAUSES.ceiling(u32::MAX)).await;
+                Ok(false)
             }
             Verdict::Differs(_) | Verdict::Open => Ok(false),
         }
     }
 
-    /// Asks the other nodes for a mark, until their reports decide or all have arrived.
-    async fn consult(&self, shared: &Shared, kind: &Kind, mark: i64) -> Verdict {
-        let me = &shared.links.me;
-        let mut peers: BTreeSet<_> = labelled(&shared.state.lock().table).cloned().collect();
-        peers.extend(
-            shared.links.present().into_keys().filter(|node| answers_lookups(shared, node)),
-        );
-        peers.remove(me);
-        let ask = |node| async move { (look_up(shared, &node, kind, mark).await, node) };
-        let mut lookups: FuturesUnordered<_> = peers.into_iter().map(ask).collect();
-        let mut reports = Vec::new();
-        while let Some((report, node)) = lookups.next().await {
-            reports.push((node, report));
-            if report.is_some_and(Report::decides) {
-                break;
-            }
-        }
-        Verdict::of(me, *self.own.lock(), &reports)
+    /// Writes a new mark and returns it, or `None` during an outage.
+    async fn write_mark(&self, shared: &Shared) -> Result<Option<i64>, OwnershipError> {
+        let system = shared.node.system();
+        // The time keeps a system with a fixed seed from repeating its marks.
+        let mark = (system.random() ^ system.clock().now().as_nanos() as u64).cast_signed();
+        Ok(in_time(self.marks.write(mark)).await?.map(|()| mark))
     }
 
     async fn report(&self, mark: i64) -> Report {
@@ -236,7 +252,7 @@ pub(crate) async fn serve(shared: &Shared) {
     poll_fn(|context| lookups.poll_recv(context)).for_each_concurrent(LOOKUPS_MAX, answer).await;
 }
 
-/// Offers a kind in a new session. After a refusal, it waits for the nodes with the other database to stop.
+/// Offers a kind in a new session. After a refusal, it waits until the other nodes have this node's database.
 pub(crate) async fn offer_again(shared: &Shared, session: SessionId, kind: &Kind) {
     let signature = || shared.state.lock().runners.signatures.get(kind).cloned();
     let mut is_reported = false;
@@ -248,6 +264,23 @@ pub(crate) async fn offer_again(shared: &Shared, session: SessionId, kind: &Kind
         }
         sleep(shared.lease).await;
     }
+}
+
+/// Asks the other nodes for a mark. Returns their reports when one decides, or when all have arrived.
+async fn consult(shared: &Shared, kind: &Kind, mark: i64) -> Vec<(NodeName, Option<Report>)> {
+    let mut peers: BTreeSet<_> = labelled(&shared.state.lock().table).cloned().collect();
+    peers.extend(shared.links.present().into_keys().filter(|node| answers_lookups(shared, node)));
+    peers.remove(&shared.links.me);
+    let ask = |node| async move { (look_up(shared, &node, kind, mark).await, node) };
+    let mut lookups: FuturesUnordered<_> = peers.into_iter().map(ask).collect();
+    let mut reports = Vec::new();
+    while let Some((report, node)) = lookups.next().await {
+        reports.push((node, report));
+        if report.is_some_and(Report::decides) {
+            break;
+        }
+    }
+    reports
 }
 
 /// Returns the report of a node, or `None` if it is lost. An absent node without a session counts as idle.
@@ -267,8 +300,8 @@ async fn look_up(shared: &Shared, node: &NodeName, kind: &Kind, mark: i64) -> Op
 
 /// Returns whether a node is present and can be asked without a label, which it lacks during an outage.
 fn answers_lookups(shared: &Shared, node: &NodeName) -> bool {
-    // Lookups and layouts came with the same release.
-    shared.links.checks_layouts(node) && shared.links.status(node).is_some_and(|it| !it.leaves())
+    shared.links.version(node) >= Version::V3
+        && shared.links.status(node).is_some_and(|it| !it.leaves())
 }
 
 /// Returns the result of a call of the database, or `None` during an outage.

@@ -14,6 +14,7 @@ use umbel_grants::{Command, Ending, Enrolment, Key, Move, Name, Row, SessionId};
 use crate::clean_up::on_drop;
 use crate::entities::{AnyFamily, Census};
 use crate::inbox;
+use crate::packet::Version;
 use crate::probe::Safeguard;
 use crate::shared::{Shared, State};
 
@@ -179,7 +180,7 @@ impl Holding {
         let enrolment =
             self.shared.state.lock().table.sessions().get(&moving.to)?.enrolment.clone();
         let is_current = self.shared.links.is_current(&enrolment.node.name);
-        let checks_layouts = self.shared.links.checks_layouts(&enrolment.node.name);
+        let checks_layouts = self.shared.links.version(&enrolment.node.name) >= Version::V3;
         Some(Successor { session: moving.to, enrolment, is_current, checks_layouts })
     }
 

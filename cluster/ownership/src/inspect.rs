@@ -98,8 +98,8 @@ impl View for Owned {
                 title: format!("{me} takes no shards of {name}."),
                 cause: "This node has another database than the rest of the cluster.",
                 evidence,
-                consequence: "The other nodes run all of these actors.",
-                next: "Restart it with the URL of the cluster's database.",
+                consequence: "Only nodes with the other database run these actors.",
+                next: "Restart it with the URL of the cluster's database. If its URL is right, stop the nodes with the other database first.",
             }));
         }
         let went_back = self.shared.log.as_ref().and_then(|log| *log.went_back.lock());

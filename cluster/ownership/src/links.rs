@@ -12,7 +12,7 @@ use umbel_grants::Name;
 use umbel_protocol::{NodeId, NodeName};
 
 use crate::database::{Lookup, Report};
-use crate::packet::{Answer, Packet, Path, Reign, Relayed, Request, Status, Update};
+use crate::packet::{Answer, Packet, Path, Reign, Relayed, Request, Status, Update, Version};
 use crate::quorum::format::{decode, encode};
 use crate::quorum::{Quorum, Wire};
 use crate::replicated::Replicated;
@@ -129,15 +129,14 @@ impl Links {
         node == self.me.as_str() || node.parse::<NodeName>().is_ok_and(is_linked)
     }
 
-    /// Returns whether a node has announced that it is of this release or a later one. The answer is
-    /// final as soon as the node is present, and holds until its link ends.
-    pub(crate) fn is_current(&self, node: &NodeName) -> bool {
-        *node == self.me || self.roster.lock().current.contains(node)
+    /// Returns the version of a node. It arrives with each status, and can only rise until the link ends.
+    pub(crate) fn version(&self, node: &NodeName) -> Version {
+        self.roster.lock().version(node)
     }
 
-    /// Returns whether a node has announced that it reads states by order with their layouts.
-    pub(crate) fn checks_layouts(&self, node: &NodeName) -> bool {
-        *node == self.me || self.roster.lock().checking.contains(node)
+    /// Returns whether a node has at least [`Version::V2`].
+    pub(crate) fn is_current(&self, node: &NodeName) -> bool {
+        self.version(node) >= Version::V2
     }
 
     /// Changes the status of this node, and announces it if it differs in more than its index.
@@ -200,22 +199,27 @@ impl Links {
         self.handle.read().as_ref().ok_or(PacketError::NotLinked)?.send(&peer, bytes)
     }
 
-    /// Sends the status of this node to some peers.
+    /// Sends the status of this node to some peers, in each version that can be the newest common one.
     fn announce<'a>(&self, roster: &Roster, peers: impl IntoIterator<Item = &'a NodeId>) {
         if let Some(handle) = &*self.handle.read() {
-            let own = &roster.own;
+            let newest = roster.version(&self.me);
             for peer in peers {
+                let possible = roster.version(&peer.name).min(newest)..=newest;
                 // The next status replaces a lost one.
-                let standing = encode(&Packet::Standing(own.clone(), own.standing.clone()));
-                if handle.send(peer, standing).is_ok() && !roster.current.contains(&peer.name) {
-                    let _ = handle.send(peer, encode(&Packet::Status(own.clone())));
-                }
+                let _ = Version::NEWEST_FIRST
+                    .into_iter()
+                    .filter(|it| possible.contains(it))
+                    .try_for_each(|it| handle.send(peer, encode(&it.announcement(&roster.own))));
             }
         }
     }
 
-    fn hear(&self, node: &NodeName, status: Status) {
+    fn hear(&self, node: &NodeName, version: Version, status: Status) {
         let (mut roster, leads) = (self.roster.lock(), status.leads.is_some());
+        if version < roster.version(node) {
+            return;
+        }
+        roster.versions.insert(node.clone(), version);
         let before = roster.hear(Instant::now(), node.clone(), status);
         self.announce(&roster, roster.linked.get(node).filter(|_| before.is_none()));
         // The choice reads all statuses, so it must not follow each of them.
@@ -252,18 +256,15 @@ impl Links {
     fn dispatch(&self, from: &Path, packet: Packet) -> Result<(), PacketError> {
         match packet {
             // Only a node's own link shows that it is present.
-            Packet::Status(_) | Packet::Standing(..) | Packet::ChecksLayouts
+            Packet::Status(_) | Packet::Standing(..) | Packet::StandingV3(..)
                 if from.via.is_some() => {}
-            Packet::Status(_) if self.is_current(&from.node) => {}
-            Packet::Status(status) => self.hear(&from.node, status),
+            Packet::Status(status) => self.hear(&from.node, Version::V1, status),
             Packet::Standing(status, standing) => {
-                let is_first = self.roster.lock().current.insert(from.node.clone());
-                self.hear(&from.node, Status { standing, ..status });
-                if is_first {
-                    return self.send(from, Packet::ChecksLayouts);
-                }
+                self.hear(&from.node, Version::V2, Status { standing, ..status });
             }
-            Packet::ChecksLayouts => _ = self.roster.lock().checking.insert(from.node.clone()),
+            Packet::StandingV3(status, standing) => {
+                self.hear(&from.node, Version::V3, Status { standing, ..status });
+            }
             Packet::Seek { round } => {
                 let leader = self.leader.borrow().clone();
                 match leader {

@@ -46,8 +46,32 @@ pub(crate) enum Packet {
         id: u64,
         report: Report,
     },
-    /// Announces that the sender reads states by order with their layouts. Older nodes drop it.
-    ChecksLayouts,
+    /// A status with its standing, from a node of [`Version::V3`]. Older nodes drop it.
+    StandingV3(Status, Standing),
+}
+
+/// The packets that a node understands. Each version has its own packet for the status, which older nodes drop.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Version {
+    #[default]
+    V1,
+    /// Adds the standing, relays and loans.
+    V2,
+    /// Adds lookups, and the layouts of states that move by order.
+    V3,
+}
+
+impl Version {
+    pub(crate) const NEWEST_FIRST: [Self; 3] = [Self::V3, Self::V2, Self::V1];
+
+    /// Returns the packet that announces a status in this version.
+    pub(crate) fn announcement(self, status: &Status) -> Packet {
+        match self {
+            Self::V1 => Packet::Status(status.clone()),
+            Self::V2 => Packet::Standing(status.clone(), status.standing.clone()),
+            Self::V3 => Packet::StandingV3(status.clone(), status.standing.clone()),
+        }
+    }
 }
 
 /// A packet on its way through a relay. Older nodes drop it.

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use umbel_grants::SESSIONS_MAX;
 use umbel_protocol::{NodeId, NodeName};
 
-use crate::packet::{Path, Reign, Status};
+use crate::packet::{Path, Reign, Status, Version};
 
 /// Time without a status after which a node counts as absent.
 const SILENCE_MAX: Duration = Duration::from_millis(2500);
@@ -23,10 +23,8 @@ pub(crate) struct Roster {
     pub(crate) own: Status,
     /// The linked nodes that can carry packets.
     pub(crate) linked: BTreeMap<NodeName, NodeId>,
-    /// The linked nodes that have announced a standing.
-    pub(crate) current: BTreeSet<NodeName>,
-    /// The linked nodes that read states by order with their layouts.
-    pub(crate) checking: BTreeSet<NodeName>,
+    /// The version of this node, and the newest one that each linked node has announced.
+    pub(crate) versions: BTreeMap<NodeName, Version>,
     heard: BTreeMap<NodeName, (Instant, Status)>,
     /// The incarnations that were present, and no longer are.
     lost: BTreeSet<NodeId>,
@@ -65,22 +63,14 @@ pub(crate) enum Outage {
 
 impl Roster {
     pub(crate) fn new(me: NodeName) -> Self {
-        let (own, linked, current, heard, best, detour, last_leader, recovery) = Default::default();
-        let lost = BTreeSet::new();
-        let checking = BTreeSet::new();
-        Self {
-            me,
-            own,
-            linked,
-            current,
-            checking,
-            heard,
-            lost,
-            best,
-            detour,
-            last_leader,
-            recovery,
-        }
+        let (own, linked, heard, lost, best, detour, last_leader, recovery) = Default::default();
+        let versions = BTreeMap::from([(me.clone(), Version::NEWEST_FIRST[0])]);
+        Self { me, own, linked, versions, heard, lost, best, detour, last_leader, recovery }
+    }
+
+    /// Returns the version of a node, or the oldest one if the node has not announced any.
+    pub(crate) fn version(&self, node: &NodeName) -> Version {
+        self.versions.get(node).copied().unwrap_or_default()
     }
 
     /// Returns the status of each node that is present, including this one.
@@ -123,8 +113,7 @@ impl Roster {
     pub(crate) fn unlink(&mut self, peer: &NodeId) {
         if self.linked.get(&peer.name) == Some(peer) {
             self.linked.remove(&peer.name);
-            self.current.remove(&peer.name);
-            self.checking.remove(&peer.name);
+            self.versions.remove(&peer.name);
             self.heard.remove(&peer.name);
             self.lose(peer.clone());
             self.detour.take_if(|it| it.path.via.as_ref() == Some(&peer.name));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::{AskError, System};
 use umbel_durable::__private::{Cluster, Inbox, Outcome, Request};
 use umbel_durable::store::{Deployment, SHARDS, shard_of};
@@ -19,6 +19,9 @@ use crate::shard::{Keys, Shard, ToShard};
 
 /// Minimum time between two searches that hints cause for a kind that no node runs.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Pause after a declaration that has failed for this node's database.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
 
 /// The form in which an `Ownership` is a [`Home`] of durable actors.
 #[derive(Debug)]
@@ -66,13 +69,16 @@ impl Nodes {
         Ok(())
     }
 
-    /// Repeats a declaration until it is decided, or until the node stops.
+    /// Repeats a declaration until it succeeds or cannot succeed, or until the node stops.
     async fn declare_later(self, kind: &'static str, inbox: Arc<Inbox>) {
+        let mut is_refused = false;
         loop {
-            tracing::warn!(
-                target: "umbel", kind,
-                "this node takes no shards until it has compared its database with the other nodes: check that all reach it"
-            );
+            if !is_refused {
+                tracing::warn!(
+                    target: "umbel", kind,
+                    "this node takes no shards until it has compared its database with the other nodes: check that all reach it"
+                );
+            }
             let declared = tokio::select! {
                 biased;
                 () = self.owned.node().system().stopped() => return,
@@ -81,6 +87,12 @@ impl Nodes {
             match declared {
                 Ok(()) => return,
                 Err(OwnershipError::Unknown) => {}
+                // After a failover, the same URL can lead to the right database.
+                Err(why @ OwnershipError::Invalid { what: DATABASE, .. }) => {
+                    tracing::error!(target: "umbel", kind, %why, "this node takes no shards");
+                    is_refused = true;
+                    sleep(REFUSAL_PAUSE).await;
+                }
                 Err(why) => {
                     return tracing::error!(target: "umbel", kind, %why, "this node takes no shards");
                 }

@@ -10,8 +10,10 @@ use umbel_protocol::NodeName;
 pub(super) enum Verdict {
     /// No node has or can get shards with another database.
     Same,
-    /// This node lacks the mark, and its database has precedence.
+    /// This admitted node lacks the mark.
     Differs(NodeName),
+    /// A node that lacks the mark goes first. It may yet be refused itself.
+    Behind,
     /// A report is missing, or a node with another database has yet to give up.
     Open,
 }
@@ -20,7 +22,7 @@ pub(super) enum Verdict {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Report {
     pub(super) stage: Stage,
-    /// True if the node was admitted in any session.
+    /// True if the node was admitted in any session, and not refused since.
     pub(super) has_run: bool,
     /// `None` if the node has not read its database.
     pub(super) has_mark: Option<bool>,
@@ -58,7 +60,10 @@ impl Verdict {
             it.has_mark == Some(true) || (it.stage == Stage::Idle && (is_known || !it.has_run))
         };
         match first {
-            Some((node, it)) if it.has_mark == Some(false) => Self::Differs(node.clone()),
+            Some((node, it)) if it.has_mark == Some(false) => match it.stage {
+                Stage::Admitted => Self::Differs(node.clone()),
+                Stage::Idle | Stage::Checking => Self::Behind,
+            },
             Some((_, it)) if it.decides() => Self::Same,
             _ if reports.iter().all(|(_, it)| it.is_some_and(agrees)) => Self::Same,
             _ => Self::Open,

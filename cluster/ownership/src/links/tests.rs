@@ -5,6 +5,7 @@ use umbel_actors::{Message, Reply};
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_protocol::Identity;
 
+use crate::packet::Version;
 use crate::{Entity, EntityContext, EntityOptions, Ownership};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -45,26 +46,38 @@ impl Entity for Received {
     }
 }
 
+async fn start(network: &MemoryNetwork, name: &str, seed: Option<&str>) -> Ownership {
+    let identity = Identity::new("dev".parse().unwrap(), name.parse().unwrap());
+    let node = Node::builder().transport(network.transport(identity)).listen(name);
+    Ownership::start(&node.join(seed).start().await.unwrap()).await.unwrap()
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_node_that_does_not_check_layouts_gets_idle_and_busy_states_in_the_bare_form() {
     let network = MemoryNetwork::new();
-    let start = async |name: &str, seed: Option<&str>| {
-        let identity = Identity::new("dev".parse().unwrap(), name.parse().unwrap());
-        let node = Node::builder().transport(network.transport(identity)).listen(name);
-        Ownership::start(&node.join(seed).start().await.unwrap()).await.unwrap()
-    };
-    let a = start("a", None).await;
-    let b = start("b", Some("a")).await;
+    let a = start(&network, "a", None).await;
+    a.shared.links.roster.lock().versions.insert(a.shared.links.me.clone(), Version::V2);
+    let b = start(&network, "b", Some("a")).await;
     let options = EntityOptions::<Sent>::new().shards(1).move_states();
     let sent = b.entities_with("counts", options).await.unwrap();
     sent.tell(0, Count(None)).await.unwrap();
     assert_eq!(sent.ask(0, |reply| Count(Some(reply))).await, Ok(1));
     let options = EntityOptions::<Received>::new().shards(1).move_states();
     let received = a.entities_with("counts", options).await.unwrap();
-    assert!(b.shared.links.roster.lock().checking.remove(&a.shared.links.me));
+    assert_eq!(b.shared.links.version(&a.shared.links.me), Version::V2);
     sent.tell(1, Count(None)).await.unwrap();
     assert!(b.shared.node.leave(30 * SECOND).await.is_clean());
     for key in [0, 1] {
         assert_eq!(received.ask(key, |reply| Count(Some(reply))).await, Ok(1));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_missed_the_first_announcements_still_learns_the_version_of_its_peer() {
+    let network = MemoryNetwork::new();
+    let a = start(&network, "a", None).await;
+    let b = start(&network, "b", Some("a")).await;
+    b.shared.links.roster.lock().versions.insert(a.shared.links.me.clone(), Version::V2);
+    tokio::time::sleep(2 * SECOND).await;
+    assert_eq!(b.shared.links.version(&a.shared.links.me), Version::V3);
 }

@@ -21,6 +21,8 @@ pub(crate) struct Client {
     created: Instant,
     /// Maximum time for which a starting node lets other nodes lead first.
     listening_max: Duration,
+    /// The last time at which this node has missed a write of the leader.
+    pub(super) differed: Mutex<Option<Instant>>,
     pub(super) comparison: watch::Sender<Comparison>,
     has_started: AtomicBool,
 }
@@ -28,7 +30,7 @@ pub(crate) struct Client {
 impl Client {
     /// Creates the client. A call on a silent connection can be repeated within the lease.
     pub(crate) fn new(log: Box<dyn SharedLog>, lease: Duration, listening_max: Duration) -> Self {
-        let (failure, went_back, comparison, has_started) = Default::default();
+        let (failure, went_back, differed, comparison, has_started) = Default::default();
         Self {
             log,
             within: (lease / 2).max(Duration::from_secs(2)),
@@ -36,6 +38,7 @@ impl Client {
             went_back,
             created: Instant::now(),
             listening_max,
+            differed,
             comparison,
             has_started,
         }
@@ -43,7 +46,12 @@ impl Client {
 
     /// Returns whether this node is within the first `time` of its start.
     pub(super) fn listens(&self, time: Duration) -> bool {
-        self.created.elapsed() < time.min(self.listening_max)
+        self.created.elapsed() < self.bounded(time)
+    }
+
+    /// Shortens a wait so that a start has time left after it.
+    pub(super) fn bounded(&self, wait: Duration) -> Duration {
+        wait.min(self.listening_max)
     }
 
     /// Ends the start of this node, once it has compared its log or has found that it cannot.

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::future::pending;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use umbel_protocol::NodeName;
 
 use super::records::Head;
@@ -17,6 +17,9 @@ use crate::shared::Shared;
 
 /// Time for which a starting node waits for its first links.
 const FIRST_LINKS: Duration = Duration::from_secs(1);
+
+/// Time for which a log must differ. After a failover, a pooled connection can lead to the former primary for 5 s.
+const GRACE: Duration = Duration::from_secs(6);
 
 /// A node's knowledge of its log. It only moves on to later variants.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,16 +38,28 @@ pub(super) enum Comparison {
 pub(crate) async fn refused(shared: &Shared) -> String {
     let Some(client) = &shared.log else { return pending().await };
     let mut leaders = shared.links.leader.subscribe();
+    let mut differs_since: Option<Instant> = None;
     loop {
+        let mut outcome = Comparison::Open;
         if let Some(leader) = authority(shared, client) {
-            let mut outcome = compare(shared, client, &leader).await;
-            // A restore between the two reads can hide one write.
-            if let Comparison::Refused(_) = outcome {
-                outcome = compare(shared, client, &leader).await;
-            }
+            let compared = compare(shared, client, &leader).await;
             if authority(shared, client) == Some(leader) {
-                client.conclude(outcome);
+                outcome = compared;
             }
+        }
+        // One difference is never enough, because a restore between the two reads can hide a write.
+        let differs = matches!(outcome, Comparison::Refused(_));
+        // A failover does not explain a second group.
+        let has_group = *client.comparison.borrow() == Comparison::Same;
+        let grace = if has_group { Duration::ZERO } else { client.bounded(GRACE) };
+        if !differs || differs_since.is_some_and(|it| it.elapsed() >= grace) {
+            client.conclude(outcome);
+        }
+        if differs {
+            *client.differed.lock() = Some(Instant::now());
+            differs_since.get_or_insert_with(Instant::now);
+        } else {
+            differs_since = None;
         }
         if let Some(why) = client.refusal() {
             return why;
@@ -59,7 +74,10 @@ pub(super) fn is_pending(shared: &Shared, client: &Client, stamp: Option<i64>) -
     let yields = stamp.is_none() && shared.links.present().len() > 1;
     let time = if yields { 2 * FIRST_LINKS + patience(shared) } else { FIRST_LINKS };
     let has_leader = shared.links.leader.borrow().is_some();
-    *client.comparison.borrow() != Comparison::Same && (has_leader || client.listens(time))
+    let has_differed =
+        client.differed.lock().is_some_and(|it| it.elapsed() < client.bounded(GRACE));
+    *client.comparison.borrow() != Comparison::Same
+        && (has_leader || has_differed || client.listens(time))
 }
 
 /// Returns the running node with the newest table and its index, while this node starts with an unchecked log.

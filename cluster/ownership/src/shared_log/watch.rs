@@ -43,9 +43,16 @@ impl Watch {
         self.stamp.is_some() && self.stamp != stamp
     }
 
-    /// Counts the wait after an invitation anew, so that candidates that cannot claim yet keep their order.
+    /// Counts the wait for the candidate's turn anew, so that candidates that cannot claim yet keep their order.
     pub(super) fn postpone(&mut self) {
         self.invited = None;
+        self.still = self.still.min(self.stillness_max());
+    }
+
+    /// Returns the time for which the stamp may stand still before the first candidate claims.
+    fn stillness_max(&self) -> Duration {
+        // Each claimer gets more time than the last one, in case the log is slow to read.
+        self.patience * self.claims.clamp(1, 8)
     }
 
     /// Takes the result of a read, and returns whether the candidate should claim the log. `pause` is the
@@ -75,8 +82,7 @@ impl Watch {
         };
         self.invited = grace.map(|_| self.invited.map_or(Duration::ZERO, |time| time + pause));
         let turn = STAGGER * candidate.rank.min(RANKS) as u32;
-        // Each claimer gets more time than the last one, in case the log is slow to read.
-        self.still >= self.patience * self.claims.clamp(1, 8) + turn
+        self.still >= self.stillness_max() + turn
             || self.invited.zip(grace).is_some_and(|(invited, grace)| invited >= grace + turn)
     }
 }

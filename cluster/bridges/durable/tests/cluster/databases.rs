@@ -14,6 +14,7 @@ use umbel::ownership::{Ownership, StartError};
 use umbel_testkit::postgres::Server;
 
 use self::Table::{Log, Voters};
+use crate::switch::Switch;
 
 /// A time in which a cluster settles.
 const MINUTE: Duration = Duration::from_secs(60);
@@ -169,6 +170,94 @@ async fn when_all_nodes_of_a_kind_restart_an_empty_database_yields_to_the_used_o
         assert!(wrong.unwrap_err().to_string().contains("another database"));
         right.unwrap().counts(2).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_empty_database_that_is_down_at_first_also_yields_to_the_used_one() {
+    for outage in [1, 8, 20].map(Duration::from_secs) {
+        let (cluster, store, empty) = (Cluster::new(Voters), MemoryStore::new(), Switch::default());
+        let first = cluster.member("f", &[], &store).await.unwrap();
+        first.counts(1).await;
+        Ownership::start(&cluster.node("z", &["f"]).await).await.unwrap();
+        sleep(MINUTE).await;
+        first.owned.node().leave(MINUTE).await;
+        let (wrong, right) = tokio::join!(cluster.member("0", &["z"], &empty), async {
+            sleep(outage).await;
+            empty.connect(&MemoryStore::new());
+            sleep(MINUTE / 60).await;
+            cluster.member("a", &["z"], &store).await
+        });
+        right.unwrap().counts(2).await;
+        sleep(MINUTE).await;
+        match wrong {
+            Ok(wrong) => assert!(wrong.reports_another_database()),
+            Err(why) => assert!(why.to_string().contains("another database"), "{why}"),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_log_has_just_differed_does_not_succeed_a_leader_that_leaves() {
+    let (cluster, store, switch) = (Cluster::new(Log), MemoryStore::new(), Switch::default());
+    let leader = cluster.member("l", &[], &store).await.unwrap();
+    let a = cluster.member("a", &["l"], &store).await.unwrap();
+    a.counts(1).await;
+    let wrong = cluster.member("0", &["l"], &switch).await.unwrap();
+    switch.connect(&copy(&store));
+    sleep(MINUTE / 20).await;
+    leader.owned.node().leave(MINUTE).await;
+    sleep(MINUTE).await;
+    assert!(!wrong.owned.has_lease() && wrong.reports_another_database());
+    a.counts(2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_node_does_not_take_over_while_the_others_restart() {
+    let (cluster, store) = (Cluster::new(Voters), MemoryStore::new());
+    let a = cluster.member("a", &[], &store).await.unwrap();
+    a.counts(1).await;
+    let wrong = cluster.member("0", &[], &copy(&store)).await.unwrap();
+    let _bridge = cluster.node("x", &["a", "0"]).await;
+    sleep(MINUTE).await;
+    a.counts(2).await;
+    assert!(wrong.reports_another_database());
+    a.owned.node().leave(MINUTE).await;
+    let why = wrong.counters.get("0").add().within(MINUTE).await.unwrap_err();
+    assert!(why.was_not_handled() && wrong.owned.has_lease(), "{why}");
+    cluster.member("b", &["x"], &store).await.unwrap().counts(3).await;
+    wrong.counts(4).await;
+    assert!(wrong.reports_another_database());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refused_node_takes_shards_when_its_url_leads_to_the_right_database() {
+    let (cluster, store, switch) = (Cluster::new(Voters), MemoryStore::new(), Switch::default());
+    let a = cluster.member("a", &[], &store).await.unwrap();
+    a.counts(1).await;
+    let b = cluster.member("b", &["a"], &switch).await.unwrap();
+    switch.connect(&copy(&store));
+    sleep(MINUTE).await;
+    assert!(b.reports_another_database());
+    switch.connect(&store);
+    sleep(MINUTE).await;
+    assert!(!b.reports_another_database());
+    a.owned.node().leave(MINUTE).await;
+    b.counts(2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_url_leads_to_the_former_primary_for_some_seconds_keeps_its_log() {
+    let (cluster, store, switch) = (Cluster::new(Log), MemoryStore::new(), Switch::default());
+    let a = cluster.member("a", &[], &store).await.unwrap();
+    a.counts(1).await;
+    let b = cluster.member("b", &["a"], &switch).await.unwrap();
+    switch.connect(&copy(&store));
+    sleep(MINUTE / 12).await;
+    switch.connect(&store);
+    sleep(MINUTE).await;
+    assert!(b.owned.has_lease() && !b.reports_another_database());
+    a.owned.node().leave(MINUTE).await;
+    b.counts(2).await;
 }
 
 #[tokio::test]

@@ -3,3 +3,4 @@
 mod databases;
 mod log;
 mod nodes;
+mod switch;
