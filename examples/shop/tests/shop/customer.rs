@@ -145,11 +145,12 @@ impl Shop {
     /// Kills the process of a module with SIGKILL. It stays down until [`Shop::restart`].
     #[cfg(unix)]
     pub(crate) async fn kill(&mut self, module: &str) {
-        let pid = i32::try_from(self.modules[module].1).unwrap();
-        let pid = rustix::process::Pid::from_raw(pid).unwrap();
-        rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
-        while self.event().await["event"] != "ended" {}
+        let (address, pid) = self.modules[module];
+        let pid = rustix::process::Pid::from_raw(i32::try_from(pid).unwrap()).unwrap();
         self.signal_launcher(rustix::process::Signal::STOP);
+        rustix::process::kill_process(pid, rustix::process::Signal::KILL).unwrap();
+        let closed = async { while tokio::net::TcpStream::connect(address).await.is_ok() {} };
+        timeout(TIMEOUT, closed).await.expect("a killed process closes its port");
     }
 
     /// Lets the launcher start the killed process again, and waits until that is up.

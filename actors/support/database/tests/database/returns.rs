@@ -3,8 +3,10 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
+use std::time::Duration;
 
 use tokio::task::yield_now;
+use tokio::time::timeout;
 use umbel_database::sqlx::{Connection, Executor, Row};
 use umbel_database::{Database, DatabaseKind};
 use umbel_testkit::postgres::Server;
@@ -66,9 +68,12 @@ async fn single(url: &str) -> Database {
 
 /// Waits until the pool has taken its connection back, or has closed it.
 async fn returned(database: &Database) {
-    while database.pool().size() > 0 && database.pool().num_idle() == 0 {
-        yield_now().await;
-    }
+    let wait = async {
+        while database.pool().size() > 0 && database.pool().num_idle() == 0 {
+            yield_now().await;
+        }
+    };
+    timeout(Duration::from_secs(60), wait).await.expect("the connection returns to the pool");
 }
 
 /// Asserts that the table is empty, and that a rollback cannot undo the next write.
