@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 use tokio::time::{advance, pause, resume};
 use umbel::database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor};
 use umbel::durable::store::Sweep;
-use umbel::durable::{DurableError, Failure, Page, ProjectError, Store};
+use umbel::durable::{DurableError, Failure, Page, ProjectError, Store, StoreError};
 use umbel::methods::Error;
 
 use crate::account::{Account, Bank, MAIL};
@@ -181,4 +181,17 @@ async fn a_follower_outlasts_an_outage_and_ends_with_its_database(site: &Site) {
         drop(store.database().close().await);
     });
     assert!(matches!(ended, ProjectError::Store(_)), "{ended}");
+}
+
+on!(sqlite, postgres: a_follower_stops_at_a_result_that_it_cannot_read);
+async fn a_follower_stops_at_a_result_that_it_cannot_read(site: &Site) {
+    let store = site.open().await;
+    site.execute(
+        "ALTER TABLE umbel_cursor RENAME TO hidden;
+        CREATE VIEW umbel_cursor AS SELECT 'Account' AS kind, 'total' AS name,
+            '' AS cursor, 'no number' AS followed, '' AS error",
+    )
+    .await;
+    let ended = store.follow::<Account>("total", add).await;
+    assert!(matches!(ended, ProjectError::Store(StoreError::Malformed(_))), "{ended}");
 }
