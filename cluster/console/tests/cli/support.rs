@@ -16,7 +16,7 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(120);
 
 /// Returns a command that runs `umbel` without settings from the environment.
 pub(crate) fn umbel(arguments: &[&str]) -> Command {
-    allow_sigint();
+    allow_signals();
     let mut command = Command::new(env!("CARGO_BIN_EXE_umbel"));
     command.args(arguments).env_remove("RUST_LOG").stdin(Stdio::null());
     // Keep the sockets of these nodes apart from those of the user's own.
@@ -27,14 +27,18 @@ pub(crate) fn umbel(arguments: &[&str]) -> Command {
     command
 }
 
-/// Lets child processes receive SIGINT, even if the tests run as a background job that ignores it.
+/// Lets child processes receive SIGINT and SIGHUP, even if the tests ignore them, as under `nohup … &`.
 /// A child inherits an ignored signal, but not a handler.
-fn allow_sigint() {
+fn allow_signals() {
     use tokio::signal::unix::{SignalKind, signal};
-    if umbel_actors::Signal::Interrupt.is_ignored() {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
-        let _entered = runtime.enter();
-        drop(signal(SignalKind::interrupt()).unwrap());
+    use umbel_actors::Signal::{Hangup, Interrupt};
+    for (which, kind) in [(Interrupt, SignalKind::interrupt()), (Hangup, SignalKind::hangup())] {
+        if which.is_ignored() {
+            let runtime =
+                tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
+            let _entered = runtime.enter();
+            drop(signal(kind).unwrap());
+        }
     }
 }
 
