@@ -99,7 +99,7 @@ impl View for Owned {
                 cause: "This node has another database than the rest of the cluster.",
                 evidence,
                 consequence: "Only nodes with the other database run these actors.",
-                next: "Restart it with the URL of the cluster's database. If its URL is right, stop the nodes with the other database first.",
+                next: "Restart it with the URL of the cluster's database. If its URL is right, stop the nodes with the other database before that restart.",
             }));
         }
         let went_back = self.shared.log.as_ref().and_then(|log| *log.went_back.lock());

@@ -21,8 +21,8 @@ pub(crate) struct Client {
     created: Instant,
     /// Maximum time for which a starting node lets other nodes lead first.
     listening_max: Duration,
-    /// The last time at which this node has missed a write of the leader.
-    pub(super) differed: Mutex<Option<Instant>>,
+    /// Since when this node misses the writes of a leader, and the reason to give if it is refused.
+    pub(super) difference: Mutex<Option<(Instant, String)>>,
     pub(super) comparison: watch::Sender<Comparison>,
     has_started: AtomicBool,
 }
@@ -30,7 +30,7 @@ pub(crate) struct Client {
 impl Client {
     /// Creates the client. A call on a silent connection can be repeated within the lease.
     pub(crate) fn new(log: Box<dyn SharedLog>, lease: Duration, listening_max: Duration) -> Self {
-        let (failure, went_back, differed, comparison, has_started) = Default::default();
+        let (failure, went_back, difference, comparison, has_started) = Default::default();
         Self {
             log,
             within: (lease / 2).max(Duration::from_secs(2)),
@@ -38,7 +38,7 @@ impl Client {
             went_back,
             created: Instant::now(),
             listening_max,
-            differed,
+            difference,
             comparison,
             has_started,
         }

@@ -5,6 +5,7 @@
 
 use std::cmp::Reverse;
 use std::future::pending;
+use std::mem::replace;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
@@ -38,7 +39,7 @@ pub(super) enum Comparison {
 pub(crate) async fn refused(shared: &Shared) -> String {
     let Some(client) = &shared.log else { return pending().await };
     let mut leaders = shared.links.leader.subscribe();
-    let mut differs_since: Option<Instant> = None;
+    let mut differs = false;
     loop {
         let mut outcome = Comparison::Open;
         if let Some(leader) = authority(shared, client) {
@@ -48,23 +49,38 @@ pub(crate) async fn refused(shared: &Shared) -> String {
             }
         }
         // One difference is never enough, because a restore between the two reads can hide a write.
-        let differs = matches!(outcome, Comparison::Refused(_));
-        // A failover does not explain a second group.
-        let has_group = *client.comparison.borrow() == Comparison::Same;
-        let grace = if has_group { Duration::ZERO } else { client.bounded(GRACE) };
-        if !differs || differs_since.is_some_and(|it| it.elapsed() >= grace) {
-            client.conclude(outcome);
-        }
-        if differs {
-            *client.differed.lock() = Some(Instant::now());
-            differs_since.get_or_insert_with(Instant::now);
-        } else {
-            differs_since = None;
+        let had_differed = replace(&mut differs, matches!(outcome, Comparison::Refused(_)));
+        if had_differed || !differs {
+            record(client, outcome);
         }
         if let Some(why) = client.refusal() {
             return why;
         }
         let _ = timeout(HEARTBEAT, leaders.changed()).await;
+    }
+}
+
+/// Records the outcome of a comparison. Only a found write ends a difference, and the leader's absence does not.
+fn record(client: &Client, outcome: Comparison) {
+    // A failover does not explain a second group.
+    let has_group = *client.comparison.borrow() == Comparison::Same;
+    let mut difference = client.difference.lock();
+    match outcome {
+        Comparison::Refused(why) if !has_group => {
+            difference.get_or_insert((Instant::now(), why));
+        }
+        // The former primary may have gone, and the next connection then decides.
+        Comparison::Impossible if difference.is_some() => return,
+        Comparison::Same => {
+            *difference = None;
+            client.conclude(outcome);
+        }
+        _ => client.conclude(outcome),
+    }
+    if let Some((since, why)) = &*difference
+        && since.elapsed() >= client.bounded(GRACE)
+    {
+        client.conclude(Comparison::Refused(why.clone()));
     }
 }
 
@@ -74,10 +90,9 @@ pub(super) fn is_pending(shared: &Shared, client: &Client, stamp: Option<i64>) -
     let yields = stamp.is_none() && shared.links.present().len() > 1;
     let time = if yields { 2 * FIRST_LINKS + patience(shared) } else { FIRST_LINKS };
     let has_leader = shared.links.leader.borrow().is_some();
-    let has_differed =
-        client.differed.lock().is_some_and(|it| it.elapsed() < client.bounded(GRACE));
+    let differs = client.difference.lock().is_some();
     *client.comparison.borrow() != Comparison::Same
-        && (has_leader || has_differed || client.listens(time))
+        && (has_leader || differs || client.listens(time))
 }
 
 /// Returns the running node with the newest table and its index, while this node starts with an unchecked log.

@@ -212,6 +212,17 @@ async fn a_node_whose_log_has_just_differed_does_not_succeed_a_leader_that_leave
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_start_on_another_database_fails_also_if_the_only_other_node_leaves_meanwhile() {
+    let (cluster, store, empty) = (Cluster::new(Log), MemoryStore::new(), MemoryStore::new());
+    let a = cluster.member("a", &[], &store).await.unwrap();
+    a.counts(1).await;
+    tokio::join!(cluster.refuses("0", &empty), async {
+        sleep(MINUTE / 20).await;
+        a.owned.node().leave(MINUTE).await;
+    });
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_refused_node_does_not_take_over_while_the_others_restart() {
     let (cluster, store) = (Cluster::new(Voters), MemoryStore::new());
     let a = cluster.member("a", &[], &store).await.unwrap();
