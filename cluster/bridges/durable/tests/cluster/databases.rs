@@ -271,6 +271,23 @@ async fn a_node_whose_url_leads_to_the_former_primary_for_some_seconds_keeps_its
     b.counts(2).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_start_outlasts_the_former_primary_its_end_and_a_change_of_the_leader() {
+    let (cluster, store, switch) = (Cluster::new(Log), MemoryStore::new(), Switch::default());
+    let a = cluster.member("a", &[], &store).await.unwrap();
+    let _b = cluster.member("b", &["a"], &store).await.unwrap();
+    switch.connect(&copy(&store));
+    let (c, ()) = tokio::join!(cluster.member("c", &["a", "b"], &switch), async {
+        sleep(MINUTE / 20).await;
+        switch.disconnect();
+        sleep(MINUTE / 6).await;
+        a.owned.node().leave(MINUTE).await;
+        sleep(MINUTE / 30).await;
+        switch.connect(&store);
+    });
+    c.unwrap().counts(1).await;
+}
+
 #[tokio::test]
 async fn during_an_outage_a_node_with_a_copy_takes_no_shards() {
     let (cluster, folder) = (Cluster::new(Log), tempfile::tempdir().unwrap());

@@ -18,6 +18,10 @@ impl Switch {
     pub(crate) fn connect(&self, store: &MemoryStore) {
         *self.0.lock() = Some(store.clone());
     }
+
+    pub(crate) fn disconnect(&self) {
+        *self.0.lock() = None;
+    }
 }
 
 macro_rules! pass_on {
