@@ -194,7 +194,10 @@ impl OwnershipBuilder {
                 let why = missing_voters(&shared, may_form);
                 drop(started);
                 let _ = root.await;
-                let late = StartError::NoQuorum { waited: start_within, why };
+                let late = match shared.log.as_ref().map(Client::outage) {
+                    Some(Outage::OtherLog(why)) => StartError::SharedLog(why),
+                    _ => StartError::NoQuorum { waited: start_within, why },
+                };
                 return Err(refusal().map_or(late, StartError::SharedLog));
             }
             let _ = started.send(());
@@ -269,7 +272,7 @@ async fn wait_for_lease(shared: &Shared, may_form: bool) {
 /// Explains why there is no quorum.
 fn missing_voters(shared: &Shared, may_form: bool) -> String {
     if let Some(log) = &shared.log {
-        return format!("this node has {}", Outage::SharedLog(log.failure()));
+        return format!("this node has {}", log.outage());
     }
     let (linked, present) = (shared.node.linked(), shared.links.present());
     let is_formed = present.values().any(|status| status.has_log || status.group.is_some());

@@ -57,7 +57,7 @@ pub(crate) enum Outage {
     NoLeader,
     /// The cluster has no voters. Contains the failure of this node's calls of the database.
     SharedLog(Option<String>),
-    /// This node has ended its ownership, because its log is not that of the cluster.
+    /// This node's log lacks the writes of the last leader that it has asked.
     OtherLog(String),
 }
 

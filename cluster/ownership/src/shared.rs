@@ -96,7 +96,7 @@ impl Shared {
             return Some(Outage::OtherLog(why));
         }
         let outage = self.links.outage(&self.first_voters)?;
-        Some(self.log.as_ref().map_or(outage, |log| Outage::SharedLog(log.failure())))
+        Some(self.log.as_ref().map_or(outage, Client::outage))
     }
 
     /// Returns the time for which a caller waits. It is enough for an election and an expiry.

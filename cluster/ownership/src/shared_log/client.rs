@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 
 use super::comparison::Comparison;
 use super::{Found, LogError, SharedLog, Write};
+use crate::roster::Outage;
 
 /// A shared log whose calls have a deadline.
 pub(crate) struct Client {
@@ -73,6 +74,15 @@ impl Client {
         }
     }
 
+    /// Returns the reason why this node has no leader.
+    pub(crate) fn outage(&self) -> Outage {
+        let failure = self.failure.lock().clone();
+        match (failure, self.difference.lock().clone()) {
+            (None, Some((_, why))) => Outage::OtherLog(why),
+            (failure, _) => Outage::SharedLog(failure),
+        }
+    }
+
     /// Records an outcome, unless a more definite one is known.
     pub(super) fn conclude(&self, outcome: Comparison) {
         self.comparison.send_modify(|known| *known = outcome.max(std::mem::take(known)));
@@ -83,11 +93,6 @@ impl Client {
         if !self.has_started() {
             self.conclude(Comparison::Refused(why.to_owned()));
         }
-    }
-
-    /// Returns the reason why this node cannot use the log.
-    pub(crate) fn failure(&self) -> Option<String> {
-        self.failure.lock().clone()
     }
 
     pub(super) fn fails(&self, why: String) {

@@ -51,7 +51,7 @@ pub(crate) async fn refused(shared: &Shared) -> String {
         // One difference is never enough, because a restore between the two reads can hide a write.
         let had_differed = replace(&mut differs, matches!(outcome, Comparison::Refused(_)));
         if had_differed || !differs {
-            record(shared, client, outcome);
+            record(client, outcome);
         }
         if let Some(why) = client.refusal() {
             return why;
@@ -61,11 +61,9 @@ pub(crate) async fn refused(shared: &Shared) -> String {
 }
 
 /// Records the outcome of a comparison. Only a found write ends a difference, and the leader's absence does not.
-fn record(shared: &Shared, client: &Client, outcome: Comparison) {
+fn record(client: &Client, outcome: Comparison) {
     // A failover does not explain a second group.
     let has_group = *client.comparison.borrow() == Comparison::Same;
-    // The successor of a leader needs time until it can confirm this log.
-    let grace = if outcome == Comparison::Open { GRACE + 2 * patience(shared) } else { GRACE };
     let mut difference = client.difference.lock();
     match (outcome, &mut *difference) {
         (Comparison::Refused(why), None) if !has_group => *difference = Some((Instant::now(), why)),
@@ -75,9 +73,11 @@ fn record(shared: &Shared, client: &Client, outcome: Comparison) {
         }
         // The former primary may have gone, and the next connection then decides.
         (Comparison::Impossible, Some((since, _))) => *since = Instant::now(),
-        (_, Some((since, why))) => {
-            if since.elapsed() >= client.bounded(grace) {
-                client.conclude(Comparison::Refused(why.clone()));
+        // A failover can leave the cluster without a leader for any time, and only the next one can decide.
+        (Comparison::Open, Some(_)) => {}
+        (refused @ Comparison::Refused(_), Some((since, _))) => {
+            if since.elapsed() >= client.bounded(GRACE) {
+                client.conclude(refused);
             }
         }
         (outcome, None) => client.conclude(outcome),

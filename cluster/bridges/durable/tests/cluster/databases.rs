@@ -288,6 +288,23 @@ async fn a_start_outlasts_the_former_primary_its_end_and_a_change_of_the_leader(
     c.unwrap().counts(1).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_start_outlasts_a_failover_that_leaves_the_cluster_without_a_leader() {
+    let (cluster, store) = (Cluster::new(Log), MemoryStore::new());
+    let (running, starting) = (Switch::default(), Switch::default());
+    running.connect(&store);
+    cluster.member("a", &[], &running).await.unwrap().counts(1).await;
+    let promoted = copy(&store);
+    starting.connect(&promoted);
+    let (b, ()) = tokio::join!(cluster.member("b", &["a"], &starting), async {
+        sleep(MINUTE / 30).await;
+        running.disconnect();
+        sleep(MINUTE / 3).await;
+        running.connect(&promoted);
+    });
+    b.unwrap().counts(2).await;
+}
+
 #[tokio::test]
 async fn during_an_outage_a_node_with_a_copy_takes_no_shards() {
     let (cluster, folder) = (Cluster::new(Log), tempfile::tempdir().unwrap());
