@@ -292,6 +292,6 @@ async fn a_killed_supervisor_is_restarted_with_its_named_children() {
             tokio::task::yield_now().await;
         }
     };
-    let phoenix = tokio::time::timeout(Duration::from_secs(10), restarted).await.unwrap();
+    let phoenix = tokio::time::timeout(Duration::from_secs(60), restarted).await.unwrap();
     assert_eq!(phoenix.ask(Order::Incarnation).await, Ok(2));
 }

@@ -318,10 +318,12 @@ async fn a_child_that_never_awaits_is_shown_as_unresponsive_until_it_has_ended()
     let first = cell_of(&root, "it").await;
     first.send_message(Order::Block).unwrap();
     until_state(&root, "it", ChildState::Unresponsive).await;
-    tokio::time::sleep(Duration::from_millis(200)).await;
+    until("the time of a restart has passed", async || {
+        root.which_children().await.unwrap()[0].state_for >= Duration::from_millis(200)
+    })
+    .await;
     let it = root.which_children().await.unwrap().remove(0);
     assert_eq!((it.state, it.restarts), (ChildState::Unresponsive, 0));
-    assert!(it.state_for >= Duration::from_millis(200));
     assert_eq!(it.actor, Some(first.get_id().to_string()));
     assert!(root.snapshot().await.unwrap().to_string().contains("it unresponsive for"));
     opener.send(()).unwrap();

@@ -2,6 +2,7 @@ use std::io::ErrorKind;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use umbel_testkit::clock::frozen;
 
 use super::*;
 
@@ -50,6 +51,13 @@ async fn hears(end: &mut TcpStream, bytes: &[u8]) {
     let read = tokio::time::timeout(SOON, end.read_exact(&mut heard)).await;
     read.expect("it comes through").unwrap();
     assert_eq!(heard, bytes);
+}
+
+/// Reads without a timeout, so that only the proxy's timers move a paused clock.
+async fn receive<const N: usize>(end: &mut TcpStream) -> [u8; N] {
+    let mut bytes = [0; N];
+    end.read_exact(&mut bytes).await.unwrap();
+    bytes
 }
 
 async fn hears_nothing(end: &mut TcpStream) {
@@ -124,10 +132,14 @@ async fn a_stall_holds_existing_connections_and_ends_by_itself() {
     let began = Instant::now();
     assert!(pair.proxies.spoil(&Fault::Stall { from: 0, to: 1, ms: 1_000 }));
     send(&mut dialler, b"there").await;
-    let (mut other, mut others) = pair.connect().await;
-    send(&mut other, b"new").await;
-    hears(&mut others, b"new").await;
-    hears(&mut acceptor, b"there").await;
+    frozen(async {
+        let (mut other, mut others) = pair.connect().await;
+        send(&mut other, b"new").await;
+        hears(&mut others, b"new").await;
+    })
+    .await;
+    tokio::time::pause();
+    assert_eq!(&receive(&mut acceptor).await, b"there");
     assert!(began.elapsed() >= Duration::from_millis(990), "{:?}", began.elapsed());
 }
 
@@ -189,9 +201,10 @@ async fn delays_and_low_bandwidth_slow_data_down() {
         bytes_per_second: 50,
         ms: LONG
     }));
+    tokio::time::pause();
     let began = Instant::now();
     send(&mut dialler, b"ten bytes!").await;
-    hears(&mut acceptor, b"ten bytes!").await;
+    assert_eq!(&receive(&mut acceptor).await, b"ten bytes!");
     assert!(began.elapsed() >= Duration::from_millis(390), "{:?}", began.elapsed());
     let others = [Fault::Kill { node: 0, down_ms: 1 }, Fault::ClockJump { node: 0, by_ms: 1 }];
     assert!(others.iter().all(|other| !pair.proxies.spoil(other)));
