@@ -6,7 +6,7 @@ use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use umbel_actors::Backoff;
 use umbel_database::OperationError;
-use umbel_database::sqlx::{AnyConnection, Executor};
+use umbel_database::sqlx::{self, AnyConnection, Executor};
 use umbel_derive::DebugAsDisplay;
 use umbel_durable::__private::reason;
 use umbel_durable::{Cursor, Durable, EventsError, Failure, KEY_BYTES_MAX, Page, StoreError};
@@ -227,6 +227,12 @@ impl SqlStore {
         match applied.await {
             Ok(()) => {}
             Err(Undone::Closure(why)) => return Err(ProjectError::Failed(why)),
+            // A savepoint of the closure has ended the transaction, which is no outage to wait for.
+            Err(Undone::Database(OperationError::Unknown(
+                why @ sqlx::Error::InvalidArgument(_),
+            ))) => {
+                return Err(ProjectError::Failed(why.into()));
+            }
             // The closure was too slow, or the commit has refused its work.
             Err(Undone::Database(why))
                 if has_page && !matches!(why, OperationError::Unknown(_)) =>

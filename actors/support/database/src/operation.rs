@@ -81,6 +81,8 @@ impl Database {
     ///
     /// # Errors
     /// Returns the error of `work`, or an [`OperationError`] that was converted into its type.
+    /// [`OperationError::Unknown`] takes the place of both if a savepoint has
+    /// [ended the transaction](Transaction::commit).
     pub async fn transact<T, E: From<OperationError>>(
         &self,
         work: impl AsyncFnOnce(&mut AnyConnection) -> Result<T, E>,
@@ -92,17 +94,22 @@ impl Database {
         };
         let loan = self.lend().await.map_err(OperationError::Acquire)?;
         let mut is_commit_sent = false;
+        let mut transaction = None;
         let operation = async {
             let begun = Transaction::begin(loan, statement, permit).await;
-            let mut transaction =
-                begun.map_err(|why| OperationError::Acquire(self.acquire_error(why)))?;
-            let value = work(&mut transaction).await?;
+            let begun = begun.map_err(|why| OperationError::Acquire(self.acquire_error(why)))?;
+            let transaction = transaction.insert(begun);
+            let value = work(transaction).await?;
             transaction.check().await.map_err(OperationError::Failed)?;
             is_commit_sent = true;
             transaction.commit_checked().await.map_err(OperationError::of_commit)?;
             Ok(value)
         };
-        match self.in_time(waited, operation).await {
+        let outcome = self.in_time(waited, operation).await;
+        if !is_commit_sent && let Some(transaction) = transaction {
+            transaction.check_depth().map_err(OperationError::Unknown)?;
+        }
+        match outcome {
             Ok(outcome) => outcome,
             Err(why) if is_commit_sent => Err(OperationError::Unknown(why).into()),
             Err(_) => Err(OperationError::NoAnswer { waited }.into()),

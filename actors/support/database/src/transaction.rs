@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::{Deref, DerefMut};
 
 use sqlx::any::AnyTransactionManager as Driver;
-use sqlx::{AnyConnection, AssertSqlSafe, Executor, SqlSafeStr};
+use sqlx::{AnyConnection, AssertSqlSafe, Connection, Executor, SqlSafeStr};
 use sqlx_core::transaction::TransactionManager;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -60,6 +60,9 @@ impl Transaction {
     /// Returns an error if the transaction was rolled back. On PostgreSQL, any failed statement has
     /// that effect, while SQLite usually undoes only the statement. To continue after an error on
     /// both, run the statement in a savepoint: see [`sqlx::Connection::begin`].
+    ///
+    /// sqlx also rolls the transaction back if that `begin` fails or is cancelled. Later statements
+    /// have then committed by themselves, which the error reports.
     pub async fn commit(mut self) -> Result<(), sqlx::Error> {
         self.check().await?;
         self.commit_checked().await
@@ -70,12 +73,26 @@ impl Transaction {
     /// fails in both cases.
     pub(crate) async fn check(&mut self) -> Result<(), sqlx::Error> {
         if self.loan.kind() == DatabaseKind::Postgres {
-            self.loan.execute("SAVEPOINT umbel_commit").await?;
+            self.check_depth()?;
+            self.loan.execute("SAVEPOINT umbel_commit").await.map(drop)
+        } else {
+            // The driver's thread may have a rollback in its queue.
+            self.loan.ping().await?;
+            self.check_depth()
+        }
+    }
+
+    /// Checks that the driver has not ended the transaction. Its commit would then succeed without any effect.
+    pub(crate) fn check_depth(&self) -> Result<(), sqlx::Error> {
+        if !self.loan.is_in_transaction() {
+            let why = "the transaction was rolled back when the `begin` of a savepoint failed or was cancelled, \
+                       and any later statement ran outside it";
+            return Err(sqlx::Error::InvalidArgument(why.into()));
         }
         Ok(())
     }
 
-    pub(crate) async fn commit_checked(mut self) -> Result<(), sqlx::Error> {
+    pub(crate) async fn commit_checked(&mut self) -> Result<(), sqlx::Error> {
         Driver::commit(&mut self.loan).await.map(|()| self.is_open = false)
     }
 

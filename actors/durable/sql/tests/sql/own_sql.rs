@@ -126,6 +126,20 @@ async fn a_page_that_fails_is_undone_and_a_new_name_begins_anew(site: &Site) {
     assert!(matches!(store.follow::<Account>("total", add).await, ProjectError::Cursor(_)));
 }
 
+on!(postgres: a_page_whose_savepoint_cannot_begin_fails_as_no_outage);
+async fn a_page_whose_savepoint_cannot_begin_fails_as_no_outage(site: &Site) {
+    let store = site.open().await;
+    let bank = Bank::start(&store).await;
+    bank.accounts.get("ada").deposit(1).await.unwrap();
+    let failed = store.project::<Account>("total", async |connection, _| {
+        connection.execute("SELECT * FROM missing").await.unwrap_err();
+        sqlx::Connection::begin(connection).await?;
+        Ok(())
+    });
+    let why = failed.await.unwrap_err();
+    assert!(matches!(why, ProjectError::Failed(_)), "{why}");
+}
+
 on!(sqlite, postgres, pgbouncer: a_follower_that_stops_leaves_its_reason_until_the_projection_goes_on);
 async fn a_follower_that_stops_leaves_its_reason_until_the_projection_goes_on(site: &Site) {
     let store = site.open().await;

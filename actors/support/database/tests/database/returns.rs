@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use tokio::task::yield_now;
 use tokio::time::timeout;
-use umbel_database::sqlx::{Connection, Executor, Row};
-use umbel_database::{Database, DatabaseKind};
+use umbel_database::sqlx::{Connection, Error, Executor, Row};
+use umbel_database::{Database, DatabaseKind, OperationError};
 use umbel_testkit::postgres::Server;
 
 use crate::support::Fixture;
@@ -19,6 +19,7 @@ use crate::transactions::PAY;
 async fn the_pool_lends_no_open_transaction_on_postgres() {
     let Some(mut routes) = Routes::start().await else { return };
     routes.run(a_write_after_a_cancelled_begin_is_committed).await;
+    routes.run(the_outcome_after_a_cancelled_savepoint_is_true).await;
     routes.run(a_transaction_that_sql_left_open_is_rolled_back).await;
     routes.run(a_transaction_that_the_driver_still_counts_is_ended).await;
     routes.run(an_unused_pool_holds_no_locks).await;
@@ -29,6 +30,7 @@ async fn the_pool_lends_no_open_transaction_on_postgres() {
 async fn the_pool_lends_no_open_transaction_on_a_sqlite_file() {
     let fixture = Fixture::sqlite();
     a_write_after_a_cancelled_begin_is_committed(fixture.url().await).await;
+    the_outcome_after_a_cancelled_savepoint_is_true(fixture.url().await).await;
     a_transaction_that_sql_left_open_is_rolled_back(fixture.url().await).await;
     a_transaction_that_the_driver_still_counts_is_ended(fixture.url().await).await;
     an_unused_pool_holds_no_locks(fixture.url().await).await;
@@ -38,6 +40,7 @@ async fn the_pool_lends_no_open_transaction_on_a_sqlite_file() {
 async fn the_pool_lends_no_open_transaction_in_memory_and_keeps_the_data() {
     let url = || "sqlite::memory:".to_owned();
     a_write_after_a_cancelled_begin_is_committed(url()).await;
+    the_outcome_after_a_cancelled_savepoint_is_true(url()).await;
     a_transaction_that_sql_left_open_is_rolled_back(url()).await;
     a_transaction_that_the_driver_still_counts_is_ended(url()).await;
 }
@@ -95,20 +98,48 @@ async fn assert_commits(database: &Database) {
     transaction.commit().await.unwrap();
 }
 
+/// Drops a future after this number of polls, or when it is ready.
+async fn cancel_after(mut polls: usize, future: impl Future) {
+    let mut future = pin!(future);
+    poll_fn(|context| {
+        polls -= 1;
+        let is_done = future.as_mut().poll(context).is_ready() || polls == 0;
+        if is_done { Poll::Ready(()) } else { Poll::Pending }
+    })
+    .await;
+}
+
 async fn a_write_after_a_cancelled_begin_is_committed(url: String) {
     let database = single(&url).await;
-    for mut polls in (1..5).cycle().take(20) {
+    for polls in (1..5).cycle().take(20) {
         returned(&database).await;
-        {
-            let mut begin = pin!(database.pool().begin());
-            poll_fn(|context| {
-                polls -= 1;
-                let is_done = begin.as_mut().poll(context).is_ready() || polls == 0;
-                if is_done { Poll::Ready(()) } else { Poll::Pending }
-            })
-            .await;
-        }
+        cancel_after(polls, database.pool().begin()).await;
         assert_commits(&database).await;
+    }
+}
+
+/// The driver may roll back the whole transaction for it. Later statements then commit by themselves.
+async fn the_outcome_after_a_cancelled_savepoint_is_true(url: String) {
+    let database = single(&url).await;
+    for (polls, fails) in (1..4).cycle().zip([false, true].repeat(12)) {
+        let outcome = database.transact(async |connection| {
+            connection.execute(PAY).await?;
+            cancel_after(polls, connection.begin()).await;
+            connection.execute("INSERT INTO paid VALUES (2)").await?;
+            if fails { Err(OperationError::Failed(Error::RowNotFound)) } else { Ok(()) }
+        });
+        match (outcome.await, paid(&database).await) {
+            (Ok(()), 2) | (Err(OperationError::Failed(_)), 0) => {}
+            (Err(OperationError::Unknown(why)), 1) if why.to_string().contains("savepoint") => {}
+            other => panic!("{other:?}"),
+        }
+        database.pool().execute("DELETE FROM paid").await.unwrap();
+
+        let mut transaction = database.begin().await.unwrap();
+        transaction.execute(PAY).await.unwrap();
+        cancel_after(polls, transaction.begin()).await;
+        assert_eq!(i64::from(transaction.commit().await.is_ok()), paid(&database).await);
+        database.pool().execute("DELETE FROM paid").await.unwrap();
     }
 }
 
