@@ -93,7 +93,7 @@ impl View for Owned {
             troubles.push(no_quorum(me, &outage));
         }
         for (name, database) in &self.shared.state.lock().runners.databases {
-            troubles.extend(database.refusal.lock().clone().map(|evidence| Trouble {
+            troubles.extend(database.refusal.lock().clone().map(|(_, evidence)| Trouble {
                 rule: "other_database",
                 title: format!("{me} takes no shards of {name}."),
                 cause: "This node has another database than the rest of the cluster.",

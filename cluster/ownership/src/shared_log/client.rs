@@ -78,7 +78,9 @@ impl Client {
     pub(crate) fn outage(&self) -> Outage {
         let failure = self.failure.lock().clone();
         match (failure, self.difference.lock().clone()) {
-            (None, Some((_, why))) => Outage::OtherLog(why),
+            (None, Some((_, why))) => Outage::OtherLog(format!(
+                "at the last comparison, {why}; no leader has answered since, so start again if this node's URL is right"
+            )),
             (failure, _) => Outage::SharedLog(failure),
         }
     }

@@ -62,7 +62,7 @@ pub(crate) async fn refused(shared: &Shared) -> String {
 
 /// Records the outcome of a comparison. Only a found write ends a difference, and the leader's absence does not.
 fn record(client: &Client, outcome: Comparison) {
-    // A failover does not explain a second group.
+    // A failover explains neither a second group, nor a kind that stays refused.
     let has_group = *client.comparison.borrow() == Comparison::Same;
     let mut difference = client.difference.lock();
     match (outcome, &mut *difference) {
@@ -117,6 +117,9 @@ pub(super) fn covers(client: &Client, index: u64, peer: Option<(u64, NodeName)>)
 
 /// Returns the leader whose log this node must have. That is first its own, and later the leader of any
 /// group that is larger, or as large and older.
+///
+/// A node may have led a copy during an outage, which continues the same group. Only the check of a kind shows
+/// which side ran first, so a node that it has refused also compares its log with the newest other leader.
 fn authority(shared: &Shared, client: &Client) -> Option<(Path, Reign)> {
     let links = &shared.links;
     if *client.comparison.borrow() != Comparison::Same {
@@ -126,8 +129,13 @@ fn authority(shared: &Shared, client: &Client) -> Option<(Path, Reign)> {
     let present = links.present();
     let rank =
         |group| (present.values().filter(|it| it.group == Some(group)).count(), Reverse(group));
-    let mut leaders = present.iter().filter_map(|(node, status)| Some((node, status.leads?)));
-    let (node, reign) = leaders.find(|(_, reign)| rank(reign.group) > rank(own))?;
+    let leaders = || present.iter().filter_map(|(node, status)| Some((node, status.leads?)));
+    let mut leader = leaders().find(|(_, reign)| rank(reign.group) > rank(own));
+    if leader.is_none() && shared.is_refused_for(GRACE) {
+        let others = leaders().filter(|(node, reign)| **node != links.me && reign.group == own);
+        leader = others.max_by_key(|(_, reign)| reign.number);
+    }
+    let (node, reign) = leader?;
     Some((Path::direct(node.clone()), reign))
 }
 

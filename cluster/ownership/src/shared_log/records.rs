@@ -126,6 +126,7 @@ impl<'a> Pen<'a> {
         commands: &[&[u8]],
         snapshot: impl FnOnce() -> Vec<u8>,
     ) -> Result<(), LogError> {
+        let before = self.head.index;
         let mut records = Vec::new();
         if !commands.is_empty() {
             let is_early = self.shared.node.system().buggify("ownership.shared-log.short");
@@ -138,7 +139,9 @@ impl<'a> Pen<'a> {
             self.head.batches += 1;
             self.head.index += commands.len() as u64;
         }
-        self.write(records).await
+        self.write(records).await?;
+        // During an outage, this node may have followed the leader of a copy. Only a new claim recovers from that.
+        if self.shared.index() > before { Err(LogError::Fenced) } else { Ok(()) }
     }
 
     /// Replaces the whole log by a table.

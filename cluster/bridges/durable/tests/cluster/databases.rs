@@ -305,6 +305,29 @@ async fn a_start_outlasts_a_failover_that_leaves_the_cluster_without_a_leader() 
     b.unwrap().counts(2).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn nodes_that_have_led_a_copy_during_an_outage_stop_when_the_database_returns() {
+    let (cluster, store, switch) = (Cluster::new(Log), MemoryStore::new(), Switch::default());
+    switch.connect(&store);
+    let a = cluster.member("a", &[], &switch).await.unwrap();
+    a.counts(1).await;
+    sleep(MINUTE).await;
+    switch.disconnect();
+    sleep(MINUTE / 6).await;
+    let copy = copy(&store);
+    let wrong = join_all(["0", "z"].map(|name| cluster.member(name, &["a"], &copy))).await;
+    switch.connect(&store);
+    sleep(MINUTE).await;
+    for count in 2..20 {
+        sleep(MINUTE / 60).await;
+        for wrong in wrong.iter().map(|it| it.as_ref().unwrap()) {
+            assert!(!wrong.owned.has_lease() && wrong.reports_another_database());
+        }
+        assert!(a.owned.has_lease());
+        a.counts(count).await;
+    }
+}
+
 #[tokio::test]
 async fn during_an_outage_a_node_with_a_copy_takes_no_shards() {
     let (cluster, folder) = (Cluster::new(Log), tempfile::tempdir().unwrap());
