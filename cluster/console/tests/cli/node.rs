@@ -145,18 +145,15 @@ fn a_node_with_another_authority_is_refused_and_both_nodes_report_it() {
     let seed = address(&mut a);
     let of_b = certificates(theirs.path(), "shop", "b");
     let b = file(theirs.path(), "b.toml", format!("join = [\"{seed}\"]\nlog = \"info\"\n{of_b}"));
-    let mut command = node(&b);
-    let b = command.stdout(Stdio::null()).stderr(Stdio::piped());
-    let mut b = b.spawn().unwrap();
-    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(b.stderr.take().unwrap()));
-    let refusal = lines.find(|line| line.as_ref().is_ok_and(|line| line.contains("refused")));
-    b.kill().unwrap();
-    b.wait().unwrap();
-    let refusal = refusal.unwrap().unwrap();
+    let mut b = Running::start(node(&b));
+    a.logs("refused");
+    b.logs("refused");
+    b.signal(Signal::KILL);
+    let log = b.all_gone();
+    let refusal = log.lines().find(|line| line.contains("refused")).unwrap();
     assert!(refusal.contains("it is not from an authority of this cluster"), "{refusal}");
     a.signal(Signal::TERM);
     assert_eq!(a.wait().code(), Some(0));
-    assert!(a.all_gone().contains("refused"));
 }
 
 #[test]
@@ -202,6 +199,7 @@ fn a_node_reports_why_a_link_has_ended() {
     a.line("\"linked\"");
     b.signal(Signal::KILL);
     a.line("\"unlinked\"");
+    a.logs("lost the link with b");
     a.signal(Signal::TERM);
     assert_eq!(a.wait().code(), Some(0));
     let log = a.all_gone();

@@ -4,8 +4,8 @@ use std::fs;
 use std::io::{BufRead, BufReader, Read};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdout, Command, ExitStatus, Output, Stdio};
-use std::sync::mpsc::{self, Receiver};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, poll};
@@ -63,22 +63,38 @@ pub(crate) struct Running {
     lines: Receiver<String>,
     /// The lines so far.
     output: Vec<String>,
-    /// Receives the text from standard error once the process and all its children have closed it.
-    all_gone: Receiver<String>,
+    /// The lines of standard error, until the process and all its children have closed it.
+    errors: Receiver<String>,
+    /// The text from standard error so far.
+    log: String,
 }
 
 impl Running {
     pub(crate) fn start(mut command: Command) -> Self {
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let errors = lines(child.stderr.take().unwrap());
         let lines = lines(child.stdout.take().unwrap());
-        let mut stderr = child.stderr.take().unwrap();
-        let (sender, all_gone) = mpsc::channel();
-        std::thread::spawn(move || {
-            let mut text = String::new();
-            let _ = stderr.read_to_string(&mut text);
-            sender.send(text)
-        });
-        Self { child, lines, output: Vec::new(), all_gone }
+        Self { child, lines, output: Vec::new(), errors, log: String::new() }
+    }
+
+    /// Waits until the text from standard error contains `part`.
+    pub(crate) fn logs(&mut self, part: &str) {
+        let began = tokio::time::Instant::now();
+        while !self.log.contains(part) {
+            assert!(self.read_log(began), "no {part:?} in {}", self.log);
+        }
+    }
+
+    /// Adds a line to the log, within the deadline of a wait. Returns `false` at its end.
+    fn read_log(&mut self, began: tokio::time::Instant) -> bool {
+        match self.errors.recv_timeout(DEADLINE.saturating_sub(began.elapsed())) {
+            Ok(line) => self.log.extend([&line, "\n"]),
+            Err(RecvTimeoutError::Disconnected) => return false,
+            Err(RecvTimeoutError::Timeout) => {
+                panic!("a process still runs, with this log: {}", self.log)
+            }
+        }
+        true
     }
 
     /// Waits for a line that contains `part`.
@@ -112,7 +128,9 @@ impl Running {
     /// Waits until this process and all processes that it has started have ended. Returns their
     /// text from standard error, which they share.
     pub(crate) fn all_gone(&mut self) -> String {
-        self.all_gone.recv_timeout(DEADLINE).expect("all processes end in time")
+        let began = tokio::time::Instant::now();
+        while self.read_log(began) {}
+        self.log.clone()
     }
 }
 
@@ -123,10 +141,10 @@ impl Drop for Running {
     }
 }
 
-fn lines(stdout: ChildStdout) -> Receiver<String> {
+fn lines(pipe: impl Read + Send + 'static) -> Receiver<String> {
     let (sender, lines) = mpsc::channel();
     std::thread::spawn(move || {
-        for line in BufReader::new(stdout).lines().map_while(Result::ok) {
+        for line in BufReader::new(pipe).lines().map_while(Result::ok) {
             if sender.send(line).is_err() {
                 return;
             }
