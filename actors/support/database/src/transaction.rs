@@ -61,8 +61,8 @@ impl Transaction {
     /// that effect, while SQLite usually undoes only the statement. To continue after an error on
     /// both, run the statement in a savepoint: see [`sqlx::Connection::begin`].
     ///
-    /// sqlx also rolls the transaction back if that `begin` fails or is cancelled. Later statements
-    /// have then committed by themselves, which the error reports.
+    /// sqlx ends the transaction early if that `begin` fails or is cancelled. Some statements may
+    /// then have committed, which the error reports.
     pub async fn commit(mut self) -> Result<(), sqlx::Error> {
         self.check().await?;
         self.commit_checked().await
@@ -85,8 +85,8 @@ impl Transaction {
     /// Checks that the driver has not ended the transaction. Its commit would then succeed without any effect.
     pub(crate) fn check_depth(&self) -> Result<(), sqlx::Error> {
         if !self.loan.is_in_transaction() {
-            let why = "the transaction was rolled back when the `begin` of a savepoint failed or was cancelled, \
-                       and any later statement ran outside it";
+            let why = "the transaction ended early because the `begin` of a savepoint failed or was cancelled, \
+                       so some statements may have committed";
             return Err(sqlx::Error::InvalidArgument(why.into()));
         }
         Ok(())

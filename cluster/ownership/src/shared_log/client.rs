@@ -79,7 +79,7 @@ impl Client {
         let failure = self.failure.lock().clone();
         match (failure, self.difference.lock().clone()) {
             (None, Some((_, why))) => Outage::OtherLog(format!(
-                "at the last comparison, {why}; no leader has answered since, so start again if this node's URL is right"
+                "at the last comparison, {why}; if that node has stopped and this node's URL is right, restart this node"
             )),
             (failure, _) => Outage::SharedLog(failure),
         }
