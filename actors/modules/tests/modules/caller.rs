@@ -116,7 +116,7 @@ async fn a_handler_that_unloads_its_own_module_gets_an_error_instead_of_waiting_
     assert!(quit.runtime.set(runtime.clone()).is_ok());
     let mut refused = async || {
         // Much less than the time that an unload waits for unfinished work.
-        let outcome = tokio::time::timeout(Duration::from_secs(60), outcome.recv()).await;
+        let outcome = tokio::time::timeout(Duration::from_secs(20), outcome.recv()).await;
         matches!(outcome, Ok(Some(Err(UnloadError::Caller { module }))) if module == "quitter")
     };
 
