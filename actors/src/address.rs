@@ -165,18 +165,16 @@ impl<M: Message> Address<M> {
         if hooks::is_fenced() {
             return Sending::Done(Err(TellError::Fenced(message)));
         }
-        match (&self.target, until) {
-            (Target::Local(slot), _) => match slot.offer(message, None) {
+        match &self.target {
+            Target::Local(slot) => match slot.offer(message, None) {
                 Ok(()) => Sending::Done(Ok(())),
                 Err(why) => Sending::Waits(slot.push(why.into_message(), None, until)),
             },
-            (Target::Remote(remote), _) => remote.tell(message, until),
-            (Target::Named(named), _) => named.tell(message, until),
-            (Target::Owned(owned), None) => {
-                Sending::Waits(Box::pin(owned.send(message, None, Turn::Tell)))
-            }
-            (Target::Owned(owned), Some(until)) => {
-                Sending::Waits(Box::pin(owned.tell_until(message, until)))
+            Target::Remote(remote) => remote.tell(message, until),
+            Target::Named(named) => named.tell(message, until),
+            Target::Owned(owned) => {
+                let turn = until.map_or(Turn::Tell, Turn::TellUntil);
+                Sending::Waits(Box::pin(owned.send(message, None, turn)))
             }
         }
     }

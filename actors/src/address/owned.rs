@@ -7,10 +7,9 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout_at};
-use umbel_supervision::Backoff;
 
 use super::{ASK_DEADLINE, Address, Target};
-use crate::clock::{after, time_out};
+use crate::clock::time_out;
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::error::TellError;
 use crate::hooks;
@@ -24,14 +23,14 @@ use crate::wire::Unanswered;
 /// Interval between two attempts to reach a holder that has not changed. Its link may return.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The intervals at which a tell with a deadline checks for room.
-const ROOM_CHECK: Backoff = Backoff::exponential(Duration::from_millis(1), RETRY_INTERVAL);
-
 /// The position of a message in relation to those that are held back.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Turn {
     /// Behind them. It joins them if a move takes long.
     Tell,
+    /// Behind them. It joins them at once if it finds the actor moving, and waits until this time at most.
+    /// It does not wait for a holder that is unreachable.
+    TellUntil(Instant),
     /// Behind them.
     Ask,
     /// The first of them.
@@ -98,15 +97,21 @@ impl Whereabouts {
     ) -> Result<(), TellError<M>> {
         // Set up after the first failure, because most messages need neither.
         let mut waiting = None;
+        let until = if let Turn::TellUntil(until) = turn { Some(until) } else { None };
         loop {
+            if until.is_some() {
+                let Err(refused) = self.hold_back(message) else { return Ok(()) };
+                message = refused;
+            }
             let is_next = turn == Turn::HeldBack || self.held_back.is_empty();
             let sent = if is_next {
-                self.attempt(message, ask).await
+                self.attempt(message, ask, until).await
             } else {
                 Err(TellError::Restarting(message))
             };
             let why = match sent {
-                Err(why @ (TellError::Restarting(_) | TellError::Unreachable { .. })) => why,
+                Err(why @ TellError::Restarting(_)) => why,
+                Err(why @ TellError::Unreachable { .. }) if until.is_none() => why,
                 sent => return sent,
             };
             let Some((location, since)) = &mut waiting else {
@@ -114,8 +119,8 @@ impl Whereabouts {
                     (Some((self.location.subscribe(), Instant::now())), why.into_message());
                 continue;
             };
-            let waited = Instant::elapsed(since);
-            if waited >= self.patience {
+            let (now, waited) = (Instant::now(), Instant::elapsed(since));
+            if until.map_or(waited >= self.patience, |until| now >= until) {
                 return Err(why);
             }
             message = why.into_message();
@@ -123,10 +128,12 @@ impl Whereabouts {
                 let Err(refused) = self.hold_back(message) else { return Ok(()) };
                 message = refused;
             }
+            let retry_at = now + RETRY_INTERVAL;
+            let retry_at = until.map_or(retry_at, |until| until.min(retry_at));
             tokio::select! {
                 biased;
                 _ = watch::Receiver::changed(location) => {}
-                () = Box::pin(time_out(Some(*since + waited + RETRY_INTERVAL), Some(&self.runtime))) => {}
+                () = Box::pin(time_out(Some(retry_at), Some(&self.runtime))) => {}
             }
         }
     }
@@ -177,18 +184,19 @@ impl Whereabouts {
         &self,
         mut message: M,
         ask: Option<&Arc<dyn PendingAsk>>,
+        until: Option<Instant>,
     ) -> Result<(), TellError<M>> {
         let location = self.get();
         let Location::At(residence) = &location else { return Err(absent(&location, message)) };
         message.set_epoch(residence.epoch());
         let address = residence.address::<M>();
         match address.as_ref().map(|address| &address.target) {
-            Some(Target::Remote(remote)) => remote.tell(message, None).finish().await,
+            Some(Target::Remote(remote)) => remote.tell(message, until).finish().await,
             Some(Target::Local(slot)) => match slot.offer(message, ask.cloned()) {
                 Ok(()) => Ok(()),
                 Err(why) if hooks::is_own(&slot.head) => Err(TellError::Full(why.into_message())),
                 Err(why) => {
-                    slot.push(why.into_message(), ask.cloned(), None).await.map_err(unless_final)
+                    slot.push(why.into_message(), ask.cloned(), until).await.map_err(unless_final)
                 }
             },
             Some(Target::Owned(_) | Target::Named(_)) | None => Err(TellError::Closed(message)),
@@ -207,28 +215,6 @@ impl Whereabouts {
         let Some(address) = residence.address() else { return Err(TellError::Closed(message)) };
         message.set_epoch(residence.epoch());
         address.try_tell(message).map_err(unless_final)
-    }
-
-    /// Sends a message as soon as there is room, and returns the last error at `until`.
-    pub(super) async fn tell_until<M: Message>(
-        self: &Arc<Self>,
-        mut message: M,
-        until: Instant,
-    ) -> Result<(), TellError<M>> {
-        let mut attempts = 0_u32;
-        loop {
-            message = match self.try_tell(message) {
-                Err(why @ (TellError::Full(_) | TellError::Restarting(_)))
-                    if Instant::now() < until =>
-                {
-                    why.into_message()
-                }
-                sent => return sent,
-            };
-            attempts = attempts.saturating_add(1);
-            time_out(Some(until.min(after(ROOM_CHECK.ceiling(attempts)))), Some(&self.runtime))
-                .await;
-        }
     }
 
     /// Returns whether a hook of the actor's holder is running on this thread.

@@ -134,7 +134,10 @@ impl<M: Message> Slot<M> {
                     }
                     false
                 };
-                let any_receiver = receiver.clone().map(|it| it as _);
+                // A cycle through a limited tell to an owned actor ends at the deadline, and fails no other tell.
+                let ends_cycle =
+                    until.is_some() && ask.is_none() && self.head.grant.get().is_some();
+                let any_receiver = receiver.clone().filter(|_| !ends_cycle).map(|it| it as _);
                 let has_permit = tokio::select! {
                     biased;
                     has_permit = ready => has_permit,
