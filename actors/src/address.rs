@@ -86,7 +86,17 @@ impl<M> Sending<'_, M> {
     }
 }
 
+/// Panics, because an address whose messages have no codec is not local.
+#[cold]
+fn not_local() -> ! {
+    panic!("the message of an address in a cluster needs `#[message(remote)]`")
+}
+
 impl<M: Message> Address<M> {
+    /// True if the messages cannot leave their node. A `const` block with this as its condition keeps the
+    /// compiler from generating the code for other nodes.
+    const IS_LOCAL: bool = M::CODEC.is_none();
+
     fn routed(path: ActorPath, route: Arc<dyn Route>) -> Self {
         let runtime = Handle::try_current().ok();
         Self { target: Target::Remote(Arc::new(RemoteActor { path, route, runtime })) }
@@ -170,6 +180,7 @@ impl<M: Message> Address<M> {
                 Ok(()) => Sending::Done(Ok(())),
                 Err(why) => Sending::Waits(slot.push(why.into_message(), None, until)),
             },
+            _ if const { Self::IS_LOCAL } => not_local(),
             Target::Remote(remote) => remote.tell(message, until),
             Target::Named(named) => named.tell(message, until),
             Target::Owned(owned) => {
@@ -189,6 +200,7 @@ impl<M: Message> Address<M> {
         }
         match &self.target {
             Target::Local(slot) => slot.offer(message, None),
+            _ if const { Self::IS_LOCAL } => not_local(),
             Target::Remote(remote) => remote.try_tell(message),
             Target::Owned(owned) => owned.try_tell(message),
             Target::Named(named) => named.try_tell(message),
@@ -327,6 +339,7 @@ impl<M: Message> Address<M> {
     fn is_own(&self) -> bool {
         match &self.target {
             Target::Local(slot) => hooks::is_own(&slot.head),
+            _ if const { Self::IS_LOCAL } => not_local(),
             Target::Remote(_) => false,
             Target::Owned(owned) => owned.is_own::<M>(),
             Target::Named(named) => {

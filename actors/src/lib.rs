@@ -76,6 +76,7 @@ mod slot;
 pub mod storage;
 mod sync;
 mod system;
+mod task;
 pub mod testing;
 mod timer;
 mod topic;
@@ -146,5 +147,8 @@ pub mod __private {
     }
     pub mod rendezvous {
         pub use crate::rendezvous::*;
+    }
+    pub mod task {
+        pub use crate::task::{spawn, spawn_on};
     }
 }

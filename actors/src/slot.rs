@@ -25,6 +25,7 @@ pub(crate) use self::guard::{IncarnationGuard, Reader};
 pub(crate) use self::head::{Place, SlotHead};
 pub(crate) use self::incarnation::{Incarnation, Turn};
 pub(crate) use self::owner::SlotOwner;
+pub(crate) use self::send::Interruption;
 use crate::lifecycle::{AnyIncarnation, Request};
 use crate::mailbox::restart_buffer::RestartBuffer;
 use crate::mailbox::retained_mailbox::RetainedMailbox;

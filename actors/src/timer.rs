@@ -17,6 +17,7 @@ use crate::lifecycle::{AnyIncarnation, TaskGuard};
 use crate::mailbox::envelope::{Charge, Credit};
 use crate::message::{Message, name_of};
 use crate::system::System;
+use crate::task;
 
 /// The shortest period of a timer, which is the resolution of tokio's.
 pub(crate) const PERIOD_MIN: Duration = Duration::from_millis(1);
@@ -40,7 +41,7 @@ impl Timer {
     pub(crate) fn of_hook(run: impl Future<Output = ()> + Send + 'static) -> Self {
         let task = match hooks::incarnation() {
             Some(owner) => TaskGuard::new(owner, None).spawn(run),
-            None => tokio::spawn(run).abort_handle(),
+            None => task::spawn(Box::pin(run)).abort_handle(),
         };
         Self { task }
     }
@@ -178,7 +179,7 @@ impl<M: Message> Schedule<M> {
         let task = match owner {
             Some(owner) if is_own => TaskGuard::new(owner, None).spawn(run),
             Some(owner) => TaskGuard::new(owner, None).spawn(bounded(run)),
-            None => tokio::spawn(bounded(run)).abort_handle(),
+            None => task::spawn(Box::pin(bounded(run))).abort_handle(),
         };
         Timer { task }
     }

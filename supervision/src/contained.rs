@@ -29,10 +29,14 @@ impl<T> Contained<T> {
         if let Some(value) = self.0.take()
             && let Err(panic) = run(|| drop(value))
         {
-            let kind = std::any::type_name::<T>();
-            tracing::warn!(target: "umbel", "a value panicked when it was dropped: {panic} ({kind})");
+            report_drop(std::any::type_name::<T>(), &panic);
         }
     }
+}
+
+#[cold]
+fn report_drop(kind: &str, panic: &str) {
+    tracing::warn!(target: "umbel", "a value panicked when it was dropped: {panic} ({kind})");
 }
 
 const PRESENT: &str = "a contained value is used only before it is discarded";

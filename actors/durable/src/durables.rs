@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use thiserror::Error;
 use tokio::sync::Mutex;
 use umbel_actors::{Strategy, Supervisor, System};
@@ -139,7 +140,7 @@ impl Durables {
         }
         let profile = Profile { kind, is_pure: A::PURE, options, probe: shared.probe.clone() };
         let parts = Parts { inbox: shared.inbox(kind), shared, profile, runner: runner::run::<A> };
-        Box::pin(self.host(TypeId::of::<A>(), parts)).await?;
+        self.host(TypeId::of::<A>(), parts).await?;
         Ok(self.actors())
     }
 
@@ -149,7 +150,13 @@ impl Durables {
         Actors::new(Client::new(self.shared.clone(), A::KIND))
     }
 
-    async fn host(&self, of: TypeId, parts: Parts) -> Result<(), StartError> {
+    /// Starts a kind. The future is boxed here, so that a program does not compile it again.
+    #[inline(never)]
+    fn host(&self, of: TypeId, parts: Parts) -> BoxFuture<'_, Result<(), StartError>> {
+        Box::pin(self.start_worker(of, parts))
+    }
+
+    async fn start_worker(&self, of: TypeId, parts: Parts) -> Result<(), StartError> {
         let (kind, inbox, system) = (parts.profile.kind, parts.inbox.clone(), &self.shared.system);
         let invalid = |why| StartError::Invalid { kind, why };
         let not_started = |why: String| StartError::NotStarted { kind, why };

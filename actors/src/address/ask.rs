@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
 
-use super::{Address, Target, Turn};
+use super::{Address, Target, Turn, not_local};
 use crate::ask::reply::{Answer, Repeatable, Reply, ReplyCell};
 use crate::clock::time_out;
 use crate::error::{AskError, TellError};
@@ -83,12 +83,7 @@ where
             };
             message = why.into_message();
         }
-        let (ask, answer) = (Arc::as_ptr(&cell).addr(), Answer::of(cell));
-        let rest = async move {
-            address.send_request(message, answer.ask(), within).await?;
-            answer.wait(address.runtime()).await.inspect_err(|why| address.audit_error(ask, why))
-        };
-        self.go_on(Box::pin(rest), cx)
+        self.go_on(address.finish_ask(message, cell, within), cx)
     }
 
     fn go_on(
@@ -167,6 +162,30 @@ impl<M: Message, T, Q> Drop for Ask<'_, M, T, Q> {
 impl<M: Message> Address<M> {
     fn audit_error(&self, ask: usize, why: &AskError) {
         self.slot().iter().for_each(|slot| slot.head.audit_error(ask, why));
+    }
+
+    /// Returns the steps of an ask whose request did not go into a local mailbox at once.
+    fn finish_ask<T: Send + 'static>(
+        &self,
+        message: M,
+        cell: Arc<ReplyCell<T>>,
+        within: Duration,
+    ) -> BoxFuture<'_, Result<T, AskError>> {
+        let (id, answer) = (Arc::as_ptr(&cell).addr(), Answer::of(cell));
+        if const { Self::IS_LOCAL } {
+            Box::pin(async move {
+                let (slot, ask) = (self.slot().unwrap_or_else(|| not_local()), answer.ask());
+                let until = ask.deadline();
+                let sent = slot.push(message, Some(ask), Some(until)).await;
+                sent.map_err(|why| not_asked(why, self.is_own(), until, within))?;
+                answer.wait(self.runtime()).await.inspect_err(|why| self.audit_error(id, why))
+            })
+        } else {
+            Box::pin(async move {
+                self.send_request(message, answer.ask(), within).await?;
+                answer.wait(self.runtime()).await.inspect_err(|why| self.audit_error(id, why))
+            })
+        }
     }
 
     /// Sends the request of an ask, and waits for room until its deadline. `within` is its timeout.

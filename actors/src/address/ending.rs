@@ -1,6 +1,6 @@
 //! The methods of an address that end its actor, or wait for its end.
 
-use super::{Address, Target};
+use super::{Address, Target, not_local};
 use crate::lifecycle::{AnyIncarnation, Request};
 use crate::message::Message;
 use crate::owned::Location;
@@ -14,6 +14,7 @@ impl<M: Message> Address<M> {
     pub fn watch(&self) -> Watch {
         match &self.target {
             Target::Local(slot) => slot.head.watch(),
+            _ if const { Self::IS_LOCAL } => not_local(),
             Target::Remote(remote) => remote.route.watch(&remote.path),
             Target::Owned(owned) => owned.watch::<M>(),
             Target::Named(named) => named.watch(),

@@ -16,6 +16,7 @@ use crate::error::{AskError, TellError};
 use crate::mailbox::envelope::PendingAsk;
 use crate::message::{Message, RemoteMessage};
 use crate::named::{Instance, Named, Purpose};
+use crate::slot::Interruption;
 use crate::watch::{Exit, Watch};
 use crate::wire::{RouteError, Waits};
 
@@ -237,10 +238,10 @@ impl Named {
         };
         let purpose = if ask.is_some() { Purpose::Look } else { Purpose::Tell };
         let mut is_replaced = false;
-        let replaced = async {
+        let replaced: Interruption<'_> = Box::pin(async {
             self.other_than(Some(instance), purpose).await;
             is_replaced = true;
-        };
+        });
         let sent = if let Some(slot) = instance.slot() {
             slot.push_unless(message, ask, until, replaced).await.map(|()| None)
         } else {

@@ -17,6 +17,7 @@ use crate::mailbox::coop_budget::tell_takes_budget;
 use crate::mailbox::envelope::PendingAsk;
 use crate::message::{Addressee, Message, RemoteMessage, name_of};
 use crate::owned::{Grant, Location, Whereabouts};
+use crate::task;
 use crate::watch::{Exit, Watch};
 use crate::wire::Unanswered;
 
@@ -162,10 +163,11 @@ impl Whereabouts {
         drop(location);
         if is_first {
             let this = self.clone();
-            self.runtime.spawn(async move {
+            let flush = async move {
                 this.held_back.flush().await;
                 this.location.send_modify(|_| {});
-            });
+            };
+            task::spawn_on(&self.runtime, Box::pin(flush));
         }
         Ok(())
     }
@@ -230,7 +232,7 @@ impl Whereabouts {
             return watch;
         }
         let (mut ended, exit) = oneshot::channel();
-        self.runtime.spawn(async move {
+        let wait = async move {
             let next = async {
                 loop {
                     location.changed().await.ok()?;
@@ -245,7 +247,8 @@ impl Whereabouts {
                 () = ended.closed() => {}
                 exit = next => drop(ended.send(exit.unwrap_or(Exit::NoSuchActor))),
             }
-        });
+        };
+        task::spawn_on(&self.runtime, Box::pin(wait));
         Watch::new(exit, Exit::NoSuchActor)
     }
 }

@@ -15,6 +15,7 @@ use crate::clock::{after, time_out};
 use crate::error::TellError;
 use crate::hooks;
 use crate::message::Message;
+use crate::slot::Interruption;
 use crate::wire::{self, ActorPath, Route, RouteError};
 
 /// The time after which a hook that waits for credit is logged. Actors on two nodes may be waiting
@@ -40,7 +41,7 @@ impl RemoteActor {
         match self.try_send(&message) {
             Ok(()) => Sending::Done(Ok(())),
             Err(why @ (RouteError::Full | RouteError::Waits(_))) => Sending::Waits(Box::pin(
-                self.tell_with_credit(message, why, until, pending()).map_ok(drop),
+                self.tell_with_credit(message, why, until, Box::pin(pending())).map_ok(drop),
             )),
             Err(why) => Sending::Done(Err(not_sent(message, why))),
         }
@@ -59,9 +60,9 @@ impl RemoteActor {
         message: M,
         mut why: RouteError,
         until: Option<Instant>,
-        interrupted: impl Future<Output = ()>,
+        interrupted: Interruption<'_>,
     ) -> Result<M, TellError<M>> {
-        let (late, interrupted) = (pin!(self.gives_up(until)), pin!(interrupted));
+        let late = pin!(self.gives_up(until));
         let mut gives_up = select(late, interrupted);
         loop {
             let sent = match why {

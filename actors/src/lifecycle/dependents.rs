@@ -156,7 +156,7 @@ impl TaskGuard {
     pub(crate) fn spawn(self, work: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         let (owner, key) = (self.owner.clone(), self.key.clone());
         let work = AssertUnwindSafe(work).catch_unwind();
-        let task = tokio::spawn(Task { work, guard: self }).abort_handle();
+        let task = crate::task::spawn(Box::pin(Task { work, guard: self })).abort_handle();
         // The task may have ended already.
         owner.lifecycle().change(|it| it.tasks.get_mut(&key).map(|it| it.replace(task.clone())));
         task

@@ -62,7 +62,7 @@ impl<M: Message> ractor::Actor for Cell<M> {
         let (incarnation, run) = start(myself.get_cell()).await?;
         let incarnation = self.incarnation.get_or_init(|| incarnation).clone();
         let (ended, result) = oneshot::channel();
-        let _ = task.send(tokio::spawn(async move {
+        let run = async move {
             let result = match run.await {
                 Ok(()) => Ok(()),
                 Err(Abnormal::Failed(why)) => Err(chain(&**Contained::new(why))),
@@ -71,7 +71,8 @@ impl<M: Message> ractor::Actor for Cell<M> {
             let _ = ended.send(result);
             let is_dismissed = incarnation.lifecycle.state().has(Event::Dismissed);
             myself.stop(is_dismissed.then(|| SHUTDOWN.to_owned()));
-        }));
+        };
+        let _ = task.send(crate::task::spawn(Box::pin(run)));
         Ok(result)
     }
 

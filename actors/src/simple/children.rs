@@ -115,7 +115,7 @@ impl<A: Actor> Context<A> {
         let make = Contained::new(move || make().map(|made| made.map_err(Into::into)));
         let mut child = Box::new(Child::<B, _> { make, restarts, system, mailbox, cell, owner });
         let first = child.start().await.map_err(failed_start)?;
-        tokio::spawn(child.run(first));
+        crate::task::spawn(Box::pin(child.run(first)));
         Ok(address)
     }
 

@@ -17,7 +17,7 @@ use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Request};
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
 use crate::owned::LEASE_LOST;
-use crate::slot::{IncarnationGuard, Reader, SlotOwner};
+use crate::slot::{IncarnationGuard, Reader, SlotHead, SlotOwner};
 use crate::system::System;
 use crate::watch::Exit;
 
@@ -177,12 +177,17 @@ async fn after_failure<A: Actor>(
         }
     });
     if let Err(Abnormal::Failed(why)) = hook.await {
-        let (actor, text) = (guard.hooks.slot.head().label(), chain(&*why));
-        if text != LEASE_LOST {
-            tracing::warn!(target: "umbel", %actor, why = %text, "the hook `failed` has failed, too");
-        }
-        contained::discard(why);
+        report_second_failure(guard.hooks.slot.head(), why);
     }
+}
+
+#[cold]
+fn report_second_failure(head: &SlotHead, why: ActorProcessingErr) {
+    let (actor, text) = (head.label(), chain(&*why));
+    if text != LEASE_LOST {
+        tracing::warn!(target: "umbel", %actor, why = %text, "the hook `failed` has failed, too");
+    }
+    contained::discard(why);
 }
 
 /// Turns a normal outcome into the failure that was recorded outside the hooks, if there is one.

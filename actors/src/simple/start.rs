@@ -119,7 +119,8 @@ pub(super) fn start_once<A: Actor>(
 ) -> impl Future<Output = Result<Address<A::Message>, SpawnError>> {
     let address = Address::local(Arc::clone(&launch.owner));
     Running::new(launch).start(ready(Ok(actor))).map(|started| {
-        tokio::spawn(started.map_err(failed_start)?.run().map(contained::discard));
+        let run = started.map_err(failed_start)?.run().map(contained::discard);
+        crate::task::spawn(Box::pin(run));
         Ok(address)
     })
 }

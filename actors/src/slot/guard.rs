@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ractor::{ActorCell, ActorRef};
 use umbel_supervision::__private::contained;
 
-use super::{Incarnation, Place, SlotOwner};
+use super::{Incarnation, Place, SlotHead, SlotOwner};
 use crate::audit::Step;
 use crate::dead_letter::DeadLetterReason;
 use crate::hooks::{self, HookContext};
@@ -87,10 +87,12 @@ impl<M: Message> Drop for IncarnationGuard<M> {
         end.incarnation.close();
         // Umbel's own loop has waited for them, unless its future was dropped.
         if lifecycle.end_dependents() && ractor.is_none() {
-            runtime.clone().spawn(async move {
+            let runtime = runtime.clone();
+            let finish = async move {
                 end.incarnation.lifecycle.until(|it| !it.has_dependents()).await;
                 drop(end);
-            });
+            };
+            crate::task::spawn_on(&runtime, Box::pin(finish));
         }
     }
 }
@@ -105,18 +107,7 @@ impl<M: Message> Drop for End<M> {
         let has_started = lifecycle.record(Event::Ended).has(Event::Started);
         let has_dependents = || incarnation.ractor.is_none() && lifecycle.has_dependents();
         head.audit(|| Step::Ended { has_dependents: has_dependents() });
-        if !exit.is_normal() {
-            metrics::counter!("umbel_actors_failed_total", "actor" => head.kind).increment(1);
-        }
-        if let (Exit::Failed(why), true) = (&exit, has_started) {
-            // A supervisor logs the failures of its children, and the root those of ractor's actors.
-            if incarnation.ractor.is_none() && !matches!(head.place, Place::Supervised) {
-                tracing::warn!(target: "umbel", actor = %head.label(), %why, "an actor failed");
-            }
-            if let Some(system) = head.system.upgrade() {
-                system.record_loss(|losses| losses.add_failed(head, why));
-            }
-        }
+        report_exit(head, &exit, has_started, incarnation.ractor.is_some());
         // Dead letters go to subscribers, whose code may panic.
         for ((to, name), count) in unread {
             let _ = contained::run(|| {
@@ -131,6 +122,22 @@ impl<M: Message> Drop for End<M> {
         drop(owner);
         for watcher in watchers {
             let _ = watcher.send(exit.clone());
+        }
+    }
+}
+
+/// Counts and logs the abnormal end of an incarnation.
+fn report_exit(head: &SlotHead, exit: &Exit, has_started: bool, is_of_ractor: bool) {
+    if !exit.is_normal() {
+        metrics::counter!("umbel_actors_failed_total", "actor" => head.kind).increment(1);
+    }
+    if let (Exit::Failed(why), true) = (exit, has_started) {
+        // A supervisor logs the failures of its children, and the root those of ractor's actors.
+        if !is_of_ractor && !matches!(head.place, Place::Supervised) {
+            tracing::warn!(target: "umbel", actor = %head.label(), %why, "an actor failed");
+        }
+        if let Some(system) = head.system.upgrade() {
+            system.record_loss(|losses| losses.add_failed(head, why));
         }
     }
 }

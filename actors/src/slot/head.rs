@@ -249,7 +249,13 @@ impl SlotHead {
         count: u64,
         why: impl FnOnce() -> DeadLetterReason,
     ) {
-        let Some(system) = self.system.upgrade().filter(|_| count > 0) else { return };
+        if count > 0 {
+            self.report_loss(to, message, count, why());
+        }
+    }
+
+    fn report_loss(&self, to: Addressee, message: &str, count: u64, why: DeadLetterReason) {
+        let Some(system) = self.system.upgrade() else { return };
         self.audit(|| Step::Lost(count));
         let label = self.label().to_string();
         let to = match to {
@@ -261,7 +267,7 @@ impl SlotHead {
             Addressee::Internal => return,
         };
         system.record_loss(|losses| losses.messages += count);
-        system.dead_letter(DeadLetter::new(to, message, count, why()));
+        system.dead_letter(DeadLetter::new(to, message, count, why));
     }
 }
 

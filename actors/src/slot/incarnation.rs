@@ -80,7 +80,7 @@ impl<M: Message> Incarnation<M> {
             }
         };
         let kind = slot.head.kind;
-        metrics::counter!("umbel_actors_started_total", "actor" => kind).increment(1);
+        let handled = count_start(kind);
         let incarnation = Arc::new(Self {
             lifecycle: Lifecycle::new(options.capacity, cell, hooks::starter()),
             has_had_urgent: AtomicBool::new(false),
@@ -89,7 +89,7 @@ impl<M: Message> Incarnation<M> {
             runtime: Handle::current(),
             pending_asks: OnceLock::new(),
             traces: system.traces().cloned(),
-            handled: metrics::counter!("umbel_messages_handled_total", "actor" => kind),
+            handled,
             slot: Arc::downgrade(slot),
             is_audited: slot.head.is_audited,
             methods: MethodCounts::new(kind, M::METHOD_NAMES),
@@ -405,4 +405,10 @@ fn span(
         traces.go_on(&span, trace);
     }
     (!span.is_disabled()).then(|| Box::new(span))
+}
+
+/// Counts the start of an incarnation, and returns the counter of its messages.
+fn count_start(kind: &'static str) -> metrics::Counter {
+    metrics::counter!("umbel_actors_started_total", "actor" => kind).increment(1);
+    metrics::counter!("umbel_messages_handled_total", "actor" => kind)
 }

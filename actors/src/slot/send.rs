@@ -23,6 +23,9 @@ use crate::trace::Traces;
 /// The ask whose request a message is, or `None` for a tell.
 type Ask = Option<Arc<dyn PendingAsk>>;
 
+/// The event at which a sender stops waiting. It is boxed, so that the wait is compiled once for a message type.
+pub(crate) type Interruption<'a> = BoxFuture<'a, ()>;
+
 impl<M: Message> Slot<M> {
     /// Sends a message without waiting.
     #[inline(always)]
@@ -94,7 +97,7 @@ impl<M: Message> Slot<M> {
         ask: Ask,
         until: Option<Instant>,
     ) -> BoxFuture<'_, Result<(), TellError<M>>> {
-        self.push_unless(message, ask, until, pending())
+        self.push_unless(message, ask, until, Box::pin(pending()))
     }
 
     /// Sends a message as [`Self::push`] does, but also gives up when `interrupted` completes.
@@ -103,10 +106,9 @@ impl<M: Message> Slot<M> {
         mut message: M,
         ask: Ask,
         until: Option<Instant>,
-        interrupted: impl Future<Output = ()> + Send + 'a,
+        mut interrupted: Interruption<'a>,
     ) -> BoxFuture<'a, Result<(), TellError<M>>> {
         Box::pin(async move {
-            let mut interrupted = pin!(interrupted);
             loop {
                 let changed = pin!(self.head.changed.notified());
                 let why = match self.offer(message, ask.clone()) {

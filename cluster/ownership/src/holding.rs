@@ -202,7 +202,7 @@ impl Holding {
     }
 
     /// Runs work that outlasts this grant, but not the session. A node that leaves waits for it.
-    pub(crate) fn linger(&self, work: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn linger(&self, work: BoxFuture<'static, ()>) {
         let task = AbortOnDropHandle::new(tokio::spawn(work));
         let mut state = self.shared.state.lock();
         if let Some(holdings) = state.holdings.as_mut().filter(|it| it.session == self.session) {

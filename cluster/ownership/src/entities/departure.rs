@@ -132,7 +132,7 @@ impl<E: AsyncEntity> Departure<E> {
             _ => None,
         };
         match loan {
-            Some(loan) => holding.linger(self.follow(late, loan)),
+            Some(loan) => holding.linger(Box::pin(self.follow(late, loan))),
             None if late.is_empty() => {}
             None => {
                 self.losses.explain(None, "the next holder does not answer");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use umbel_actors::__private::task::spawn_on;
 use umbel_actors::{ASK_DEADLINE, Address, AskError, Reply, TellError};
 use umbel_grants::{Key, Name};
 
@@ -183,7 +184,7 @@ impl<E: AsyncEntity> Entities<E> {
         if matches!(entry, Entry::Sampled) {
             let (this, key) = (self.clone(), key.clone());
             let probe = move || Box::pin(this.clone().probe(key.clone(), hash)) as _;
-            self.shared.runtime.spawn(self.gates.clone().watch(hash, Box::new(probe)));
+            spawn_on(&self.shared.runtime, self.gates.clone().watch(hash, Box::new(probe)));
         }
         entry
     }

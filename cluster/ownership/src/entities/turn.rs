@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 use umbel_actors::__private::owned::{LEASE_LOST, Lease};
+use umbel_actors::__private::task::spawn;
 use umbel_actors::supervision::__private::chain;
 use umbel_actors::supervision::__private::contained::{self, Contained};
 
@@ -214,7 +215,7 @@ impl<E: AsyncEntity> Parked<E> {
                 done();
             }
         };
-        let task = tokio::spawn(RUNNING.scope(identity, task).in_current_span());
+        let task = spawn(Box::pin(RUNNING.scope(identity, task).in_current_span()));
         Self { outcome, _task: AbortOnDropHandle::new(task) }
     }
 

@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::Caller;
+use umbel_actors::__private::task::spawn;
 use umbel_actors::DeadLetterReason;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::wire::Unanswered;
@@ -228,10 +229,10 @@ impl<E: AsyncEntity> Worker<E> {
         }
         let at = timer.into_iter().fold(self.next_sweep.min(self.next_chores), Instant::min);
         let events = self.desk.events.clone();
-        let alarm = tokio::spawn(async move {
+        let alarm = spawn(Box::pin(async move {
             sleep_until(at).await;
             drop(events.send(Event::Alarm));
-        });
+        }));
         self.alarm = Some((at, AbortOnDropHandle::new(alarm)));
     }
 }
