@@ -13,6 +13,7 @@
 mod call;
 mod encoding;
 mod error;
+pub(crate) mod inspection;
 mod interface;
 mod invocation;
 mod once;

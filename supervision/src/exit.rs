@@ -67,16 +67,20 @@ impl fmt::Display for ChildExit {
     }
 }
 
+/// Maximum number of errors in a chain, whose sources may form a circle.
+const CAUSES_MAX: usize = 64;
+
 /// Formats an error and its sources in one line. A source whose text is already part of the line is
 /// skipped, and so is ractor's text for a failed start, which calls each error a panic.
 #[must_use]
 pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
-    contained::text(|| chain_of(error))
+    contained::text(|| with_causes(String::new(), Some(error)))
 }
 
-fn chain_of(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = String::new();
-    for error in std::iter::successors(Some(error), |error| error.source()) {
+/// Appends an error and its sources to a text, as [`chain`] formats them.
+#[must_use]
+pub fn with_causes(mut text: String, first: Option<&(dyn std::error::Error + 'static)>) -> String {
+    for error in std::iter::successors(first, |error| error.source()).take(CAUSES_MAX) {
         if matches!(error.downcast_ref(), Some(SpawnErr::StartupFailed(_))) {
             continue;
         }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use umbel_actors::__private::methods::Retryable;
 
 use crate::turn::Turn;
 
@@ -108,6 +109,12 @@ impl<E: Into<Box<dyn Error>>> From<E> for Failure {
             }
         }
         Self(text)
+    }
+}
+
+impl Retryable for Failure {
+    fn is_retryable(&self) -> bool {
+        true
     }
 }
 

@@ -71,6 +71,8 @@ pub use self::letter::Letter;
 pub use self::limits::{
     KEY_BYTES_MAX, REQUEST_DEADLINE, TURN_BYTES_MAX, TURN_ITEMS_MAX, VALUE_BYTES_MAX,
 };
+#[doc(hidden)]
+pub use self::methods::answer_by;
 pub use self::methods::{Answerer, DurableMethods, answer};
 pub use self::options::Options;
 #[doc(no_inline)]

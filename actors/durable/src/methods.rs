@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use umbel_actors::__private::methods::{Asking, EntityPath, Route};
+use umbel_actors::__private::methods::{Asking, EntityPath, ErrorReport, Route};
 use umbel_actors::System;
 use umbel_actors::methods::{
     Call, Deduplicates, Error, Interface, Invocation, Method, RemoteReturns, Responder, Target,
@@ -62,6 +62,8 @@ impl Answerer {
 /// Converts the value that a method has returned to the answer of its turn.
 ///
 /// Any `Err` undoes the turn. A [`Failure`] fails it, and any other error is the answer: see [`Turn::refuse`].
+/// Unlike the attribute, this function does not look into a [`Value`](umbel_actors::methods::Value), and does
+/// not know the failures of services.
 ///
 /// # Errors
 /// Returns the method's [`Failure`], and fails if JSON cannot hold the value.
@@ -69,15 +71,31 @@ pub fn answer<R: RemoteReturns, A: Durable>(
     value: R::Answer,
     turn: &mut Turn<A>,
 ) -> Result<Json, Failure> {
-    let result = R::split(value);
-    if let Err(why) = &result {
-        if let Some(failure) = (why as &dyn Any).downcast_ref::<Failure>() {
-            return Err(failure.clone());
-        }
-        turn.refuse(why);
-    }
+    answer_by::<R, A>(value, turn, |answer| {
+        let why = R::split(answer).err()?;
+        Some(match (&why as &dyn Any).downcast_ref::<Failure>() {
+            Some(failure) => ErrorReport::of_retryable(failure),
+            None => ErrorReport::new(&why),
+        })
+    })
+}
+
+/// Converts a value as [`answer`] does. `error_in` finds its error, and any retryable one fails the turn.
+#[doc(hidden)]
+pub fn answer_by<R: RemoteReturns, A: Durable>(
+    value: R::Answer,
+    turn: &mut Turn<A>,
+    error_in: fn(R::Answer) -> Option<ErrorReport>,
+) -> Result<Json, Failure> {
     // A method that cannot fail also stores a `Result`, so that a later version of it may fail.
-    Json::new(&result).map_err(|why| Failure::new(format!("the answer cannot be stored: {why}")))
+    let result = R::split(value);
+    let json = Json::new(&result);
+    match error_in(R::join(result)) {
+        Some(why) if why.is_retryable => return Err(Failure::new(why)),
+        Some(why) => turn.refuse(why),
+        None => {}
+    }
+    json.map_err(|why| Failure::new(format!("the answer cannot be stored: {why}")))
 }
 
 pub(crate) fn handle<A: DurableMethods>(actors: &Actors<A>, key: &str) -> A::Handle {

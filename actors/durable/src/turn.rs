@@ -155,7 +155,8 @@ impl<A: Durable> Turn<A> {
     /// Undoes the turn, but still gives the handler's answer to the caller. A stored message has no
     /// caller, and becomes a dead letter with this reason at once.
     ///
-    /// A method of `#[umbel::actor(durable)]` does this when it returns any `Err` but a [`Failure`].
+    /// A method of `#[umbel::actor(durable)]` does this when it returns an `Err` that is final. A
+    /// [`Failure`] is not, nor is a transient or unexpected failure of a service.
     pub fn refuse(&mut self, why: impl fmt::Display) {
         self.refusal = Some(why.to_string());
     }

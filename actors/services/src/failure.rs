@@ -6,6 +6,7 @@ use std::fmt;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use umbel_actors::__private::methods::Retryable;
 use umbel_actors::methods;
 
 use crate::error::CallError;
@@ -118,6 +119,13 @@ impl Failure {
     /// Returns the message without the mark of an unexpected failure.
     fn text(&self) -> &str {
         self.message.trim_start_matches(UNEXPECTED)
+    }
+}
+
+/// A durable actor undoes its failed turn, so it can also repeat one after an unexpected failure.
+impl Retryable for Failure {
+    fn is_retryable(&self) -> bool {
+        self.is_transient || self.is_unexpected()
     }
 }
 

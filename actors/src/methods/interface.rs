@@ -1,6 +1,7 @@
 //! The traits that describe an actor's methods.
 
-use super::{Encoding, Invocation, Responder, Returns, Target};
+use super::inspection::ErrorReport;
+use super::{AnswerOf, Encoding, Invocation, Responder, Returns, Target};
 use crate::simple::ActorResult;
 
 /// The methods that a handle can call. `#[umbel::actor]` implements it for the type of an `impl` block,
@@ -56,6 +57,12 @@ pub trait Method<A: Interface>: Sized + Send + 'static {
 
     /// Creates the variant of this method.
     fn call(self, responder: Responder<A, Self>) -> A::Calls;
+
+    /// Returns the error in an answer. The attribute also finds that of a `Result` with another name.
+    #[doc(hidden)]
+    fn error_in(answer: AnswerOf<A, Self>) -> Option<ErrorReport> {
+        Self::Returns::split(answer).err().map(|why| ErrorReport::new(&why))
+    }
 }
 
 /// The way from a call to its method, for actors of the type `T` with a context of the type `C`.

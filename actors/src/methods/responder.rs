@@ -31,7 +31,11 @@ impl<A: Interface, M: Method<A>> Responder<A, M> {
             Caller::Asked(reply) if !(M::Returns::is_error(&answer) && reply.is_cancelled()) => {
                 reply.send(answer);
             }
-            Caller::Told | Caller::Asked(_) => Self::log(M::Returns::split(answer).map(drop)),
+            Caller::Told | Caller::Asked(_) => {
+                if let Some(why) = M::error_in(answer) {
+                    warn(name::<A, M>(), &why);
+                }
+            }
             Caller::Other(caller) => caller.send(M::Returns::split(answer)),
         }
     }

@@ -4,6 +4,8 @@
 
 use std::marker::PhantomData;
 
+pub use umbel_actors::__private::methods::{Answered, ErrorReport, Inspect};
+
 use crate::methods::serde::Serialize;
 use crate::methods::serde::de::DeserializeOwned;
 

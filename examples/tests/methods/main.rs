@@ -3,6 +3,7 @@
 mod allocations;
 mod compiler;
 mod entities;
+mod failures;
 mod forms;
 mod interfaces;
 mod local;

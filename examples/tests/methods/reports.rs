@@ -85,7 +85,26 @@ async fn handled_calls_are_counted_by_their_methods() {
 }
 
 #[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
+pub(crate) struct Log(Arc<Mutex<Vec<u8>>>);
+
+impl Log {
+    /// Collects the log of this thread until the second value is dropped.
+    pub(crate) fn start() -> (Self, impl Sized) {
+        // With only one subscriber in the process, tracing would let another thread disable a callsite.
+        let second = tracing::Dispatch::new(tracing_subscriber::registry());
+        let log = Self::default();
+        let writer = log.clone();
+        let subscriber =
+            tracing_subscriber::fmt().with_ansi(false).with_max_level(tracing::Level::DEBUG);
+        let subscriber = subscriber.with_writer(move || writer.clone()).finish();
+        (log, (tracing::subscriber::set_default(subscriber), second))
+    }
+
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let log = String::from_utf8(self.0.lock().unwrap().clone()).unwrap();
+        log.lines().filter(|line| line.contains("WARN")).map(str::to_owned).collect()
+    }
+}
 
 impl Write for Log {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
@@ -99,21 +118,13 @@ impl Write for Log {
 
 #[tokio::test(start_paused = true)]
 async fn an_error_that_no_caller_gets_is_logged_in_the_span_of_that_method() {
-    // With only one subscriber in the process, tracing would let another thread disable a callsite.
-    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
-    let log = Log::default();
-    let writer = log.clone();
-    let subscriber =
-        tracing_subscriber::fmt().with_ansi(false).with_max_level(tracing::Level::DEBUG);
-    let _logging =
-        tracing::subscriber::set_default(subscriber.with_writer(move || writer.clone()).finish());
+    let (log, _logging) = Log::start();
     let door = DoorRef::start(&System::new("test"), Door).await.unwrap();
     door.open().tell().await.unwrap();
     door.force().within(SECOND / 2).await.unwrap_err();
     door.force().await.unwrap_err();
-    let log = String::from_utf8(log.0.lock().unwrap().clone()).unwrap();
-    let lines: Vec<_> = log.lines().filter(|line| line.contains("WARN")).collect();
-    let [line, late] = lines[..] else { panic!("{log}") };
+    let lines = log.warnings();
+    let [line, late] = &lines[..] else { panic!("{lines:?}") };
     assert!(late.ends_with("why=it holds"), "{late}");
     assert!(
         line.contains("Door::open}") && line.ends_with(r#"method="Door::open" why=it is locked"#),

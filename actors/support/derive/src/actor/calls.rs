@@ -8,7 +8,7 @@ use syn::{WhereClause, parse_quote};
 
 use super::advice::if_feature;
 use super::block::{Block, Form};
-use super::method::{Argument, Method};
+use super::method::{Argument, Method, error_in_answer};
 use super::quiet;
 use super::spans::at;
 use super::spelling::Host;
@@ -109,6 +109,12 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
             const TAKES_REPLY: bool = true;
         )
     });
+    let (answer, error) = (&method.answer, error_in_answer());
+    let error_in = quote! {
+        #[inline]
+        fn error_in(answer: #answer) -> ::core::option::Option<::umbel::__private::ErrorReport> #error
+    };
+    let error_in = at(answer.span(), error_in);
     let span = method.ident.span();
     let (subject, calls) = (at(span, subject), at(span, calls));
     quote_spanned! {span=>
@@ -124,6 +130,8 @@ fn arguments(block: &Block, method: &Method, index: usize) -> TokenStream {
             fn call(self, responder: ::umbel::methods::Responder<#subject, Self>) -> #calls #with {
                 #calls::#variant(self, responder)
             }
+
+            #error_in
         }
         #quiet
         #clone

@@ -26,9 +26,10 @@ pub(super) fn generate(block: &Block, option: Span) -> TokenStream {
         let (call, returns) = (method.call(&quote!(Self), &actor), method.returns());
         let (span, is_reader) = (method.answer.span(), !method.is_mutable);
         let pattern = at(span, quote!(#stored::#variant(arguments)));
-        let answer = at(span, quote!(#durable::answer::<#returns, Self>));
+        let answer = at(span, quote!(#durable::answer_by::<#returns, Self>));
+        let error_in = at(span, quote!(<#arguments as ::umbel::methods::Method<Self>>::error_in));
         runs.extend(
-            quote_spanned!(span=> #pattern => { let answer = #call; #answer(answer, context) }),
+            quote_spanned!(span=> #pattern => { let answer = #call; #answer(answer, context, #error_in) }),
         );
         reads.extend(quote!(#stored::#variant(_) => #is_reader,));
         splits.extend(at(span, quote! {

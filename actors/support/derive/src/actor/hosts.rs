@@ -7,6 +7,7 @@ use syn::{Type, parse_quote};
 
 use super::advice::{self, need_feature};
 use super::block::{Block, Form};
+use super::method::error_in_answer;
 use super::options::Entity;
 use super::quiet;
 use super::spans::at;
@@ -50,7 +51,11 @@ fn dispatch(block: &Block) -> TokenStream {
             (false, _) => quote_spanned!(span=> { let answer = #call; responder.send(answer) }),
             (true, false) => call,
             (true, true) => {
-                quote_spanned!(span=> ::umbel::methods::Responder::<Self, #arguments>::log(#call))
+                let (result, error) = (quote!(::core::result::Result), at(span, error_in_answer()));
+                quote_spanned! {span=> {
+                    let answer: #result<(), _> = #call;
+                    ::umbel::methods::Responder::<Self, #arguments>::log(#error.map_or(#result::Ok(()), #result::Err))
+                }}
             }
         };
         let pattern = at(span, quote!(#calls::#variant(arguments, responder)));

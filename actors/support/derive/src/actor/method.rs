@@ -159,6 +159,14 @@ impl Method {
     }
 }
 
+/// Returns code that finds the error in a variable `answer` of any type, as an `Option<ErrorReport>`.
+pub(super) fn error_in_answer() -> TokenStream {
+    quote! {{
+        use ::umbel::__private::Inspect as _;
+        (&&&&&&::umbel::__private::Answered(&answer)).umbel_error()
+    }}
+}
+
 /// Returns the value of a call. If its future is not `Send`, the compiler reports that at `span`.
 pub(super) fn awaited(is_async: bool, span: Span, call: TokenStream) -> TokenStream {
     match is_async {

@@ -1,0 +1,97 @@
+//! The search for the error in a method's answer, by the answer's type and not by its name.
+//!
+//! Generic code cannot ask whether a type is a `Result`, or which traits its error has. Generated code
+//! knows the type, and calls `(&&&&&&Answered(&answer)).umbel_error()`. Of the implementations that apply, the
+//! compiler then chooses the one with the most references.
+
+use std::any::type_name;
+use std::error::Error;
+use std::fmt::{self, Display};
+
+use umbel_supervision::__private::with_causes;
+
+/// The error of a method, without its type.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ErrorReport {
+    /// The text of the error and of its causes.
+    pub text: String,
+    /// True if another attempt may succeed.
+    pub is_retryable: bool,
+}
+
+/// An error that knows whether another attempt may succeed.
+pub trait Retryable: Display {
+    /// Returns whether another attempt may succeed.
+    fn is_retryable(&self) -> bool;
+}
+
+/// The answer of a method.
+#[derive(Debug)]
+pub struct Answered<'a, T>(pub &'a T);
+
+/// One way to find the error in an answer.
+pub trait Inspect {
+    /// Returns the error, if the answer is an `Err`. The name must differ from those in a program's own traits.
+    fn umbel_error(&self) -> Option<ErrorReport>;
+}
+
+impl ErrorReport {
+    /// Creates the report of an error that is final.
+    pub fn new(why: &dyn Display) -> Self {
+        Self { text: why.to_string(), is_retryable: false }
+    }
+
+    /// Creates the report of an error that is final, and may have causes.
+    fn of_error(why: &dyn Error) -> Self {
+        Self { text: with_causes(why.to_string(), why.source()), is_retryable: false }
+    }
+
+    /// Creates the report of an error that may not be final.
+    pub fn of_retryable(why: &dyn Retryable) -> Self {
+        Self { text: why.to_string(), is_retryable: why.is_retryable() }
+    }
+}
+
+impl Display for ErrorReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+impl<T, E: Retryable> Inspect for &&&&&Answered<'_, Result<T, E>> {
+    fn umbel_error(&self) -> Option<ErrorReport> {
+        Some(ErrorReport::of_retryable(self.0.as_ref().err()?))
+    }
+}
+
+impl<T, E: Error> Inspect for &&&&Answered<'_, Result<T, E>> {
+    fn umbel_error(&self) -> Option<ErrorReport> {
+        Some(ErrorReport::of_error(self.0.as_ref().err()?))
+    }
+}
+
+impl<'e, T, E: AsRef<dyn Error + Send + Sync + 'e>> Inspect for &&&Answered<'_, Result<T, E>> {
+    fn umbel_error(&self) -> Option<ErrorReport> {
+        Some(ErrorReport::of_error(self.0.as_ref().err()?.as_ref()))
+    }
+}
+
+impl<T, E: Display> Inspect for &&Answered<'_, Result<T, E>> {
+    fn umbel_error(&self) -> Option<ErrorReport> {
+        Some(ErrorReport::new(self.0.as_ref().err()?))
+    }
+}
+
+impl<T, E> Inspect for &Answered<'_, Result<T, E>> {
+    fn umbel_error(&self) -> Option<ErrorReport> {
+        self.0.is_err().then(|| ErrorReport::new(&type_name::<E>()))
+    }
+}
+
+impl<T> Inspect for Answered<'_, T> {
+    #[inline]
+    fn umbel_error(&self) -> Option<ErrorReport> {
+        None
+    }
+}
