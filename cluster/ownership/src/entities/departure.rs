@@ -24,7 +24,7 @@ use super::mail::{Mail, Notice};
 use super::parcel::{self, Luggage, Parcel};
 use super::queue::Queue;
 use super::shard::{Departing, Shard};
-use super::timers::{Timer, after};
+use super::timers::{Timer, TimerChange, after};
 use super::turn::{self, Hook, Outcome, Parked};
 use super::{AsyncEntity, Parting, state};
 use crate::holding::{Holding, Successor};
@@ -284,7 +284,7 @@ impl<E: AsyncEntity> Departure<E> {
                 }
             };
             if let Outcome::Runs(entity, changes) = outcome {
-                changes.into_iter().for_each(|change| change.apply(&mut timers));
+                TimerChange::apply(changes, &mut timers);
                 let hook = Hook::Part(entity, why);
                 let mut turn = Box::pin(turn::hook(host.clone(), key.clone(), epoch, hook));
                 let may_run = host.lease.is_valid() && permit.is_valid();
@@ -296,7 +296,7 @@ impl<E: AsyncEntity> Departure<E> {
             }
             match outcome {
                 Outcome::Runs(entity, changes) => {
-                    changes.into_iter().for_each(|change| change.apply(&mut timers));
+                    TimerChange::apply(changes, &mut timers);
                     let luggage = Luggage { timers, ..Luggage::none(false) };
                     Parted { entity: Some(Contained::new(entity)), luggage }
                 }

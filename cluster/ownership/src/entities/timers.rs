@@ -1,6 +1,7 @@
 //! The timers of entities. They are data, so that they can move to another node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -23,14 +24,23 @@ const TICK_BYTES_MAX: usize = 1 << 20;
 
 /// The timers of all entities of a worker.
 pub(super) struct Timers<E: AsyncEntity> {
-    by_key: Map<E::Key, Vec<Numbered<E::Message>>>,
-    /// The shard and the key of each timer, by its time and its number.
-    by_time: BTreeMap<(Instant, u64), (u16, E::Key)>,
+    /// A number for each entity that has a timer. Keys need not be ordered, and may be large.
+    ids: Map<E::Key, u64>,
+    /// The position of each timer, by the number of its entity and its name.
+    by_name: BTreeMap<(u64, String), Position>,
+    by_time: BTreeMap<Position, Scheduled<E>>,
     count: u64,
 }
 
-/// A timer, and a number that orders equal times.
-type Numbered<M> = (Timer<M>, u64);
+/// The time of a timer, and a number that orders equal times.
+type Position = (Instant, u64);
+
+/// A timer in a worker, with the shard and the key of its entity.
+struct Scheduled<E: AsyncEntity> {
+    shard: u16,
+    key: E::Key,
+    timer: Timer<E::Message>,
+}
 
 /// A timer outside a worker.
 #[derive(Serialize, Deserialize)]
@@ -76,19 +86,33 @@ impl<M: RemoteMessage> Timer<M> {
 }
 
 impl<M> TimerChange<M> {
-    /// Applies the change to the timers of an entity that has left its worker.
-    pub(super) fn apply(self, timers: &mut Vec<Timer<M>>) {
-        let (Self::Set(Timer { name, .. }) | Self::Cancel(name)) = &self;
-        timers.retain(|timer| timer.name != *name);
-        if let Self::Set(timer) = self {
-            timers.push(timer);
+    /// Applies changes to the timers of an entity that has left its worker.
+    pub(super) fn apply(changes: Vec<Self>, timers: &mut Vec<Timer<M>>) {
+        if changes.is_empty() {
+            return;
         }
+        // The last change of each name decides.
+        let mut decided = BTreeSet::new();
+        for change in std::mem::take(timers).into_iter().map(Self::Set).chain(changes).rev() {
+            let (Self::Set(Timer { name, .. }) | Self::Cancel(name)) = &change;
+            if decided.insert(name.clone())
+                && let Self::Set(timer) = change
+            {
+                timers.push(timer);
+            }
+        }
+        timers.reverse();
     }
 }
 
 impl<E: AsyncEntity> Timers<E> {
     pub(super) fn new(seed: Seed) -> Self {
-        Self { by_key: Map::with_hasher(seed), by_time: BTreeMap::new(), count: 0 }
+        Self {
+            ids: Map::with_hasher(seed),
+            by_name: BTreeMap::new(),
+            by_time: BTreeMap::new(),
+            count: 0,
+        }
     }
 
     /// Returns the time of the earliest timer.
@@ -97,38 +121,41 @@ impl<E: AsyncEntity> Timers<E> {
     }
 
     pub(super) fn has(&self, key: &E::Key) -> bool {
-        self.by_key.contains_key(key)
+        self.ids.contains_key(key)
     }
 
     pub(super) fn change(&mut self, shard: u16, key: &E::Key, change: TimerChange<E::Message>) {
-        match change {
-            TimerChange::Cancel(name) => contained::discard(self.remove(key, &name)),
+        let replaced = match change {
+            TimerChange::Cancel(name) => self.forget(key, name),
             TimerChange::Set(timer) => {
-                contained::discard(self.remove(key, &timer.name));
                 self.count += 1;
-                self.by_time.insert((timer.due, self.count), (shard, key.clone()));
-                let timers = self.by_key.entry(key.clone());
-                timers.or_insert_with(|| Vec::with_capacity(1)).push((timer, self.count));
+                let id = *self.ids.entry(key.clone()).or_insert(self.count);
+                let (name, position) = (timer.name.clone(), (timer.due, self.count));
+                self.by_time.insert(position, Scheduled { shard, key: key.clone(), timer });
+                self.by_name.insert((id, name), position)
             }
-        }
+        };
+        contained::discard(replaced.and_then(|position| self.by_time.remove(&position)));
     }
 
-    /// Removes and returns all timers of an entity.
+    /// Removes and returns all timers of an entity, in the order of their times.
     pub(super) fn take(&mut self, key: &E::Key) -> Vec<Timer<E::Message>> {
-        let timer = |(timer, number): (Timer<_>, _)| {
-            self.by_time.remove(&(timer.due, number));
-            timer
-        };
-        self.by_key.remove(key).into_iter().flatten().map(timer).collect()
+        let Some(id) = self.ids.remove(key) else { return Vec::new() };
+        let names = self.by_name.extract_if(names_of(id), |_, _| true);
+        let mut positions: Vec<_> = names.map(|(_, position)| position).collect();
+        positions.sort_unstable();
+        positions.iter().filter_map(|position| Some(self.by_time.remove(position)?.timer)).collect()
     }
 
     /// Fires the earliest timer if it is due. There is no letter if the last tick is still queued.
     pub(super) fn fire(&mut self, now: Instant) -> Option<Fired<E>> {
         let first = self.by_time.first_entry().filter(|first| first.key().0 <= now)?;
-        let ((_, number), (shard, key)) = first.remove_entry();
-        let Timer { name, due, payload } = self.remove_if(&key, |it| it.1 == number)?;
+        let Scheduled { shard, key, timer: Timer { name, due, payload } } = first.remove();
         let letter = match payload {
-            Payload::Once(message) => Some(message.map(|it| Letter::new(it, None)).ok_or(())),
+            Payload::Once(message) => {
+                self.forget(&key, name);
+                Some(message.map(|it| Letter::new(it, None)).ok_or(()))
+            }
             Payload::Every { period, encoded, tick } => {
                 let is_taken = tick.strong_count() == 0;
                 let token = tick.upgrade().unwrap_or_default();
@@ -149,23 +176,20 @@ impl<E: AsyncEntity> Timers<E> {
         Some(Fired { shard, key, letter })
     }
 
-    fn remove(&mut self, key: &E::Key, name: &str) -> Option<Timer<E::Message>> {
-        self.remove_if(key, |(timer, _)| timer.name == name)
-    }
-
-    fn remove_if(
-        &mut self,
-        key: &E::Key,
-        is_it: impl Fn(&Numbered<E::Message>) -> bool,
-    ) -> Option<Timer<E::Message>> {
-        let timers = self.by_key.get_mut(key)?;
-        let (timer, number) = timers.remove(timers.iter().position(is_it)?);
-        if timers.is_empty() {
-            self.by_key.remove(key);
+    /// Removes the name of a timer, and returns its position.
+    fn forget(&mut self, key: &E::Key, name: String) -> Option<Position> {
+        let id = *self.ids.get(key)?;
+        let position = self.by_name.remove(&(id, name))?;
+        if self.by_name.range(names_of(id)).next().is_none() {
+            self.ids.remove(key);
         }
-        self.by_time.remove(&(timer.due, number));
-        Some(timer)
+        Some(position)
     }
+}
+
+/// Returns the range of all names of one entity.
+fn names_of(id: u64) -> Range<(u64, String)> {
+    (id, String::new())..(id + 1, String::new())
 }
 
 /// A timer that was due.
