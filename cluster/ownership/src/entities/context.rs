@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use umbel_actors::System;
 use umbel_actors::codec::EncodeError;
 
@@ -19,14 +20,16 @@ pub struct EntityContext<'a, E: AsyncEntity> {
     pub(super) host: &'a Host<E>,
     key: &'a E::Key,
     epoch: u64,
-    pub(super) waits: Vec<BoxFuture<'static, Continuation<E>>>,
-    pub(super) timers: Vec<TimerChange<E::Message>>,
+    /// This and `timers` are never locked. They only make the context `Sync`, so that an `async` method can
+    /// take it by a shared reference.
+    pub(super) waits: Mutex<Vec<BoxFuture<'static, Continuation<E>>>>,
+    pub(super) timers: Mutex<Vec<TimerChange<E::Message>>>,
     pub(super) stops: bool,
 }
 
 impl<'a, E: AsyncEntity> EntityContext<'a, E> {
     pub(super) fn new(host: &'a Host<E>, key: &'a E::Key, epoch: u64) -> Self {
-        Self { host, key, epoch, waits: Vec::new(), timers: Vec::new(), stops: false }
+        Self { host, key, epoch, waits: Mutex::default(), timers: Mutex::default(), stops: false }
     }
 
     /// Returns the key of the entity.
@@ -65,7 +68,7 @@ impl<'a, E: AsyncEntity> EntityContext<'a, E> {
     /// A timer goes along in a planned move, and ends when the entity stops or fails. An entity with
     /// a timer is not passivated.
     pub fn send_after(&mut self, name: impl Into<String>, delay: Duration, message: E::Message) {
-        self.timers.push(TimerChange::Set(Timer::once(name.into(), delay, message)));
+        self.timers.get_mut().push(TimerChange::Set(Timer::once(name.into(), delay, message)));
     }
 
     /// Sends a copy of a message to this entity in each period, for the first time after one period.
@@ -79,13 +82,13 @@ impl<'a, E: AsyncEntity> EntityContext<'a, E> {
         period: Duration,
         message: E::Message,
     ) -> Result<(), EncodeError> {
-        self.timers.push(TimerChange::Set(Timer::every(name.into(), period, &message)?));
+        self.timers.get_mut().push(TimerChange::Set(Timer::every(name.into(), period, &message)?));
         Ok(())
     }
 
     /// Ends the timer of this name, if there is one. A message that is already in the queue stays.
     pub fn cancel_timer(&mut self, name: impl Into<String>) {
-        self.timers.push(TimerChange::Cancel(name.into()));
+        self.timers.get_mut().push(TimerChange::Cancel(name.into()));
     }
 
     /// Runs `work` after this call, and then passes its result to `then`. The entity handles no message
@@ -99,7 +102,7 @@ impl<'a, E: AsyncEntity> EntityContext<'a, E> {
     ) where
         W: Future<Output: Send> + Send + 'static,
     {
-        self.waits.push(Box::pin(async move {
+        self.waits.get_mut().push(Box::pin(async move {
             let output = work.await;
             let then: Continuation<E> = Box::new(|entity, context| then(entity, output, context));
             then

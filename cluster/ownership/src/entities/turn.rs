@@ -73,8 +73,8 @@ pub(super) async fn handle<E: AsyncEntity>(
     let (mut entity, mut context) =
         (Contained::new(entity), EntityContext::new(&host, &key, epoch));
     let outcome = match entity.handle(message, &mut context).await {
-        Ok(()) if context.waits.is_empty() && !context.stops => {
-            Outcome::Runs(entity.into_inner(), context.timers)
+        Ok(()) if context.waits.get_mut().is_empty() && !context.stops => {
+            Outcome::Runs(entity.into_inner(), context.timers.into_inner())
         }
         Ok(()) => Box::pin(conclude(entity, context)).await,
         Err(why) => Outcome::Failed(text(why)),
@@ -117,7 +117,7 @@ async fn conclude<E: AsyncEntity>(
     if context.stops {
         return Box::pin(part(entity, Parting::Stopped, context)).await;
     }
-    Outcome::Runs(entity.into_inner(), context.timers)
+    Outcome::Runs(entity.into_inner(), context.timers.into_inner())
 }
 
 /// Runs the hook `stopped`. Only an entity that moves outlives it.
@@ -150,18 +150,18 @@ async fn part<E: AsyncEntity>(
     finish_waits(&mut *entity, &mut context).await;
     match why {
         Parting::Moving if context.stops => Outcome::Ended(Parting::Stopped),
-        Parting::Moving => Outcome::Runs(entity.into_inner(), context.timers),
+        Parting::Moving => Outcome::Runs(entity.into_inner(), context.timers.into_inner()),
         why => Outcome::Ended(why),
     }
 }
 
 async fn finish_waits<E: AsyncEntity>(entity: &mut E, context: &mut EntityContext<'_, E>) {
-    if !context.waits.is_empty() {
+    if !context.waits.get_mut().is_empty() {
         // The work may compute for long, so it must leave the worker first.
         tokio::task::yield_now().await;
     }
-    while !context.waits.is_empty() {
-        for then in join_all(std::mem::take(&mut context.waits)).await {
+    while !context.waits.get_mut().is_empty() {
+        for then in join_all(std::mem::take(context.waits.get_mut())).await {
             then(entity, context);
         }
     }
