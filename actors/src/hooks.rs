@@ -145,6 +145,11 @@ pub(crate) fn taker() -> Option<Taker> {
     with_any(|current| taker_of(current.incarnation.lifecycle()))
 }
 
+/// Returns the id of the actor whose guest is running on this thread.
+pub(crate) fn host_of_guest() -> Option<u64> {
+    with_any(|current| current.is_guest.then(|| current.slot.head().id))?
+}
+
 /// Returns the identity under which an incarnation takes requests.
 #[inline]
 pub(crate) fn taker_of(lifecycle: &Lifecycle) -> Taker {

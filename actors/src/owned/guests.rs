@@ -1,5 +1,6 @@
 //! Code that an owned actor runs for others, such as the handlers of entities.
 
+use std::cell::Cell;
 use std::fmt;
 
 use umbel_supervision::__private::contained;
@@ -7,6 +8,11 @@ use umbel_supervision::__private::contained;
 use crate::ask::reply;
 use crate::hooks::{self, HookContext};
 use crate::wire::Unanswered;
+
+thread_local! {
+    /// The guest that has last run on this thread. A link has no other way to know the sender of a message.
+    static GUEST: Cell<u64> = const { Cell::new(0) };
+}
 
 /// The context of an owned actor's guests. Their sends are fenced by the actor's grant, on any task.
 /// In all other respects they are not the actor: they may wait for its mailbox, and own no timers.
@@ -19,19 +25,26 @@ impl Guests {
         hooks::with(HookContext::for_guests).map(Self)
     }
 
-    /// Calls or polls the code of a guest.
+    /// Returns the identities of the actor and of its guest, if that is [running](Self::run) on this thread.
+    #[must_use]
+    pub fn current() -> Option<(u64, u64)> {
+        hooks::host_of_guest().map(|host| (host, GUEST.get()))
+    }
+
+    /// Calls or polls the code of a guest. Messages keep their order if they come from the same `guest`.
     ///
     /// # Errors
     /// Returns the text of a panic.
     #[inline]
-    pub fn run<R>(&self, code: impl FnOnce() -> R) -> Result<R, String> {
+    pub fn run<R>(&self, guest: u64, code: impl FnOnce() -> R) -> Result<R, String> {
+        GUEST.set(guest);
         self.0.enter(|| contained::run(code))
     }
 
     /// Drops a message that the actor has taken and no guest has seen. Its callers get `why`.
     pub fn refuse<M>(&self, message: M, why: &'static Unanswered) {
         // A panic in the message's `Drop` changes nothing.
-        let _ = self.run(|| reply::drop_with_reason(why, message));
+        let _ = self.run(0, || reply::drop_with_reason(why, message));
     }
 }
 

@@ -8,6 +8,7 @@ use std::thread::ThreadId;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+use umbel_actors::__private::owned::Guests;
 
 use super::inbound::{LENT_BYTES_MAX, SHARE_BYTES, WINDOW_BYTES};
 
@@ -37,10 +38,12 @@ pub(crate) enum Target {
     Topic(Arc<str>),
 }
 
-/// The sender of a message, for ordering. Messages keep their order if they come from the same task
-/// (an actor runs in one), or from the same thread outside of any task.
+/// The sender of a message, for ordering. Messages keep their order if they come from the same entity,
+/// from the same task (an actor runs in one), or from the same thread outside of any task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sender {
+    /// A worker and one of its entities, whose turn begins on the worker's task and goes on in its own.
+    Entity((u64, u64)),
     Task(tokio::task::Id),
     Thread(ThreadId),
 }
@@ -53,10 +56,12 @@ pub(crate) struct Flow {
 }
 
 impl Flow {
-    /// Returns the flow from the current task or thread to `target`.
+    /// Returns the flow from the current sender to `target`.
     pub(crate) fn current(target: Target) -> Self {
-        let task = tokio::task::try_id().map(Sender::Task);
-        let sender = task.unwrap_or_else(|| Sender::Thread(std::thread::current().id()));
+        let sender = Guests::current()
+            .map(Sender::Entity)
+            .or_else(|| tokio::task::try_id().map(Sender::Task))
+            .unwrap_or_else(|| Sender::Thread(std::thread::current().id()));
         Self { sender, target }
     }
 

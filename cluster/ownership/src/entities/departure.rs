@@ -21,6 +21,7 @@ use umbel_actors::{Address, AskError, DeadLetterReason, Exit, TellError};
 use super::host::Host;
 use super::losses::Losses;
 use super::mail::{Mail, Notice};
+use super::map::sender_of;
 use super::parcel::{self, Luggage, Parcel};
 use super::queue::Queue;
 use super::shard::{Departing, Shard};
@@ -288,7 +289,7 @@ impl<E: AsyncEntity> Departure<E> {
                 let hook = Hook::Part(entity, why);
                 let mut turn = Box::pin(turn::hook(host.clone(), key.clone(), epoch, hook));
                 let may_run = host.lease.is_valid() && permit.is_valid();
-                outcome = match may_run.then(|| turn::begin(&host, &mut turn)) {
+                outcome = match may_run.then(|| turn::begin(&host, sender_of(&key), &mut turn)) {
                     Some(Poll::Ready((outcome, _))) => outcome,
                     _ => Parked::new((&host, &permit), &key, turn, || ()).finish().await,
                 };

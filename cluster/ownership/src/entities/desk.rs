@@ -52,11 +52,12 @@ impl<E: AsyncEntity> Desk<E> {
         Self { host, clock, timers, events, spare: None, turns, last: Sort::Message }
     }
 
-    /// Begins a turn. Returns `None` if it waits: the caller must then [park](Self::park) it.
+    /// Begins a turn of [this entity](super::map::sender_of). Returns `None` if it waits: the caller must then [park](Self::park) it.
     #[inline]
     pub(super) fn begin<F>(
         &mut self,
         sort: Sort,
+        sender: u64,
         turn: impl FnOnce(Arc<Host<E>>) -> F,
     ) -> Option<Outcome<E>>
     where
@@ -64,7 +65,7 @@ impl<E: AsyncEntity> Desk<E> {
     {
         let memory = &mut self.turns[sort as usize];
         memory.set(turn(self.spare.take().unwrap_or_else(|| self.host.clone())));
-        let Poll::Ready((outcome, host)) = turn::begin(&self.host, memory) else {
+        let Poll::Ready((outcome, host)) = turn::begin(&self.host, sender, memory) else {
             self.last = sort;
             return None;
         };

@@ -12,7 +12,7 @@ use umbel_actors::{DeadLetterReason, Exit, Reply};
 
 use super::desk::{Desk, Sort};
 use super::gates::Room;
-use super::map::{Map, Seed};
+use super::map::{Map, Seed, sender_of};
 use super::queue::{self, Letter, Queue};
 use super::remembered::Remembered;
 use super::timers::{Timer, TimerChange};
@@ -114,9 +114,9 @@ impl<E: AsyncEntity> Shard<E> {
         else {
             return self.enqueue(desk, key, message, caller);
         };
-        match desk
-            .begin(Sort::Message, |host| turn::handle(host, key, self.epoch, idle.entity, message))
-        {
+        match desk.begin(Sort::Message, sender_of(&key), |host| {
+            turn::handle(host, key, self.epoch, idle.entity, message)
+        }) {
             Some(Outcome::Runs(entity, timers)) if timers.is_empty() => {
                 cell.set(Some(Idle { entity, used: desk.clock }));
             }
@@ -218,7 +218,12 @@ impl<E: AsyncEntity> Shard<E> {
             Hook::Arrive(_) => Kind::Arrive,
             Hook::Part(..) => Kind::Other,
         };
-        (desk.begin(Sort::Hook, |host| turn::hook(host, key.clone(), self.epoch, hook)), kind)
+        (
+            desk.begin(Sort::Hook, sender_of(key), |host| {
+                turn::hook(host, key.clone(), self.epoch, hook)
+            }),
+            kind,
+        )
     }
 
     /// Runs the turns of an entity that is in neither map, until one waits or the queue is empty.
@@ -252,7 +257,7 @@ impl<E: AsyncEntity> Shard<E> {
             };
             span = Some(letter.span.entered());
             let (key, entity) = (queue.key.clone(), entity.into_inner());
-            outcome = desk.begin(Sort::Message, |host| {
+            outcome = desk.begin(Sort::Message, sender_of(&key), |host| {
                 turn::handle(host, key, self.epoch, entity, letter.message)
             });
             kind = Kind::Other;

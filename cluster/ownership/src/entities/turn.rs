@@ -20,6 +20,7 @@ use umbel_actors::supervision::__private::chain;
 use umbel_actors::supervision::__private::contained::{self, Contained};
 
 use super::host::Host;
+use super::map::sender_of;
 use super::timers::TimerChange;
 use super::{AsyncEntity, EntityContext, EntityError, Parting};
 
@@ -177,20 +178,22 @@ fn text(why: EntityError) -> String {
 #[inline]
 fn poll<E: AsyncEntity>(
     host: &Arc<Host<E>>,
+    sender: u64,
     turn: &mut (impl Future<Output = Output<E>> + Unpin),
     cx: &mut Context<'_>,
 ) -> Poll<Output<E>> {
     let failed = |why| Poll::Ready((Outcome::Failed(format!("panicked: {why}")), host.clone()));
-    host.guests.run(|| turn.poll_unpin(cx)).unwrap_or_else(failed)
+    host.guests.run(sender, || turn.poll_unpin(cx)).unwrap_or_else(failed)
 }
 
 /// Polls a turn for the first time. If it waits, it must be [parked](Parked::new).
 #[inline]
 pub(super) fn begin<E: AsyncEntity>(
     host: &Arc<Host<E>>,
+    sender: u64,
     turn: &mut (impl Future<Output = Output<E>> + Unpin),
 ) -> Poll<Output<E>> {
-    poll(host, turn, &mut Context::from_waker(Waker::noop()))
+    poll(host, sender, turn, &mut Context::from_waker(Waker::noop()))
 }
 
 impl<E: AsyncEntity> Parked<E> {
@@ -202,13 +205,14 @@ impl<E: AsyncEntity> Parked<E> {
         done: impl FnOnce() + Send + 'static,
     ) -> Self {
         let identity = host.entities.identity(key);
+        let as_sender = sender_of(key);
         let (host, permit, mut turn) = (host.clone(), permit.clone(), Contained::new(turn));
         let (sender, outcome) = oneshot::channel();
         let rest = poll_fn(move |cx| {
             if !(host.lease.is_valid() && permit.is_valid()) {
                 return Poll::Ready(Outcome::Failed(LEASE_LOST.to_owned()));
             }
-            poll(&host, &mut *turn, cx).map(|(outcome, _)| outcome)
+            poll(&host, as_sender, &mut *turn, cx).map(|(outcome, _)| outcome)
         });
         let task = async move {
             if sender.send(rest.await).is_ok() {
