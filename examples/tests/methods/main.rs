@@ -5,6 +5,7 @@ mod compiler;
 mod entities;
 mod failures;
 mod forms;
+mod hosts;
 mod interfaces;
 mod local;
 mod nodes;
