@@ -15,7 +15,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::__private::owned::Lease;
-use umbel_actors::{Address, RemoteMessage};
+use umbel_actors::Address;
+use umbel_actors::wire::{ActorPath, Imported};
 use umbel_grants::{Key, SessionId};
 
 use crate::holding::{Holding, Successor};
@@ -79,13 +80,13 @@ impl Loan {
 
     /// Waits until the next holder has opened the shard. Returns its worker and its epoch, or `None`
     /// if the shard has gone to another session.
-    pub(crate) fn worker<M: RemoteMessage>(&self) -> BoxFuture<'_, Option<(Address<M>, u64)>> {
+    pub(crate) fn worker(&self) -> BoxFuture<'_, Option<(ActorPath, Imported, u64)>> {
         Box::pin(self.shared.until(|state| match state.table.holder(&self.key) {
             Some((_, grant)) if grant.epoch == self.epoch => None,
             Some((node, grant)) if grant.follows == Some(self.epoch) => {
                 let actor = state.holdings.as_ref()?.actor(&self.key, grant)?;
                 let (path, actor) = self.shared.node.import(node, actor);
-                Some(Address::imported(path, actor).map(|worker| (worker, grant.epoch)))
+                Some(Some((path, actor, grant.epoch)))
             }
             _ => Some(None),
         }))

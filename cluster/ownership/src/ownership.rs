@@ -18,7 +18,7 @@ use umbel_protocol::NodeId;
 
 use crate::builder::{OwnershipBuilder, has_dev_name};
 use crate::clean_up::on_drop;
-use crate::entities::{AnyEntities, AsyncEntity, Entities, EntityOptions, ShardRunner};
+use crate::entities::{self, AnyEntities, AsyncEntity, Entities, EntityOptions};
 use crate::error::{OwnershipError, StartError};
 use crate::holding::Runner;
 use crate::packet::{Answer, Request};
@@ -194,7 +194,7 @@ impl Ownership {
         let (name, shards) = (checked(name)?, options.check()?);
         let kind = grants::Kind::Entities(name.clone(), shards);
         let signature = signature::of::<E::Key, E::Message>();
-        let index = self.add(kind, ShardRunner::new(options), signature).await?;
+        let index = self.add(kind, entities::runner(options), signature).await?;
         // The first ask should not spend its deadline on the wait for starting nodes.
         let first = Key { name: name.clone(), shard: Some(0) };
         let placed = self.shared.until(|state| state.table.holder(&first).map(drop));

@@ -3,9 +3,8 @@
 //! A node that runs them needs their type for its own shards, and has it in its runner. Any other node
 //! sends the bytes of the key as they are.
 
-use std::any::{Any, TypeId};
+use std::any::TypeId;
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -18,11 +17,14 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::time::timeout;
 use umbel_actors::__private::methods::{Asking, EntityPath, Route, owner};
 use umbel_actors::methods::{Error, Keyed};
-use umbel_actors::simple::ActorResult;
 use umbel_actors::{ASK_DEADLINE, AskError, RemoteMessage, System};
 use umbel_grants::{Kind, Name};
 
-use super::{AsyncEntity, Entities, EntityContext, EntityError, KEY_BYTES_MAX, parcel};
+use super::key::{KEY_BYTES_MAX, Key};
+use super::reference::Reference;
+use super::router::Router;
+use super::sender::Sender;
+use super::{AnyFamily, encoding};
 use crate::shared::Shared;
 
 /// All entities of one name with messages of the type `M` and keys of the type `K`, whatever type runs
@@ -38,9 +40,6 @@ pub struct AnyEntities<M, K> {
 /// node runs the entities.
 pub(crate) type Families = BTreeMap<(Name, TypeId, bool), AnyFamily>;
 
-/// A [`Family`] with messages of any type.
-pub(crate) type AnyFamily = Arc<dyn Any + Send + Sync>;
-
 /// A function that returns the route for an encoded key. It does not keep the node alive.
 type Family<M> =
     Box<dyn Fn(&Arc<Shared>, &[u8]) -> Result<Arc<dyn Route<M>>, String> + Send + Sync>;
@@ -53,9 +52,6 @@ struct ByName {
     /// The encoded key, or the reason why it has no encoding.
     key: Result<Vec<u8>, String>,
 }
-
-/// The stand-in for entities that this node does not run.
-struct Elsewhere<M>(Infallible, PhantomData<M>);
 
 /// A key that is encoded already.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -72,7 +68,7 @@ impl<M: RemoteMessage, K: Serialize + DeserializeOwned> Keyed<M> for AnyEntities
 
     fn route(&self, key: K) -> Arc<dyn Route<M>> {
         let (shared, name) = (self.shared.clone(), self.name.clone());
-        Arc::new(ByName { shared, name, key: parcel::encode(&key) })
+        Arc::new(ByName { shared, name, key: encoding::encode(&key) })
     }
 }
 
@@ -92,13 +88,21 @@ pub fn locate<M: RemoteMessage>(path: EntityPath) -> Result<Arc<dyn Route<M>>, S
 }
 
 /// Returns the family of entities whose keys `read` decodes.
-pub(super) fn family<E: AsyncEntity>(
-    Entities { name, gates, shards, .. }: Entities<E>,
-    read: fn(&[u8]) -> Result<E::Key, String>,
+pub(super) fn family<K: Key, M: RemoteMessage>(
+    sender: Sender<K, M>,
+    read: fn(&[u8]) -> Result<K, String>,
 ) -> AnyFamily {
-    let family: Family<E::Message> = Box::new(move |shared, key| {
-        let (name, gates, shards) = (name.clone(), gates.clone(), shards.clone());
-        Ok(Entities { shared: shared.clone(), name, gates, shards }.route(read(key)?))
+    let Sender { router: Router { name, gates, shards, connect, .. }, shards: addresses } = sender;
+    let family: Family<M> = Box::new(move |shared, key| {
+        let router = Router {
+            shared: shared.clone(),
+            name: name.clone(),
+            gates: gates.clone(),
+            shards,
+            connect,
+        };
+        let sender = Sender { router, shards: addresses.clone() };
+        Ok(Arc::new(Reference { sender, key: read(key)? }))
     });
     Arc::new(family)
 }
@@ -119,9 +123,8 @@ impl ByName {
             None => {
                 let new =
                     runner.and_then(|it| it.family(shared, name, since)).unwrap_or_else(|| {
-                        let entities =
-                            Entities::<Elsewhere<M>>::new(shared, name.clone(), shards, since);
-                        family(entities, |key| Ok(EncodedKey(key.to_vec())))
+                        let sender = Sender::<_, M>::new(shared, name.clone(), shards, since);
+                        family(sender, |key| Ok(EncodedKey(key.to_vec())))
                     });
                 shared.state.lock().families.entry(id).or_insert(new).clone()
             }
@@ -167,20 +170,6 @@ impl<M: RemoteMessage> Route<M> for ByName {
 
     fn path(&self) -> Result<EntityPath, String> {
         Ok(EntityPath { name: self.name.to_string(), key: self.key.clone()? })
-    }
-}
-
-impl<M: RemoteMessage> AsyncEntity for Elsewhere<M> {
-    type Key = EncodedKey;
-    type Message = M;
-    type Resources = ();
-
-    async fn start(_: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
-        Err("this node does not run these entities".into())
-    }
-
-    async fn handle(&mut self, _: M, _: &mut EntityContext<'_, Self>) -> ActorResult {
-        match self.0 {}
     }
 }
 

@@ -8,10 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use umbel_actors::__private::rendezvous;
 
-use super::AsyncEntity;
-use super::host::describe;
+use super::key::{AnyKey, SharedKey};
 use super::map::{Map, Seed};
-use super::queue::Queue;
 
 /// Number of hottest keys that a census names.
 const HOTTEST: usize = 10;
@@ -90,14 +88,21 @@ pub(super) struct Ledger {
 }
 
 /// A worker's count of messages. Dropping it removes the worker from the ledger.
-pub(super) struct Sampler<E: AsyncEntity> {
+pub(super) struct Sampler {
     /// The id of the worker's actor.
     pub(super) worker: u64,
     ledger: Arc<Ledger>,
     messages: u64,
     /// The value of `messages` at the last census.
     published: u64,
-    samples: Map<E::Key, u64>,
+    samples: Map<SharedKey, u64>,
+}
+
+/// The queue of a busy entity, as a census sees it.
+pub(super) struct Backlog<'a> {
+    pub(super) key: &'a SharedKey,
+    pub(super) len: u64,
+    pub(super) is_full: bool,
 }
 
 impl Ledger {
@@ -119,13 +124,13 @@ impl Ledger {
     }
 }
 
-impl<E: AsyncEntity> Sampler<E> {
+impl Sampler {
     pub(super) fn new(ledger: Arc<Ledger>, seed: Seed) -> Self {
         Self { worker: 0, ledger, messages: 0, published: 0, samples: Map::with_hasher(seed) }
     }
 
     #[inline]
-    pub(super) fn count(&mut self, key: &E::Key) {
+    pub(super) fn count(&mut self, key: &dyn AnyKey) {
         self.messages += 1;
         if rendezvous::mixed(self.messages).is_multiple_of(SAMPLE) {
             self.sample(key);
@@ -133,11 +138,11 @@ impl<E: AsyncEntity> Sampler<E> {
     }
 
     /// Counts a key by the algorithm of Misra and Gries, which finds the frequent ones in little memory.
-    fn sample(&mut self, key: &E::Key) {
+    fn sample(&mut self, key: &dyn AnyKey) {
         if let Some(count) = self.samples.get_mut(key) {
             *count += 1;
         } else if self.samples.len() < SAMPLED_MAX {
-            self.samples.insert(key.clone(), 1);
+            self.samples.insert(key.to_shared(), 1);
         } else {
             self.samples.retain(|_, count| {
                 *count -= 1;
@@ -147,16 +152,16 @@ impl<E: AsyncEntity> Sampler<E> {
     }
 
     /// Writes the worker's census, and begins the next second.
-    pub(super) fn publish<'a>(&mut self, idle: usize, queues: impl Iterator<Item = &'a Queue<E>>) {
+    pub(super) fn publish<'a>(&mut self, idle: usize, queues: impl Iterator<Item = Backlog<'a>>) {
         let mut census = Census { entities: idle as u64, ..Census::default() };
         let mut keys = Vec::new();
         for queue in queues {
             census.busy += 1;
-            census.queued += queue.len() as u64;
-            census.full += u64::from(queue.is_full());
-            if queue.len() > 0 {
-                let samples = self.samples.remove(&queue.key).unwrap_or(0);
-                keys.push((queue.len() as u64, samples, queue.is_full(), &queue.key));
+            census.queued += queue.len;
+            census.full += u64::from(queue.is_full);
+            if queue.len > 0 {
+                let samples = self.samples.remove(queue.key).unwrap_or(0);
+                keys.push((queue.len, samples, queue.is_full, queue.key));
             }
         }
         census.entities += census.busy;
@@ -164,8 +169,8 @@ impl<E: AsyncEntity> Sampler<E> {
         let frequent = self.samples.iter().filter(|(_, samples)| **samples > 1);
         keys.extend(frequent.map(|(key, samples)| (0, *samples, false, key)));
         keys.sort_by_key(|(queued, samples, ..)| Reverse((*queued, *samples)));
-        let hot = |(queued, samples, is_full, key)| HotKey {
-            key: describe(key),
+        let hot = |(queued, samples, is_full, key): (_, u64, _, &SharedKey)| HotKey {
+            key: key.describe(),
             queued,
             is_full,
             per_second: samples * SAMPLE,
@@ -182,7 +187,7 @@ impl<E: AsyncEntity> Sampler<E> {
     }
 }
 
-impl<E: AsyncEntity> Drop for Sampler<E> {
+impl Drop for Sampler {
     fn drop(&mut self) {
         self.ledger.workers.lock().remove(&self.worker);
         self.add_messages();

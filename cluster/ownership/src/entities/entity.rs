@@ -1,4 +1,9 @@
-//! The traits that entities implement.
+//! The traits that entities implement. They and the types below name each other in their public signatures.
+
+mod activation;
+mod context;
+mod handle;
+mod options;
 
 use std::future::ready;
 use std::hash::Hash;
@@ -8,10 +13,11 @@ use serde::de::DeserializeOwned;
 use umbel_actors::RemoteMessage;
 use umbel_actors::simple::ActorResult;
 
-use super::EntityContext;
-
-/// The reason why an entity could not start. Any error can be returned with `?`.
-pub type EntityError = Box<dyn std::error::Error + Send + Sync>;
+pub(super) use self::activation::{Activator, Environment};
+pub use self::context::EntityContext;
+pub use self::handle::Entities;
+pub use self::options::EntityOptions;
+use super::instance::{EntityError, Parting};
 
 /// An actor with a key, of which a cluster can run millions. Each runs on one node at a time.
 ///
@@ -19,7 +25,7 @@ pub type EntityError = Box<dyn std::error::Error + Send + Sync>;
 /// own, so an entity that waits delays no other. Many entities share a thread: do not block it.
 ///
 /// **The state is in memory only.** It is lost after a failure, when the entity was idle for two
-/// minutes, and when it changes its node: see [`EntityOptions`](super::EntityOptions). Load lasting
+/// minutes, and when it changes its node: see [`EntityOptions`]. Load lasting
 /// state in [`start`](Self::start).
 ///
 /// `#[umbel::actor(entity(key = K))]` implements this trait, as the [module](super) shows. Implement it by
@@ -104,27 +110,11 @@ pub trait AsyncEntity: Sized + Send + 'static {
     }
 }
 
-/// The reason why an entity ends on its node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Parting {
-    /// The entity has called [`EntityContext::stop`].
-    Stopped,
-    /// The entity had no message for the time of `passivate_after`.
-    Idle,
-    /// The node has more entities than `entities_max`.
-    Evicted,
-    /// The entity's shard moves to another node.
-    Moving,
-    /// The node leaves, and no other node takes the shard.
-    Leaving,
-}
-
 /// An entity whose methods are synchronous, and which starts as its `Default`. It is an
 /// [`AsyncEntity`](crate::entities::AsyncEntity) in all other respects: implement that trait for I/O.
 ///
 /// **Its state is in memory only.** It is lost after a panic, when the entity was idle for two minutes,
-/// and when it changes its node: see [`EntityOptions`](crate::EntityOptions).
+/// and when it changes its node: see [`EntityOptions`].
 ///
 /// Many entities share a thread, so the methods must not block. Use [`EntityContext::wait`] to wait.
 pub trait Entity: Default + Send + 'static {
@@ -153,7 +143,7 @@ impl<E: Entity> AsyncEntity for E {
         context: &mut EntityContext<'_, Self>,
     ) -> impl Future<Output = Result<Self, EntityError>> + Send {
         let mut entity = E::default();
-        (context.host.options.prepare)(&mut entity);
+        context.prepare(&mut entity);
         entity.started(context);
         ready(Ok(entity))
     }

@@ -9,10 +9,9 @@
 //! of four only become *suspects*, whose next message opens the gate.
 
 use std::collections::BTreeMap;
-use std::future::poll_fn;
+use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -20,11 +19,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore, TryAcquireError};
 use tokio::time::{Instant, sleep, sleep_until};
+use umbel_actors::__private::owned::Guests;
 use umbel_actors::__private::rendezvous;
 use umbel_actors::MAILBOX_CAPACITY;
 
 use super::timers::after;
-use super::turn::{self, Identity};
 
 /// Number of groups of keys for which a sender can see without a lock that they have no gate.
 const GROUPS: usize = 64;
@@ -43,6 +42,8 @@ pub(super) struct Room {
 
 /// The gates of one type of entities.
 pub(crate) struct Gates {
+    /// The hash of the name of the entities.
+    name: u64,
     /// By the hashes of their keys.
     gates: Mutex<BTreeMap<u64, Arc<Gate>>>,
     /// The number of gates in each group.
@@ -67,6 +68,11 @@ pub(super) struct Gate {
     rounds: AtomicU64,
 }
 
+/// The number by which all nodes know an entity: gates to find a cycle, and links to keep the
+/// order of its messages.
+#[derive(Clone, Copy)]
+pub(super) struct Identity(pub(super) u64);
+
 /// The step that a sender takes before it sends.
 pub(super) enum Entry {
     Free,
@@ -79,8 +85,9 @@ pub(super) enum Entry {
 type Probe = Box<dyn Fn() -> BoxFuture<'static, Option<Room>> + Send>;
 
 impl Gates {
-    pub(crate) fn new(random: u64) -> Arc<Self> {
+    pub(crate) fn new(name: &str, random: u64) -> Arc<Self> {
         Arc::new(Self {
+            name: rendezvous::place(name.as_bytes()),
             gates: Mutex::default(),
             counts: std::array::from_fn(|_| AtomicU32::new(0)),
             suspects: std::array::from_fn(|_| AtomicU64::new(0)),
@@ -88,6 +95,12 @@ impl Gates {
             capacity: AtomicUsize::new(MAILBOX_CAPACITY),
             paused_until: Mutex::default(),
         })
+    }
+
+    /// Returns the identity of the entity whose key has this hash.
+    #[inline]
+    pub(super) fn identity(&self, hash: u64) -> Identity {
+        Identity(hash ^ self.name)
     }
 
     pub(super) fn set_capacity(&self, capacity: usize) {
@@ -120,9 +133,13 @@ impl Gates {
     /// Opens a gate for a key. The returned future keeps it until it is no longer needed.
     pub(super) fn watch(self: Arc<Self>, hash: u64, probe: Probe) -> BoxFuture<'static, ()> {
         let size = self.capacity.load(Relaxed).div_ceil(2);
-        let (passed, has_passed, rounds) = Default::default();
-        let gate =
-            Arc::new(Gate { window: Semaphore::new(size), size, passed, has_passed, rounds });
+        let gate = Arc::new(Gate {
+            window: Semaphore::new(size),
+            size,
+            passed: AtomicUsize::new(0),
+            has_passed: Notify::new(),
+            rounds: AtomicU64::new(0),
+        });
         let mut gates = self.gates.lock();
         if gates.contains_key(&hash) {
             return Box::pin(async {});
@@ -198,7 +215,11 @@ impl Gate {
     pub(super) async fn pass(&self, receiver: Identity) -> bool {
         tokio::select! {
             biased;
-            permit = self.window.acquire() => permit.into_iter().for_each(|permit| permit.forget()),
+            permit = self.window.acquire() => {
+                if let Ok(permit) = permit {
+                    permit.forget();
+                }
+            }
             () = self.stalled(receiver) => return false,
         }
         self.count_one();
@@ -207,13 +228,14 @@ impl Gate {
 
     /// Returns if the sender is the receiver itself, or another entity that sees no progress.
     async fn stalled(&self, receiver: Identity) {
-        // The first poll of a turn does not know its entity. The next one is on the turn's task.
-        let sender = poll_fn(|_| turn::running().map_or(Poll::Pending, Poll::Ready)).await;
+        if Guests::current().is_none() {
+            return pending().await;
+        }
         // A window can also be used up while the queue has room. Its probe then returns soon.
-        let patience = if sender == receiver { STALL_MAX / 100 } else { STALL_MAX };
+        let timeout = if receiver.is_running() { STALL_MAX / 100 } else { STALL_MAX };
         loop {
             let rounds = self.rounds.load(Relaxed);
-            sleep(patience).await;
+            sleep(timeout).await;
             if self.rounds.load(Relaxed) == rounds {
                 return;
             }
@@ -224,5 +246,12 @@ impl Gate {
         if self.passed.fetch_add(1, Relaxed) == 0 {
             self.has_passed.notify_one();
         }
+    }
+}
+
+impl Identity {
+    /// Returns whether the entity's code is running on this thread.
+    pub(super) fn is_running(self) -> bool {
+        Guests::current().is_some_and(|(_, guest)| guest == self.0)
     }
 }

@@ -5,25 +5,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::MutexGuard;
-use serde::Serialize;
 use tokio::sync::Semaphore;
-use umbel_actors::__private::methods::name_of;
 use umbel_actors::__private::owned::{Guests, LEASE_LOST, Lease};
-use umbel_actors::supervision::__private::contained;
 use umbel_actors::wire::Unanswered;
-use umbel_actors::{DeadLetter, DeadLetterReason, Message, System};
+use umbel_actors::{DeadLetter, DeadLetterReason, System};
 
 use super::census::{Ledger, Totals};
-use super::{AsyncEntity, Entities, EntityOptions};
+use super::gates::Identity;
+use super::key::AnyKey;
+use super::message::BoxedMessage;
+use super::router::Router;
+use super::settings::Settings;
+use super::snapshot::Codec;
 use crate::probe::Safeguard;
 
-/// Number of characters to which a key is shortened in logs and reports.
-const KEY_CHARS_MAX: usize = 200;
+/// Number of hooks `stopped` that a worker runs at once. Thousands would exhaust a database's pool.
+const PARTINGS_MAX: usize = 64;
 
 /// The surroundings of the entities of one worker. Their turns and queues keep it alive.
-pub(super) struct Host<E: AsyncEntity> {
-    pub(super) entities: Entities<E>,
-    pub(super) options: Arc<EntityOptions<E>>,
+pub(super) struct Host {
+    pub(super) router: Router,
+    pub(super) settings: Settings,
+    pub(super) codec: Codec,
     pub(super) ledger: Arc<Ledger>,
     pub(super) lease: Arc<Lease>,
     pub(super) guests: Guests,
@@ -33,17 +36,47 @@ pub(super) struct Host<E: AsyncEntity> {
     pub(super) partings: Semaphore,
 }
 
-impl<E: AsyncEntity> Host<E> {
+/// The parts of a [`Host`] that its runner supplies.
+#[derive(Clone)]
+pub(super) struct Parts {
+    pub(super) settings: Settings,
+    pub(super) codec: Codec,
+    pub(super) ledger: Arc<Ledger>,
+    pub(super) lease: Arc<Lease>,
+}
+
+impl Host {
+    /// Creates the host of the worker whose constructor is running.
+    pub(super) fn new(router: &Router, parts: &Parts) -> Arc<Self> {
+        let Parts { settings, codec, ledger, lease } = parts.clone();
+        router.gates.set_capacity(settings.queue_capacity);
+        Arc::new(Self {
+            router: router.clone(),
+            settings,
+            codec,
+            ledger,
+            lease,
+            guests: Guests::of_current().expect("a constructor runs as a hook of its actor"),
+            backlog: AtomicUsize::new(0),
+            partings: Semaphore::new(PARTINGS_MAX),
+        })
+    }
+
+    #[inline]
+    pub(super) fn identity(&self, key: &dyn AnyKey) -> Identity {
+        self.router.gates.identity(key.stable_hash().unwrap_or_default())
+    }
+
     pub(super) fn system(&self) -> &System {
-        self.entities.shared.node.system()
+        self.router.shared.node.system()
     }
 
     pub(super) fn name(&self) -> &str {
-        self.entities.name.as_str()
+        self.router.name.as_str()
     }
 
     pub(super) fn omits(&self, safeguard: Safeguard) -> bool {
-        self.entities.shared.omits(safeguard)
+        self.router.shared.omits(safeguard)
     }
 
     pub(super) fn backlog(&self) -> usize {
@@ -65,49 +98,46 @@ impl<E: AsyncEntity> Host<E> {
     #[cold]
     pub(super) fn refuse(
         &self,
-        key: &E::Key,
-        messages: impl IntoIterator<Item = E::Message>,
+        key: &dyn AnyKey,
+        messages: impl IntoIterator<Item = BoxedMessage>,
         why: DeadLetterReason,
     ) {
         let mut counts = BTreeMap::<_, usize>::new();
         for message in messages {
-            *counts.entry(name_of(&message)).or_default() += 1;
+            *counts.entry(message.name()).or_default() += 1;
             self.guests.refuse(message, &Unanswered::Restarting);
         }
-        counts.into_iter().for_each(|named| self.report_named(key, named, why.clone()));
+        for (name, count) in counts {
+            self.report_named(key, name, count, why.clone());
+        }
     }
 
     /// Drops the message for an entity that may not start, because there are too many.
     #[cold]
-    pub(super) fn refuse_start(&self, key: &E::Key, message: E::Message) {
+    pub(super) fn refuse_start(&self, key: &dyn AnyKey, message: BoxedMessage) {
         self.guests.refuse(message, &Unanswered::NoSuchActor);
         self.report(key, 1, DeadLetterReason::NotStored);
     }
 
     /// Publishes the dead letter for messages of an entity.
-    pub(super) fn report(&self, key: &E::Key, count: usize, why: DeadLetterReason) {
-        self.report_named(key, (E::Message::NAME, count), why);
+    pub(super) fn report(&self, key: &dyn AnyKey, count: usize, why: DeadLetterReason) {
+        self.report_named(key, self.codec.message_name, count, why);
     }
 
-    fn report_named(&self, key: &E::Key, (name, count): (&str, usize), why: DeadLetterReason) {
+    fn report_named(&self, key: &dyn AnyKey, name: &str, count: usize, why: DeadLetterReason) {
         if count > 0 {
             self.totals().refused += count as u64;
-            let to = format!("{}/{}", self.name(), describe(key));
+            let to = format!("{}/{}", self.name(), key.describe());
             self.system().dead_letter(DeadLetter::new(to, name, count as u64, why));
         }
     }
 
     /// Logs that an entity has failed.
     #[cold]
-    pub(super) fn failed(&self, key: &E::Key, why: &str) {
+    pub(super) fn failed(&self, key: &dyn AnyKey, why: &str) {
         self.totals().failed += 1;
-        let (entities, key) = (self.name(), describe(key));
+        let entities = self.name();
+        let key = key.describe();
         tracing::error!(target: "umbel", entities, %key, why, "an entity has failed");
     }
-}
-
-/// Returns a key as JSON, shortened.
-pub(super) fn describe(key: &impl Serialize) -> String {
-    let json = contained::text(|| serde_json::to_string(key).unwrap_or_else(|why| why.to_string()));
-    json.chars().take(KEY_CHARS_MAX).collect()
 }

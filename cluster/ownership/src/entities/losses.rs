@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::AsyncEntity;
-use super::host::{Host, describe};
+use super::host::Host;
+use super::key::AnyKey;
 use crate::report;
 
 /// The entities of one shard whose states, timers or turns are lost. Dropping it reports them, so a
 /// move that is cancelled reports them, too.
-pub(super) struct Losses<E: AsyncEntity> {
-    host: Arc<Host<E>>,
+pub(super) struct Losses {
+    host: Arc<Host>,
     shard: u16,
     account: Mutex<Account>,
 }
@@ -23,8 +23,8 @@ struct Account {
     first: Option<(String, Option<String>)>,
 }
 
-impl<E: AsyncEntity> Losses<E> {
-    pub(super) fn new(host: &Arc<Host<E>>, shard: u16) -> Self {
+impl Losses {
+    pub(super) fn new(host: &Arc<Host>, shard: u16) -> Self {
         Self { host: host.clone(), shard, account: Mutex::default() }
     }
 
@@ -38,18 +38,21 @@ impl<E: AsyncEntity> Losses<E> {
     }
 
     /// Records why expected entities are lost.
-    pub(super) fn explain(&self, key: Option<&E::Key>, why: impl ToString) {
-        self.account.lock().first.get_or_insert_with(|| (why.to_string(), key.map(describe)));
+    pub(super) fn explain(&self, key: Option<&dyn AnyKey>, why: impl ToString) {
+        self.account
+            .lock()
+            .first
+            .get_or_insert_with(|| (why.to_string(), key.map(AnyKey::describe)));
     }
 
     /// Counts one more entity as lost.
-    pub(super) fn add(&self, key: Option<&E::Key>, why: impl ToString) {
+    pub(super) fn add(&self, key: Option<&dyn AnyKey>, why: impl ToString) {
         self.expect(1);
         self.explain(key, why);
     }
 }
 
-impl<E: AsyncEntity> Drop for Losses<E> {
+impl Drop for Losses {
     fn drop(&mut self) {
         let Account { count, first } = std::mem::take(self.account.get_mut());
         if count > 0 {
@@ -60,7 +63,7 @@ impl<E: AsyncEntity> Drop for Losses<E> {
                 target: "umbel", entities = self.host.name(), shard = self.shard, count, key, why,
                 "entities lose their states in a move"
             );
-            report::pass_on(&self.host.entities.shared, &self.host.entities.name, count as u64);
+            report::pass_on(&self.host.router.shared, &self.host.router.name, count as u64);
         }
     }
 }

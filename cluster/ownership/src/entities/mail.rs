@@ -9,32 +9,26 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use umbel_actors::__private::derive::{self, Codec, CrossesNodes};
 use umbel_actors::__private::owned::{Addressee, Caller};
 use umbel_actors::ractor::message::{BoxedDowncastErr, BoxedMessage};
-use umbel_actors::{Message, Reply, TellError, ractor};
+use umbel_actors::{Message, RemoteMessage, Reply, TellError, ractor};
 
-use super::AsyncEntity;
 use super::gates::Room;
-use super::host::describe;
-use super::parcel::Luggage;
-use super::worker::Worker;
+use super::key::{AnyKey, Key};
+use super::message;
+use super::scheduler::Call;
+use super::snapshot::Snapshot;
 
 /// The bit that marks a [`Notice`] in the encoded number of a shard. Older nodes get none.
 const NOTICE: u16 = 1 << 15;
 
-/// A message to a [`Worker`]. Its traits are written by hand, because the derive has no generic
+/// A message to a worker. Its traits are written by hand, because the derive has no generic
 /// remote messages.
-pub(super) enum Mail<E: AsyncEntity> {
+pub(super) enum Mail<K, M> {
     /// A message for an entity, if the worker holds its shard under this epoch.
-    Message { shard: u16, epoch: u64, key: E::Key, message: E::Message, caller: Option<Caller> },
+    Message { shard: u16, epoch: u64, key: K, message: M, caller: Option<Caller> },
     /// A message about an entity.
-    Notice {
-        shard: u16,
-        epoch: u64,
-        key: E::Key,
-        notice: Box<Notice<E::Message>>,
-        caller: Option<Caller>,
-    },
+    Notice { shard: u16, epoch: u64, key: K, notice: Box<Notice<M>>, caller: Option<Caller> },
     /// An instruction from the worker's own node.
-    Call(Call<E>),
+    Call(Call),
 }
 
 /// A message about an entity. Variants are only ever appended.
@@ -46,50 +40,48 @@ pub(super) enum Notice<M> {
     /// A message from the queue of a late entity on the previous holder.
     Queued(M),
     /// The late entity itself, after its queue.
-    Arrived(Luggage<M>, Reply<()>),
+    Arrived(Snapshot, Reply<()>),
 }
 
-type Call<E> = Box<dyn FnOnce(&mut Worker<E>) + Send>;
-
-impl<E: AsyncEntity> Mail<E> {
+impl<K: Key, M: RemoteMessage> Mail<K, M> {
     /// Creates a message. The address sets its epoch.
-    pub(super) fn new(shard: u16, key: E::Key, message: E::Message) -> Self {
+    pub(super) fn new(shard: u16, key: K, message: M) -> Self {
         Self::Message { shard, epoch: 0, key, message, caller: None }
     }
 
-    pub(super) fn notice(shard: u16, epoch: u64, key: E::Key, notice: Notice<E::Message>) -> Self {
+    pub(super) fn notice(shard: u16, epoch: u64, key: K, notice: Notice<M>) -> Self {
         Self::Notice { shard, epoch, key, notice: Box::new(notice), caller: None }
     }
 
-    /// Returns the message of a queue that moves, if this is one.
-    pub(super) fn into_queued(self) -> Option<E::Message> {
-        let Self::Notice { notice, .. } = self else { return None };
-        let Notice::Queued(message) = *notice else { return None };
-        Some(message)
+    /// Returns the entity's message from a mail that could not be told.
+    pub(super) fn into_message(self) -> M {
+        match self {
+            Self::Message { message, .. } => return message,
+            Self::Notice { notice, .. } => {
+                if let Notice::Queued(message) = *notice {
+                    return message;
+                }
+            }
+            Self::Call(_) => {}
+        }
+        unreachable!("an error returns the mail that was sent")
     }
 
-    pub(super) fn call(call: impl FnOnce(&mut Worker<E>) + Send + 'static) -> Self {
-        Self::Call(Box::new(call))
-    }
-
-    pub(super) fn not_sent(why: TellError<Self>) -> TellError<E::Message> {
-        why.map(|mail| match mail {
-            Self::Message { message, .. } => message,
-            _ => unreachable!("an error returns the message that was sent"),
-        })
+    pub(super) fn not_sent(why: TellError<Self>) -> TellError<M> {
+        why.map(Self::into_message)
     }
 }
 
-impl<E: AsyncEntity> Message for Mail<E> {
-    const NAME: &'static str = E::Message::NAME;
-    const FINGERPRINT: u32 = !E::Message::FINGERPRINT;
+impl<K: Key, M: RemoteMessage> Message for Mail<K, M> {
+    const NAME: &'static str = M::NAME;
+    const FINGERPRINT: u32 = !M::FINGERPRINT;
     const CODEC: Option<Codec<Self>> = derive::codec();
-    const METHOD_NAMES: &'static [&'static str] = E::Message::METHOD_NAMES;
+    const METHOD_NAMES: &'static [&'static str] = M::METHOD_NAMES;
 
     #[inline]
     fn method_of(mail: &Self) -> Option<usize> {
         match mail {
-            Self::Message { message, .. } => E::Message::method_of(message),
+            Self::Message { message, .. } => M::method_of(message),
             _ => None,
         }
     }
@@ -109,18 +101,18 @@ impl<E: AsyncEntity> Message for Mail<E> {
 
     fn addressee(&self) -> Addressee {
         match self {
-            Self::Message { key, .. } => Addressee::Entity(describe(key)),
+            Self::Message { key, .. } => Addressee::Entity(key.describe()),
             Self::Notice { key, notice, .. } if matches!(**notice, Notice::Queued(_)) => {
-                Addressee::Entity(describe(key))
+                Addressee::Entity(key.describe())
             }
             _ => Addressee::Internal,
         }
     }
 }
 
-impl<E: AsyncEntity> CrossesNodes for Mail<E> {}
+impl<K: Key, M: RemoteMessage> CrossesNodes for Mail<K, M> {}
 
-impl<E: AsyncEntity> ractor::Message for Mail<E> {
+impl<K: Key, M: RemoteMessage> ractor::Message for Mail<K, M> {
     fn from_boxed(boxed: BoxedMessage) -> Result<Self, BoxedDowncastErr> {
         derive::unpack(boxed)
     }
@@ -130,7 +122,7 @@ impl<E: AsyncEntity> ractor::Message for Mail<E> {
     }
 }
 
-impl<E: AsyncEntity> Serialize for Mail<E> {
+impl<K: Key, M: RemoteMessage> Serialize for Mail<K, M> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Message { shard, epoch, key, message, .. } => {
@@ -144,30 +136,35 @@ impl<E: AsyncEntity> Serialize for Mail<E> {
     }
 }
 
-impl<'de, E: AsyncEntity> Deserialize<'de> for Mail<E> {
+impl<'de, K: Key, M: RemoteMessage> Deserialize<'de> for Mail<K, M> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_tuple(4, Parts(PhantomData))
     }
 }
 
 /// The reader of the four parts of a mail.
-struct Parts<E>(PhantomData<E>);
+struct Parts<K, M>(PhantomData<(K, M)>);
 
-impl<'de, E: AsyncEntity> Visitor<'de> for Parts<E> {
-    type Value = Mail<E>;
+impl<'de, K: Key, M: RemoteMessage> Visitor<'de> for Parts<K, M> {
+    type Value = Mail<K, M>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a shard, an epoch, a key and a message")
     }
 
     #[inline]
-    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Mail<E>, A::Error> {
-        let (shard, epoch, key): (u16, _, _) =
-            (next(&mut parts)?, next(&mut parts)?, next(&mut parts)?);
+    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Mail<K, M>, A::Error> {
+        let shard: u16 = next(&mut parts)?;
+        let epoch = next(&mut parts)?;
+        let key = next(&mut parts)?;
         Ok(if shard & NOTICE == 0 {
             Mail::Message { shard, epoch, key, message: next(&mut parts)?, caller: None }
         } else {
-            Mail::notice(shard & !NOTICE, epoch, key, next(&mut parts)?)
+            let mut notice = next(&mut parts)?;
+            if let Notice::Arrived(snapshot, _) = &mut notice {
+                snapshot.decode_timers(message::decode::<M>);
+            }
+            Mail::notice(shard & !NOTICE, epoch, key, notice)
         })
     }
 }

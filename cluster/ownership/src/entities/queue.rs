@@ -4,14 +4,15 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use tracing::Span;
 use umbel_actors::__private::owned::Caller;
 use umbel_actors::wire::Unanswered;
-use umbel_actors::{DeadLetterReason, Exit, Reply};
+use umbel_actors::{DeadLetterReason, Exit, RemoteMessage, Reply};
 
-use super::AsyncEntity;
+use super::census::Backlog;
 use super::gates::Room;
 use super::host::Host;
+use super::key::SharedKey;
+use super::message::{BoxedMessage, Envelope, Next, Unboxed};
 
 /// Number of messages that a queue takes beyond its capacity, because they were already on their way.
 const OVERFLOW_MAX: usize = 65_536;
@@ -22,78 +23,75 @@ const CROWDED: usize = 65_536;
 /// The backlog of a worker at which it refuses messages that would add to it.
 const BACKLOG_MAX: usize = 16 * CROWDED;
 
-/// A message in a queue.
-pub(super) struct Letter<M> {
-    pub(super) message: M,
-    pub(super) caller: Option<Caller>,
-    pub(super) span: Span,
-    /// Keeps an interval from sending its next tick.
-    pub(super) _tick: Option<Arc<()>>,
-}
-
 /// The messages that wait for one busy entity. Those that are dropped with it become dead letters.
-pub(super) struct Queue<E: AsyncEntity> {
-    host: Arc<Host<E>>,
-    pub(super) key: E::Key,
-    letters: VecDeque<Letter<E::Message>>,
+pub(super) struct Queue {
+    host: Arc<Host>,
+    pub(super) key: SharedKey,
+    /// The message of an entry without one is the next in `unboxed`.
+    entries: VecDeque<(Option<BoxedMessage>, Envelope)>,
+    unboxed: Option<Box<dyn Unboxed>>,
     /// The questions of sending nodes, which are answered when there is room.
     probes: Vec<Reply<Room>>,
     is_moving: bool,
 }
 
-impl<M> Letter<M> {
-    pub(super) fn new(message: M, caller: Option<Caller>) -> Self {
-        Self { message, caller, span: Span::current(), _tick: None }
-    }
-}
-
-impl<E: AsyncEntity> Queue<E> {
-    pub(super) fn new(host: &Arc<Host<E>>, key: E::Key) -> Self {
+impl Queue {
+    pub(super) fn new(host: &Arc<Host>, key: SharedKey) -> Self {
         host.backlog.fetch_add(1, Ordering::Relaxed);
         Self {
             host: host.clone(),
             key,
-            letters: VecDeque::new(),
+            entries: VecDeque::new(),
+            unboxed: None,
             probes: Vec::new(),
             is_moving: false,
         }
     }
 
     pub(super) fn len(&self) -> usize {
-        self.letters.len()
+        self.entries.len()
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.len() >= self.host.options.queue_capacity
+        self.len() >= self.host.settings.queue_capacity
+    }
+
+    pub(super) fn backlog(&self) -> Backlog<'_> {
+        Backlog { key: &self.key, len: self.len() as u64, is_full: self.is_full() }
     }
 
     /// Appends a message, or refuses it if its sender has ignored the bounds.
-    pub(super) fn push(&mut self, letter: Letter<E::Message>) {
-        let len_max = self.host.options.queue_capacity.saturating_add(OVERFLOW_MAX);
+    pub(super) fn push<M: RemoteMessage>(&mut self, message: M, caller: Option<Caller>) {
+        let len_max = self.host.settings.queue_capacity.saturating_add(OVERFLOW_MAX);
         if self.len() >= len_max || self.host.backlog() >= BACKLOG_MAX {
-            return self.host.refuse(&self.key, [letter.message], DeadLetterReason::NotStored);
+            let message: BoxedMessage = Box::new(message);
+            return self.host.refuse(&*self.key, [message], DeadLetterReason::NotStored);
         }
-        self.insert(self.len(), letter);
+        let unboxed = self.unboxed.get_or_insert_with(|| Box::new(VecDeque::<M>::new()));
+        unboxed.typed().push_back(message);
+        self.host.backlog.fetch_add(1, Ordering::Relaxed);
+        self.entries.push_back((None, Envelope::new(caller)));
     }
 
     /// Adds a message that was accepted before, whatever the length of the queue.
-    pub(super) fn insert(&mut self, place: usize, letter: Letter<E::Message>) {
+    pub(super) fn insert(&mut self, place: usize, message: BoxedMessage, envelope: Envelope) {
         self.host.backlog.fetch_add(1, Ordering::Relaxed);
-        self.letters.insert(place, letter);
+        self.entries.insert(place, (Some(message), envelope));
     }
 
     /// Takes the next message. Requests whose callers have given up are skipped.
-    pub(super) fn pop(&mut self) -> Option<Letter<E::Message>> {
+    pub(super) fn pop(&mut self) -> Option<(Next<'_>, Envelope)> {
         loop {
-            let letter = self.letters.pop_front()?;
+            let (boxed, envelope) = self.entries.pop_front()?;
             self.count_out(1);
             if !self.is_full() {
                 self.probes.drain(..).for_each(|probe| probe.send(room(&self.host)));
             }
-            if !letter.caller.as_ref().is_some_and(Caller::has_left) {
-                return Some(letter);
+            if !envelope.caller.as_ref().is_some_and(Caller::has_left) {
+                return Some((next(boxed, &mut self.unboxed), envelope));
             }
-            self.host.guests.refuse(letter.message, &Unanswered::Expired);
+            let message = next(boxed, &mut self.unboxed).take_boxed();
+            self.host.guests.refuse(message, &Unanswered::Expired);
         }
     }
 
@@ -128,14 +126,15 @@ impl<E: AsyncEntity> Queue<E> {
         if self.is_moving {
             self.host.totals().lost_messages += self.len() as u64;
         }
-        let messages = self.letters.drain(..).map(|letter| letter.message);
-        self.host.refuse(&self.key, messages, DeadLetterReason::Unread(exit));
+        let messages =
+            self.entries.drain(..).map(|(boxed, _)| next(boxed, &mut self.unboxed).take_boxed());
+        self.host.refuse(&*self.key, messages, DeadLetterReason::Unread(exit));
     }
 }
 
-impl<E: AsyncEntity> Drop for Queue<E> {
+impl Drop for Queue {
     fn drop(&mut self) {
-        if !self.letters.is_empty() {
+        if !self.entries.is_empty() {
             self.refuse_all(Exit::Killed);
         }
         self.host.backlog.fetch_sub(1, Ordering::Relaxed);
@@ -143,13 +142,21 @@ impl<E: AsyncEntity> Drop for Queue<E> {
     }
 }
 
+/// Returns the message of the entry that was first in its queue.
+fn next(boxed: Option<BoxedMessage>, unboxed: &mut Option<Box<dyn Unboxed>>) -> Next<'_> {
+    match boxed {
+        Some(message) => Next::Boxed(message),
+        None => Next::FirstOf(unboxed.as_deref_mut().expect("a message was pushed")),
+    }
+}
+
 /// Returns the answer to a probe for an entity that has room.
-pub(super) fn room<E: AsyncEntity>(host: &Host<E>) -> Room {
+pub(super) fn room(host: &Host) -> Room {
     let pause_millis = host.backlog().saturating_sub(CROWDED) as u64 * 1000 / CROWDED as u64;
-    Room { capacity: host.options.queue_capacity as u64, pause_millis }
+    Room { capacity: host.settings.queue_capacity as u64, pause_millis }
 }
 
 /// Returns whether a worker has so many busy entities and messages that it starts no further entity.
-pub(super) fn is_overrun<E: AsyncEntity>(host: &Host<E>) -> bool {
+pub(super) fn is_overrun(host: &Host) -> bool {
     host.backlog() + 1 >= BACKLOG_MAX
 }

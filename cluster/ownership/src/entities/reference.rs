@@ -8,23 +8,24 @@ use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 use umbel_actors::__private::methods::{Asking, EntityPath, Route};
 use umbel_actors::methods::{Error, Interface, Invocation, Keyed, Target};
-use umbel_actors::{AskError, System};
+use umbel_actors::{AskError, RemoteMessage, System};
 
-use super::host::describe;
+use super::entity::{AsyncEntity, Entities, EntityContext};
+use super::key::{AnyKey, Key};
 use super::mail::Mail;
-use super::{AsyncEntity, Entities, EntityContext, parcel};
+use super::sender::Sender;
 
 /// The route to one entity.
-struct Reference<E: AsyncEntity> {
-    entities: Entities<E>,
-    key: E::Key,
+pub(super) struct Reference<K: Key, M: RemoteMessage> {
+    pub(super) sender: Sender<K, M>,
+    pub(super) key: K,
 }
 
 impl<E: AsyncEntity> Keyed<E::Message> for Entities<E> {
     type Key = E::Key;
 
     fn route(&self, key: E::Key) -> Arc<dyn Route<E::Message>> {
-        Arc::new(Reference { entities: self.clone(), key })
+        Arc::new(Reference { sender: self.0.clone(), key })
     }
 }
 
@@ -37,48 +38,50 @@ impl<E: AsyncEntity<Message = Invocation<A>>, A: Interface> EntityContext<'_, E>
     }
 }
 
-impl<E: AsyncEntity> Route<E::Message> for Reference<E> {
+impl<K: Key, M: RemoteMessage> Route<M> for Reference<K, M> {
     fn send(
         &self,
-        message: E::Message,
+        message: M,
         ask: Option<Asking>,
         within: Option<Duration>,
     ) -> BoxFuture<'_, Result<(), Error>> {
-        let (entities, key) = (&self.entities, self.key.clone());
+        let sender = &self.sender;
+        let key = self.key.clone();
         match (ask, within) {
             (Some(ask), _) => Box::pin(async move {
-                let asked = entities.ask_by(ask.within, key, |(to, shard), key, _| {
-                    ask.send(to, Mail::new(shard, key, message))
-                });
-                Ok(asked.await?)
+                let within = ask.within;
+                let (hash, _) = sender.router.admit_ask(&key, within).await?;
+                let (shard, address) = sender.shard(hash);
+                let asked = ask.send(address, Mail::new(shard, key, message)).await;
+                Ok(asked.map_err(|why| sender.router.explain(why, hash, within))?)
             }),
-            (None, None) => Box::pin(async move { Ok(entities.tell(key, message).await?) }),
+            (None, None) => Box::pin(async move { Ok(sender.tell(key, message).await?) }),
             (None, Some(within)) => Box::pin(async move {
-                let told = timeout(within, entities.tell(key, message)).await;
+                let told = timeout(within, sender.tell(key, message)).await;
                 Ok(told.map_err(|_| AskError::NoRoom(within))??)
             }),
         }
     }
 
     fn deadline(&self) -> Duration {
-        self.entities.ask_deadline(&self.key)
+        self.sender.ask_deadline(&self.key)
     }
 
-    fn try_send(&self, message: E::Message) -> Result<(), Error> {
-        Ok(self.entities.try_tell(self.key.clone(), message)?)
+    fn try_send(&self, message: M) -> Result<(), Error> {
+        Ok(self.sender.try_tell(self.key.clone(), message)?)
     }
 
     fn system(&self) -> &System {
-        self.entities.shared.node.system()
+        self.sender.router.shared.node.system()
     }
 
     fn path(&self) -> Result<EntityPath, String> {
-        Ok(EntityPath { name: self.entities.name.to_string(), key: parcel::encode(&self.key)? })
+        Ok(EntityPath { name: self.sender.router.name.to_string(), key: self.key.encode()? })
     }
 }
 
-impl<E: AsyncEntity> fmt::Display for Reference<E> {
+impl<K: Key, M: RemoteMessage> fmt::Display for Reference<K, M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.entities.name, describe(&self.key))
+        write!(f, "{}/{}", self.sender.router.name, self.key.describe())
     }
 }

@@ -1,7 +1,7 @@
 //! The record of the entities that must run, also on the next holder of their shard.
 
 use std::error::Error;
-use std::hash::Hash;
+use std::marker::PhantomData;
 use std::mem::replace;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::Backoff;
 use umbel_actors::supervision::__private::contained;
 
+use super::key::{AnyKey, Key, SharedKey};
 use super::map::{Map, Seed};
 use super::timers::after;
 
@@ -65,18 +66,29 @@ pub struct KeyChanges<K> {
 }
 
 /// A [`KeyStore`] of any type, whose calls are repeated until they succeed.
-pub(super) trait AnyKeyStore<K>: Send + Sync {
-    fn load(&self, shard: u16) -> BoxFuture<'_, Vec<K>>;
-    fn save<'a>(&'a self, changes: &'a KeyChanges<K>) -> BoxFuture<'a, ()>;
+pub(super) trait AnyKeyStore: Send + Sync {
+    fn load(&self, shard: u16) -> BoxFuture<'_, Vec<SharedKey>>;
+    fn save(&self, changes: &KeyChanges<SharedKey>) -> BoxFuture<'_, ()>;
 }
 
-impl<K: Send + Sync + 'static, S: KeyStore<K>> AnyKeyStore<K> for S {
-    fn load(&self, shard: u16) -> BoxFuture<'_, Vec<K>> {
-        Box::pin(repeated(shard, move || KeyStore::load(self, shard)))
+struct Typed<K, S>(S, PhantomData<K>);
+
+/// Hides the types of a store and of its keys.
+pub(super) fn erase<K: Key>(store: impl KeyStore<K>) -> Arc<dyn AnyKeyStore> {
+    Arc::new(Typed(store, PhantomData))
+}
+
+impl<K: Key, S: KeyStore<K>> AnyKeyStore for Typed<K, S> {
+    fn load(&self, shard: u16) -> BoxFuture<'_, Vec<SharedKey>> {
+        let shared = |keys: Vec<K>| keys.into_iter().map(|key| Arc::new(key) as _).collect();
+        Box::pin(repeated(shard, move || self.0.load(shard)).map(shared))
     }
 
-    fn save<'a>(&'a self, changes: &'a KeyChanges<K>) -> BoxFuture<'a, ()> {
-        Box::pin(repeated(changes.shard, move || KeyStore::save(self, changes)))
+    fn save(&self, changes: &KeyChanges<SharedKey>) -> BoxFuture<'_, ()> {
+        let KeyChanges { shard, epoch, ref started, ref stopped } = *changes;
+        let typed = |keys: &[SharedKey]| keys.iter().map(|key| key.typed::<K>().clone()).collect();
+        let changes = KeyChanges { shard, epoch, started: typed(started), stopped: typed(stopped) };
+        Box::pin(async move { repeated(shard, || self.0.save(&changes)).await })
     }
 }
 
@@ -102,9 +114,9 @@ where
 }
 
 /// A worker's record of the entities of one shard that must run.
-pub(super) struct Remembered<K> {
-    unsaved: Arc<Unsaved<K>>,
-    failures: Map<K, Failures>,
+pub(super) struct Remembered {
+    unsaved: Arc<Unsaved>,
+    failures: Map<SharedKey, Failures>,
 }
 
 /// The recent failures of an entity.
@@ -114,14 +126,14 @@ struct Failures {
     has_restarted: bool,
 }
 
-impl<K: Clone + Eq + Hash> Remembered<K> {
-    pub(super) fn new(unsaved: Arc<Unsaved<K>>, seed: Seed) -> Self {
+impl Remembered {
+    pub(super) fn new(unsaved: Arc<Unsaved>, seed: Seed) -> Self {
         Self { unsaved, failures: Map::with_hasher(seed) }
     }
 
     /// Records that an entity starts or stops.
-    pub(super) fn record(&mut self, key: &K, runs: bool) {
-        self.unsaved.changes.lock().insert(key.clone(), runs);
+    pub(super) fn record(&mut self, key: &dyn AnyKey, runs: bool) {
+        self.unsaved.changes.lock().insert(key.to_shared(), runs);
         self.unsaved.changed.notify_one();
         if !runs {
             self.failures.remove(key);
@@ -129,24 +141,24 @@ impl<K: Clone + Eq + Hash> Remembered<K> {
     }
 
     /// Returns whether an entity has stopped, although the store may still have its key.
-    pub(super) fn has_stopped(&self, key: &K) -> bool {
+    pub(super) fn has_stopped(&self, key: &dyn AnyKey) -> bool {
         self.unsaved.changes.lock().get(key) == Some(&false)
     }
 
     /// Returns whether an entity has failed lately.
-    pub(super) fn has_failed(&self, key: &K) -> bool {
+    pub(super) fn has_failed(&self, key: &dyn AnyKey) -> bool {
         self.failures.contains_key(key)
     }
 
     /// Plans the restart of an entity.
-    pub(super) fn fails(&mut self, key: &K) {
+    pub(super) fn fails(&mut self, key: &dyn AnyKey) {
         let count = self.failures.get(key).map_or(1, |it| it.count.saturating_add(1));
         let restart_at = after(RESTARTS.ceiling(count));
-        self.failures.insert(key.clone(), Failures { count, restart_at, has_restarted: false });
+        self.failures.insert(key.to_shared(), Failures { count, restart_at, has_restarted: false });
     }
 
     /// Returns the entities that must restart now.
-    pub(super) fn due(&mut self, now: Instant) -> Vec<K> {
+    pub(super) fn due(&mut self, now: Instant) -> Vec<SharedKey> {
         self.failures.retain(|_, it| !it.has_restarted || now < it.restart_at + HEALTHY_AFTER);
         let due = self.failures.iter_mut().filter(|(_, it)| it.restart_at <= now);
         due.filter_map(|(key, it)| (!replace(&mut it.has_restarted, true)).then(|| key.clone()))
@@ -155,23 +167,28 @@ impl<K: Clone + Eq + Hash> Remembered<K> {
 }
 
 /// The starts and stops in one shard that are not saved yet.
-pub(super) struct Unsaved<K> {
+pub(super) struct Unsaved {
     /// True for a start.
-    changes: Mutex<Map<K, bool>>,
+    changes: Mutex<Map<SharedKey, bool>>,
     pub(super) changed: Notify,
 }
 
-impl<K: Clone + Eq + Hash> Unsaved<K> {
+impl Unsaved {
     pub(super) fn new(seed: Seed) -> Arc<Self> {
         Arc::new(Self { changes: Mutex::new(Map::with_hasher(seed)), changed: Notify::new() })
     }
 
-    pub(super) fn all(&self) -> Vec<(K, bool)> {
+    pub(super) fn all(&self) -> Vec<(SharedKey, bool)> {
         self.changes.lock().iter().map(|(key, runs)| (key.clone(), *runs)).collect()
     }
 
     /// Saves the changes, and returns the stopped keys. If this is cancelled, they stay unsaved.
-    pub(super) async fn save(&self, store: &dyn AnyKeyStore<K>, shard: u16, epoch: u64) -> Vec<K> {
+    pub(super) async fn save(
+        &self,
+        store: &dyn AnyKeyStore,
+        shard: u16,
+        epoch: u64,
+    ) -> Vec<SharedKey> {
         let saved = self.changes.lock().clone();
         let mut changes = KeyChanges { shard, epoch, started: Vec::new(), stopped: Vec::new() };
         for (key, runs) in &saved {

@@ -1,6 +1,5 @@
 //! The entities of one shard.
 
-use std::cell::Cell;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,42 +9,36 @@ use umbel_actors::__private::owned::{Caller, Lease};
 use umbel_actors::supervision::__private::contained;
 use umbel_actors::{DeadLetterReason, Exit, Reply};
 
-use super::desk::{Desk, Sort};
+use super::executor::{Event, Executor};
 use super::gates::Room;
-use super::map::{Map, Seed, sender_of};
-use super::queue::{self, Letter, Queue};
+use super::instance::{Hook, Instance, Outcome, Parting};
+use super::key::{AnyKey, SharedKey};
+use super::map::{Map, Seed};
+use super::message::{BoxedMessage, Envelope};
+use super::queue::{self, Queue};
 use super::remembered::Remembered;
 use super::timers::{Timer, TimerChange};
-use super::turn::{self, Hook, Outcome, Parked};
-use super::{AsyncEntity, Parting};
+use super::turn::{Parked, Polled};
 
-/// The entities of one shard, under one epoch.
-pub(super) struct Shard<E: AsyncEntity> {
+/// The entities of one shard, under one epoch. The idle ones are in the [`Executor`].
+pub(super) struct Shard {
     pub(super) number: u16,
     pub(super) epoch: u64,
     /// The time for which turns may run. It has no end until the shard moves.
     pub(super) permit: Arc<Lease>,
-    /// A cell is empty while its entity is in a turn that has not waited yet.
-    idle: Map<E::Key, Cell<Option<Idle<E>>>>,
-    busy: Map<E::Key, Busy<E>>,
+    busy: Map<SharedKey, Busy>,
     /// The entities that could not start, and whose timers have moved here. Each timer tries again.
-    dormant: Map<E::Key, ()>,
-    pub(super) remembered: Option<Remembered<E::Key>>,
+    dormant: Map<SharedKey, ()>,
+    pub(super) remembered: Option<Remembered>,
 }
 
-struct Idle<E> {
-    entity: E,
-    /// The worker's clock at the last message.
-    used: NonZeroU64,
+struct Busy {
+    work: Work,
+    queue: Queue,
 }
 
-struct Busy<E: AsyncEntity> {
-    work: Work<E>,
-    queue: Queue<E>,
-}
-
-enum Work<E: AsyncEntity> {
-    Turn(Parked<E>, Kind),
+enum Work {
+    Turn(Parked, Kind),
     /// The entity is still on the previous holder. So many messages of its queue have arrived.
     Awaited(usize),
 }
@@ -60,224 +53,189 @@ enum Kind {
     Other,
 }
 
+/// The result of the start that a message has caused.
+pub(super) enum Start {
+    /// The entity can take the message now. Most starts that do not wait need no queue.
+    Idle,
+    /// The worker has too much work.
+    Refused,
+    /// The caller must [finish](Shard::finish_start) the start.
+    Unsettled(Polled),
+}
+
 /// An entity that has left its worker.
-pub(super) enum Departing<E: AsyncEntity> {
-    Idle(E),
-    Busy(Parked<E>),
+pub(super) struct Migrating {
+    pub(super) key: SharedKey,
+    pub(super) activity: Activity,
+    pub(super) queue: Option<Queue>,
+    pub(super) timers: Vec<Timer>,
+}
+
+/// The activity of an entity when it leaves its worker.
+pub(super) enum Activity {
+    Idle(Box<dyn Instance>),
+    Busy(Parked),
     Dormant,
 }
 
-impl<E: AsyncEntity> Shard<E> {
-    pub(super) fn new(
-        number: u16,
-        epoch: u64,
-        seed: Seed,
-        remembered: Option<Remembered<E::Key>>,
-    ) -> Self {
+impl Shard {
+    pub(super) fn new(number: u16, epoch: u64, seed: Seed, remembered: Option<Remembered>) -> Self {
         let permit = Lease::new(Instant::now());
         permit.set_end(Duration::from_nanos(u64::MAX));
-        let (idle, busy) = (Map::with_hasher(seed.clone()), Map::with_hasher(seed.clone()));
-        Self { number, epoch, permit, idle, busy, dormant: Map::with_hasher(seed), remembered }
-    }
-
-    /// Returns the number of entities that are between two turns.
-    pub(super) fn idle(&self) -> usize {
-        self.idle.len()
+        let busy = Map::with_hasher(seed.clone());
+        Self { number, epoch, permit, busy, dormant: Map::with_hasher(seed), remembered }
     }
 
     /// Returns the queues of the busy entities.
-    pub(super) fn queues(&self) -> impl ExactSizeIterator<Item = &Queue<E>> {
+    pub(super) fn queues(&self) -> impl ExactSizeIterator<Item = &Queue> {
         self.busy.values().map(|busy| &busy.queue)
     }
 
-    /// Returns the entities that are between two turns.
-    pub(super) fn idle_entities(&mut self) -> impl Iterator<Item = &E> {
-        self.idle.values_mut().filter_map(|idle| Some(&idle.get_mut().as_ref()?.entity))
+    /// Returns the queue of an entity, if it is busy.
+    pub(super) fn queue(&mut self, key: &dyn AnyKey) -> Option<&mut Queue> {
+        self.busy.get_mut(key).map(|busy| &mut busy.queue)
     }
 
-    pub(super) fn has(&self, key: &E::Key) -> bool {
-        self.idle.contains_key(key) || self.busy.contains_key(key)
+    pub(super) fn has(&self, executor: &Executor, key: &dyn AnyKey) -> bool {
+        executor.idle.has(self.number, key) || self.busy.contains_key(key)
     }
 
-    /// Has an entity handle a message, now or after those in its queue.
-    #[inline]
-    pub(super) fn deliver(
+    /// Takes an entity that was idle, and whose turn waits or has ended it.
+    pub(super) fn take_over(&mut self, executor: &mut Executor, key: SharedKey, polled: Polled) {
+        self.proceed(executor, Queue::new(&executor.host, key), polled, Kind::Other);
+    }
+
+    /// Starts an entity for its first message.
+    pub(super) fn start(&mut self, executor: &mut Executor, key: &dyn AnyKey) -> Start {
+        if queue::is_overrun(&executor.host) {
+            return Start::Refused;
+        }
+        match self.begin_start(executor, key) {
+            Polled::Ended(Outcome::Runs(entity, timers)) if timers.is_empty() => {
+                self.record(key, true);
+                executor.idle.insert(self.number, entity, executor.clock);
+                Start::Idle
+            }
+            polled => Start::Unsettled(polled),
+        }
+    }
+
+    /// Queues the first message of an entity, and goes on with its start.
+    pub(super) fn finish_start(
         &mut self,
-        desk: &mut Desk<E>,
-        key: E::Key,
-        message: E::Message,
+        executor: &mut Executor,
+        key: &dyn AnyKey,
+        polled: Polled,
+        message: BoxedMessage,
         caller: Option<Caller>,
     ) {
-        let found = self.idle.get_key_value(&key);
-        let Some((known, cell, idle)) =
-            found.and_then(|(key, cell)| Some((key, cell, cell.take()?)))
-        else {
-            return self.enqueue(desk, key, message, caller);
-        };
-        match desk.begin(Sort::Message, sender_of(&key), |host| {
-            turn::handle(host, key, self.epoch, idle.entity, message)
-        }) {
-            Some(Outcome::Runs(entity, timers)) if timers.is_empty() => {
-                cell.set(Some(Idle { entity, used: desk.clock }));
-            }
-            outcome => {
-                let queue = Queue::new(&desk.host, known.clone());
-                self.idle.remove(&queue.key);
-                self.proceed(desk, queue, outcome, Kind::Other);
-            }
-        }
-    }
-
-    /// Has an entity handle the message of one of its timers.
-    pub(super) fn tick(&mut self, desk: &mut Desk<E>, key: E::Key, letter: Letter<E::Message>) {
-        match self.busy.get_mut(&key) {
-            Some(Busy { queue, .. }) => queue.insert(queue.len(), letter),
-            None => self.deliver(desk, key, letter.message, None),
-        }
-    }
-
-    /// Queues a message for an entity that is busy, or that must start first.
-    fn enqueue(
-        &mut self,
-        desk: &mut Desk<E>,
-        key: E::Key,
-        message: E::Message,
-        caller: Option<Caller>,
-    ) {
-        if let Some(busy) = self.busy.get_mut(&key) {
-            return busy.queue.push(Letter::new(message, caller));
-        }
-        if queue::is_overrun(&desk.host) {
-            return desk.host.refuse_start(&key, message);
-        }
-        match self.begin(desk, &key, Hook::Start).0 {
-            // Most starts that do not wait need no queue.
-            Some(Outcome::Runs(entity, timers)) if timers.is_empty() => {
-                self.record(&key, true);
-                self.idle.insert(key.clone(), Cell::new(Some(Idle { entity, used: desk.clock })));
-                self.deliver(desk, key, message, caller);
-            }
-            outcome => {
-                let mut queue = Queue::new(&desk.host, key);
-                queue.insert(0, Letter::new(message, caller));
-                self.proceed(desk, queue, outcome, Kind::First);
-            }
-        }
+        let mut queue = Queue::new(&executor.host, key.to_shared());
+        queue.insert(0, message, Envelope::new(caller));
+        self.proceed(executor, queue, polled, Kind::First);
     }
 
     /// Answers a sending node as soon as an entity has room.
-    pub(super) fn probe(&mut self, desk: &Desk<E>, key: &E::Key, probe: Reply<Room>) {
+    pub(super) fn probe(&mut self, executor: &Executor, key: &dyn AnyKey, probe: Reply<Room>) {
         match self.busy.get_mut(key) {
             Some(busy) => busy.queue.probe(probe),
-            None => probe.send(queue::room(&desk.host)),
+            None => probe.send(queue::room(&executor.host)),
         }
     }
 
     /// Starts a remembered entity, unless it runs or has just stopped.
-    pub(super) fn revive(&mut self, desk: &mut Desk<E>, key: E::Key) {
-        if self.remembered.as_ref().is_none_or(|it| it.has_stopped(&key)) {
+    pub(super) fn revive(&mut self, executor: &mut Executor, key: SharedKey) {
+        if self.remembered.as_ref().is_none_or(|it| it.has_stopped(&*key)) {
             return;
         }
         if let Some(Busy { work: Work::Turn(_, kind @ Kind::First), .. }) = self.busy.get_mut(&key)
         {
             *kind = Kind::Start;
-        } else if !self.has(&key) {
-            self.run(desk, Queue::new(&desk.host, key), Hook::Start);
+        } else if !self.has(executor, &*key) {
+            self.restart(executor, Queue::new(&executor.host, key));
         }
     }
 
     /// Continues an entity whose turn has ended.
-    pub(super) fn resume(&mut self, desk: &mut Desk<E>, key: &E::Key) {
+    pub(super) fn resume(&mut self, executor: &mut Executor, key: &dyn AnyKey) {
         if let Some(Busy { work: Work::Turn(parked, kind), .. }) = self.busy.get_mut(key)
-            && let (kind, Some(outcome)) = (*kind, parked.try_finish())
+            && let kind = *kind
+            && let Some(outcome) = parked.try_finish()
             && let Some(Busy { queue, .. }) = self.busy.remove(key)
         {
-            self.proceed(desk, queue, Some(outcome), kind);
+            self.proceed(executor, queue, Polled::Ended(outcome), kind);
         }
     }
 
-    /// Runs a hook of an entity that is in neither map, and then the messages in its queue.
-    fn run(&mut self, desk: &mut Desk<E>, queue: Queue<E>, hook: Hook<E>) {
-        desk.host.check_lease();
-        let (outcome, kind) = self.begin(desk, &queue.key, hook);
-        self.proceed(desk, queue, outcome, kind);
+    /// Starts an entity that does not run, and then runs the messages in its queue.
+    fn restart(&mut self, executor: &mut Executor, queue: Queue) {
+        executor.host.check_lease();
+        let polled = self.begin_start(executor, &*queue.key);
+        self.proceed(executor, queue, polled, Kind::Start);
     }
 
-    fn begin(
-        &mut self,
-        desk: &mut Desk<E>,
-        key: &E::Key,
-        hook: Hook<E>,
-    ) -> (Option<Outcome<E>>, Kind) {
-        let kind = match hook {
-            Hook::Start => {
-                desk.host.totals().started += 1;
-                self.dormant.remove(key);
-                Kind::Start
-            }
-            Hook::Arrive(_) => Kind::Arrive,
-            Hook::Part(..) => Kind::Other,
-        };
-        (
-            desk.begin(Sort::Hook, sender_of(key), |host| {
-                turn::hook(host, key.clone(), self.epoch, hook)
-            }),
-            kind,
-        )
+    fn begin_start(&mut self, executor: &mut Executor, key: &dyn AnyKey) -> Polled {
+        executor.host.totals().started += 1;
+        self.dormant.remove(key);
+        let entity = executor.idle.create(key, self.epoch);
+        executor.call(entity, Hook::Start)
     }
 
-    /// Runs the turns of an entity that is in neither map, until one waits or the queue is empty.
-    /// `outcome` is that of the last turn, or `None` if that turn waits.
+    /// Runs the turns of an entity that is neither idle nor busy, until one waits or the queue is empty.
+    /// `polled` and `kind` are those of its last turn.
     fn proceed(
         &mut self,
-        desk: &mut Desk<E>,
-        mut queue: Queue<E>,
-        mut outcome: Option<Outcome<E>>,
+        executor: &mut Executor,
+        mut queue: Queue,
+        mut polled: Polled,
         mut kind: Kind,
     ) {
         let mut span = None;
-        while let Some(last) = outcome {
+        let (identity, turn) = loop {
+            let outcome = match polled {
+                Polled::Ended(outcome) => outcome,
+                Polled::Waits(identity, turn) => break (identity, turn),
+            };
             drop(span.take());
-            let Some(entity) = self.settle(desk, &mut queue, last, kind) else {
+            let entity = self.settle(executor, &mut queue, outcome, kind);
+            if queue.len() > 0 {
+                executor.host.check_lease();
+            }
+            let Some(entity) = entity else {
                 if queue.len() == 0 {
                     return;
                 }
-                desk.host.check_lease();
-                self.record(&queue.key, true);
-                (outcome, kind) = self.begin(desk, &queue.key, Hook::Start);
+                self.record(&*queue.key, true);
+                polled = self.begin_start(executor, &*queue.key);
+                kind = Kind::Start;
                 continue;
             };
-            let entity = contained::Contained::new(entity);
-            if queue.len() > 0 {
-                desk.host.check_lease();
-            }
-            let Some(letter) = queue.pop() else {
-                let idle = Idle { entity: entity.into_inner(), used: desk.clock };
-                return drop(self.idle.insert(queue.key.clone(), Cell::new(Some(idle))));
+            let Some((message, envelope)) = queue.pop() else {
+                return executor.idle.insert(self.number, entity, executor.clock);
             };
-            span = Some(letter.span.entered());
-            let (key, entity) = (queue.key.clone(), entity.into_inner());
-            outcome = desk.begin(Sort::Message, sender_of(&key), |host| {
-                turn::handle(host, key, self.epoch, entity, letter.message)
-            });
+            span = Some(envelope.span.entered());
+            polled = executor.handle(entity, message);
             kind = Kind::Other;
-        }
-        let work = Work::Turn(desk.park(self.number, &self.permit, &queue.key), kind);
-        self.busy.insert(queue.key.clone(), Busy { work, queue });
+        };
+        let events = executor.events.clone();
+        let finished = Event::Finished { shard: self.number, key: queue.key.clone() };
+        // The send fails only if the worker has ended.
+        let done = move || drop(events.send(finished));
+        let parked = Parked::new(executor.host.clone(), self.permit.clone(), identity, turn, done);
+        self.busy.insert(queue.key.clone(), Busy { work: Work::Turn(parked, kind), queue });
     }
 
     /// Carries out the outcome of a turn. Returns the entity if it still runs.
     fn settle(
         &mut self,
-        desk: &mut Desk<E>,
-        queue: &mut Queue<E>,
-        outcome: Outcome<E>,
+        executor: &mut Executor,
+        queue: &mut Queue,
+        outcome: Outcome,
         kind: Kind,
-    ) -> Option<E> {
-        let key = &queue.key;
+    ) -> Option<Box<dyn Instance>> {
+        let key = &*queue.key;
         let exit = match outcome {
             Outcome::Runs(entity, timers) => {
-                timers.into_iter().for_each(|change| desk.timers.change(self.number, key, change));
+                executor.timers.apply(self.number, &queue.key, timers);
                 if kind == Kind::First {
                     self.record(key, true);
                 }
@@ -288,19 +246,21 @@ impl<E: AsyncEntity> Shard<E> {
                 Exit::Stopped
             }
             Outcome::Failed(why) => {
-                desk.host.check_lease();
-                desk.host.failed(key, &why);
-                let remembered = self.remembered.iter_mut();
-                let is_known = |it: &&mut Remembered<_>| kind != Kind::First || it.has_failed(key);
-                remembered.filter(is_known).for_each(|it| it.fails(key));
-                desk.host.totals().lost += u64::from(kind == Kind::Arrive);
+                executor.host.check_lease();
+                executor.host.failed(key, &why);
+                if let Some(remembered) = &mut self.remembered
+                    && (kind != Kind::First || remembered.has_failed(key))
+                {
+                    remembered.fails(key);
+                }
+                executor.host.totals().lost += u64::from(kind == Kind::Arrive);
                 Exit::Failed(why)
             }
         };
-        if kind != Kind::Other && exit != Exit::Stopped && desk.timers.has(key) {
-            self.dormant.insert(key.clone(), ());
+        if kind != Kind::Other && exit != Exit::Stopped && executor.timers.has(key) {
+            self.dormant.insert(queue.key.clone(), ());
         } else {
-            contained::discard(desk.timers.take(key));
+            contained::discard(executor.timers.take(key));
         }
         if matches!(kind, Kind::First | Kind::Start) {
             // Each of the messages would repeat the start, and most likely its failure.
@@ -310,135 +270,141 @@ impl<E: AsyncEntity> Shard<E> {
     }
 
     /// Records that an entity starts or stops, if entities are remembered.
-    fn record(&mut self, key: &E::Key, runs: bool) {
-        self.remembered.iter_mut().for_each(|it| it.record(key, runs));
+    pub(super) fn record(&mut self, key: &dyn AnyKey, runs: bool) {
+        if let Some(remembered) = &mut self.remembered {
+            remembered.record(key, runs);
+        }
     }
 
     /// Ends the entities without a timer that were last used before this time of the worker's clock.
-    pub(super) fn passivate(&mut self, desk: &mut Desk<E>, before: NonZeroU64) {
-        let is_due = |key: &_, used| used <= before && !desk.timers.has(key);
-        let due = self.extract(usize::MAX, is_due);
-        desk.host.totals().passivated += due.len() as u64;
-        self.part(desk, due, Parting::Idle);
-        self.idle.shrink_to(2 * self.idle.len());
+    pub(super) fn passivate(&mut self, executor: &mut Executor, before: NonZeroU64) {
+        let mut is_due = |key: &dyn AnyKey, used| used <= before && !executor.timers.has(key);
+        let due = executor.idle.extract(self.number, self.epoch, &mut is_due);
+        executor.host.totals().passivated += due.len() as u64;
+        self.part(executor, due, Parting::Idle);
+        executor.idle.shrink(self.number);
         self.busy.shrink_to(2 * self.busy.len());
     }
 
     /// Ends the least recently used entities: one in 64, so that the search is shared.
-    pub(super) fn evict(&mut self, desk: &mut Desk<E>) {
-        let used = |cell: &mut Cell<Option<Idle<E>>>| cell.get_mut().as_ref().map(|idle| idle.used);
-        let mut times: Vec<_> = self.idle.values_mut().filter_map(used).collect();
-        let count = times.len().div_ceil(64);
-        let last = *times.select_nth_unstable(count - 1).1;
-        let evicted = self.extract(count, |_, used| used <= last);
-        desk.host.totals().evicted += evicted.len() as u64;
-        for (key, _) in &evicted {
-            let why = DeadLetterReason::Timer("its entity was evicted");
-            desk.host.report(key, desk.timers.take(key).len(), why);
-        }
-        self.part(desk, evicted, Parting::Evicted);
-    }
-
-    /// Removes at most `count` idle entities, chosen by their keys and their last uses.
-    fn extract(
-        &mut self,
-        count: usize,
-        mut is_chosen: impl FnMut(&E::Key, NonZeroU64) -> bool,
-    ) -> Vec<(E::Key, E)> {
-        let chosen = self.idle.extract_if(|key, cell| {
-            cell.get_mut().as_ref().is_some_and(|idle| is_chosen(key, idle.used))
+    pub(super) fn evict(&mut self, executor: &mut Executor) {
+        let mut times = Vec::new();
+        executor.idle.extract(self.number, self.epoch, &mut |_, used| {
+            times.push(used);
+            false
         });
-        chosen
-            .take(count)
-            .filter_map(|(key, cell)| Some((key, cell.into_inner()?.entity)))
-            .collect()
+        let mut left = times.len().div_ceil(64);
+        let last = *times.select_nth_unstable(left - 1).1;
+        let evicted = executor.idle.extract(self.number, self.epoch, &mut |_, used| {
+            let is_chosen = left > 0 && used <= last;
+            left -= usize::from(is_chosen);
+            is_chosen
+        });
+        executor.host.totals().evicted += evicted.len() as u64;
+        for entity in &evicted {
+            let why = DeadLetterReason::Timer("its entity was evicted");
+            executor.host.report(entity.key(), executor.timers.take(entity.key()).len(), why);
+        }
+        self.part(executor, evicted, Parting::Evicted);
     }
 
-    fn part(&mut self, desk: &mut Desk<E>, entities: Vec<(E::Key, E)>, why: Parting) {
-        for (key, entity) in entities {
-            self.run(desk, Queue::new(&desk.host, key), Hook::Part(entity, why));
+    fn part(&mut self, executor: &mut Executor, entities: Vec<Box<dyn Instance>>, why: Parting) {
+        for entity in entities {
+            executor.host.check_lease();
+            let key = entity.key().to_shared();
+            let polled = executor.call(entity, Hook::Stopped(why));
+            self.take_over(executor, key, polled);
         }
     }
 
     /// Makes the messages for an entity wait, because it is still on the previous holder.
-    pub(super) fn expect(&mut self, desk: &Desk<E>, key: E::Key) {
-        let queue = Queue::new(&desk.host, key.clone());
+    pub(super) fn expect(&mut self, executor: &Executor, key: SharedKey) {
+        let queue = Queue::new(&executor.host, key.clone());
         self.busy.insert(key, Busy { work: Work::Awaited(0), queue });
     }
 
-    pub(super) fn awaits(&self, key: &E::Key) -> bool {
+    pub(super) fn awaits(&self, key: &dyn AnyKey) -> bool {
         matches!(self.busy.get(key), Some(Busy { work: Work::Awaited(_), .. }))
     }
 
     /// Queues a message that the previous holder has accepted, before those that have come here.
-    pub(super) fn requeue(&mut self, desk: &Desk<E>, key: &E::Key, letter: Letter<E::Message>) {
+    pub(super) fn requeue(
+        &mut self,
+        executor: &Executor,
+        key: &dyn AnyKey,
+        message: BoxedMessage,
+        caller: Option<Caller>,
+    ) {
         let Some(Busy { work: Work::Awaited(count), queue }) = self.busy.get_mut(key) else {
-            return desk.host.refuse(key, [letter.message], DeadLetterReason::Unread(Exit::Killed));
+            return executor.host.refuse(key, [message], DeadLetterReason::Unread(Exit::Killed));
         };
-        queue.insert(*count, letter);
+        queue.insert(*count, message, Envelope::new(caller));
         *count += 1;
     }
 
     /// Takes in an entity of the previous holder. Without its state, it starts anew if it has work.
     pub(super) fn adopt(
         &mut self,
-        desk: &mut Desk<E>,
-        key: E::Key,
-        entity: Option<E>,
-        timers: Vec<Timer<E::Message>>,
+        executor: &mut Executor,
+        key: SharedKey,
+        entity: Option<Box<dyn Instance>>,
+        timers: Vec<Timer>,
     ) {
-        let is_remembered = self.remembered.as_ref().is_some_and(|it| !it.has_stopped(&key));
+        let is_remembered = self.remembered.as_ref().is_some_and(|it| !it.has_stopped(&*key));
         let has_work = is_remembered || !timers.is_empty();
         for timer in timers {
-            desk.timers.change(self.number, &key, TimerChange::Set(timer));
+            executor.timers.change(self.number, &key, TimerChange::Set(timer));
         }
         let awaited = self.busy.remove(&key).map(|busy| busy.queue);
-        let queue = awaited.unwrap_or_else(|| Queue::new(&desk.host, key));
+        let queue = awaited.unwrap_or_else(|| Queue::new(&executor.host, key));
         match entity {
-            Some(entity) => self.run(desk, queue, Hook::Arrive(entity)),
+            Some(entity) => {
+                executor.host.check_lease();
+                let polled = executor.call(entity, Hook::Arrived);
+                self.proceed(executor, queue, polled, Kind::Arrive);
+            }
             None if has_work || queue.len() > 0 => {
-                self.record(&queue.key, true);
-                self.run(desk, queue, Hook::Start);
+                self.record(&*queue.key, true);
+                self.restart(executor, queue);
             }
             None => {}
         }
     }
 
     /// Stops waiting for the previous holder. Returns the number of entities that have not come.
-    pub(super) fn give_up(&mut self, desk: &mut Desk<E>) -> usize {
+    pub(super) fn give_up(&mut self, executor: &mut Executor) -> usize {
         let awaited = self.busy.iter().filter(|(_, busy)| matches!(busy.work, Work::Awaited(_)));
         let keys: Vec<_> = awaited.map(|(key, _)| key.clone()).collect();
-        keys.into_iter().map(|key| self.adopt(desk, key, None, Vec::new())).count()
+        for key in &keys {
+            self.adopt(executor, key.clone(), None, Vec::new());
+        }
+        keys.len()
     }
 
     /// Takes all entities out. Nothing may be awaited.
-    pub(super) fn drain(
-        &mut self,
-    ) -> impl Iterator<Item = (E::Key, Departing<E>, Option<Queue<E>>)> {
-        for (key, busy) in &self.busy {
-            // The next holder does not learn how this start ends.
-            if let (Work::Turn(_, Kind::First), Some(remembered)) =
-                (&busy.work, &mut self.remembered)
-            {
-                remembered.record(key, true);
-            }
+    pub(super) fn drain(&mut self, executor: &mut Executor) -> Vec<Migrating> {
+        let mut entities = Vec::new();
+        let mut add = |key: SharedKey, activity, queue| {
+            entities.push(Migrating { timers: executor.timers.take(&*key), key, activity, queue });
+        };
+        for entity in executor.idle.extract(self.number, self.epoch, &mut |_, _| true) {
+            add(entity.key().to_shared(), Activity::Idle(entity), None);
         }
-        let idle = self.idle.drain();
-        let idle =
-            idle.filter_map(|(key, it)| Some((key, Departing::Idle(it.take()?.entity), None)));
-        let dormant = self.dormant.drain().map(|(key, ())| (key, Departing::Dormant, None));
-        idle.chain(dormant).chain(self.busy.drain().filter_map(
-            |(key, Busy { work, mut queue })| {
-                let Work::Turn(parked, _) = work else { return None };
-                queue.depart();
-                Some((key, Departing::Busy(parked), Some(queue)))
-            },
-        ))
-    }
-}
-
-impl<E: AsyncEntity> Drop for Shard<E> {
-    fn drop(&mut self) {
-        self.idle.drain().for_each(contained::discard);
+        executor.idle.shrink(self.number);
+        for (key, ()) in self.dormant.drain() {
+            add(key, Activity::Dormant, None);
+        }
+        for (key, Busy { work, mut queue }) in self.busy.drain() {
+            let Work::Turn(parked, kind) = work else { continue };
+            // The next holder does not learn how this start ends.
+            if kind == Kind::First
+                && let Some(remembered) = &mut self.remembered
+            {
+                remembered.record(&*key, true);
+            }
+            queue.depart();
+            add(key, Activity::Busy(parked), Some(queue));
+        }
+        entities
     }
 }

@@ -11,8 +11,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use umbel_actors::supervision::__private::contained;
 
-use super::AsyncEntity;
-use super::parcel::{self, PARCEL_BYTES_MAX, guarded};
+use super::encoding::{self, VALUE_BYTES_MAX, guarded};
+use super::key::{AnyKey, Key};
 
 /// The beginning of a state by order, with the version of its format. No RON begins like this.
 ///
@@ -20,28 +20,30 @@ use super::parcel::{self, PARCEL_BYTES_MAX, guarded};
 /// the RON, which may be empty.
 const BY_ORDER: &str = "%1 ";
 
+pub(super) const NO_CODEC: &str = "this node lacks the option `move_states`";
+
 const OTHER_LAYOUT: &str =
     "the state travels by the order of its fields, which differ on this node";
 
 /// The functions that encode and decode the state of an entity.
-pub(super) struct StateCodec<E: AsyncEntity> {
+pub(super) struct StateCodec<K, E> {
     pub(super) write: fn(&E) -> Result<String, String>,
     pub(super) read: fn(&str) -> Result<E, String>,
     /// The bare form by order, which nodes of all releases know.
-    pub(super) write_by_order: fn(&Keyed<E>) -> Result<Vec<u8>, String>,
-    pub(super) read_by_order: fn(&[u8]) -> Result<Keyed<E>, String>,
+    pub(super) write_bare: fn(&K, &E) -> Result<Vec<u8>, String>,
+    pub(super) read_bare: ReadBare<K, E>,
 }
 
-type Keyed<E> = (<E as AsyncEntity>::Key, E);
+type ReadBare<K, E> = fn(&[u8]) -> Result<(K, E), String>;
 
-impl<E: AsyncEntity + Serialize + DeserializeOwned> StateCodec<E> {
+impl<K: Key, E: Serialize + DeserializeOwned> StateCodec<K, E> {
     pub(super) fn new() -> Self {
         Self {
             // Both functions drop copies of the state, and the user's `Drop` may panic.
             write: |state| guarded(|| write(state)),
             read: |text| guarded(|| read(text)),
-            write_by_order: parcel::encode,
-            read_by_order: parcel::decode,
+            write_bare: |key, state| encoding::encode(&(key, state)),
+            read_bare: encoding::decode,
         }
     }
 }
@@ -52,14 +54,14 @@ pub(super) fn is_by_order(state: &str) -> bool {
 }
 
 /// Converts a state that travels by order to the bare form, which begins with its key.
-pub(super) fn bare(key: &impl Serialize, state: &str) -> Option<Vec<u8>> {
+pub(super) fn bare(key: &dyn AnyKey, state: &str) -> Option<Vec<u8>> {
     let (_, bytes, _) = split(state)?;
-    Some([parcel::encode(key).ok()?, bytes].concat())
+    Some([key.encode().ok()?, bytes].concat())
 }
 
 fn write<T: Serialize + DeserializeOwned>(state: &T) -> Result<String, String> {
     let written = guarded(|| ron::to_string(state));
-    let text = written.as_deref().ok().filter(|text| text.len() <= PARCEL_BYTES_MAX);
+    let text = written.as_deref().ok().filter(|text| text.len() <= VALUE_BYTES_MAX);
     let is_same = |copy: &T| digest::of_value(copy) == digest::of_value(state);
     let by_name = text.and_then(|text| guarded(|| ron::from_str::<T>(text)).ok());
     if by_name.as_ref().is_some_and(is_same) {
@@ -76,19 +78,19 @@ fn write<T: Serialize + DeserializeOwned>(state: &T) -> Result<String, String> {
     {
         return written;
     }
-    Ok(if head.len() + text.len() <= PARCEL_BYTES_MAX { head + text } else { head })
+    Ok(if head.len() + text.len() <= VALUE_BYTES_MAX { head + text } else { head })
 }
 
 /// Returns the form by order without its RON, and the copy that a receiver would read.
 fn write_by_order<T: Serialize + DeserializeOwned>(state: &T) -> Option<(String, T)> {
-    let bytes = parcel::encode(state).ok().filter(|it| 2 * it.len() < PARCEL_BYTES_MAX)?;
-    let copy = parcel::decode(&bytes).ok()?;
+    let bytes = encoding::encode(state).ok().filter(|it| 2 * it.len() < VALUE_BYTES_MAX)?;
+    let copy = encoding::decode(&bytes).ok()?;
     Some((format!("{BY_ORDER}{} {} ", digest::of_layout(&copy)?, hex::encode(bytes)), copy))
 }
 
 fn read<T: Serialize + DeserializeOwned>(state: &str) -> Result<T, String> {
     let Some((layout, bytes, text)) = split(state) else { return read_by_name(state) };
-    if let Ok(state) = parcel::decode(&bytes)
+    if let Ok(state) = encoding::decode(&bytes)
         && digest::of_layout(&state) == Some(layout)
     {
         return Ok(state);

@@ -5,16 +5,15 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::ser::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::time::Instant;
-use umbel_actors::RemoteMessage;
-use umbel_actors::codec::{self, EncodeError, Limits};
+use umbel_actors::codec::{self, EncodeError};
 use umbel_actors::supervision::__private::contained;
 
+use super::key::{AnyKey, SharedKey};
 use super::map::{Map, Seed};
-use super::queue::Letter;
-use super::{AsyncEntity, parcel};
+use super::message::{BoxedMessage, Decode, Envelope};
 
 /// The longest delay. An `Instant` cannot be arbitrarily far ahead.
 const DELAY_MAX: Duration = Duration::from_secs(30 * 365 * 86_400);
@@ -23,12 +22,12 @@ const DELAY_MAX: Duration = Duration::from_secs(30 * 365 * 86_400);
 const TICK_BYTES_MAX: usize = 1 << 20;
 
 /// The timers of all entities of a worker.
-pub(super) struct Timers<E: AsyncEntity> {
+pub(super) struct Timers {
     /// A number for each entity that has a timer. Keys need not be ordered, and may be large.
-    ids: Map<E::Key, u64>,
+    ids: Map<SharedKey, u64>,
     /// The position of each timer, by the number of its entity and its name.
     by_name: BTreeMap<(u64, String), Position>,
-    by_time: BTreeMap<Position, Scheduled<E>>,
+    by_time: BTreeMap<Position, Scheduled>,
     count: u64,
 }
 
@@ -36,27 +35,25 @@ pub(super) struct Timers<E: AsyncEntity> {
 type Position = (Instant, u64);
 
 /// A timer in a worker, with the shard and the key of its entity.
-struct Scheduled<E: AsyncEntity> {
+struct Scheduled {
     shard: u16,
-    key: E::Key,
-    timer: Timer<E::Message>,
+    key: SharedKey,
+    timer: Timer,
 }
 
 /// A timer outside a worker.
 #[derive(Serialize, Deserialize)]
-#[serde(bound(serialize = "M: Serialize", deserialize = "M: DeserializeOwned"))]
-pub(super) struct Timer<M> {
+pub(super) struct Timer {
     name: String,
     #[serde(with = "remaining")]
     due: Instant,
-    payload: Payload<M>,
+    payload: Payload,
 }
 
 #[derive(Serialize, Deserialize)]
-#[serde(bound(serialize = "M: Serialize", deserialize = "M: DeserializeOwned"))]
-enum Payload<M> {
+enum Payload {
     /// `None` if the message came from a version of the program that this one cannot read.
-    Once(#[serde(with = "apart")] Option<M>),
+    Once(Option<Content>),
     Every {
         period: Duration,
         encoded: Vec<u8>,
@@ -66,28 +63,47 @@ enum Payload<M> {
     },
 }
 
-/// A wish of an entity, which takes effect at the end of its turn.
-pub(super) enum TimerChange<M> {
-    Set(Timer<M>),
+/// The message of a timer. It moves as bytes of its own, so a node that cannot read it still reads the entity's state.
+enum Content {
+    Decoded(BoxedMessage),
+    /// The form in which the message arrives, until [`Timer::decode`].
+    Encoded(Vec<u8>),
+}
+
+/// A request of an entity, which takes effect at the end of its turn.
+pub(super) enum TimerChange {
+    Set(Timer),
     Cancel(String),
 }
 
-impl<M: RemoteMessage> Timer<M> {
-    pub(super) fn once(name: String, delay: Duration, message: M) -> Self {
-        Self { name, due: after(delay), payload: Payload::Once(Some(message)) }
+impl Timer {
+    pub(super) fn once(name: String, delay: Duration, message: BoxedMessage) -> Self {
+        Self { name, due: after(delay), payload: Payload::Once(Some(Content::Decoded(message))) }
     }
 
-    pub(super) fn every(name: String, period: Duration, message: &M) -> Result<Self, EncodeError> {
-        let (period, mut encoded) = (period.max(Duration::from_millis(1)), Vec::new());
+    pub(super) fn every(
+        name: String,
+        period: Duration,
+        message: &impl Serialize,
+    ) -> Result<Self, EncodeError> {
+        let period = period.max(Duration::from_millis(1));
+        let mut encoded = Vec::new();
         codec::encode(message, &mut encoded, TICK_BYTES_MAX)?;
         let payload = Payload::Every { period, encoded, tick: Weak::new() };
         Ok(Self { name, due: after(period), payload })
     }
+
+    /// Decodes the message of a timer that has arrived.
+    pub(super) fn decode(&mut self, decode: Decode) {
+        if let Payload::Once(Some(Content::Encoded(bytes))) = &self.payload {
+            self.payload = Payload::Once(decode(bytes).ok().map(Content::Decoded));
+        }
+    }
 }
 
-impl<M> TimerChange<M> {
+impl TimerChange {
     /// Applies changes to the timers of an entity that has left its worker.
-    pub(super) fn apply(changes: Vec<Self>, timers: &mut Vec<Timer<M>>) {
+    pub(super) fn apply(changes: Vec<Self>, timers: &mut Vec<Timer>) {
         if changes.is_empty() {
             return;
         }
@@ -105,7 +121,7 @@ impl<M> TimerChange<M> {
     }
 }
 
-impl<E: AsyncEntity> Timers<E> {
+impl Timers {
     pub(super) fn new(seed: Seed) -> Self {
         Self {
             ids: Map::with_hasher(seed),
@@ -120,17 +136,24 @@ impl<E: AsyncEntity> Timers<E> {
         self.by_time.first_key_value().map(|((due, _), _)| *due)
     }
 
-    pub(super) fn has(&self, key: &E::Key) -> bool {
+    pub(super) fn has(&self, key: &dyn AnyKey) -> bool {
         self.ids.contains_key(key)
     }
 
-    pub(super) fn change(&mut self, shard: u16, key: &E::Key, change: TimerChange<E::Message>) {
+    pub(super) fn apply(&mut self, shard: u16, key: &SharedKey, changes: Vec<TimerChange>) {
+        for change in changes {
+            self.change(shard, key, change);
+        }
+    }
+
+    pub(super) fn change(&mut self, shard: u16, key: &SharedKey, change: TimerChange) {
         let replaced = match change {
-            TimerChange::Cancel(name) => self.forget(key, name),
+            TimerChange::Cancel(name) => self.forget(&**key, name),
             TimerChange::Set(timer) => {
                 self.count += 1;
                 let id = *self.ids.entry(key.clone()).or_insert(self.count);
-                let (name, position) = (timer.name.clone(), (timer.due, self.count));
+                let name = timer.name.clone();
+                let position = (timer.due, self.count);
                 self.by_time.insert(position, Scheduled { shard, key: key.clone(), timer });
                 self.by_name.insert((id, name), position)
             }
@@ -139,7 +162,7 @@ impl<E: AsyncEntity> Timers<E> {
     }
 
     /// Removes and returns all timers of an entity, in the order of their times.
-    pub(super) fn take(&mut self, key: &E::Key) -> Vec<Timer<E::Message>> {
+    pub(super) fn take(&mut self, key: &dyn AnyKey) -> Vec<Timer> {
         let Some(id) = self.ids.remove(key) else { return Vec::new() };
         let names = self.by_name.extract_if(names_of(id), |_, _| true);
         let mut positions: Vec<_> = names.map(|(_, position)| position).collect();
@@ -147,37 +170,45 @@ impl<E: AsyncEntity> Timers<E> {
         positions.iter().filter_map(|position| Some(self.by_time.remove(position)?.timer)).collect()
     }
 
-    /// Fires the earliest timer if it is due. There is no letter if the last tick is still queued.
-    pub(super) fn fire(&mut self, now: Instant) -> Option<Fired<E>> {
+    /// Fires the earliest timer if it is due.
+    pub(super) fn fire(&mut self, now: Instant, decode: Decode) -> Option<Fired> {
         let first = self.by_time.first_entry().filter(|first| first.key().0 <= now)?;
         let Scheduled { shard, key, timer: Timer { name, due, payload } } = first.remove();
-        let letter = match payload {
+        let firing = match payload {
             Payload::Once(message) => {
-                self.forget(&key, name);
-                Some(message.map(|it| Letter::new(it, None)).ok_or(()))
+                self.forget(&*key, name);
+                match message {
+                    Some(Content::Decoded(message)) => {
+                        Firing::Message(message, Envelope::new(None))
+                    }
+                    _ => Firing::Undecodable,
+                }
             }
             Payload::Every { period, encoded, tick } => {
                 let is_taken = tick.strong_count() == 0;
                 let token = tick.upgrade().unwrap_or_default();
                 let tick = Arc::downgrade(&token);
-                let letter = is_taken.then(|| {
-                    let message = contained::run(|| codec::decode(&encoded, Limits::default()));
-                    let message = message.map_err(drop)?.map_err(drop)?;
-                    Ok(Letter { _tick: Some(token), ..Letter::new(message, None) })
-                });
+                let firing = match is_taken.then(|| decode(&encoded)) {
+                    Some(Ok(message)) => Firing::Message(
+                        message,
+                        Envelope { _tick: Some(token), ..Envelope::new(None) },
+                    ),
+                    Some(Err(_)) => Firing::Undecodable,
+                    None => Firing::Skipped,
+                };
                 // Ticks that were missed are left out.
                 let next = due + period.min(DELAY_MAX);
                 let due = if next > now { next } else { after(period) };
                 let payload = Payload::Every { period, encoded, tick };
                 self.change(shard, &key, TimerChange::Set(Timer { name, due, payload }));
-                letter
+                firing
             }
         };
-        Some(Fired { shard, key, letter })
+        Some(Fired { shard, key, firing })
     }
 
     /// Removes the name of a timer, and returns its position.
-    fn forget(&mut self, key: &E::Key, name: String) -> Option<Position> {
+    fn forget(&mut self, key: &dyn AnyKey, name: String) -> Option<Position> {
         let id = *self.ids.get(key)?;
         let position = self.by_name.remove(&(id, name))?;
         if self.by_name.range(names_of(id)).next().is_none() {
@@ -193,11 +224,18 @@ fn names_of(id: u64) -> Range<(u64, String)> {
 }
 
 /// A timer that was due.
-pub(super) struct Fired<E: AsyncEntity> {
+pub(super) struct Fired {
     pub(super) shard: u16,
-    pub(super) key: E::Key,
-    /// An error if the message cannot be decoded.
-    pub(super) letter: Option<Result<Letter<E::Message>, ()>>,
+    pub(super) key: SharedKey,
+    pub(super) firing: Firing,
+}
+
+/// The result of a timer.
+pub(super) enum Firing {
+    Message(BoxedMessage, Envelope),
+    Undecodable,
+    /// The last tick is still in the queue.
+    Skipped,
 }
 
 /// Returns the time after a delay of any length.
@@ -205,31 +243,23 @@ pub(super) fn after(delay: Duration) -> Instant {
     Instant::now() + delay.min(DELAY_MAX)
 }
 
-/// Encodes a message as bytes of its own. A node that cannot read it still reads the entity's state.
-mod apart {
-    use serde::ser::Error as _;
-    use serde::{Deserializer, Serializer};
-
-    use super::*;
-
-    pub(super) fn serialize<M: Serialize, S: Serializer>(
-        message: &Option<M>,
-        to: S,
-    ) -> Result<S::Ok, S::Error> {
-        message.as_ref().map(parcel::encode).transpose().map_err(S::Error::custom)?.serialize(to)
+impl Serialize for Content {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Decoded(message) => message.encode().map_err(S::Error::custom)?.serialize(to),
+            Self::Encoded(bytes) => bytes.serialize(to),
+        }
     }
+}
 
-    pub(super) fn deserialize<'de, M: DeserializeOwned, D: Deserializer<'de>>(
-        from: D,
-    ) -> Result<Option<M>, D::Error> {
-        Ok(Option::<Vec<u8>>::deserialize(from)?.and_then(|bytes| parcel::decode(&bytes).ok()))
+impl<'de> Deserialize<'de> for Content {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        Vec::deserialize(from).map(Self::Encoded)
     }
 }
 
 /// Encodes an instant as the time that remains, because nodes share no clock.
 mod remaining {
-    use serde::{Deserializer, Serializer};
-
     use super::*;
 
     pub(super) fn serialize<S: Serializer>(due: &Instant, to: S) -> Result<S::Ok, S::Error> {

@@ -8,126 +8,91 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::{join_all, select};
+use futures_util::future::{BoxFuture, join_all, select};
 use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 use umbel_actors::__private::owned::{LEASE_LOST, Lease};
-use umbel_actors::__private::task::spawn;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::supervision::__private::chain;
 use umbel_actors::supervision::__private::contained::{self, Contained};
 
+use super::gates::Identity;
 use super::host::Host;
-use super::map::sender_of;
-use super::timers::TimerChange;
-use super::{AsyncEntity, EntityContext, EntityError, Parting};
+use super::instance::{Effects, EntityError, Hook, Instance, Outcome, Parting, Turn};
 
 /// Time after which a hook `stopped` no longer keeps others waiting. It may be waiting for one of them.
 const PERMIT_TIME_MAX: Duration = Duration::from_secs(1);
 
-tokio::task_local! {
-    /// The entity whose turn this task runs. A handle has no other way to know its caller.
-    static RUNNING: Identity;
+/// A turn after its first poll.
+pub(super) enum Polled {
+    Ended(Outcome),
+    /// The turn must be [parked](Parked::new).
+    Waits(Identity, Turn),
 }
-
-/// An entity of this node: the address of its type's gates, and the hash of its key.
-pub(super) type Identity = (usize, u64);
-
-/// A turn that handles no message.
-pub(super) enum Hook<E> {
-    Start,
-    Arrive(E),
-    Part(E, Parting),
-}
-
-/// The state of an entity after a turn.
-pub(super) enum Outcome<E: AsyncEntity> {
-    Runs(E, Vec<TimerChange<E::Message>>),
-    Ended(Parting),
-    Failed(String),
-}
-
-/// The output of a turn. It hands the host back, so that the next turn need not count a reference.
-pub(super) type Output<E> = (Outcome<E>, Arc<Host<E>>);
 
 /// A turn that waits, on a task of its own. Dropping it cancels the turn.
-pub(super) struct Parked<E: AsyncEntity> {
-    outcome: oneshot::Receiver<Outcome<E>>,
+pub(super) struct Parked {
+    outcome: oneshot::Receiver<Outcome>,
     _task: AbortOnDropHandle<()>,
 }
 
-/// Returns the entity whose turn has waited, and is running on this task.
-pub(super) fn running() -> Option<Identity> {
-    RUNNING.try_with(|identity| *identity).ok()
+/// Returns the memory for a turn. It allocates nothing yet.
+pub(super) fn vacant() -> Turn {
+    Turn::new(pending())
 }
 
-/// Has an entity handle a message.
-pub(super) async fn handle<E: AsyncEntity>(
-    host: Arc<Host<E>>,
-    key: E::Key,
-    epoch: u64,
-    entity: E,
-    message: E::Message,
-) -> Output<E> {
-    let (mut entity, mut context) =
-        (Contained::new(entity), EntityContext::new(&host, &key, epoch));
-    let outcome = match entity.handle(message, &mut context).await {
-        Ok(()) if context.waits.get_mut().is_empty() && !context.stops => {
-            Outcome::Runs(entity.into_inner(), context.timers.into_inner())
-        }
-        Ok(()) => Box::pin(conclude(entity, context)).await,
-        Err(why) => Outcome::Failed(text(why)),
-    };
-    (outcome, host)
+/// Polls a turn for the first time. One that has ended leaves its memory for the next turn.
+#[inline]
+pub(super) fn begin(host: &Host, entity: Identity, turn: &mut Turn) -> Polled {
+    match poll(host, entity, turn, &mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(outcome) => Polled::Ended(outcome),
+        Poll::Pending => Polled::Waits(entity, std::mem::replace(turn, vacant())),
+    }
+}
+
+/// Polls a turn. A panic ends only its entity.
+#[inline]
+fn poll(host: &Host, entity: Identity, turn: &mut Turn, cx: &mut Context<'_>) -> Poll<Outcome> {
+    let failed = |why| Poll::Ready(Outcome::Failed(format!("panicked: {why}")));
+    host.guests.run(entity.0, || turn.poll(cx)).unwrap_or_else(failed)
 }
 
 /// Runs a hook of an entity.
-pub(super) async fn hook<E: AsyncEntity>(
-    host: Arc<Host<E>>,
-    key: E::Key,
-    epoch: u64,
-    hook: Hook<E>,
-) -> Output<E> {
-    let mut context = EntityContext::new(&host, &key, epoch);
-    let outcome = async move {
-        let entity = match hook {
-            Hook::Start => Contained::new(E::start(&mut context).await?),
-            Hook::Arrive(entity) => {
-                let mut entity = Contained::new(entity);
-                (context.host.options.prepare)(&mut entity);
-                entity.arrived(&mut context).await?;
-                entity
-            }
-            Hook::Part(entity, why) => {
-                return Ok(Box::pin(part(Contained::new(entity), why, context)).await);
-            }
-        };
-        Ok(conclude(entity, context).await)
-    };
-    (outcome.await.unwrap_or_else(|why| Outcome::Failed(text(why))), host)
+pub(super) async fn hook(mut entity: Box<dyn Instance>, hook: Hook) -> Outcome {
+    let mut effects = Effects::default();
+    if let Hook::Stopped(why) = hook {
+        return Box::pin(part(entity, why, effects)).await;
+    }
+    let result = entity.call(hook, &mut effects).await;
+    if result.is_ok() && !effects.prolong_turn() {
+        return effects.into_outcome(entity);
+    }
+    conclude(entity, result, effects).await
 }
 
-/// Runs the waits of a turn, and stops the entity if it has asked for that.
-async fn conclude<E: AsyncEntity>(
-    mut entity: Contained<E>,
-    mut context: EntityContext<'_, E>,
-) -> Outcome<E> {
-    finish_waits(&mut *entity, &mut context).await;
-    if context.stops {
-        return Box::pin(part(entity, Parting::Stopped, context)).await;
-    }
-    Outcome::Runs(entity.into_inner(), context.timers.into_inner())
+/// Ends a turn whose method has returned: runs its waits, and stops the entity if it has asked for that.
+pub(super) fn conclude(
+    mut entity: Box<dyn Instance>,
+    result: ActorResult,
+    mut effects: Effects,
+) -> BoxFuture<'static, Outcome> {
+    Box::pin(async move {
+        if let Err(why) = result {
+            return Outcome::Failed(text(why));
+        }
+        finish_waits(&mut *entity, &mut effects).await;
+        if effects.stops {
+            return Box::pin(part(entity, Parting::Stopped, effects)).await;
+        }
+        effects.into_outcome(entity)
+    })
 }
 
 /// Runs the hook `stopped`. Only an entity that moves outlives it.
-async fn part<E: AsyncEntity>(
-    mut entity: Contained<E>,
-    why: Parting,
-    mut context: EntityContext<'_, E>,
-) -> Outcome<E> {
-    let host = context.host;
+async fn part(mut entity: Box<dyn Instance>, why: Parting, mut effects: Effects) -> Outcome {
+    let host = entity.host().clone();
     let permit = match host.partings.try_acquire() {
         _ if why == Parting::Stopped => None,
         Ok(permit) => Some(permit),
@@ -139,31 +104,29 @@ async fn part<E: AsyncEntity>(
         pending().await
     };
     // `select!` would count against the task's budget, and so make a hook wait that need not.
-    let stopped = {
-        let hook = pin!(entity.stopped(why, &mut context));
-        select(hook, pin!(yield_permit)).await.factor_first().0
-    };
+    let hook = entity.call(Hook::Stopped(why), &mut effects);
+    let stopped = select(hook, pin!(yield_permit)).await.factor_first().0;
     if let Err(error) = stopped {
         host.totals().failed_partings +=
             u64::from(matches!(why, Parting::Moving | Parting::Leaving));
-        host.failed(context.key(), &format!("in its hook `stopped`: {}", text(error)));
+        host.failed(entity.key(), &format!("in its hook `stopped`: {}", text(error)));
     }
-    finish_waits(&mut *entity, &mut context).await;
+    finish_waits(&mut *entity, &mut effects).await;
     match why {
-        Parting::Moving if context.stops => Outcome::Ended(Parting::Stopped),
-        Parting::Moving => Outcome::Runs(entity.into_inner(), context.timers.into_inner()),
+        Parting::Moving if effects.stops => Outcome::Ended(Parting::Stopped),
+        Parting::Moving => effects.into_outcome(entity),
         why => Outcome::Ended(why),
     }
 }
 
-async fn finish_waits<E: AsyncEntity>(entity: &mut E, context: &mut EntityContext<'_, E>) {
-    if !context.waits.get_mut().is_empty() {
+async fn finish_waits(entity: &mut dyn Instance, effects: &mut Effects) {
+    if !effects.waits.get_mut().is_empty() {
         // The work may compute for long, so it must leave the worker first.
         tokio::task::yield_now().await;
     }
-    while !context.waits.get_mut().is_empty() {
-        for then in join_all(std::mem::take(context.waits.get_mut())).await {
-            then(entity, context);
+    while !effects.waits.get_mut().is_empty() {
+        for then in join_all(std::mem::take(effects.waits.get_mut())).await {
+            then(entity, effects);
         }
     }
 }
@@ -174,62 +137,38 @@ fn text(why: EntityError) -> String {
     text
 }
 
-/// Polls a turn. A panic ends only its entity.
-#[inline]
-fn poll<E: AsyncEntity>(
-    host: &Arc<Host<E>>,
-    sender: u64,
-    turn: &mut (impl Future<Output = Output<E>> + Unpin),
-    cx: &mut Context<'_>,
-) -> Poll<Output<E>> {
-    let failed = |why| Poll::Ready((Outcome::Failed(format!("panicked: {why}")), host.clone()));
-    host.guests.run(sender, || turn.poll_unpin(cx)).unwrap_or_else(failed)
-}
-
-/// Polls a turn for the first time. If it waits, it must be [parked](Parked::new).
-#[inline]
-pub(super) fn begin<E: AsyncEntity>(
-    host: &Arc<Host<E>>,
-    sender: u64,
-    turn: &mut (impl Future<Output = Output<E>> + Unpin),
-) -> Poll<Output<E>> {
-    poll(host, sender, turn, &mut Context::from_waker(Waker::noop()))
-}
-
-impl<E: AsyncEntity> Parked<E> {
+impl Parked {
     /// Runs the rest of a turn while the node's lease and the shard's `permit` are valid, and then calls `done`.
     pub(super) fn new(
-        (host, permit): (&Arc<Host<E>>, &Arc<Lease>),
-        key: &E::Key,
-        turn: impl Future<Output = Output<E>> + Send + Unpin + 'static,
+        host: Arc<Host>,
+        permit: Arc<Lease>,
+        entity: Identity,
+        turn: Turn,
         done: impl FnOnce() + Send + 'static,
     ) -> Self {
-        let identity = host.entities.identity(key);
-        let as_sender = sender_of(key);
-        let (host, permit, mut turn) = (host.clone(), permit.clone(), Contained::new(turn));
+        let mut turn = Contained::new(turn);
         let (sender, outcome) = oneshot::channel();
         let rest = poll_fn(move |cx| {
             if !(host.lease.is_valid() && permit.is_valid()) {
                 return Poll::Ready(Outcome::Failed(LEASE_LOST.to_owned()));
             }
-            poll(&host, as_sender, &mut *turn, cx).map(|(outcome, _)| outcome)
+            poll(&host, entity, &mut turn, cx)
         });
         let task = async move {
             if sender.send(rest.await).is_ok() {
                 done();
             }
         };
-        let task = spawn(Box::pin(RUNNING.scope(identity, task).in_current_span()));
-        Self { outcome, _task: AbortOnDropHandle::new(task) }
+        Self { outcome, _task: AbortOnDropHandle::new(tokio::spawn(task.in_current_span())) }
     }
 
     /// Returns the outcome if the turn has ended.
-    pub(super) fn try_finish(&mut self) -> Option<Outcome<E>> {
+    pub(super) fn try_finish(&mut self) -> Option<Outcome> {
         self.outcome.try_recv().ok()
     }
 
     /// Waits for the end of the turn.
-    pub(super) async fn finish(mut self) -> Outcome<E> {
+    pub(super) async fn finish(mut self) -> Outcome {
         (&mut self.outcome).await.unwrap_or_else(|_| Outcome::Failed("cancelled".to_owned()))
     }
 }

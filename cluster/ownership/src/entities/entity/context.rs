@@ -3,33 +3,36 @@
 use std::fmt;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use umbel_actors::System;
 use umbel_actors::codec::EncodeError;
 
-use super::host::Host;
-use super::timers::{Timer, TimerChange};
+use super::activation::{Activation, Environment};
 use super::{AsyncEntity, Entities};
-
-/// The rest of an entity's work, after a wait.
-type Continuation<E> = Box<dyn FnOnce(&mut E, &mut EntityContext<'_, E>) + Send>;
+use crate::entities::instance::{Continuation, Effects};
+use crate::entities::timers::{Timer, TimerChange};
 
 /// An entity's access to itself and its node.
 pub struct EntityContext<'a, E: AsyncEntity> {
-    pub(super) host: &'a Host<E>,
+    environment: &'a Environment<E>,
     key: &'a E::Key,
     epoch: u64,
-    /// This and `timers` are never locked. They only make the context `Sync`, so that an `async` method can
-    /// take it by a shared reference.
-    pub(super) waits: Mutex<Vec<BoxFuture<'static, Continuation<E>>>>,
-    pub(super) timers: Mutex<Vec<TimerChange<E::Message>>>,
-    pub(super) stops: bool,
+    effects: &'a mut Effects,
 }
 
 impl<'a, E: AsyncEntity> EntityContext<'a, E> {
-    pub(super) fn new(host: &'a Host<E>, key: &'a E::Key, epoch: u64) -> Self {
-        Self { host, key, epoch, waits: Mutex::default(), timers: Mutex::default(), stops: false }
+    pub(super) fn new(
+        environment: &'a Environment<E>,
+        key: &'a E::Key,
+        epoch: u64,
+        effects: &'a mut Effects,
+    ) -> Self {
+        Self { environment, key, epoch, effects }
+    }
+
+    pub(super) fn prepare(&self, entity: &mut E) {
+        if let Some(prepare) = &self.environment.options.prepare {
+            prepare(entity);
+        }
     }
 
     /// Returns the key of the entity.
@@ -48,19 +51,19 @@ impl<'a, E: AsyncEntity> EntityContext<'a, E> {
     /// Returns the system of the entity's node.
     #[must_use]
     pub fn system(&self) -> &'a System {
-        self.host.system()
+        self.environment.host.system()
     }
 
     /// Returns the value of [`EntityOptions::with_resources`](super::EntityOptions::with_resources).
     #[must_use]
     pub fn resources(&self) -> &'a E::Resources {
-        &self.host.options.resources
+        &self.environment.options.resources
     }
 
     /// Returns the handle to all entities of this name, on any node.
     #[must_use]
     pub fn entities(&self) -> &'a Entities<E> {
-        &self.host.entities
+        &self.environment.entities
     }
 
     /// Sends a message to this entity after `delay`. Replaces the entity's timer of the same name.
@@ -68,7 +71,8 @@ impl<'a, E: AsyncEntity> EntityContext<'a, E> {
     /// A timer goes along in a planned move, and ends when the entity stops or fails. An entity with
     /// a timer is not passivated.
     pub fn send_after(&mut self, name: impl Into<String>, delay: Duration, message: E::Message) {
-        self.timers.get_mut().push(TimerChange::Set(Timer::once(name.into(), delay, message)));
+        let timer = Timer::once(name.into(), delay, Box::new(message));
+        self.effects.timers.get_mut().push(TimerChange::Set(timer));
     }
 
     /// Sends a copy of a message to this entity in each period, for the first time after one period.
@@ -82,13 +86,14 @@ impl<'a, E: AsyncEntity> EntityContext<'a, E> {
         period: Duration,
         message: E::Message,
     ) -> Result<(), EncodeError> {
-        self.timers.get_mut().push(TimerChange::Set(Timer::every(name.into(), period, &message)?));
+        let timer = Timer::every(name.into(), period, &message)?;
+        self.effects.timers.get_mut().push(TimerChange::Set(timer));
         Ok(())
     }
 
     /// Ends the timer of this name, if there is one. A message that is already in the queue stays.
     pub fn cancel_timer(&mut self, name: impl Into<String>) {
-        self.timers.get_mut().push(TimerChange::Cancel(name.into()));
+        self.effects.timers.get_mut().push(TimerChange::Cancel(name.into()));
     }
 
     /// Runs `work` after this call, and then passes its result to `then`. The entity handles no message
@@ -102,16 +107,19 @@ impl<'a, E: AsyncEntity> EntityContext<'a, E> {
     ) where
         W: Future<Output: Send> + Send + 'static,
     {
-        self.waits.get_mut().push(Box::pin(async move {
+        self.effects.waits.get_mut().push(Box::pin(async move {
             let output = work.await;
-            let then: Continuation<E> = Box::new(|entity, context| then(entity, output, context));
+            let then: Continuation = Box::new(|entity, effects| {
+                let (state, mut context) = Activation::of(entity).split(effects);
+                then(state, output, &mut context);
+            });
             then
         }));
     }
 
     /// Ends the entity after this call and its waits. The next message starts it anew.
     pub fn stop(&mut self) {
-        self.stops = true;
+        self.effects.stops = true;
     }
 }
 

@@ -1,32 +1,24 @@
 //! The options of a type of entities.
 
 use std::fmt;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use umbel_actors::MAILBOX_CAPACITY;
-use umbel_grants::SHARDS_MAX;
 
-use super::remembered::{AnyKeyStore, KeyStore};
-use super::state::StateCodec;
 use super::{AsyncEntity, Entity};
+use crate::entities::remembered::{self, KeyStore};
+use crate::entities::settings::Settings;
+use crate::entities::state::StateCodec;
 use crate::error::OwnershipError;
 
 /// The options of a type of entities. Use the same ones on every node.
 #[must_use]
 pub struct EntityOptions<E: AsyncEntity> {
     pub(super) resources: E::Resources,
-    pub(super) queue_capacity: usize,
-    pub(super) finish_within: Duration,
-    pub(super) shards: u16,
-    pub(super) workers: u16,
-    pub(super) idle_max: Duration,
-    pub(super) entities_max: usize,
-    pub(super) prepare: Box<Prepare<E>>,
-    pub(super) codec: Option<StateCodec<E>>,
-    pub(super) store: Option<Arc<dyn AnyKeyStore<E::Key>>>,
+    pub(in crate::entities) settings: Settings,
+    pub(super) prepare: Option<Box<Prepare<E>>>,
+    pub(super) codec: Option<StateCodec<E::Key, E>>,
 }
 
 type Prepare<E> = dyn Fn(&mut E) + Send + Sync;
@@ -42,43 +34,32 @@ impl<E: AsyncEntity> EntityOptions<E> {
 
     /// Returns the defaults, for entities that share `resources` on this node.
     pub fn with_resources(resources: E::Resources) -> Self {
-        Self {
-            resources,
-            queue_capacity: MAILBOX_CAPACITY,
-            finish_within: Duration::from_secs(30),
-            shards: 256,
-            workers: 1,
-            idle_max: Duration::from_secs(120),
-            entities_max: 1_000_000,
-            prepare: Box::new(|_| {}),
-            codec: None,
-            store: None,
-        }
+        Self { resources, settings: Settings::default(), prepare: None, codec: None }
     }
 
     /// Sets the number of groups in which the entities move: a power of two up to 4,096. It can never
     /// change for a name. Choose at least ten for each node. Default: 256.
     pub fn shards(self, shards: u16) -> Self {
-        Self { shards, ..self }
+        Self { settings: Settings { shards, ..self.settings }, ..self }
     }
 
     /// Sets the number of actors that run the entities on this node, and so of the cores that they can
     /// use. One is fastest for short handlers, because messages arrive in batches. Default: 1.
     pub fn workers(self, workers: u16) -> Self {
-        Self { workers, ..self }
+        Self { settings: Settings { workers, ..self.settings }, ..self }
     }
 
     /// Sets the time without a message after which an entity is dropped, from 1 s on. That happens up
     /// to a quarter later. `Duration::MAX` keeps entities. Default: 2 minutes.
     pub fn passivate_after(self, idle_max: Duration) -> Self {
-        Self { idle_max, ..self }
+        Self { settings: Settings { idle_max, ..self.settings }, ..self }
     }
 
     /// Sets the number of entities on this node above which the least recently used ones of the largest
     /// shard are evicted. Remembered entities are not: messages for new keys become dead letters instead.
     /// Default: 1,000,000.
     pub fn entities_max(self, entities_max: usize) -> Self {
-        Self { entities_max, ..self }
+        Self { settings: Settings { entities_max, ..self.settings }, ..self }
     }
 
     /// Calls `prepare` for each [`Entity`] that starts on this node or moves to it, before all its methods.
@@ -88,19 +69,19 @@ impl<E: AsyncEntity> EntityOptions<E> {
     where
         E: Entity,
     {
-        Self { prepare: Box::new(prepare), ..self }
+        Self { prepare: Some(Box::new(prepare)), ..self }
     }
 
     /// Sets the number of messages in one entity's queue from which its senders wait. Messages that are
     /// already on their way still join the queue. Default: 1,024.
     pub fn queue_capacity(self, queue_capacity: usize) -> Self {
-        Self { queue_capacity, ..self }
+        Self { settings: Settings { queue_capacity, ..self.settings }, ..self }
     }
 
     /// Sets the time in which a moving entity must finish its turn and its hook `stopped`. Otherwise it
     /// starts anew on the next holder, with its queue. Other entities do not wait for it. Default: 30 s.
     pub fn finish_within(self, finish_within: Duration) -> Self {
-        Self { finish_within, ..self }
+        Self { settings: Settings { finish_within, ..self.settings }, ..self }
     }
 
     /// Sends the states along in planned moves: when a node leaves, and when shards are rebalanced.
@@ -122,25 +103,13 @@ impl<E: AsyncEntity> EntityOptions<E> {
     /// without a message, 10,000 a second. They are neither passivated nor evicted, and they restart
     /// after a failure, with a delay that grows from 1 s to 30 s.
     pub fn remember(self, store: impl KeyStore<E::Key>) -> Self {
-        Self { store: Some(Arc::new(store)), ..self }
+        let store = Some(remembered::erase(store));
+        Self { settings: Settings { store, ..self.settings }, ..self }
     }
 
     /// Checks the options, and returns the number of shards.
     pub(crate) fn check(&self) -> Result<u16, OwnershipError> {
-        let (what, rule) = if !self.shards.is_power_of_two() || self.shards > SHARDS_MAX {
-            ("`shards`", "choose a power of two up to 4096")
-        } else if !(1..=self.shards).contains(&self.workers) {
-            ("`workers`", "choose from 1 to the number of shards")
-        } else if self.idle_max < Duration::from_secs(1) {
-            ("`passivate_after`", "choose at least 1s")
-        } else if self.entities_max < self.workers.into() {
-            ("`entities_max`", "choose at least 1 for each worker")
-        } else if self.queue_capacity == 0 {
-            ("`queue_capacity`", "choose at least 1")
-        } else {
-            return Ok(self.shards);
-        };
-        Err(OwnershipError::invalid(what, rule))
+        self.settings.check()
     }
 }
 
@@ -153,12 +122,12 @@ impl<E: AsyncEntity<Resources: Default>> Default for EntityOptions<E> {
 impl<E: AsyncEntity> fmt::Debug for EntityOptions<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EntityOptions")
-            .field("shards", &self.shards)
-            .field("workers", &self.workers)
-            .field("passivate_after", &self.idle_max)
-            .field("entities_max", &self.entities_max)
-            .field("queue_capacity", &self.queue_capacity)
-            .field("finish_within", &self.finish_within)
+            .field("shards", &self.settings.shards)
+            .field("workers", &self.settings.workers)
+            .field("passivate_after", &self.settings.idle_max)
+            .field("entities_max", &self.settings.entities_max)
+            .field("queue_capacity", &self.settings.queue_capacity)
+            .field("finish_within", &self.settings.finish_within)
             .finish_non_exhaustive()
     }
 }

@@ -1,0 +1,165 @@
+//! The calls of an entity's methods.
+
+use std::any::Any;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use umbel_actors::simple::ActorResult;
+use umbel_actors::supervision::__private::contained::Contained;
+
+use super::{AsyncEntity, Entities, EntityContext, EntityOptions};
+use crate::entities::host::Host;
+use crate::entities::instance::{Effects, Hook, Instance, Outcome, Turn};
+use crate::entities::key::AnyKey;
+use crate::entities::message::Next;
+use crate::entities::state::NO_CODEC;
+use crate::entities::turn;
+
+const ONE_TYPE: &str = "a worker runs one type of entities";
+
+const STARTED: &str = "an entity has a state after its start";
+
+/// An entity that is not idle, with everything that its context needs.
+pub(in crate::entities) struct Activation<E: AsyncEntity> {
+    environment: Arc<Environment<E>>,
+    key: E::Key,
+    epoch: u64,
+    state: Option<Contained<E>>,
+}
+
+/// The values that all entities of one worker share.
+pub(in crate::entities) struct Environment<E: AsyncEntity> {
+    pub(in crate::entities) host: Arc<Host>,
+    pub(in crate::entities) entities: Entities<E>,
+    pub(in crate::entities) options: Arc<EntityOptions<E>>,
+}
+
+/// The source of a worker's activations. It reuses the last one, so that a turn needs no allocation.
+pub(in crate::entities) struct Activator<E: AsyncEntity> {
+    environment: Arc<Environment<E>>,
+    spare: Option<Box<Activation<E>>>,
+}
+
+impl<E: AsyncEntity> Activation<E> {
+    pub(super) fn of(entity: &mut dyn Instance) -> &mut Self {
+        <dyn Any>::downcast_mut(entity).expect(ONE_TYPE)
+    }
+
+    /// Returns the two arguments of a method.
+    #[inline]
+    pub(super) fn split<'a>(
+        &'a mut self,
+        effects: &'a mut Effects,
+    ) -> (&'a mut E, EntityContext<'a, E>) {
+        let context = EntityContext::new(&self.environment, &self.key, self.epoch, effects);
+        (self.state.as_mut().expect(STARTED), context)
+    }
+
+    /// Has the entity handle a message.
+    pub(in crate::entities) async fn run(mut self: Box<Self>, message: E::Message) -> Outcome {
+        let mut effects = Effects::default();
+        let (state, mut context) = self.split(&mut effects);
+        let result = state.handle(message, &mut context).await;
+        if result.is_ok() && !effects.prolong_turn() {
+            return effects.into_outcome(self);
+        }
+        turn::conclude(self, result, effects).await
+    }
+}
+
+impl<E: AsyncEntity> Instance for Activation<E> {
+    fn host(&self) -> &Arc<Host> {
+        &self.environment.host
+    }
+
+    fn key(&self) -> &dyn AnyKey {
+        &self.key
+    }
+
+    fn handle(self: Box<Self>, message: Next<'_>, turn: &mut Turn) {
+        turn.set(self.run(message.take()));
+    }
+
+    fn call<'a>(&'a mut self, hook: Hook, effects: &'a mut Effects) -> BoxFuture<'a, ActorResult> {
+        let Self { environment, key, epoch, state } = self;
+        let mut context = EntityContext::new(environment, key, *epoch, effects);
+        Box::pin(async move {
+            match hook {
+                Hook::Start => {
+                    *state = Some(Contained::new(E::start(&mut context).await?));
+                    Ok(())
+                }
+                Hook::Arrived => {
+                    let state = state.as_mut().expect(STARTED);
+                    context.prepare(state);
+                    state.arrived(&mut context).await
+                }
+                Hook::Stopped(why) => {
+                    state.as_mut().expect(STARTED).stopped(why, &mut context).await
+                }
+            }
+        })
+    }
+
+    fn write(&self) -> Option<Result<String, String>> {
+        let codec = self.environment.options.codec.as_ref()?;
+        Some((codec.write)(self.state.as_ref()?))
+    }
+
+    fn write_bare(&self) -> Option<Result<Vec<u8>, String>> {
+        let codec = self.environment.options.codec.as_ref()?;
+        Some((codec.write_bare)(&self.key, self.state.as_ref()?))
+    }
+
+    fn read(&mut self, state: &str) -> Result<(), String> {
+        let codec = self.environment.options.codec.as_ref().ok_or(NO_CODEC)?;
+        self.state = Some(Contained::new((codec.read)(state)?));
+        Ok(())
+    }
+}
+
+impl<E: AsyncEntity> Activator<E> {
+    pub(in crate::entities) fn new(environment: Environment<E>) -> Self {
+        Self { environment: Arc::new(environment), spare: None }
+    }
+
+    #[inline]
+    pub(in crate::entities) fn activate(
+        &mut self,
+        key: E::Key,
+        epoch: u64,
+        state: Option<E>,
+    ) -> Box<Activation<E>> {
+        let state = state.map(Contained::new);
+        let Some(mut spare) = self.spare.take() else {
+            return Box::new(Activation {
+                environment: self.environment.clone(),
+                key,
+                epoch,
+                state,
+            });
+        };
+        spare.key = key;
+        spare.epoch = epoch;
+        spare.state = state;
+        spare
+    }
+
+    /// Decodes an entity from the bare form.
+    pub(in crate::entities) fn read_bare(
+        &mut self,
+        bytes: &[u8],
+        epoch: u64,
+    ) -> Result<Box<dyn Instance>, String> {
+        let codec = self.environment.options.codec.as_ref().ok_or(NO_CODEC)?;
+        let (key, state) = (codec.read_bare)(bytes)?;
+        Ok(self.activate(key, epoch, Some(state)))
+    }
+
+    /// Returns the state of an entity that becomes idle.
+    #[inline]
+    pub(in crate::entities) fn deactivate(&mut self, entity: Box<dyn Instance>) -> E {
+        let spare = self.spare.insert(<Box<dyn Any>>::downcast(entity).expect(ONE_TYPE));
+        spare.state.take().expect(STARTED).into_inner()
+    }
+}

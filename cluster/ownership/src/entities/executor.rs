@@ -1,0 +1,72 @@
+//! The state that all shards of a worker share to run their turns.
+
+use std::num::NonZeroU64;
+use std::sync::Arc;
+
+use tokio::sync::mpsc;
+
+use super::host::Host;
+use super::instance::{Hook, IdleEntities, Instance, Turn};
+use super::key::SharedKey;
+use super::map::Seed;
+use super::message::Next;
+use super::timers::Timers;
+use super::turn::{self, Polled};
+
+/// The state that all shards of a worker share to run their turns.
+pub(super) struct Executor {
+    pub(super) host: Arc<Host>,
+    pub(super) idle: Box<dyn IdleEntities>,
+    /// The number of messages so far. It orders the uses of entities, and is cheaper than the time.
+    pub(super) clock: NonZeroU64,
+    pub(super) timers: Timers,
+    pub(super) events: mpsc::UnboundedSender<Event>,
+    /// The memory of the last turn for a message. A turn that never waits needs no allocation.
+    pub(super) message_turn: Turn,
+    /// The same for hooks, whose futures have another size.
+    hook_turn: Turn,
+}
+
+/// A reason for a worker to act. There is at most one for each busy entity, and one alarm.
+pub(super) enum Event {
+    Finished { shard: u16, key: SharedKey },
+    Alarm,
+}
+
+impl Executor {
+    pub(super) fn new(
+        host: Arc<Host>,
+        idle: Box<dyn IdleEntities>,
+        seed: Seed,
+        events: mpsc::UnboundedSender<Event>,
+    ) -> Self {
+        Self {
+            host,
+            idle,
+            clock: NonZeroU64::MIN,
+            timers: Timers::new(seed),
+            events,
+            message_turn: turn::vacant(),
+            hook_turn: turn::vacant(),
+        }
+    }
+
+    #[inline]
+    pub(super) fn advance_clock(&mut self) {
+        self.clock = self.clock.saturating_add(1);
+    }
+
+    /// Begins the turn for a message from a queue.
+    pub(super) fn handle(&mut self, entity: Box<dyn Instance>, message: Next<'_>) -> Polled {
+        let identity = self.host.identity(entity.key());
+        entity.handle(message, &mut self.message_turn);
+        turn::begin(&self.host, identity, &mut self.message_turn)
+    }
+
+    /// Begins the turn for a hook.
+    pub(super) fn call(&mut self, entity: Box<dyn Instance>, hook: Hook) -> Polled {
+        let identity = self.host.identity(entity.key());
+        self.hook_turn.set(turn::hook(entity, hook));
+        turn::begin(&self.host, identity, &mut self.hook_turn)
+    }
+}

@@ -1,0 +1,56 @@
+//! The options of entities that do not depend on their type.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use umbel_actors::MAILBOX_CAPACITY;
+use umbel_grants::SHARDS_MAX;
+
+use super::remembered::AnyKeyStore;
+use crate::error::OwnershipError;
+
+/// The part of [`EntityOptions`](crate::EntityOptions) that does not depend on the type.
+#[derive(Clone)]
+pub(super) struct Settings {
+    pub(super) queue_capacity: usize,
+    pub(super) finish_within: Duration,
+    pub(super) shards: u16,
+    pub(super) workers: u16,
+    pub(super) idle_max: Duration,
+    pub(super) entities_max: usize,
+    pub(super) store: Option<Arc<dyn AnyKeyStore>>,
+}
+
+impl Settings {
+    /// Checks the settings, and returns the number of shards.
+    pub(super) fn check(&self) -> Result<u16, OwnershipError> {
+        let (what, rule) = if !self.shards.is_power_of_two() || self.shards > SHARDS_MAX {
+            ("`shards`", "choose a power of two up to 4096")
+        } else if !(1..=self.shards).contains(&self.workers) {
+            ("`workers`", "choose from 1 to the number of shards")
+        } else if self.idle_max < Duration::from_secs(1) {
+            ("`passivate_after`", "choose at least 1s")
+        } else if self.entities_max < self.workers.into() {
+            ("`entities_max`", "choose at least 1 for each worker")
+        } else if self.queue_capacity == 0 {
+            ("`queue_capacity`", "choose at least 1")
+        } else {
+            return Ok(self.shards);
+        };
+        Err(OwnershipError::invalid(what, rule))
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            queue_capacity: MAILBOX_CAPACITY,
+            finish_within: Duration::from_secs(30),
+            shards: 256,
+            workers: 1,
+            idle_max: Duration::from_secs(120),
+            entities_max: 1_000_000,
+            store: None,
+        }
+    }
+}
