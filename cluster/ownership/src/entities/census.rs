@@ -95,7 +95,15 @@ pub(super) struct Sampler {
     messages: u64,
     /// The value of `messages` at the last census.
     published: u64,
-    samples: Map<SharedKey, u64>,
+    /// By the hashes of their keys.
+    samples: Map<u64, Samples>,
+}
+
+/// The samples of one key.
+struct Samples {
+    count: u64,
+    /// Kept from the second sample on. A single one is chance, and not worth an allocation.
+    key: Option<SharedKey>,
 }
 
 /// The queue of a busy entity, as a census sees it.
@@ -139,12 +147,14 @@ impl Sampler {
 
     /// Counts a key by the algorithm of Misra and Gries, which finds the frequent ones in little memory.
     fn sample(&mut self, key: &dyn AnyKey) {
-        if let Some(count) = self.samples.get_mut(key) {
-            *count += 1;
+        let hash = key.stable_hash().unwrap_or_default();
+        if let Some(samples) = self.samples.get_mut(&hash) {
+            samples.count += 1;
+            samples.key.get_or_insert_with(|| key.to_shared());
         } else if self.samples.len() < SAMPLED_MAX {
-            self.samples.insert(key.to_shared(), 1);
+            self.samples.insert(hash, Samples { count: 1, key: None });
         } else {
-            self.samples.retain(|_, count| {
+            self.samples.retain(|_, Samples { count, .. }| {
                 *count -= 1;
                 *count > 0
             });
@@ -160,14 +170,14 @@ impl Sampler {
             census.queued += queue.len;
             census.full += u64::from(queue.is_full);
             if queue.len > 0 {
-                let samples = self.samples.remove(queue.key).unwrap_or(0);
+                let hash = queue.key.stable_hash().unwrap_or_default();
+                let samples = self.samples.remove(&hash).map_or(0, |it| it.count);
                 keys.push((queue.len, samples, queue.is_full, queue.key));
             }
         }
         census.entities += census.busy;
-        // A single sample is chance.
-        let frequent = self.samples.iter().filter(|(_, samples)| **samples > 1);
-        keys.extend(frequent.map(|(key, samples)| (0, *samples, false, key)));
+        let frequent = self.samples.values().filter(|it| it.count > 1);
+        keys.extend(frequent.filter_map(|it| Some((0, it.count, false, it.key.as_ref()?))));
         keys.sort_by_key(|(queued, samples, ..)| Reverse((*queued, *samples)));
         let hot = |(queued, samples, is_full, key): (_, u64, _, &SharedKey)| HotKey {
             key: key.describe(),

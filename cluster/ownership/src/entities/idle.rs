@@ -54,7 +54,7 @@ pub(super) fn deliver<E: AsyncEntity>(
             let state = table.activator.deactivate(entity);
             entry.set(Some(Idle { state, used: executor.clock }));
             if !timers.is_empty() {
-                executor.timers.apply(shard.number, &known.to_shared(), timers);
+                executor.timers.apply(shard.number, known, timers);
             }
         }
         polled => {

@@ -235,7 +235,7 @@ impl Shard {
         let key = &*queue.key;
         let exit = match outcome {
             Outcome::Runs(entity, timers) => {
-                executor.timers.apply(self.number, &queue.key, timers);
+                executor.timers.apply(self.number, key, timers);
                 if kind == Kind::First {
                     self.record(key, true);
                 }
@@ -353,7 +353,7 @@ impl Shard {
         let is_remembered = self.remembered.as_ref().is_some_and(|it| !it.has_stopped(&*key));
         let has_work = is_remembered || !timers.is_empty();
         for timer in timers {
-            executor.timers.change(self.number, &key, TimerChange::Set(timer));
+            executor.timers.change(self.number, &*key, TimerChange::Set(timer));
         }
         let awaited = self.busy.remove(&key).map(|busy| busy.queue);
         let queue = awaited.unwrap_or_else(|| Queue::new(&executor.host, key));

@@ -140,21 +140,23 @@ impl Timers {
         self.ids.contains_key(key)
     }
 
-    pub(super) fn apply(&mut self, shard: u16, key: &SharedKey, changes: Vec<TimerChange>) {
+    pub(super) fn apply(&mut self, shard: u16, key: &dyn AnyKey, changes: Vec<TimerChange>) {
         for change in changes {
             self.change(shard, key, change);
         }
     }
 
-    pub(super) fn change(&mut self, shard: u16, key: &SharedKey, change: TimerChange) {
+    pub(super) fn change(&mut self, shard: u16, key: &dyn AnyKey, change: TimerChange) {
         let replaced = match change {
-            TimerChange::Cancel(name) => self.forget(&**key, name),
+            TimerChange::Cancel(name) => self.forget(key, name),
             TimerChange::Set(timer) => {
                 self.count += 1;
+                let key =
+                    self.ids.get_key_value(key).map_or_else(|| key.to_shared(), |it| it.0.clone());
                 let id = *self.ids.entry(key.clone()).or_insert(self.count);
                 let name = timer.name.clone();
                 let position = (timer.due, self.count);
-                self.by_time.insert(position, Scheduled { shard, key: key.clone(), timer });
+                self.by_time.insert(position, Scheduled { shard, key, timer });
                 self.by_name.insert((id, name), position)
             }
         };
@@ -200,7 +202,7 @@ impl Timers {
                 let next = due + period.min(DELAY_MAX);
                 let due = if next > now { next } else { after(period) };
                 let payload = Payload::Every { period, encoded, tick };
-                self.change(shard, &key, TimerChange::Set(Timer { name, due, payload }));
+                self.change(shard, &*key, TimerChange::Set(Timer { name, due, payload }));
                 firing
             }
         };
