@@ -2,11 +2,12 @@
 
 mod ask;
 mod ending;
+mod endpoint;
 mod local;
 mod named;
 mod owned;
 mod recipient;
-mod remote;
+mod sending;
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -18,24 +19,24 @@ use serde::de::Error as _;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::runtime::Handle;
-use tokio::time::Instant;
 
 pub use self::ask::MakeRequest;
 pub(crate) use self::ask::{Ask, Compose};
+pub(crate) use self::endpoint::Endpoint;
+use self::endpoint::{EndpointRef, RemoteActor};
 use self::local::LocalActor;
 pub use self::local::WeakAddress;
-use self::owned::Turn;
 pub use self::recipient::Recipient;
-pub(crate) use self::remote::RemoteActor;
+use self::sending::{Destination, Mode, Sending};
 use crate::ask::reply::Reply;
 use crate::clock::after;
 use crate::error::{AskError, TellError};
 use crate::hooks;
 use crate::mailbox::coop_budget::tell_takes_budget;
 use crate::message::{Message, RemoteMessage};
-use crate::named::{Named, Purpose};
+use crate::named::Named;
 use crate::owned::Whereabouts;
-use crate::slot::Slot;
+use crate::slot::{Slot, with_message};
 use crate::wire::{self, ActorPath, Deliver, Imported, Route};
 
 /// The default deadline of an ask: 5 s, OTP's default for `gen_server:call`.
@@ -70,53 +71,10 @@ pub(crate) enum AddressKey {
     Named(Arc<str>),
 }
 
-/// The outcome of the first attempt to send a message. The wait is boxed, so that the future of a
-/// tell stays small.
-enum Sending<'a, M> {
-    Done(Result<(), TellError<M>>),
-    Waits(BoxFuture<'a, Result<(), TellError<M>>>),
-}
-
-impl<M> Sending<'_, M> {
-    async fn finish(self) -> Result<(), TellError<M>> {
-        match self {
-            Self::Done(sent) => sent,
-            Self::Waits(waiting) => waiting.await,
-        }
-    }
-}
-
-/// Panics, because an address whose messages have no codec is not local.
-#[cold]
-fn not_local() -> ! {
-    panic!("the message of an address in a cluster needs `#[message(remote)]`")
-}
+/// The rest of a tell whose first attempt has failed. It is boxed, so that the future of a tell stays small.
+type Waiting<'a, M> = BoxFuture<'a, Result<(), TellError<M>>>;
 
 impl<M: Message> Address<M> {
-    /// True if the messages cannot leave their node. A `const` block with this as its condition keeps the
-    /// compiler from generating the code for other nodes.
-    const IS_LOCAL: bool = M::CODEC.is_none();
-
-    fn routed(path: ActorPath, route: Arc<dyn Route>) -> Self {
-        let runtime = Handle::try_current().ok();
-        Self { target: Target::Remote(Arc::new(RemoteActor { path, route, runtime })) }
-    }
-
-    /// Creates an address as [`Address::imported`] does. `M` must be a remote message.
-    pub(crate) fn of(path: ActorPath, imported: Imported) -> Option<Self> {
-        match imported {
-            Imported::Here(actor) => {
-                let slot = actor.as_any().downcast::<Slot<M>>().ok()?;
-                Some(Self::local(slot))
-            }
-            Imported::Gone => Some(Self::local(Slot::gone())),
-            Imported::There(route) => Some(match route.named(M::NAME, M::FINGERPRINT) {
-                Some(named) => Self { target: Target::Named(named) },
-                None => Self::routed(path, route),
-            }),
-        }
-    }
-
     /// Sends a message. Waits while the mailbox is full, the receiving node grants no credit, or
     /// the actor is between two incarnations. If the wait is cancelled, the message is dropped and
     /// not sent.
@@ -138,10 +96,7 @@ impl<M: Message> Address<M> {
         if tell_takes_budget() {
             tokio::task::coop::consume_budget().await;
         }
-        let waiting = match self.begin_tell(message, None) {
-            Sending::Done(sent) => return sent,
-            Sending::Waits(waiting) => waiting,
-        };
+        let Some(waiting) = self.begin_tell(message, None) else { return Ok(()) };
         waiting.await
     }
 
@@ -163,31 +118,34 @@ impl<M: Message> Address<M> {
         if deadline.is_some() || tell_takes_budget() {
             tokio::task::coop::consume_budget().await;
         }
-        let waiting = match self.begin_tell(message, deadline.map(after)) {
-            Sending::Done(sent) => return sent,
-            Sending::Waits(waiting) => waiting,
-        };
+        let Some(waiting) = self.begin_tell(message, deadline) else { return Ok(()) };
         waiting.await
     }
 
+    /// Returns `None` if the message was sent at once.
     #[inline]
-    fn begin_tell(&self, message: M, until: Option<Instant>) -> Sending<'_, M> {
-        if hooks::is_fenced() {
-            return Sending::Done(Err(TellError::Fenced(message)));
+    fn begin_tell(&self, mut message: M, deadline: Option<Duration>) -> Option<Waiting<'_, M>> {
+        if let Target::Local(slot) = &self.target
+            && !hooks::is_fenced()
+        {
+            let Err(why) = slot.offer(message, None) else { return None };
+            message = why.into_message();
         }
-        match &self.target {
-            Target::Local(slot) => match slot.offer(message, None) {
-                Ok(()) => Sending::Done(Ok(())),
-                Err(why) => Sending::Waits(slot.push(why.into_message(), None, until)),
-            },
-            _ if const { Self::IS_LOCAL } => not_local(),
-            Target::Remote(remote) => remote.tell(message, until),
-            Target::Named(named) => named.tell(message, until),
-            Target::Owned(owned) => {
-                let turn = until.map_or(Turn::Tell, Turn::TellUntil);
-                Sending::Waits(Box::pin(owned.send(message, None, turn)))
-            }
-        }
+        self.begin_sending(Some(message), deadline)
+    }
+
+    fn begin_sending(
+        &self,
+        mut message: Option<M>,
+        deadline: Option<Duration>,
+    ) -> Option<Waiting<'_, M>> {
+        let mode = deadline.map(after).map_or(Mode::Tell, Mode::TellUntil);
+        let mut sending = Sending::new(self.destination(), mode);
+        let stall = sending.offer(&mut message).err()?;
+        Some(Box::pin(async move {
+            let sent = sending.finish(&mut message, stall).await;
+            with_message(sent, &mut message)
+        }))
     }
 
     /// Sends a message if there is room for it. Never waits.
@@ -195,16 +153,13 @@ impl<M: Message> Address<M> {
     /// # Errors
     /// Returns a [`TellError`] that contains the message.
     pub fn try_tell(&self, message: M) -> Result<(), TellError<M>> {
-        if hooks::is_fenced() {
-            return Err(TellError::Fenced(message));
+        if let Target::Local(slot) = &self.target
+            && !hooks::is_fenced()
+        {
+            return slot.offer(message, None);
         }
-        match &self.target {
-            Target::Local(slot) => slot.offer(message, None),
-            _ if const { Self::IS_LOCAL } => not_local(),
-            Target::Remote(remote) => remote.try_tell(message),
-            Target::Owned(owned) => owned.try_tell(message),
-            Target::Named(named) => named.try_tell(message),
-        }
+        let mut message = Some(message);
+        with_message(self.destination().try_tell(&mut message), &mut message)
     }
 
     /// Sends a message that the actor handles before all waiting ones, such as a request to cancel.
@@ -327,24 +282,16 @@ impl<M: Message> Address<M> {
 
     /// Returns the runtime whose timer a thread without one uses.
     pub(crate) fn runtime(&self) -> Option<&Handle> {
-        match &self.target {
-            Target::Local(slot) => slot.runtime(),
-            Target::Remote(remote) => remote.runtime.as_ref(),
-            Target::Owned(owned) => Some(&owned.runtime),
-            Target::Named(named) => named.runtime.as_ref(),
-        }
+        self.destination().runtime()
     }
 
-    /// Returns whether one of the actor's own hooks is running on this thread.
-    fn is_own(&self) -> bool {
+    #[inline]
+    fn destination(&self) -> Destination<'_> {
         match &self.target {
-            Target::Local(slot) => hooks::is_own(&slot.head),
-            _ if const { Self::IS_LOCAL } => not_local(),
-            Target::Remote(_) => false,
-            Target::Owned(owned) => owned.is_own::<M>(),
-            Target::Named(named) => {
-                named.instance(Purpose::Look).is_some_and(|it| it.is_own::<M>())
-            }
+            Target::Local(slot) => Destination::Fixed(EndpointRef::Local(&***slot)),
+            Target::Remote(remote) => Destination::Fixed(EndpointRef::Remote(remote)),
+            Target::Owned(owned) => Destination::Owned(owned),
+            Target::Named(named) => Destination::Named(named),
         }
     }
 
@@ -363,7 +310,7 @@ impl<M: RemoteMessage> Address<M> {
     /// from a registry or in messages.
     #[must_use]
     pub fn remote(path: ActorPath, route: Arc<dyn Route>) -> Self {
-        Self::routed(path, route)
+        Self { target: Target::Remote(Arc::new(RemoteActor::new(path, route))) }
     }
 
     /// Returns the interface through which links deliver to a local actor, or `None` for a remote
@@ -379,7 +326,17 @@ impl<M: RemoteMessage> Address<M> {
     /// another type.
     #[must_use]
     pub fn imported(path: ActorPath, imported: Imported) -> Option<Self> {
-        Self::of(path, imported)
+        match imported {
+            Imported::Here(actor) => {
+                let slot = actor.as_any().downcast::<Slot<M>>().ok()?;
+                Some(Self::local(slot))
+            }
+            Imported::Gone => Some(Self::local(Slot::gone())),
+            Imported::There(route) => Some(match route.named(M::NAME, M::FINGERPRINT) {
+                Some(named) => Self::named(named),
+                None => Self::remote(path, route),
+            }),
+        }
     }
 
     /// Creates the address for a path in a message that is being decoded.
@@ -390,7 +347,8 @@ impl<M: RemoteMessage> Address<M> {
         let imported = wire::with(|wire| wire.import(&path))
             .ok_or("an address can travel only in a message to an actor")?
             .map_err(|why| why.to_string())?;
-        Self::of(path, imported).ok_or("the address is of an actor with other messages".into())
+        Self::imported(path, imported)
+            .ok_or("the address is of an actor with other messages".into())
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod cycles;
 mod dependents;
 mod state;
 
+use std::any::Any;
 use std::pin::pin;
 use std::sync::Weak;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -48,7 +49,7 @@ struct Inner {
 }
 
 /// An incarnation with messages of any type.
-pub(crate) trait AnyIncarnation: Send + Sync + 'static {
+pub(crate) trait AnyIncarnation: Any + Send + Sync {
     fn lifecycle(&self) -> &Lifecycle;
 
     /// Asks the incarnation to end.

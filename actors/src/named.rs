@@ -182,7 +182,7 @@ impl Named {
         let (version, now) = (self.version.load(Ordering::Acquire), Instant::now());
         known = std::mem::take(&mut state.instances);
         let mut instances: Vec<_> = (self.directory.instances().into_iter())
-            .filter_map(|it| known.get(&it.path).cloned().or_else(|| Instance::new(it, self)))
+            .filter_map(|it| known.get(&it.path).cloned().or_else(|| Instance::new(it)))
             .collect();
         state.instances = instances.iter().map(|it| (it.path.clone(), it.clone())).collect();
 

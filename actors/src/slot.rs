@@ -8,10 +8,12 @@ mod guard;
 mod head;
 mod incarnation;
 mod method_counts;
+mod outgoing;
 mod owner;
+mod room;
 mod send;
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -24,8 +26,9 @@ pub(crate) use self::drains::while_draining;
 pub(crate) use self::guard::{IncarnationGuard, Reader};
 pub(crate) use self::head::{Place, SlotHead};
 pub(crate) use self::incarnation::{Incarnation, Turn};
+pub(crate) use self::outgoing::{Outgoing, Sent, with_message};
 pub(crate) use self::owner::SlotOwner;
-pub(crate) use self::send::Interruption;
+pub(crate) use self::room::Cycles;
 use crate::lifecycle::{AnyIncarnation, Request};
 use crate::mailbox::restart_buffer::RestartBuffer;
 use crate::mailbox::retained_mailbox::RetainedMailbox;
@@ -51,7 +54,13 @@ pub(crate) trait AnySlot: Any + Send + Sync {
 
     /// Returns the number of messages in the mailbox.
     fn depth(&self) -> u64;
+
+    /// Returns the runtime on which the actor runs, or `None` if it was never started.
+    fn runtime(&self) -> Option<&Handle>;
 }
+
+/// A slot, in a form that a public trait can return.
+pub struct ErasedSlot(pub(crate) Arc<dyn AnySlot>);
 
 impl<M: Message> Slot<M> {
     pub(crate) fn new(head: SlotHead, keep_unread: bool) -> Arc<Self> {
@@ -86,11 +95,6 @@ impl<M: Message> Slot<M> {
         !self.head.is_gone() && (self.head.is_restarted() || is_new())
     }
 
-    /// Returns the runtime on which the actor runs, or `None` if it was never started.
-    pub(crate) fn runtime(&self) -> Option<&Handle> {
-        self.current.first().map(|first| &first.runtime)
-    }
-
     /// Returns the number of messages in the mailbox. While the actor restarts, returns the
     /// mailbox's capacity instead of zero, so that it does not look idle to a load balancer.
     pub(crate) fn depth_as_load(&self) -> u64 {
@@ -113,6 +117,10 @@ impl<M: Message> AnySlot for Slot<M> {
         self.current.get().map(|current| current as _)
     }
 
+    fn runtime(&self) -> Option<&Handle> {
+        Some(&self.current.first()?.runtime)
+    }
+
     fn depth(&self) -> u64 {
         match (self.current.load().get(), &self.retained) {
             (Some(incarnation), _) => incarnation.lifecycle.gate.depth(),
@@ -123,6 +131,11 @@ impl<M: Message> AnySlot for Slot<M> {
 }
 
 impl dyn AnySlot {
+    /// Returns whether the slot has this type. Two types of messages can share a name and a definition.
+    pub(crate) fn is_of(&self, slot_type: TypeId) -> bool {
+        (self as &dyn Any).type_id() == slot_type
+    }
+
     /// Asks the actor to end for good, for its parent or the system.
     pub(crate) fn dismiss(&self, request: Request) {
         self.head().dismiss();

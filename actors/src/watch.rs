@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 /// The reason why an actor ended.
@@ -76,6 +77,24 @@ pub struct Watch {
 }
 
 impl Watch {
+    /// Returns a watch of the actor that `find` is still looking for.
+    pub(crate) fn deferred(
+        runtime: &Handle,
+        find: impl Future<Output = Option<Self>> + Send + 'static,
+    ) -> Self {
+        let (mut ended, exit) = oneshot::channel();
+        let wait = async move {
+            let found = async { Some(find.await?.await) };
+            tokio::select! {
+                biased;
+                () = ended.closed() => {}
+                exit = found => drop(ended.send(exit.unwrap_or(Exit::NoSuchActor))),
+            }
+        };
+        crate::task::spawn_on(runtime, Box::pin(wait));
+        Self::new(exit, Exit::NoSuchActor)
+    }
+
     /// Creates a watch that resolves with the value from `ended`, or with `otherwise` if its sender
     /// is dropped.
     pub fn new(ended: oneshot::Receiver<Exit>, otherwise: Exit) -> Self {

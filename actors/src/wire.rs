@@ -19,6 +19,7 @@ use crate::codec::{EncodeError, Limits};
 pub use crate::mailbox::envelope::{Charge, Credit, current_trace, published};
 use crate::named::Named;
 use crate::owned::Whereabouts;
+use crate::slot::ErasedSlot;
 use crate::trace::TraceContext;
 use crate::watch::Watch;
 
@@ -261,6 +262,12 @@ pub trait Deliver: Any + Send + Sync {
     /// Calls `then` when the actor has ended for good and will not be restarted. Calls it at once
     /// if that is already the case.
     fn on_gone(&self, then: Box<dyn FnOnce() + Send>);
+
+    /// Returns the slot into which the messages go.
+    #[doc(hidden)]
+    fn erased_slot(self: Arc<Self>) -> Option<ErasedSlot> {
+        None
+    }
 
     /// Converts the actor for downcasting.
     fn as_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync>;

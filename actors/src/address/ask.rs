@@ -4,14 +4,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::time::Instant;
 
-use super::{Address, Target, Turn, not_local};
-use crate::ask::reply::{Answer, Repeatable, Reply, ReplyCell};
-use crate::clock::time_out;
-use crate::error::{AskError, TellError};
+use super::sending::Destination;
+use super::{Address, Target};
+use crate::ask::reply::{Repeatable, Reply, ReplyCell};
+use crate::error::AskError;
 use crate::hooks;
-use crate::mailbox::envelope::PendingAsk;
 use crate::message::Message;
 
 /// A function that creates a request from its reply: a closure, or a variant whose only field is the reply.
@@ -47,12 +45,15 @@ pub(crate) struct Ask<'a, M: Message, T, Q> {
     within: Duration,
     /// The function that creates the request. Taken at the first poll.
     request: Option<Q>,
-    /// The cell that receives the answer, while the request is with a local actor that had room.
+    /// The cell that receives the answer.
     cell: Option<Arc<ReplyCell<T>>>,
     /// The remaining steps, if there is more to do than to wait for the answer. Boxed to keep the
     /// usual ask small.
-    rest: Option<BoxFuture<'a, Result<T, AskError>>>,
+    rest: Option<Rest<'a>>,
 }
+
+/// The steps before the caller takes the outcome from the cell, or gets this error instead.
+type Rest<'a> = BoxFuture<'a, Result<(), AskError>>;
 
 // Its fields are moved only before the first poll, or are boxed.
 impl<M: Message, T, Q> Unpin for Ask<'_, M, T, Q> {}
@@ -68,64 +69,23 @@ where
         Self { address, within, request: Some(request), cell: None, rest: None }
     }
 
+    /// Sends the request. Is ready if the caller has to poll the remaining steps now.
     #[inline]
-    fn put(&mut self, request: Q, cx: &mut Context<'_>) -> Poll<Result<T, AskError>> {
+    fn put(&mut self, request: Q, cx: &mut Context<'_>) -> Poll<()> {
         if hooks::is_fenced() {
-            return Poll::Ready(Err(AskError::Fenced));
+            return after_budget(&mut self.rest, Err(AskError::Fenced));
         }
-        let (address, within, cell) = (self.address, self.within, ReplyCell::new(self.within, cx));
+        let cell = &*self.cell.insert(ReplyCell::new(self.within, cx));
         let mut message = request.compose(Reply::local(cell.clone()));
-        if let Target::Local(slot) = &address.target {
-            let Err(why) = slot.offer(message, Some(cell.clone())) else {
+        if let Target::Local(slot) = &self.address.target {
+            message = match slot.offer(message, Some(cell.clone())) {
+                Ok(()) if cell.is_settled() => return after_budget(&mut self.rest, Ok(())),
                 // The cell already has the waker of this poll.
-                let is_settled = self.cell.insert(cell).is_settled();
-                return if is_settled { self.look(cx) } else { Poll::Pending };
+                Ok(()) => return Poll::Pending,
+                Err(why) => why.into_message(),
             };
-            message = why.into_message();
         }
-        self.go_on(address.finish_ask(message, cell, within), cx)
-    }
-
-    fn go_on(
-        &mut self,
-        rest: BoxFuture<'a, Result<T, AskError>>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Result<T, AskError>> {
-        self.rest.insert(rest).as_mut().poll(cx)
-    }
-
-    /// Returns the outcome of an ask that did not have to wait. It takes a unit of the task's cooperative
-    /// budget, so that a loop of asks that fail at once cannot block its thread.
-    #[cold]
-    fn after_budget(
-        &mut self,
-        outcome: Result<T, AskError>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Result<T, AskError>> {
-        let rest = async {
-            tokio::task::coop::consume_budget().await;
-            outcome
-        };
-        self.go_on(Box::pin(rest), cx)
-    }
-
-    /// Checks whether the answer has arrived.
-    #[inline(always)]
-    fn look(&mut self, cx: &mut Context<'_>) -> Poll<Result<T, AskError>> {
-        let cell = self.cell.as_ref().expect("an ask is not polled after it has completed");
-        let (ask, outcome) = (Arc::as_ptr(cell).addr(), ready!(cell.poll(cx)));
-        self.cell = None;
-        Poll::Ready(outcome.map_err(|why| self.name_cause(ask, *why)))
-    }
-
-    /// Replaces a timeout by a more precise error if the actor asked itself.
-    #[cold]
-    fn name_cause(&self, ask: usize, why: AskError) -> AskError {
-        self.address.audit_error(ask, &why);
-        match why {
-            AskError::TimedOut(_) if self.address.is_own() => AskError::AskedItself,
-            why => why,
-        }
+        begin(&mut self.rest, Box::pin(self.address.send_request(message, cell.clone())), cx)
     }
 }
 
@@ -140,12 +100,29 @@ where
     #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         if let Some(request) = self.request.take() {
-            let outcome = ready!(self.put(request, cx));
-            self.after_budget(outcome, cx)
-        } else if let Some(rest) = self.rest.take() {
-            self.go_on(rest, cx)
-        } else {
-            self.look(cx)
+            ready!(self.put(request, cx));
+        }
+        if self.rest.is_some()
+            && let Err(why) = ready!(proceed(&mut self.rest, cx))
+        {
+            self.abandon();
+            return Poll::Ready(Err(why));
+        }
+        let cell = self.cell.as_ref().expect("an ask is not polled after it has completed");
+        let (ask, outcome) = (Arc::as_ptr(cell).addr(), ready!(cell.poll(cx)));
+        self.cell = None;
+        Poll::Ready(match outcome {
+            Ok(answer) => Ok(answer),
+            Err(why) => Err(name_cause(self.address.destination(), ask, *why)),
+        })
+    }
+}
+
+impl<M: Message, T, Q> Ask<'_, M, T, Q> {
+    #[inline]
+    fn abandon(&mut self) {
+        if let Some(cell) = self.cell.take() {
+            cell.abandon();
         }
     }
 }
@@ -153,83 +130,53 @@ where
 impl<M: Message, T, Q> Drop for Ask<'_, M, T, Q> {
     #[inline]
     fn drop(&mut self) {
-        if let Some(cell) = self.cell.take() {
-            cell.abandon();
-        }
+        self.abandon();
     }
 }
 
 impl<M: Message> Address<M> {
-    fn audit_error(&self, ask: usize, why: &AskError) {
-        self.slot().iter().for_each(|slot| slot.head.audit_error(ask, why));
-    }
-
-    /// Returns the steps of an ask whose request did not go into a local mailbox at once.
-    fn finish_ask<T: Send + 'static>(
+    /// Sends a request, and waits until its ask has an outcome. An answer stays for the caller.
+    pub(crate) fn send_request(
         &self,
-        message: M,
-        cell: Arc<ReplyCell<T>>,
-        within: Duration,
-    ) -> BoxFuture<'_, Result<T, AskError>> {
-        let (id, answer) = (Arc::as_ptr(&cell).addr(), Answer::of(cell));
-        if const { Self::IS_LOCAL } {
-            Box::pin(async move {
-                let (slot, ask) = (self.slot().unwrap_or_else(|| not_local()), answer.ask());
-                let until = ask.deadline();
-                let sent = slot.push(message, Some(ask), Some(until)).await;
-                sent.map_err(|why| not_asked(why, self.is_own(), until, within))?;
-                answer.wait(self.runtime()).await.inspect_err(|why| self.audit_error(id, why))
-            })
-        } else {
-            Box::pin(async move {
-                self.send_request(message, answer.ask(), within).await?;
-                answer.wait(self.runtime()).await.inspect_err(|why| self.audit_error(id, why))
-            })
-        }
-    }
-
-    /// Sends the request of an ask, and waits for room until its deadline. `within` is its timeout.
-    /// An address that follows a name also waits for the answer, because it may have to send again.
-    pub(crate) async fn send_request(
-        &self,
-        message: M,
+        request: M,
         ask: Arc<dyn Repeatable>,
-        within: Duration,
-    ) -> Result<(), AskError> {
-        if hooks::is_fenced() {
-            return Err(AskError::Fenced);
-        }
-        let until = ask.deadline();
-        let sent = match &self.target {
-            Target::Local(slot) => slot.push(message, Some(ask), Some(until)).await,
-            Target::Remote(remote) => remote.tell(message, Some(until)).finish().await,
-            Target::Named(named) => return Box::pin(named.ask(message, ask, within)).await,
-            Target::Owned(owned) => {
-                let ask: Arc<dyn PendingAsk> = ask;
-                tokio::select! {
-                    biased;
-                    sent = Box::pin(owned.send(message, Some(&ask), Turn::Ask)) => sent,
-                    () = time_out(Some(until), self.runtime()) => return Err(AskError::NoRoom(within)),
-                }
-            }
-        };
-        sent.map_err(|why| not_asked(why, self.is_own(), until, within))
+    ) -> impl Future<Output = Result<(), AskError>> {
+        // An `async fn` would have room for the request twice.
+        let mut request = Some(request);
+        async move { self.destination().ask(&mut request, &ask).await }
     }
 }
 
-/// Returns the error of an ask whose request was not sent. `is_own` is true if the actor asked itself.
-pub(super) fn not_asked<M>(
-    why: TellError<M>,
-    is_own: bool,
-    until: Instant,
-    within: Duration,
-) -> AskError {
+fn begin<'a>(rest: &mut Option<Rest<'a>>, steps: Rest<'a>, cx: &mut Context<'_>) -> Poll<()> {
+    *rest = Some(steps);
+    let outcome = ready!(proceed(rest, cx));
+    after_budget(rest, outcome)
+}
+
+fn proceed(rest: &mut Option<Rest<'_>>, cx: &mut Context<'_>) -> Poll<Result<(), AskError>> {
+    let Some(steps) = rest else { return Poll::Ready(Ok(())) };
+    let outcome = ready!(steps.as_mut().poll(cx));
+    *rest = None;
+    Poll::Ready(outcome)
+}
+
+/// Makes an ask that did not have to wait take a unit of the task's cooperative budget, so that a
+/// loop of asks that fail at once cannot block its thread.
+#[cold]
+fn after_budget(rest: &mut Option<Rest<'_>>, outcome: Result<(), AskError>) -> Poll<()> {
+    *rest = Some(Box::pin(async {
+        tokio::task::coop::consume_budget().await;
+        outcome
+    }));
+    Poll::Ready(())
+}
+
+/// Replaces a timeout by a more precise error if the actor asked itself.
+#[cold]
+fn name_cause(to: Destination<'_>, ask: usize, why: AskError) -> AskError {
+    to.audit_error(ask, &why);
     match why {
-        TellError::Full(_) | TellError::Restarting(_) if is_own => AskError::AskedItself,
-        TellError::Full(_) | TellError::Restarting(_) if Instant::now() >= until => {
-            AskError::NoRoom(within)
-        }
-        TellError::Restarting(_) => AskError::Restarting,
-        why => why.into(),
+        AskError::TimedOut(_) if to.is_own() => AskError::AskedItself,
+        why => why,
     }
 }

@@ -1,10 +1,12 @@
 //! The methods of an address that end its actor, or wait for its end.
 
-use super::{Address, Target, not_local};
+use std::any::TypeId;
+
+use super::{Address, Target};
 use crate::lifecycle::{AnyIncarnation, Request};
 use crate::message::Message;
 use crate::owned::Location;
-use crate::slot::SlotHead;
+use crate::slot::{Slot, SlotHead};
 use crate::watch::{Exit, Watch};
 
 impl<M: Message> Address<M> {
@@ -14,9 +16,8 @@ impl<M: Message> Address<M> {
     pub fn watch(&self) -> Watch {
         match &self.target {
             Target::Local(slot) => slot.head.watch(),
-            _ if const { Self::IS_LOCAL } => not_local(),
             Target::Remote(remote) => remote.route.watch(&remote.path),
-            Target::Owned(owned) => owned.watch::<M>(),
+            Target::Owned(owned) => owned.watch(TypeId::of::<Slot<M>>()),
             Target::Named(named) => named.watch(),
         }
     }

@@ -11,7 +11,6 @@ use futures_util::future::BoxFuture;
 use serde::de::Error as _;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use tokio::runtime::Handle;
 
 use super::{Address, AddressKey};
 use crate::ask::reply::{Answer, Repeatable, Reply};
@@ -19,7 +18,7 @@ use crate::codec::Limits;
 use crate::error::{AskError, TellError};
 use crate::mailbox::envelope::Charge;
 use crate::message::{Message, RemoteMessage};
-use crate::slot::Delivery;
+use crate::slot::{Delivery, ErasedSlot};
 use crate::trace::TraceContext;
 use crate::watch::Watch;
 use crate::wire::{self, ActorPath, Deliver, Imported, Unanswered};
@@ -101,8 +100,8 @@ impl<T: Message> Recipient<T> {
         request: impl FnOnce(Reply<R>) -> T,
     ) -> Result<R, AskError> {
         let (reply, answer) = Answer::within(deadline);
-        self.0.send_request(request(reply), answer.ask(), deadline).await?;
-        answer.wait(self.0.runtime()).await
+        self.0.send_request(request(reply), answer.ask()).await?;
+        answer.wait(None).await
     }
 
     /// Watches the actor, as [`Address::watch`] does. An actor passes the watch to
@@ -120,11 +119,9 @@ trait Receive<T>: Send + Sync + 'static {
         &self,
         message: T,
         ask: Arc<dyn Repeatable>,
-        within: Duration,
     ) -> BoxFuture<'_, Result<(), AskError>>;
     fn ask_deadline(&self) -> Duration;
     fn watch(&self) -> Watch;
-    fn runtime(&self) -> Option<&Handle>;
     fn key(&self) -> AddressKey;
     /// Returns the plain address, if its messages are of the type `T`.
     fn plain(&self) -> Option<&Address<T>>
@@ -175,9 +172,8 @@ impl<T: Message, M: Message, F: Convert<T, M>> Receive<T> for Converted<M, F, T>
         &self,
         message: T,
         ask: Arc<dyn Repeatable>,
-        within: Duration,
     ) -> BoxFuture<'_, Result<(), AskError>> {
-        Box::pin(self.address.send_request(self.convert.convert(message), ask, within))
+        Box::pin(self.address.send_request(self.convert.convert(message), ask))
     }
 
     fn ask_deadline(&self) -> Duration {
@@ -186,10 +182,6 @@ impl<T: Message, M: Message, F: Convert<T, M>> Receive<T> for Converted<M, F, T>
 
     fn watch(&self) -> Watch {
         self.address.watch()
-    }
-
-    fn runtime(&self) -> Option<&Handle> {
-        self.address.runtime()
     }
 
     fn key(&self) -> AddressKey {
@@ -263,6 +255,10 @@ impl<T: Message> Deliver for Exported<T> {
 
     fn on_gone(&self, then: Box<dyn FnOnce() + Send>) {
         self.actor.on_gone(then);
+    }
+
+    fn erased_slot(self: Arc<Self>) -> Option<ErasedSlot> {
+        self.actor.clone().erased_slot()
     }
 
     fn as_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync> {

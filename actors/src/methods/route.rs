@@ -2,7 +2,7 @@
 //! a service.
 
 use std::fmt;
-use std::future::{poll_fn, ready};
+use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,6 @@ use serde::{Deserialize, Serialize};
 use super::Error;
 use crate::address::{ASK_DEADLINE, Address};
 use crate::ask::reply::Repeatable;
-use crate::clock::time_out;
 use crate::error::AskError;
 use crate::message::Message;
 use crate::system::System;
@@ -128,13 +127,7 @@ pub(super) fn no_ids(receiver: impl fmt::Display) -> Error {
 impl Asking {
     /// Sends the request, and waits until the ask has its outcome. An answer stays for the caller.
     pub async fn send<M: Message>(self, to: &Address<M>, request: M) -> Result<(), AskError> {
-        let Self { ask, within } = self;
-        to.send_request(request, ask.clone(), within).await?;
-        tokio::select! {
-            biased;
-            error = poll_fn(|cx| ask.poll_error(cx)) => error.map_or(Ok(()), Err),
-            () = time_out(Some(ask.deadline()), to.runtime()) => Err(AskError::TimedOut(within)),
-        }
+        to.send_request(request, self.ask).await
     }
 }
 

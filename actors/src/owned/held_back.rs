@@ -25,19 +25,15 @@ impl HeldBack {
         self.count.load(Ordering::Acquire) == 0
     }
 
-    /// Adds the send of a message, or returns the message if the queue is full. Returns true for the
+    /// Adds the send of a message, or returns `None` if the queue is full. Returns true for the
     /// first one: the caller must then run [`Self::flush`].
-    pub(crate) fn push<M>(
-        &self,
-        message: M,
-        send: impl FnOnce(M) -> BoxFuture<'static, ()>,
-    ) -> Result<bool, M> {
+    pub(crate) fn push(&self, send: impl FnOnce() -> BoxFuture<'static, ()>) -> Option<bool> {
         let mut sends = self.sends.lock();
         if sends.len() == MAILBOX_CAPACITY {
-            return Err(message);
+            return None;
         }
-        sends.push_back(send(message));
-        Ok(self.count.fetch_add(1, Ordering::AcqRel) == 0)
+        sends.push_back(send());
+        Some(self.count.fetch_add(1, Ordering::AcqRel) == 0)
     }
 
     /// Runs the sends until the queue is empty.

@@ -1,18 +1,15 @@
 //! The target of an address that follows its actor from node to node.
 
-use std::any::Any;
-use std::borrow::Cow;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::held_back::HeldBack;
-use crate::address::{ASK_DEADLINE, Address};
-use crate::message::Message;
+use crate::address::{ASK_DEADLINE, Endpoint};
 use crate::system::System;
 use crate::wire::{ActorPath, Imported};
 
@@ -50,9 +47,8 @@ pub enum Location {
 pub struct Residence {
     epoch: u64,
     path: ActorPath,
-    actor: Imported,
-    /// The `Address<M>` that the first sender has made.
-    typed: OnceLock<Box<dyn Any + Send + Sync>>,
+    /// `None` if the actor has ended.
+    pub(crate) actor: Option<Endpoint>,
     in_use: watch::Sender<()>,
 }
 
@@ -92,9 +88,9 @@ impl Whereabouts {
     pub(crate) fn ask_deadline(&self) -> Duration {
         let Location::At(residence) = &*self.location.borrow() else { return self.patience };
         match &residence.actor {
-            Imported::Here(_) => ASK_DEADLINE,
-            Imported::There(route) if route.is_linked() => ASK_DEADLINE,
-            Imported::There(_) | Imported::Gone => self.patience,
+            Some(Endpoint::Local(_)) => ASK_DEADLINE,
+            Some(Endpoint::Remote(remote)) if remote.route.is_linked() => ASK_DEADLINE,
+            Some(Endpoint::Remote(_)) | None => self.patience,
         }
     }
 
@@ -119,8 +115,8 @@ impl Residence {
     /// Creates the residence of the actor that `path` was resolved to.
     #[must_use]
     pub fn new(epoch: u64, path: ActorPath, actor: Imported) -> Arc<Self> {
-        let (typed, in_use) = Default::default();
-        Arc::new(Self { epoch, path, actor, typed, in_use })
+        let actor = Endpoint::new(&path, actor);
+        Arc::new(Self { epoch, path, actor, in_use: watch::Sender::default() })
     }
 
     /// Returns the epoch.
@@ -137,16 +133,6 @@ impl Residence {
         drop(self);
         // Nothing is ever sent, so this returns when the last sender drops the residence.
         let _ = in_use.changed().await;
-    }
-
-    /// Returns the plain address of the actor, or `None` if it takes messages of another type.
-    pub(crate) fn address<M: Message>(&self) -> Option<Cow<'_, Address<M>>> {
-        if let Some(address) = self.typed.get().and_then(|typed| typed.downcast_ref()) {
-            return Some(Cow::Borrowed(address));
-        }
-        let address = Address::of(self.path.clone(), self.actor.clone())?;
-        self.typed.get_or_init(|| Box::new(address.clone()));
-        Some(Cow::Owned(address))
     }
 }
 

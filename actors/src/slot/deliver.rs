@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use super::{AnySlot, Position, Receipt, Slot};
+use super::{AnySlot, ErasedSlot, Position, Receipt, Slot};
 use crate::ask::reply;
 use crate::codec::{DecodeError, Limits};
 use crate::lifecycle::{AnyIncarnation, Phase, Request};
@@ -214,6 +214,10 @@ impl<M: Message> Deliver for Slot<M> {
 
     fn on_gone(&self, then: Box<dyn FnOnce() + Send>) {
         self.head.on_gone(then);
+    }
+
+    fn erased_slot(self: Arc<Self>) -> Option<ErasedSlot> {
+        Some(ErasedSlot(self))
     }
 
     fn as_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync> {

@@ -1,19 +1,13 @@
-//! Sending a message to a local actor, and waiting until it can take one.
+//! Sending a message to a local actor.
 
-use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures_util::future::{BoxFuture, select};
-use tokio::time::Instant;
-
-use super::{Incarnation, Slot, SlotHead};
-use crate::clock::time_out;
+use super::{Incarnation, Slot};
 use crate::error::TellError;
 use crate::hooks;
-use crate::lifecycle::cycles::{self, Awaited, Unblock};
-use crate::lifecycle::{AnyIncarnation, Phase};
+use crate::lifecycle::Phase;
 use crate::mailbox::envelope::{Admission, Charge, Envelope, Meta, PendingAsk};
 use crate::mailbox::gate::EnterError;
 use crate::mailbox::restart_buffer::Rejected;
@@ -21,10 +15,7 @@ use crate::message::Message;
 use crate::trace::Traces;
 
 /// The ask whose request a message is, or `None` for a tell.
-type Ask = Option<Arc<dyn PendingAsk>>;
-
-/// The event at which a sender stops waiting. It is boxed, so that the wait is compiled once for a message type.
-pub(crate) type Interruption<'a> = BoxFuture<'a, ()>;
+pub(super) type Ask = Option<Arc<dyn PendingAsk>>;
 
 impl<M: Message> Slot<M> {
     /// Sends a message without waiting.
@@ -89,75 +80,6 @@ impl<M: Message> Slot<M> {
         })
     }
 
-    /// Sends a message, and waits for room or for the next incarnation. Returns `Full` or
-    /// `Restarting` at `until`, and if the wait would never end.
-    pub(crate) fn push(
-        &self,
-        message: M,
-        ask: Ask,
-        until: Option<Instant>,
-    ) -> BoxFuture<'_, Result<(), TellError<M>>> {
-        self.push_unless(message, ask, until, Box::pin(pending()))
-    }
-
-    /// Sends a message as [`Self::push`] does, but also gives up when `interrupted` completes.
-    pub(crate) fn push_unless<'a>(
-        &'a self,
-        mut message: M,
-        ask: Ask,
-        until: Option<Instant>,
-        mut interrupted: Interruption<'a>,
-    ) -> BoxFuture<'a, Result<(), TellError<M>>> {
-        Box::pin(async move {
-            loop {
-                let changed = pin!(self.head.changed.notified());
-                let why = match self.offer(message, ask.clone()) {
-                    Err(why @ (TellError::Full(_) | TellError::Restarting(_))) => why,
-                    sent => return sent,
-                };
-                let is_full = matches!(why, TellError::Full(_));
-                let (sender, receiver) = (hooks::incarnation(), self.incarnation());
-                if hooks::is_own(&self.head) {
-                    return Err(why);
-                }
-                let keeper = sender.clone().filter(|_| !is_full && ask.is_none());
-                if keeper.as_ref().is_some_and(|it| cycles::delays_a_start(it.lifecycle())) {
-                    return self.keep(why.into_message());
-                }
-                let ready = async {
-                    match (&receiver, &keeper) {
-                        (Some(it), _) if is_full => return it.lifecycle.gate.enter().await,
-                        (None, _) if is_full => {}
-                        (_, Some(keeper)) => {
-                            let delays = pin!(keeper.lifecycle().until(cycles::delays_a_start));
-                            select(changed, delays).await;
-                        }
-                        _ => changed.await,
-                    }
-                    false
-                };
-                // A cycle through a limited tell to an owned actor ends at the deadline, and fails no other tell.
-                let ends_cycle =
-                    until.is_some() && ask.is_none() && self.head.grant.get().is_some();
-                let any_receiver = receiver.clone().filter(|_| !ends_cycle).map(|it| it as _);
-                let has_permit = tokio::select! {
-                    biased;
-                    has_permit = ready => has_permit,
-                    () = until_hopeless(sender, any_receiver, &self.head, is_full) => return Err(why),
-                    () = time_out(until, self.runtime()) => return Err(why),
-                    () = &mut interrupted => return Err(why),
-                };
-                message = why.into_message();
-                if let Some(receiver) = receiver.filter(|_| has_permit) {
-                    let Err(refused) = receiver.send_with_permit(message, ask.clone()) else {
-                        return Ok(());
-                    };
-                    message = refused;
-                }
-            }
-        })
-    }
-
     /// Sends a message beyond the capacity, or keeps it for the next incarnation. `job` is dropped
     /// when the actor has handled it. Returns the message if the actor has ended for good.
     pub(crate) fn send_job(&self, message: M, job: Box<dyn Send + Sync>) -> Result<(), M> {
@@ -179,7 +101,7 @@ impl<M: Message> Slot<M> {
     }
 
     /// Keeps a message for the next incarnation.
-    fn keep(&self, message: M) -> Result<(), TellError<M>> {
+    pub(super) fn keep(&self, message: M) -> Result<(), TellError<M>> {
         let meta = Meta::local(Admission::Beyond, self.traces().as_ref());
         self.buffer(Envelope { message, meta }, 0).map_err(|why| match why {
             Rejected::Full(refused) => TellError::Full(refused.message),
@@ -203,7 +125,7 @@ impl<M: Message> Incarnation<M> {
     /// Puts a message into the mailbox. The caller has taken a permit for it. Returns the message if
     /// the mailbox has closed meanwhile.
     #[inline(always)]
-    fn send_with_permit(&self, message: M, ask: Ask) -> Result<(), M> {
+    pub(super) fn send_with_permit(&self, message: M, ask: Ask) -> Result<(), M> {
         let mut envelope = self.envelope(message, Admission::Permit);
         let sent = match ask {
             None => self.send(envelope),
@@ -213,32 +135,5 @@ impl<M: Message> Incarnation<M> {
             }
         };
         sent.map_err(|refused| refused.message)
-    }
-}
-
-/// Returns when a hook of `sender` must not wait any longer for the actor `to`, because that actor
-/// may be waiting for the hook. Never returns for a sender outside all hooks.
-async fn until_hopeless(
-    sender: Option<Arc<dyn AnyIncarnation>>,
-    receiver: Option<Arc<dyn AnyIncarnation>>,
-    to: &SlotHead,
-    is_full: bool,
-) {
-    let Some(sender) = sender else { return pending().await };
-    let _audited = hooks::with(|hook| hook.slot.head().audit_wait());
-    let deadlock = async {
-        let Some(receiver) = receiver else { return pending().await };
-        let event = if is_full { Unblock::Room } else { Unblock::Restart };
-        if cycles::until_deadlock(sender.clone(), Awaited { receiver, event }).await {
-            tracing::warn!(
-                target: "umbel", from = hooks::describe(), %to,
-                "a message was not sent: the actors wait for room in each other's mailboxes",
-            );
-        }
-    };
-    tokio::select! {
-        biased;
-        () = sender.lifecycle().until(|it| !it.state().waits_for_restarts()), if !is_full => {}
-        () = deadlock => {}
     }
 }

@@ -1,12 +1,10 @@
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::{Context, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 
 use super::{Repeatable, Reply, ReplyCell};
-use crate::clock::time_out;
 use crate::error::AskError;
 
 /// The caller's end of an ask that has a timer of its own. Dropping it notifies the actor that the
@@ -14,10 +12,6 @@ use crate::error::AskError;
 pub(crate) struct Answer<T>(Arc<ReplyCell<T>>);
 
 impl<T: Send + 'static> Answer<T> {
-    pub(crate) fn of(cell: Arc<ReplyCell<T>>) -> Self {
-        Self(cell)
-    }
-
     /// Creates both ends of an ask.
     pub(crate) fn within(within: Duration) -> (Reply<T>, Self) {
         let cell = ReplyCell::new(within, &Context::from_waker(Waker::noop()));
@@ -30,10 +24,11 @@ impl<T: Send + 'static> Answer<T> {
 
     /// Waits for the outcome. On a thread without a runtime, uses the timer of `runtime`.
     pub(crate) async fn wait(self, runtime: Option<&Handle>) -> Result<T, AskError> {
-        tokio::select! {
-            biased;
-            outcome = poll_fn(|cx| self.0.poll(cx)) => outcome.map_err(|why| *why),
-            () = time_out(Some(self.0.until()), runtime) => Err(AskError::TimedOut(self.0.within())),
+        loop {
+            if let Poll::Ready(outcome) = self.0.poll(&Context::from_waker(Waker::noop())) {
+                return outcome.map_err(|why| *why);
+            }
+            <dyn Repeatable>::outcome(&*self.0, Some(self.0.until()), runtime).await?;
         }
     }
 }

@@ -50,7 +50,7 @@ impl<K: Key, M: RemoteMessage> Sender<K, M> {
             return Err(TellError::Full(message));
         }
         let (shard, address) = self.shard(hash);
-        address.tell_owned(Mail::new(shard, key, message)).await.map_err(Mail::not_sent)
+        address.tell(Mail::new(shard, key, message)).await.map_err(Mail::not_sent)
     }
 
     pub(super) fn try_tell(&self, key: K, message: M) -> Result<(), TellError<M>> {

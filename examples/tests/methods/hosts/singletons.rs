@@ -1,11 +1,12 @@
-//! Tells with a deadline to a singleton.
+//! Messages to a singleton.
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
-use umbel::AskError;
 use umbel::methods::Error;
 use umbel::ownership::Ownership;
+use umbel::{ActorResult, AskError, Context, Message, Reply};
 
 use super::site::{Caller, Host, Site};
 use super::subject::{Handle, Volatile, VolatileRef, on};
@@ -76,4 +77,35 @@ async fn in_a_cycle_with_a_singleton_only_the_tell_with_a_deadline_fails() {
         fill,
     );
     assert_eq!((limited, unlimited), (Ok(false), Ok(true)));
+}
+
+#[derive(Message, Serialize, Deserialize)]
+struct Unmarked(Option<Reply<u8>>);
+
+impl umbel::actors::RemoteMessage for Unmarked {}
+
+struct Tally(u8);
+
+impl umbel::actors::simple::Actor for Tally {
+    type Message = Unmarked;
+
+    async fn handle(&mut self, message: Unmarked, _: &mut Context<Self>) -> ActorResult {
+        match message.0 {
+            Some(reply) => reply.send(self.0),
+            None => self.0 += 1,
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_is_declared_remote_by_hand_reaches_a_singleton_of_its_own_node() {
+    let [holder, other] = owners(&nodes().await).await;
+    let tally = holder.singleton("tally", || Tally(0)).await.unwrap();
+    tally.tell(Unmarked(None)).await.unwrap();
+    tally.try_tell(Unmarked(None)).unwrap();
+    assert_eq!(tally.ask(|reply| Unmarked(Some(reply))).await, Ok(2));
+    let remote = other.find::<Unmarked>("tally").await.unwrap().unwrap();
+    let why = remote.tell(Unmarked(None)).await.unwrap_err();
+    assert!(why.to_string().contains("#[message(remote)]"), "{why}");
 }
