@@ -101,7 +101,7 @@ pub(crate) fn with<R>(read: impl FnOnce(&HookContext) -> R) -> Option<R> {
 
 /// Passes the context of the hook or the guest that runs on this thread to `read`.
 #[inline]
-fn with_any<R>(read: impl FnOnce(&HookContext) -> R) -> Option<R> {
+pub(crate) fn with_any<R>(read: impl FnOnce(&HookContext) -> R) -> Option<R> {
     CURRENT.is_set().then(|| CURRENT.with(read))
 }
 

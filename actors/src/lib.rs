@@ -56,6 +56,7 @@ mod buggify;
 mod clock;
 pub mod codec;
 mod dead_letter;
+mod deadlock;
 mod error;
 mod hooks;
 mod inspect;
@@ -130,6 +131,9 @@ pub mod __private {
     }
     pub mod avoidance {
         pub use crate::avoidance::Avoidance;
+    }
+    pub mod deadlock {
+        pub use crate::deadlock::{Holders, Network, Wait, at_entity, attach, receive};
     }
     pub mod inspect {
         pub use crate::inspect::*;

@@ -6,8 +6,8 @@ mod state;
 
 use std::any::Any;
 use std::pin::pin;
-use std::sync::Weak;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, Weak};
 use std::task::Waker;
 
 use parking_lot::Mutex;
@@ -19,6 +19,7 @@ pub(crate) use self::dependents::TaskGuard;
 pub(crate) use self::state::{Event, Phase, Request, State};
 use crate::mailbox::gate::Gate;
 use crate::mailbox::progress::Progress;
+use crate::slot::AnySlot;
 use crate::watch::Exit;
 
 /// The state of an incarnation, the bound of its mailbox, and everything that ends with it.
@@ -51,6 +52,8 @@ struct Inner {
 /// An incarnation with messages of any type.
 pub(crate) trait AnyIncarnation: Any + Send + Sync {
     fn lifecycle(&self) -> &Lifecycle;
+
+    fn slot(&self) -> Option<Arc<dyn AnySlot>>;
 
     /// Asks the incarnation to end.
     fn request(&self, request: Request);

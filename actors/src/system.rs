@@ -19,6 +19,7 @@ use crate::audit::Auditor;
 use crate::buggify::Points;
 use crate::clock::Clock;
 use crate::dead_letter::DeadLetter;
+use crate::deadlock::Detector;
 use crate::inspect::{AnyTopic, Running, View};
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
@@ -72,6 +73,7 @@ struct Inner {
     traces: Option<Arc<dyn Traces>>,
     points: Points,
     auditor: Option<Arc<Auditor>>,
+    detector: Detector,
     next_id: AtomicU64,
     root: ActorCell,
     /// Supervisors directly under the root. They may take longer to stop than an actor.
@@ -140,6 +142,10 @@ impl System {
     #[must_use]
     pub fn buggify(&self, point: &'static str) -> bool {
         self.inner.points.strikes(point)
+    }
+
+    pub(crate) fn detector(&self) -> &Detector {
+        &self.inner.detector
     }
 
     pub(crate) fn auditor(&self) -> Option<&Arc<Auditor>> {
@@ -341,6 +347,10 @@ impl Drop for Inner {
 }
 
 impl WeakSystem {
+    pub(crate) fn is(&self, system: &System) -> bool {
+        std::ptr::eq(self.0.as_ptr(), &*system.inner)
+    }
+
     pub(crate) fn upgrade(&self) -> Option<System> {
         self.0.upgrade().map(|inner| System { inner })
     }

@@ -13,6 +13,7 @@ use arc_swap::ArcSwap;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
+use umbel_actors::__private::deadlock::{self, Holders, Network, Wait};
 use umbel_actors::__private::owned::Whereabouts;
 use umbel_actors::codec::CODEC_ID;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
@@ -122,7 +123,7 @@ impl NodeContext {
         if system.buggify("cluster.replica.one-entry-a-part") {
             limits.message_entries_max = 1;
         }
-        Arc::new_cyclic(|this| Self {
+        let context = Arc::new_cyclic(|this| Self {
             followed: FollowedNames::new(this.clone(), system.clone()),
             lost_entries: Mutex::default(),
             system,
@@ -151,7 +152,10 @@ impl NodeContext {
             fences: Fences::default(),
             observer: OnceLock::new(),
             owner: RwLock::default(),
-        })
+        });
+        let network = Arc::downgrade(&context);
+        deadlock::attach(&context.system, context.identity.node.as_str(), network);
+        context
     }
 
     /// Delays the node by up to a third of a second if the simulation has enabled this point.
@@ -236,6 +240,7 @@ impl NodeContext {
 
     pub(crate) fn remove_link(&self, peer: &NodeId) {
         self.controls.lock().remove(peer);
+        deadlock::receive(&self.system, peer.name.as_str(), Vec::new());
         self.pending_pings.link_down(peer);
         self.links_changed.send_modify(|changes| *changes += 1);
     }
@@ -393,6 +398,20 @@ impl NodeContext {
 
 fn registry_message(message: RegistryMessage) -> ControlMessage {
     ControlMessage::Core(Control::Registry(message))
+}
+
+impl Network for NodeContext {
+    fn report(&self, waits: Vec<Wait>) {
+        // A report is repeated soon, so a slow lane may miss it.
+        let lanes: Vec<_> =
+            self.controls.lock().values().filter(|it| it.has_room()).cloned().collect();
+        ControlSender::send_to_all(&lanes, &ControlMessage::Blocked(waits));
+    }
+
+    fn holders(&self, peer: &str) -> Holders {
+        let id = self.controls.lock().keys().find(|id| id.name.as_str() == peer).cloned();
+        id.and_then(|id| self.peer(&id).data_lane()).map(|lane| lane.holders()).unwrap_or_default()
+    }
 }
 
 impl LaneHost for NodeContext {

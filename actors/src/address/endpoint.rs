@@ -9,14 +9,15 @@ use futures_util::future::select;
 use tokio::runtime::Handle;
 
 use crate::clock::{after, time_out};
+use crate::deadlock::{self, Receiver};
 use crate::error::TellError;
 use crate::hooks;
 use crate::slot::{AnySlot, Cycles, Outgoing, Sent};
 use crate::watch::Watch;
 use crate::wire::{ActorPath, Imported, Route, RouteError, Waits};
 
-/// The time after which a hook that waits for credit is logged. Actors on two nodes may be waiting
-/// for each other, which neither node can see.
+/// The time after which a hook that waits for credit is logged. It may be in a cycle that no
+/// node can see, such as one through a channel or an older node.
 const LONG_WAIT: Duration = Duration::from_secs(5);
 
 /// An actor with messages of any type.
@@ -92,7 +93,8 @@ impl RemoteActor {
         Ok(self.route.try_send(&self.path, message.fingerprint(), &mut encode)?)
     }
 
-    /// Waits for credit, and sends the encoding of a message. Returns `Full` when `gives_up` completes.
+    /// Waits for credit, and sends the encoding of a message. Returns `Full` when `gives_up` completes,
+    /// and if the wait would never end.
     pub(super) async fn push(
         &self,
         message: &mut dyn Outgoing,
@@ -103,6 +105,7 @@ impl RemoteActor {
         let log = pin!(self.log_long_wait(cycles));
         let mut gives_up = select(gives_up, log);
         while let Refusal { why: TellError::Full(()), waits } = refusal {
+            let receiver = Receiver::Remote { path: self.path.clone(), is_large: waits.is_some() };
             let ready = async {
                 let Some(waits) = waits else {
                     self.route.room(&self.path).await;
@@ -113,6 +116,9 @@ impl RemoteActor {
             let large = tokio::select! {
                 biased;
                 large = ready => large,
+                () = deadlock::at(receiver, &self.path), if cycles == Cycles::All => {
+                    return Err(TellError::Full(()));
+                }
                 _ = &mut gives_up => return Err(TellError::Full(())),
             };
             if let Some(sent) = large {

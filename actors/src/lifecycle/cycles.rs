@@ -10,7 +10,7 @@ use umbel_supervision::Backoff;
 
 use super::{AnyIncarnation, Event, Lifecycle};
 
-type Actor = Arc<dyn AnyIncarnation>;
+pub(crate) type Actor = Arc<dyn AnyIncarnation>;
 
 /// The intervals at which a cycle is checked again while one of its mailboxes has room.
 const CHECK: Backoff = Backoff::exponential(Duration::from_millis(1), Duration::from_secs(1));
@@ -20,6 +20,7 @@ const CHECK: Backoff = Backoff::exponential(Duration::from_millis(1), Duration::
 pub(crate) struct Awaited {
     pub(crate) receiver: Actor,
     pub(crate) event: Unblock,
+    pub(crate) has_deadline: bool,
 }
 
 /// The event that ends a wait.
@@ -35,7 +36,7 @@ pub(crate) enum Unblock {
 
 impl Awaited {
     /// Returns whether the wait lasts until the receiver goes on. Otherwise it is about to end.
-    fn lasts(&self) -> bool {
+    pub(crate) fn lasts(&self) -> bool {
         match self.event {
             Unblock::Room => self.receiver.lifecycle().gate.is_full(),
             Unblock::Restart => true,
@@ -53,7 +54,11 @@ impl Awaited {
         let is_waiting = |worker: &Actor| worker.lifecycle().read(|it| !it.awaited.is_empty());
         let are_all_waiting = workers.iter().all(|it| it.as_ref().is_some_and(is_waiting));
         let event = Unblock::Job { are_all_waiting };
-        workers.into_iter().flatten().map(|receiver| Self { receiver, event }).collect()
+        workers
+            .into_iter()
+            .flatten()
+            .map(|receiver| Self { receiver, event, has_deadline: false })
+            .collect()
     }
 }
 
@@ -89,6 +94,18 @@ pub(crate) async fn until_deadlock(sender: Actor, awaited: Awaited) -> bool {
     own.change(|it| !std::mem::replace(&mut it.has_warned, true))
 }
 
+/// Returns the waits of an actor that have no deadline, each as the local actors of which one has to go on.
+pub(crate) fn unlimited_waits(actor: &Actor) -> Vec<Vec<Actor>> {
+    let lifecycle = actor.lifecycle();
+    if lifecycle.read(|it| it.is_pool) {
+        let workers: Option<_> =
+            lifecycle.children().iter().map(|it| it.any_incarnation()).collect();
+        return Vec::from_iter(workers);
+    }
+    let waits = lifecycle.read(|it| it.awaited.clone()).into_iter();
+    waits.filter(|it| !it.has_deadline && it.lasts()).map(|it| vec![it.receiver]).collect()
+}
+
 /// Returns whether a start waits for the running hook. That hook must not wait for another start,
 /// which may come only after the first.
 pub(crate) fn delays_a_start(lifecycle: &Lifecycle) -> bool {
@@ -96,7 +113,7 @@ pub(crate) fn delays_a_start(lifecycle: &Lifecycle) -> bool {
 }
 
 /// Returns the actor whose hook waits for the start of this one.
-fn starter(actor: &Actor) -> Option<Actor> {
+pub(crate) fn starter(actor: &Actor) -> Option<Actor> {
     let lifecycle = actor.lifecycle();
     lifecycle.starter.as_ref().filter(|_| !lifecycle.state().has(Event::Started))?.upgrade()
 }
@@ -149,8 +166,12 @@ impl<'a> Wait<'a> {
 
 impl Drop for Wait<'_> {
     fn drop(&mut self) {
-        let Awaited { receiver, event } = self.awaited;
-        let is_this = |it: &Awaited| Arc::ptr_eq(&it.receiver, receiver) && it.event == *event;
+        let Awaited { receiver, event, has_deadline } = self.awaited;
+        let is_this = |it: &Awaited| {
+            Arc::ptr_eq(&it.receiver, receiver)
+                && it.event == *event
+                && it.has_deadline == *has_deadline
+        };
         self.sender.lifecycle().change(|it| {
             let place = it.awaited.iter().position(is_this);
             it.awaited.swap_remove(place.expect("a wait is recorded until it is dropped"));

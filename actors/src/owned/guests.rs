@@ -32,6 +32,7 @@ impl Guests {
     }
 
     /// Calls or polls the code of a guest. Messages keep their order if they come from the same `guest`.
+    /// That number is equal on all nodes, because it also names the guest in a cycle of waiting tells.
     ///
     /// # Errors
     /// Returns the text of a panic.

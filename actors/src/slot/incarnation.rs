@@ -10,7 +10,7 @@ use tracing::Span;
 use umbel_supervision::__private::SHUTDOWN;
 
 use super::method_counts::MethodCounts;
-use super::{Position, Reader, Receipt, Slot};
+use super::{AnySlot, Position, Reader, Receipt, Slot};
 use crate::ask::pending_asks::PendingAsks;
 use crate::ask::reply;
 use crate::dead_letter::DeadLetterReason;
@@ -318,6 +318,10 @@ impl<M: Message> Incarnation<M> {
 impl<M: Message> AnyIncarnation for Incarnation<M> {
     fn lifecycle(&self) -> &Lifecycle {
         &self.lifecycle
+    }
+
+    fn slot(&self) -> Option<Arc<dyn AnySlot>> {
+        Some(self.slot.upgrade()?)
     }
 
     fn method(&self) -> Option<&'static str> {

@@ -8,6 +8,7 @@ use futures_util::future::select;
 
 use super::send::Ask;
 use super::{AnySlot, Outgoing, Sent, SlotHead};
+use crate::deadlock::{self, Receiver};
 use crate::error::TellError;
 use crate::hooks;
 use crate::lifecycle::AnyIncarnation;
@@ -65,7 +66,11 @@ impl dyn AnySlot {
             };
             let event = if is_full { Unblock::Room } else { Unblock::Restart };
             let awaited = receiver.clone().filter(|_| cycles != Cycles::None);
-            let awaited = awaited.map(|receiver| Awaited { receiver, event });
+            let awaited = awaited.map(|receiver| Awaited {
+                receiver,
+                event,
+                has_deadline: cycles != Cycles::All,
+            });
             let has_permit = tokio::select! {
                 biased;
                 has_permit = ready => has_permit,
@@ -80,23 +85,23 @@ impl dyn AnySlot {
     }
 }
 
-/// Returns when a hook of `sender` must not wait any longer for the actor `to`, because that actor
-/// may be waiting for the hook. Never returns for a sender outside all hooks.
+/// Returns when a hook of `sender`, or else the running entity, must not wait any longer for the actor `to`,
+/// because that actor may be waiting for it. Never returns for any other sender.
 async fn until_deadlock(
     sender: Option<Arc<dyn AnyIncarnation>>,
     awaited: Option<Awaited>,
     to: &SlotHead,
     event: Unblock,
 ) {
-    let Some(sender) = sender else { return pending().await };
+    let Some(sender) = sender else {
+        let Some(awaited) = awaited.filter(|it| !it.has_deadline) else { return pending().await };
+        return deadlock::at(Receiver::Local(awaited), to).await;
+    };
     let _audited = hooks::with(|hook| hook.slot.head().audit_wait());
     let cycle = async {
         let Some(awaited) = awaited else { return pending().await };
         if cycles::until_deadlock(sender.clone(), awaited).await {
-            tracing::warn!(
-                target: "umbel", from = hooks::describe(), %to,
-                "a message was not sent: the actors wait for room in each other's mailboxes",
-            );
+            deadlock::log(&hooks::describe().unwrap_or_default(), to);
         }
     };
     let stops = sender.lifecycle().until(|it| !it.state().waits_for_restarts());

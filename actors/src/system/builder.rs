@@ -14,6 +14,7 @@ use super::{Inner, MAILBOX_CAPACITY, System};
 use crate::audit::{Audit, Auditor};
 use crate::buggify::{Buggify, Points};
 use crate::clock::{Clock, WallClock};
+use crate::deadlock::Detector;
 use crate::topic::Topic;
 use crate::trace::Traces;
 
@@ -137,6 +138,7 @@ impl SystemBuilder {
                 running: Mutex::default(),
                 views: Mutex::default(),
                 names: Mutex::default(),
+                detector: Detector::new(),
                 exports: RwLock::default(),
                 topics: Mutex::default(),
                 subscribers: Mutex::new(Some(vec![dead_letters.downgrade()])),

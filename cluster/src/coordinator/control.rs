@@ -1,6 +1,7 @@
 //! Handles the messages that arrive on control lanes.
 
 use tokio::time::Instant;
+use umbel_actors::__private::deadlock;
 use umbel_protocol::{
     Control, InterestInput, LinkEnd, LinkId, PeersInput, Reason, RegistryInput, ReplicaError,
 };
@@ -36,6 +37,10 @@ impl Turn<'_> {
             }
             ControlMessage::Holding => {
                 link.peer.stalls.lock().explain();
+                return self.stepped(id, Ok(()));
+            }
+            ControlMessage::Blocked(waits) => {
+                deadlock::receive(&context.system, from.name.as_str(), waits);
                 return self.stepped(id, Ok(()));
             }
             ControlMessage::Sent(sent) => {

@@ -6,6 +6,7 @@ use std::task::Poll;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
+use umbel_actors::__private::deadlock::Wait;
 use umbel_actors::codec::{self, DecodeError, EncodeError, Limits};
 use umbel_protocol::{Control, ReplicaMessage, Topic};
 
@@ -33,6 +34,8 @@ pub(crate) enum ControlMessage {
     Waiting(ReplicaMessage<Topic, ()>),
     /// A part of the answer to a heartbeat: such a subscriber holds credit of this link.
     Holding,
+    /// The long waits on the sender's node, for the detection of deadlocks.
+    Blocked(Vec<Wait>),
 }
 
 /// The least number of bytes that the sender has queued on each lane since the lane opened. A lane
@@ -58,6 +61,7 @@ const PACKET: u8 = 2;
 const SENT: u8 = 3;
 const WAITING: u8 = 4;
 const HOLDING: u8 = 5;
+const BLOCKED: u8 = 6;
 
 /// The maximum size of a message on a control lane: 256 registry entries of 7 KiB, plus some
 /// headroom.
@@ -153,6 +157,10 @@ impl ControlSender {
                 bytes.extend([TAGGED, HOLDING]);
                 (Ok(()), TAGGED_SINCE)
             }
+            ControlMessage::Blocked(waits) => {
+                bytes.extend([TAGGED, BLOCKED]);
+                (codec::encode(waits, &mut bytes, CONTROL_BYTES_MAX), TAGGED_SINCE)
+            }
             ControlMessage::Sent(sent) => {
                 bytes.extend([TAGGED, SENT]);
                 (codec::encode(sent, &mut bytes, CONTROL_BYTES_MAX), TAGGED_SINCE)
@@ -221,6 +229,11 @@ impl ControlSender {
         !self.outbox.is_closed() && self.outbox.bytes() > CONGESTED_BYTES
     }
 
+    /// Returns whether so little is queued that a message which is not urgent may be added.
+    pub(crate) fn has_room(&self) -> bool {
+        self.outbox.bytes() <= ROOM_BYTES
+    }
+
     /// Returns the number of queued bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.outbox.bytes()
@@ -278,6 +291,9 @@ impl ControlReader {
                     codec::decode(body, Limits::default()).map(ControlMessage::Waiting)
                 }
                 [TAGGED, HOLDING, ..] => Ok(ControlMessage::Holding),
+                [TAGGED, BLOCKED, body @ ..] => {
+                    codec::decode(body, Limits::default()).map(ControlMessage::Blocked)
+                }
                 [TAGGED, tag, ..] => {
                     skip_field(*tag)?;
                     continue;
@@ -338,7 +354,7 @@ impl ControlWriter {
             self.0.write_all(&output).await?;
             self.0.flush().await?;
             output.clear();
-            if sender.outbox.bytes() <= ROOM_BYTES {
+            if sender.has_room() {
                 room();
             }
         }

@@ -7,6 +7,7 @@ use std::task::Waker;
 
 use futures_util::task::AtomicWaker;
 use parking_lot::{Mutex, MutexGuard};
+use umbel_actors::__private::deadlock::Holders;
 use umbel_actors::wire::{Charge, Credit};
 
 use super::data::DataLane;
@@ -68,6 +69,8 @@ pub(super) struct Inbound {
     /// True while the bulk lane waits for messages of this lane.
     awaited: AtomicBool,
     waiting: AtomicWaker,
+    /// A copy of the list in [`Accounts`], which the lane's task reads without a lock.
+    accounts: Mutex<Vec<Weak<Account>>>,
 }
 
 impl Inbound {
@@ -80,6 +83,7 @@ impl Inbound {
             received: AtomicU64::new(0),
             awaited: AtomicBool::new(false),
             waiting: AtomicWaker::new(),
+            accounts: Mutex::default(),
         }
     }
 
@@ -121,6 +125,24 @@ impl Inbound {
         self.waiting.register(waker);
         self.awaited.store(true, Ordering::SeqCst);
         self.received.load(Ordering::SeqCst) < bytes
+    }
+
+    /// Returns the actors that are paused, and those that hold the whole window together.
+    pub(super) fn holders(&self) -> Holders {
+        let mut holders = Holders::default();
+        let mut used = 0;
+        for account in self.accounts.lock().iter().filter_map(Weak::upgrade) {
+            let held = account.held.lock();
+            holders.paused.extend(held.paused_until.map(|_| account.actor));
+            if held.bytes > held.lent {
+                holders.data.push(account.actor);
+                used += held.bytes - held.lent;
+            }
+        }
+        if used < WINDOW_BYTES {
+            holders.data.clear();
+        }
+        holders
     }
 
     /// Returns whether a peer that has sent `received` bytes since the lane opened has little
@@ -328,10 +350,12 @@ impl Accounts {
             // An account in use is also owned by its charges. The window bounds the number of these
             // accounts.
             self.by_actor.retain(|_, account| Arc::strong_count(account) > 1);
+            self.inbound.accounts.lock().retain(|account| account.strong_count() > 0);
             self.sweep_at = 2 * self.by_actor.len();
         }
         let (inbound, held) = (self.inbound.clone(), Mutex::default());
         let account = Arc::new(Account { actor, inbound, held });
+        self.inbound.accounts.lock().push(Arc::downgrade(&account));
         self.by_actor.insert(actor, account.clone());
         account
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use thiserror::Error;
 use tokio::time::Instant;
-use umbel_actors::wire::{Charge, Credit};
+use umbel_actors::wire::Charge;
 
 use super::super::frame::Frame;
 use super::charge_of;
@@ -102,7 +102,8 @@ impl Incoming {
             return Err(TransferError::Number { id, latest: self.latest });
         }
         self.latest = id;
-        let received = match account_of(head)? {
+        let (account, receiver) = account_of(head)?;
+        let received = match account {
             Account::Messages => &mut self.messages,
             Account::Answers => &mut self.answers,
         };
@@ -112,8 +113,7 @@ impl Incoming {
         if received.charged > received.grants.granted() {
             return Err(TransferError::Credit);
         }
-        let credit: Arc<dyn Credit> = received.grants.clone();
-        let charge = Charge::new(credit, bytes);
+        let charge = received.grants.charge(receiver, bytes);
         if length > self.bytes_max {
             return Ok(Begun::TooLarge);
         }
@@ -190,12 +190,12 @@ impl Incoming {
     }
 }
 
-fn account_of(head: &[u8]) -> Result<Account, TransferError> {
+/// Returns the account of a message, and its receiver if that is an actor.
+fn account_of(head: &[u8]) -> Result<(Account, Option<u64>), TransferError> {
     match Frame::read(head) {
-        Ok(Frame::Message { payload: [], .. } | Frame::Publication { payload: [], .. }) => {
-            Ok(Account::Messages)
-        }
-        Ok(Frame::Answer { payload: [], .. }) => Ok(Account::Answers),
+        Ok(Frame::Message { actor, payload: [], .. }) => Ok((Account::Messages, Some(actor))),
+        Ok(Frame::Publication { payload: [], .. }) => Ok((Account::Messages, None)),
+        Ok(Frame::Answer { payload: [], .. }) => Ok((Account::Answers, None)),
         _ => Err(TransferError::Head),
     }
 }

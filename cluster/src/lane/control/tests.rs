@@ -102,6 +102,7 @@ fn the_encoding_of_control_messages_never_changes() {
             sent(&ControlMessage::Waiting(waiting), 2),
             r"\x11\x00\x00\x00\x7f\x04\x01\x01a\xfb,\x01\x08\t\x01\x00\x04news",
         ),
+        ("blocked", sent(&ControlMessage::Blocked(Vec::new()), 2), r"\x03\x00\x00\x00\x7f\x06\x00"),
         ("holding", sent(&ControlMessage::Holding, 2), r"\x02\x00\x00\x00\x7f\x05"),
         (
             "packet",

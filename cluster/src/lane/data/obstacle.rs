@@ -1,5 +1,7 @@
 //! The reasons why a sender has to wait for a lane.
 
+use umbel_actors::__private::deadlock::Holders;
+
 use super::{DataLane, Target};
 
 /// The reason why a sender has to wait. Its number changes whenever the peer makes progress with it.
@@ -18,6 +20,11 @@ impl DataLane {
             return Some(Obstacle::Credit(self.outbox.granted()));
         }
         self.send_pauses.is_paused(|| target.clone()).then(|| self.bulk_obstacle())
+    }
+
+    /// Returns the actors of this node for which the peer's senders have to wait.
+    pub(crate) fn holders(&self) -> Holders {
+        Holders { bulk: self.bulk.holders(), ..self.inbound.holders() }
     }
 
     /// Returns the obstacle of a large message that waits for credit.
