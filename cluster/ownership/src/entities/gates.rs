@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore, TryAcquireError};
 use tokio::time::{Instant, sleep, sleep_until};
 use umbel_actors::__private::owned::Guests;
-use umbel_actors::__private::rendezvous;
+use umbel_actors::__private::{deadlock, rendezvous};
 use umbel_actors::MAILBOX_CAPACITY;
 
 use super::timers::after;
@@ -72,6 +72,13 @@ pub(super) struct Gate {
 /// order of its messages.
 #[derive(Clone, Copy)]
 pub(super) struct Identity(pub(super) u64);
+
+/// The kind of a wait at a gate. A deadline ends a cycle by itself, so no tell must fail for it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wait {
+    Unlimited,
+    UntilDeadline,
+}
 
 /// The step that a sender takes before it sends.
 pub(super) enum Entry {
@@ -211,8 +218,9 @@ impl Gate {
         true
     }
 
-    /// Waits for room in the window. Returns `false` if the sender is an entity that could wait for ever.
-    pub(super) async fn pass(&self, receiver: Identity) -> bool {
+    /// Waits for room in the window. Returns `false` if the sender could wait for ever.
+    pub(super) async fn pass(&self, receiver: Identity, wait: Wait) -> bool {
+        let closes_cycle = async { deadlock::at_entity(receiver.0).await };
         tokio::select! {
             biased;
             permit = self.window.acquire() => {
@@ -220,6 +228,7 @@ impl Gate {
                     permit.forget();
                 }
             }
+            () = closes_cycle, if wait == Wait::Unlimited => return false,
             () = self.stalled(receiver) => return false,
         }
         self.count_one();

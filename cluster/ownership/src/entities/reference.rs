@@ -11,6 +11,7 @@ use umbel_actors::methods::{Error, Interface, Invocation, Keyed, Target};
 use umbel_actors::{AskError, RemoteMessage, System};
 
 use super::entity::{AsyncEntity, Entities, EntityContext};
+use super::gates::Wait;
 use super::key::{AnyKey, Key};
 use super::mail::Mail;
 use super::sender::Sender;
@@ -55,9 +56,11 @@ impl<K: Key, M: RemoteMessage> Route<M> for Reference<K, M> {
                 let asked = ask.send(address, Mail::new(shard, key, message)).await;
                 Ok(asked.map_err(|why| sender.router.explain(why, hash, within))?)
             }),
-            (None, None) => Box::pin(async move { Ok(sender.tell(key, message).await?) }),
+            (None, None) => {
+                Box::pin(async move { Ok(sender.tell(key, message, Wait::Unlimited).await?) })
+            }
             (None, Some(within)) => Box::pin(async move {
-                let told = timeout(within, sender.tell(key, message)).await;
+                let told = timeout(within, sender.tell(key, message, Wait::UntilDeadline)).await;
                 Ok(told.map_err(|_| AskError::NoRoom(within))??)
             }),
         }

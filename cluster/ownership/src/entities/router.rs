@@ -10,7 +10,7 @@ use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{AskError, TellError};
 use umbel_grants::{Key, Name};
 
-use super::gates::{Entry, Gate, Gates, Room};
+use super::gates::{Entry, Gate, Gates, Room, Wait};
 use super::key::{AnyKey, SharedKey, shard_by};
 use super::message::BoxedMessage;
 use super::snapshot::Snapshot;
@@ -87,13 +87,18 @@ impl Router {
     }
 
     /// Returns the wait of a tell, if it needs one. The wait gives `false` if the tell must fail.
-    pub(super) fn admit_tell(&self, key: &dyn AnyKey, hash: u64) -> Option<BoxFuture<'_, bool>> {
+    pub(super) fn admit_tell(
+        &self,
+        key: &dyn AnyKey,
+        hash: u64,
+        wait: Wait,
+    ) -> Option<BoxFuture<'_, bool>> {
         match self.enter(key, hash) {
             Entry::Free => None,
             Entry::Sampled => Some(Box::pin(self.gates.resumed().map(|()| true))),
             Entry::Gated(gate) if gate.try_pass() => None,
             Entry::Gated(gate) => {
-                Some(Box::pin(async move { gate.pass(self.gates.identity(hash)).await }))
+                Some(Box::pin(async move { gate.pass(self.gates.identity(hash), wait).await }))
             }
         }
     }
@@ -142,11 +147,14 @@ impl Router {
     ) -> BoxFuture<'_, Result<Duration, AskError>> {
         Box::pin(async move {
             let since = Instant::now();
-            let left = match timeout(within, gate.pass(self.gates.identity(hash))).await {
-                Ok(true) => within.checked_sub(since.elapsed()).ok_or(AskError::NoRoom(within)),
-                Ok(false) => Err(AskError::Overloaded),
-                Err(_) => Err(AskError::NoRoom(within)),
-            };
+            let left =
+                match timeout(within, gate.pass(self.gates.identity(hash), Wait::UntilDeadline))
+                    .await
+                {
+                    Ok(true) => within.checked_sub(since.elapsed()).ok_or(AskError::NoRoom(within)),
+                    Ok(false) => Err(AskError::Overloaded),
+                    Err(_) => Err(AskError::NoRoom(within)),
+                };
             left.map_err(|why| self.explain(why, hash, within))
         })
     }

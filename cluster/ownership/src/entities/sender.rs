@@ -8,7 +8,7 @@ use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{ASK_DEADLINE, Address, AskError, RemoteMessage, TellError};
 use umbel_grants::Name;
 
-use super::gates::Room;
+use super::gates::{Room, Wait};
 use super::key::{AnyKey, Key};
 use super::mail::{Mail, Notice};
 use super::message::BoxedMessage;
@@ -39,12 +39,12 @@ impl<K: Key, M: RemoteMessage> Sender<K, M> {
         Self { router, shards: addresses.into() }
     }
 
-    pub(super) async fn tell(&self, key: K, message: M) -> Result<(), TellError<M>> {
+    pub(super) async fn tell(&self, key: K, message: M, wait: Wait) -> Result<(), TellError<M>> {
         let hash = match key.stable_hash() {
             Ok(hash) => hash,
             Err(why) => return Err(TellError::Unencodable { message, why }),
         };
-        if let Some(passed) = self.router.admit_tell(&key, hash)
+        if let Some(passed) = self.router.admit_tell(&key, hash, wait)
             && !passed.await
         {
             return Err(TellError::Full(message));

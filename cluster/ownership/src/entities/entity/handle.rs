@@ -8,6 +8,7 @@ use umbel_actors::{AskError, Reply, TellError};
 use umbel_grants::Name;
 
 use super::AsyncEntity;
+use crate::entities::gates::Wait;
 use crate::entities::mail::Mail;
 use crate::entities::sender::Sender;
 use crate::ownership::Holder;
@@ -28,14 +29,14 @@ impl<E: AsyncEntity> Entities<E> {
     /// full, or while it changes its node.
     ///
     /// # Errors
-    /// Returns a [`TellError`] that contains the message. It is `Full` only if the sender is an entity,
-    /// and the receiver is that entity itself or has made no room for 10 s.
+    /// Returns a [`TellError`] that contains the message. It is `Full` only if the tell closes a cycle, or if the
+    /// sender is an entity and the receiver is that entity itself or has made no room for 10 s.
     pub fn tell(
         &self,
         key: E::Key,
         message: E::Message,
     ) -> impl Future<Output = Result<(), TellError<E::Message>>> {
-        self.0.tell(key, message)
+        self.0.tell(key, message, Wait::Unlimited)
     }
 
     /// Sends a message to an entity if that is possible at once.
