@@ -39,7 +39,7 @@ pub(super) struct Site {
     pub(super) system: System,
     /// The ownership of the caller's node.
     pub(super) caller: Ownership,
-    _holder: Ownership,
+    pub(super) holder: Ownership,
 }
 
 impl Site {
@@ -93,7 +93,7 @@ impl Site {
                 Handle::Volatile(VolatileRef::service(&manager, "subject"))
             }
         };
-        let site = Self { subject, system: there.system().clone(), caller, _holder: holder };
+        let site = Self { subject, system: there.system().clone(), caller, holder };
         assert_eq!(site.count().await, 0);
         site
     }

@@ -109,6 +109,11 @@ macro_rules! subject {
                 self.count += u32::from(number == self.count);
             }
 
+            /// Counts one if the importer has got its acknowledgement.
+            pub async fn insert(&mut self, row: String) {
+                self.count += u32::from(super::cycles::acknowledge(row).await);
+            }
+
             pub async fn pause(&self, time: Duration) {
                 sleep(time).await;
             }
