@@ -10,8 +10,8 @@ use crate::hooks::{self, HookContext};
 use crate::wire::Unanswered;
 
 thread_local! {
-    /// The guest that has last run on this thread. A link has no other way to know the sender of a message.
-    static GUEST: Cell<u64> = const { Cell::new(0) };
+    /// The guest that is running on this thread. A link has no other way to know the sender of a message.
+    static GUEST: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
 /// The context of an owned actor's guests. Their sends are fenced by the actor's grant, on any task.
@@ -28,7 +28,13 @@ impl Guests {
     /// Returns the identities of the actor and of its guest, if that is [running](Self::run) on this thread.
     #[must_use]
     pub fn current() -> Option<(u64, u64)> {
-        hooks::host_of_guest().map(|host| (host, GUEST.get()))
+        hooks::host_of_guest().zip(GUEST.get())
+    }
+
+    /// Returns the guest that is running on this thread, also in the start hook of an actor that it starts.
+    #[must_use]
+    pub fn running() -> Option<u64> {
+        GUEST.get()
     }
 
     /// Calls or polls the code of a guest. Messages keep their order if they come from the same `guest`.
@@ -38,8 +44,10 @@ impl Guests {
     /// Returns the text of a panic.
     #[inline]
     pub fn run<R>(&self, guest: u64, code: impl FnOnce() -> R) -> Result<R, String> {
-        GUEST.set(guest);
-        self.0.enter(|| contained::run(code))
+        let outer = GUEST.replace(Some(guest));
+        let result = self.0.enter(|| contained::run(code));
+        GUEST.set(outer);
+        result
     }
 
     /// Drops a message that the actor has taken and no guest has seen. Its callers get `why`.

@@ -237,7 +237,7 @@ impl Gate {
 
     /// Returns if the sender is the receiver itself, or another entity that sees no progress.
     async fn stalled(&self, receiver: Identity) {
-        if Guests::current().is_none() {
+        if Guests::running().is_none() {
             return pending().await;
         }
         // A window can also be used up while the queue has room. Its probe then returns soon.
@@ -261,6 +261,6 @@ impl Gate {
 impl Identity {
     /// Returns whether the entity's code is running on this thread.
     pub(super) fn is_running(self) -> bool {
-        Guests::current().is_some_and(|(_, guest)| guest == self.0)
+        Guests::running() == Some(self.0)
     }
 }

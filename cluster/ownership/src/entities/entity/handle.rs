@@ -48,7 +48,7 @@ impl<E: AsyncEntity> Entities<E> {
         self.0.try_tell(key, message)
     }
 
-    /// Sends a request to an entity and waits for its answer, until the [default deadline](ASK_DEADLINE).
+    /// Sends a request to an entity and waits for its answer, until the [default deadline](umbel_actors::ASK_DEADLINE).
     ///
     /// # Errors
     /// Returns an [`AskError`].

@@ -5,9 +5,12 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
+use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{AskError, TellError};
+use umbel_ownership::{Entities, Entity, EntityContext, EntityOptions};
 
 use super::wallet::{Bank, Order, Wallet, alone};
+use crate::actors::{Note, add};
 use crate::cluster::{Cluster, SECOND};
 
 #[tokio::test(start_paused = true)]
@@ -116,4 +119,38 @@ async fn messages_that_a_fenced_worker_has_not_read_become_dead_letters_with_the
     sleep(SECOND).await;
     let lost = std::iter::from_fn(|| letters.try_recv()).map(|it| (it.to.to_string(), it.count));
     assert_eq!(lost.collect::<Vec<_>>(), [("wallets/7".into(), 2), ("wallets/8".into(), 1)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_start_hook_that_fills_the_queue_of_the_starting_entity_gets_an_error() {
+    #[derive(Default)]
+    struct Starter;
+    impl Entity for Starter {
+        type Key = u64;
+        type Message = Note;
+
+        fn handle(&mut self, note: Note, context: &mut EntityContext<'_, Self>) {
+            let Note::Read(reply) = note else { return };
+            let system = context.system().clone();
+            let flood = Flood(context.entities().clone());
+            let start = async move { system.start(flood).await.is_err() };
+            context.wait(start, |_, has_failed, _| reply.send(vec![has_failed.into()]));
+        }
+    }
+    struct Flood(Entities<Starter>);
+    impl Actor for Flood {
+        type Message = Note;
+
+        async fn started(&mut self, _: &mut Context<Self>) -> ActorResult {
+            loop {
+                self.0.tell(1, add(0)).await?;
+            }
+        }
+
+        async fn handle(&mut self, _: Note, _: &mut Context<Self>) -> ActorResult {
+            Ok(())
+        }
+    }
+    let starters = super::alone::<Starter>(EntityOptions::new().queue_capacity(8)).await;
+    assert_eq!(starters.ask(1, Note::Read).await, Ok(vec![1]));
 }
