@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 
+use crate::origin::Origin;
 use crate::system::MAILBOX_CAPACITY;
 
 /// A bounded queue of sends, which run one after the other.
 #[derive(Default)]
 pub(crate) struct HeldBack {
-    sends: Mutex<VecDeque<BoxFuture<'static, ()>>>,
+    sends: Mutex<VecDeque<(Origin, BoxFuture<'static, ()>)>>,
     /// The number of sends, including the running one. Changed only under the lock.
     count: AtomicUsize,
 }
@@ -32,15 +33,15 @@ impl HeldBack {
         if sends.len() == MAILBOX_CAPACITY {
             return None;
         }
-        sends.push_back(send());
+        sends.push_back((Origin::current(), send()));
         Some(self.count.fetch_add(1, Ordering::AcqRel) == 0)
     }
 
     /// Runs the sends until the queue is empty.
     pub(crate) async fn flush(&self) {
         let mut next = self.sends.lock().pop_front();
-        while let Some(send) = next {
-            send.await;
+        while let Some((origin, send)) = next {
+            origin.represent(send).await;
             let mut sends = self.sends.lock();
             self.count.fetch_sub(1, Ordering::AcqRel);
             next = sends.pop_front();

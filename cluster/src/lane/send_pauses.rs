@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread::ThreadId;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use umbel_actors::__private::owned::Guests;
+use umbel_actors::__private::Origin;
 
 use super::inbound::{LENT_BYTES_MAX, SHARE_BYTES, WINDOW_BYTES};
 
@@ -38,31 +37,17 @@ pub(crate) enum Target {
     Topic(Arc<str>),
 }
 
-/// The sender of a message, for ordering. Messages keep their order if they come from the same entity,
-/// from the same task (an actor runs in one), or from the same thread outside of any task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Sender {
-    /// A worker and one of its entities, whose turn begins on the worker's task and goes on in its own.
-    Entity((u64, u64)),
-    Task(tokio::task::Id),
-    Thread(ThreadId),
-}
-
 /// A sender and a receiver. Messages of one flow are delivered in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Flow {
-    sender: Sender,
+    sender: Origin,
     target: Target,
 }
 
 impl Flow {
     /// Returns the flow from the current sender to `target`.
     pub(crate) fn current(target: Target) -> Self {
-        let sender = Guests::current()
-            .map(Sender::Entity)
-            .or_else(|| tokio::task::try_id().map(Sender::Task))
-            .unwrap_or_else(|| Sender::Thread(std::thread::current().id()));
-        Self { sender, target }
+        Self { sender: Origin::current(), target }
     }
 
     pub(crate) fn target(&self) -> &Target {
@@ -82,7 +67,7 @@ const _: () = assert!((WINDOW_BYTES + LENT_BYTES_MAX) / (SHARE_BYTES / 2) <= PAU
 pub(crate) struct TooManyPaused;
 
 impl SendPauses {
-    /// Returns whether the current task or thread must not send to `target` now.
+    /// Returns whether the current sender must not send to `target` now.
     #[inline]
     pub(crate) fn is_paused(&self, target: impl FnOnce() -> Target) -> bool {
         self.count.load(Ordering::Acquire) > 0 && self.is_paused_slow(target())
@@ -96,10 +81,11 @@ impl SendPauses {
         {
             return true;
         }
-        !state.flows.is_empty() && state.flows.contains(&Flow::current(target))
+        let mut flows = state.flows.iter().filter(|flow| flow.target == target);
+        flows.any(|flow| flow.sender.is_ordered_with(&Origin::current()))
     }
 
-    /// Waits until the current task or thread may send to `target`, or until `closed` returns true.
+    /// Waits until the current sender may send to `target`, or until `closed` returns true.
     pub(crate) async fn wait(&self, target: &Target, closed: impl Fn() -> bool) {
         loop {
             let mut changed = pin!(self.changed.notified());
