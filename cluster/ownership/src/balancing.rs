@@ -1,7 +1,7 @@
 //! The operator's control of the moves for balance.
 
 use tokio::time::timeout;
-use umbel_grants::{BALANCING_PAUSED, Grant, Key, Name, SessionId};
+use umbel_grants::{BALANCING_PAUSED, Grant, Key, Name, SessionId, Setting};
 
 use crate::error::OwnershipError;
 use crate::ownership::Ownership;
@@ -66,13 +66,7 @@ impl Ownership {
 impl Shared {
     /// Pauses or resumes balancing, and returns when this node's copy of the table shows it.
     pub(crate) async fn set_balancing_paused(&self, is_paused: bool) -> Result<(), OwnershipError> {
-        let change = async {
-            if is_paused {
-                self.write_note(BALANCING_PAUSED, &[]).await
-            } else {
-                self.erase_note(BALANCING_PAUSED).await
-            }
-        };
+        let change = self.set(Setting::BalancingPaused(is_paused));
         let changed = timeout(self.patience(), change).await;
         let refused = |why| OwnershipError::refused(&Name::cut(BALANCING_PAUSED), why);
         changed.map_err(|_| OwnershipError::Unknown)?.map_err(refused)

@@ -10,9 +10,11 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use umbel_actors::storage::Storage;
 use umbel_cluster::{ExtendError, Node};
+use umbel_grants::FORMAT_MAX;
 use umbel_protocol::NodeName;
 
 use crate::error::StartError;
+use crate::format;
 use crate::links::Links;
 use crate::ownership::Ownership;
 use crate::probe::Probe;
@@ -46,6 +48,7 @@ pub struct OwnershipBuilder {
     move_within: Duration,
     start_within: Duration,
     may_form: bool,
+    format_max: u8,
     probe: Option<Box<dyn Probe>>,
 }
 
@@ -61,6 +64,7 @@ impl OwnershipBuilder {
             move_within: Duration::from_secs(5),
             start_within,
             may_form: true,
+            format_max: FORMAT_MAX,
             probe: None,
         }
     }
@@ -119,6 +123,14 @@ impl OwnershipBuilder {
         Self { start_within, ..self }
     }
 
+    /// Limits the [format](Ownership::format) that this node announces, as if it were of an earlier release. Less than 1
+    /// counts as 1. Default: the newest one, 2.
+    ///
+    /// Use this on the first nodes of a new cluster that older nodes will join later than in its first minute.
+    pub fn format_max(self, format: u8) -> Self {
+        Self { format_max: format.clamp(1, FORMAT_MAX), ..self }
+    }
+
     /// Lets a simulation look inside.
     #[doc(hidden)]
     pub fn probe(self, probe: impl Probe) -> Self {
@@ -159,6 +171,7 @@ impl OwnershipBuilder {
                 None => start_within / 2,
             };
             let links = Links::new(node.id().name, node.system().random());
+            links.update(|status| status.format_max = self.format_max);
             let handle = node.extend(links.clone()).await.map_err(|why| match why {
                 ExtendError::NameTaken(_) => StartError::AlreadyStarted,
                 _ => StartError::Stopping,
@@ -188,12 +201,17 @@ impl OwnershipBuilder {
                 biased;
                 _ = &mut root => return Err(StartError::Stopping),
                 _ = shared.until(|_| refusal()), if shared.log.is_some() => false,
+                _ = shared.until(|state| format::too_new(&shared.links, &state.table)) => false,
                 waited = timeout(start_within, wait_for_lease(&shared, may_form)) => waited.is_ok(),
             };
             if !has_lease {
                 let why = missing_voters(&shared, may_form);
+                let too_new = format::too_new(&shared.links, &shared.state.lock().table);
                 drop(started);
                 let _ = root.await;
+                if let Some(format) = too_new {
+                    return Err(StartError::Format(format));
+                }
                 let late = match shared.log.as_ref().map(Client::outage) {
                     Some(Outage::OtherLog(why)) => StartError::SharedLog(why),
                     _ => StartError::NoQuorum { waited: start_within, why },
@@ -281,6 +299,7 @@ fn missing_voters(shared: &Shared, may_form: bool) -> String {
             Some(status) if status.disk.is_none() => "has no disk that works",
             Some(status) if is_formed && !status.has_log => "has an empty disk",
             Some(_) => return None,
+            None if shared.links.refused().contains(voter) => "lacks the format of the table",
             None if shared.links.reaches(voter.as_str()) => "has not started its ownership",
             None if linked.iter().any(|peer| peer.name == *voter) => "is too old for ownership",
             None => "is not linked",

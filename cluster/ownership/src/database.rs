@@ -18,24 +18,23 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::Backoff;
-use umbel_grants::{Command, Grants, Key, Kind, Name, Refusal, SessionId};
+use umbel_grants::{Command, CommandV2, Key, Kind, Refusal, SessionId};
 use umbel_protocol::NodeName;
 
 pub(crate) use self::verdict::Report;
 use self::verdict::{Stage, Verdict};
 use crate::clean_up::on_drop;
+use crate::compat::Version;
 use crate::error::OwnershipError;
 use crate::ownership::Ownership;
-use crate::packet::{Packet, Path, Version};
+use crate::packet::{Packet, Path};
+use crate::replicated::AnyCommand;
 use crate::shared::Shared;
 use crate::shared_log::LogError;
 use crate::signature::NotOffered;
 
 /// The argument that [`OwnershipError::Invalid`] names if the check has failed.
 pub const DATABASE: &str = "database";
-
-/// The label of a session whose node answers lookups.
-const LABEL: &str = "$umbel/note/marks/1";
 
 /// Time after which a call of the database counts as failed.
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
@@ -193,10 +192,12 @@ impl Database {
                 own.stage = Stage::Idle;
             }
         });
-        // The log orders the labels. Of two nodes that check at once, the later one therefore asks the other.
-        shared
-            .catch_up(shared.links.decide(Command::Offer { session, kind: label() }).await?)
-            .await;
+        // The log orders these commands. Of two nodes that check at once, the later one therefore asks the other.
+        let command = match shared.format() {
+            1 => AnyCommand::V1(Command::check_databases(session)),
+            _ => AnyCommand::V2(CommandV2::CheckDatabases(session)),
+        };
+        shared.catch_up(shared.links.decide(command).await?).await;
         let reports = consult(shared, kind, mark).await;
         let verdict = Verdict::of(&shared.links.me, *self.own.lock(), &reports);
         match verdict {
@@ -275,7 +276,7 @@ pub(crate) async fn offer_again(shared: &Shared, session: SessionId, kind: &Kind
 
 /// Asks the other nodes for a mark. Returns their reports when one decides, or when all have arrived.
 async fn consult(shared: &Shared, kind: &Kind, mark: i64) -> Vec<(NodeName, Option<Report>)> {
-    let mut peers: BTreeSet<_> = labelled(&shared.state.lock().table).cloned().collect();
+    let mut peers: BTreeSet<_> = shared.state.lock().table.database_checkers().cloned().collect();
     peers.extend(shared.links.present().into_keys().filter(|node| answers_lookups(shared, node)));
     peers.remove(&shared.links.me);
     let ask = |node| async move { (look_up(shared, &node, kind, mark).await, node) };
@@ -297,7 +298,8 @@ async fn look_up(shared: &Shared, node: &NodeName, kind: &Kind, mark: i64) -> Op
     let path = Path { node: node.clone(), via: relay.filter(|_| links.status(node).is_none()) };
     let send =
         |id| links.send(&path, Packet::Lookup(Lookup { id, kind: kind.clone(), mark })).is_ok();
-    let expired = shared.until(|state| labelled(&state.table).all(|it| it != node).then_some(()));
+    let expired =
+        shared.until(|state| state.table.database_checkers().all(|it| it != node).then_some(()));
     tokio::select! {
         biased;
         report = timeout(LOOKUP_TIMEOUT, links.lookups.call(send)) => report.ok().flatten(),
@@ -305,7 +307,7 @@ async fn look_up(shared: &Shared, node: &NodeName, kind: &Kind, mark: i64) -> Op
     }
 }
 
-/// Returns whether a node is present and can be asked without a label, which it lacks during an outage.
+/// Returns whether a node is present and can be asked without a session, which it lacks during an outage.
 fn answers_lookups(shared: &Shared, node: &NodeName) -> bool {
     shared.links.version(node) >= Version::V3
         && shared.links.status(node).is_some_and(|it| !it.leaves())
@@ -318,18 +320,4 @@ async fn in_time<T>(call: BoxFuture<'_, Result<T, LogError>>) -> Result<Option<T
         Ok(Err(LogError::Malformed(why))) => Err(OwnershipError::invalid(DATABASE, why)),
         Ok(Err(_)) | Err(_) => Ok(None),
     }
-}
-
-/// Returns the node of each session that has the label.
-fn labelled(table: &Grants) -> impl Iterator<Item = &NodeName> {
-    let label = label();
-    table
-        .sessions()
-        .values()
-        .filter(move |it| it.kinds.contains(&label))
-        .map(|it| &it.enrolment.node.name)
-}
-
-fn label() -> Kind {
-    Kind::Actor(Name::new(LABEL).expect("the label is short"))
 }

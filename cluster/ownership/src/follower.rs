@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval};
-use umbel_grants::{Changed, Grants};
+use umbel_grants::Changed;
 
 use crate::packet::{Packet, Request, Update};
-use crate::quorum::format::decode;
-use crate::replicated;
+use crate::replicated::{self, AnyCommand};
 use crate::shared::Shared;
 
 /// Time after which a copy that is behind and makes no progress asks the leader again.
@@ -52,8 +51,13 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
                 checked = progress;
             }
             Some((group, update)) = updates.recv() => {
-                if links.own().group == Some(group) {
+                let own = links.own();
+                if own.group == Some(group) {
                     apply(shared, update, &mut download);
+                    let format = shared.format();
+                    if format != own.format {
+                        links.update(|status| status.format = format);
+                    }
                 }
             }
         }
@@ -78,7 +82,13 @@ fn apply(shared: &Arc<Shared>, update: Update, download: &mut Download) {
                     replicated::apply(&mut state.table, index, command).unwrap_or(Changed::NoRow)
                 });
                 if let Some(probe) = &shared.probe {
-                    probe.applied(&shared.state.lock().table, decode(command).ok());
+                    let command = match AnyCommand::decode(command) {
+                        Ok(AnyCommand::V1(command)) => Some(command),
+                        // The probe sees its effect with the next command.
+                        Ok(AnyCommand::V2(_)) => continue,
+                        Err(_) => None,
+                    };
+                    probe.applied(&shared.state.lock().table, command);
                 }
             }
             shared.probe_voter();
@@ -93,7 +103,7 @@ fn apply(shared: &Arc<Shared>, update: Update, download: &mut Download) {
             }
             download.bytes.extend(part);
             if is_last
-                && let Ok(table) = decode::<Grants>(&std::mem::take(download).bytes)
+                && let Ok(table) = replicated::restore(&std::mem::take(download).bytes)
                 && table.index() > shared.index()
             {
                 shared.update(|state| {

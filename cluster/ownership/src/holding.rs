@@ -12,9 +12,9 @@ use umbel_actors::__private::owned::Lease;
 use umbel_grants::{Command, Ending, Enrolment, Key, Move, Name, Row, SessionId};
 
 use crate::clean_up::on_drop;
+use crate::compat::Version;
 use crate::entities::{AnyFamily, Census};
 use crate::inbox;
-use crate::packet::Version;
 use crate::probe::Safeguard;
 use crate::shared::{Shared, State};
 
@@ -194,10 +194,10 @@ impl Holding {
             return;
         }
         links.update(|status| {
-            let lending = &mut status.standing.lending;
+            let lending = &mut status.lending;
             lending.extend((lending.len() < LENDING_MAX).then_some(epoch));
         });
-        let _end = on_drop(|| links.update(|it| it.standing.lending.retain(|it| *it != epoch)));
+        let _end = on_drop(|| links.update(|it| it.lending.retain(|it| *it != epoch)));
         self.shared.until(|state| (!is_lent(state)).then_some(())).await;
     }
 

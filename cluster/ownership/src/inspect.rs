@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use umbel_actors::__private::inspect::{Trouble, View, ViewRow};
 use umbel_grants::{Grants, Purpose, Row};
+use umbel_observe::text::list;
 use umbel_protocol::NodeName;
 
 use crate::roster::Outage;
@@ -102,6 +103,9 @@ impl View for Owned {
                 next: "Restart it with the URL of the cluster's database. If its URL is right, stop the nodes with the other database before that restart.",
             }));
         }
+        if links.leader.borrow().as_ref().is_none_or(|(leader, _)| leader.node == *me) {
+            troubles.extend(old_format(&links.refused(), self.shared.format()));
+        }
         let went_back = self.shared.log.as_ref().and_then(|log| *log.went_back.lock());
         if went_back.is_some_and(|at| at.elapsed() < SETBACK_SHOWN) {
             troubles.push(Trouble {
@@ -115,6 +119,19 @@ impl View for Owned {
         }
         troubles
     }
+}
+
+/// Describes the nodes that lack the format of the table, if there are any.
+fn old_format(nodes: &[NodeName], format: u8) -> Option<Trouble> {
+    let names = list(&nodes.iter().map(NodeName::as_str).collect::<Vec<_>>());
+    (!nodes.is_empty()).then(|| Trouble {
+        rule: "old_format",
+        title: format!("The ownership refuses {names}."),
+        cause: "A node of an earlier release has started after the format of the table was raised.",
+        evidence: format!("The table has format {format}, which is missing on {names}."),
+        consequence: "Such a node does not vote, and neither runs nor reaches owned actors.",
+        next: "Upgrade it. The format cannot be lowered.",
+    })
 }
 
 /// Describes a node that has no lease and reaches no leader.

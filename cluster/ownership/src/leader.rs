@@ -24,6 +24,7 @@ use self::clients::Clients;
 pub(crate) use self::log::Log;
 use self::seats::Seats;
 use crate::clean_up::on_drop;
+use crate::format;
 use crate::links::{Call, Links};
 use crate::packet::{Answer, Packet, Path, Reign, Request};
 use crate::probe::Probe;
@@ -66,8 +67,12 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
     let (calls, called) = mpsc::channel(REQUESTS_MAX);
     links.receivers.write().leader = Some((group, calls));
     links.update(|status| status.group = status.group.or(Some(group)));
+    if number == 1 {
+        let is_new = format::lacking(shared).is_empty();
+        links.update(|status| status.is_new = is_new);
+    }
     let _resign = on_drop(|| {
-        links.update(|it| (it.leads, it.voters, it.standing.away_seconds) = Default::default());
+        links.update(|it| (it.leads, it.voters, it.away_seconds) = Default::default());
     });
     let (reign, leases) = (Reign { group, number }, Mutex::new(Leases::new(number)));
     let (since, (clients, dismissed)) = (Instant::now(), Default::default());
@@ -82,6 +87,7 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
         () = leader.announce() => {}
         () = leader.place(shared.probe.as_deref()) => {}
         () = leader.serve(called) => {}
+        () = format::raise_when_settled(shared) => {}
     }
 }
 
@@ -146,6 +152,9 @@ impl Leader<'_> {
     }
 
     async fn execute(&self, command: Vec<u8>) -> Answer {
+        if !self.log.read(|table| table.admits(&command)) {
+            return Answer::Refused(Refusal::Outdated);
+        }
         match self.log.propose(command).await {
             Ok((index, refusal)) => match decode(&refusal) {
                 Ok(None) => Answer::Done(index),

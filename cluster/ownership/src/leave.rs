@@ -20,7 +20,7 @@ const OPENING: Duration = Duration::from_millis(500);
 
 /// Moves everything that can move, stops the rest, and closes the session. The caller limits the time.
 pub(crate) async fn hand_over(shared: &Shared) {
-    shared.links.update(|status| status.standing.is_resigning = true);
+    shared.links.update(|status| status.is_resigning = true);
     let _report = on_drop(|| report_majority(shared));
     // The vote goes at the same time, so that slow actors cannot use up its time.
     let both = async { tokio::join!(give_up_vote(shared), give_up_everything(shared)) };

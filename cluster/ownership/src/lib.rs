@@ -32,6 +32,7 @@
 //! | [`Ownership::entities`] | millions of [actors with a key](entities), each started by its first message |
 //! | [`Ownership::builder`] | voters and disks in production, or a database instead |
 //! | [`Ownership::voter_states`], [`Survivor`] | the care for the voters, and the recovery from one disk |
+//! | [`Ownership::raise_format`] | the last step of an upgrade |
 //!
 //! A few voters decide by Raft which node holds what. Every node has a copy of their table, so messages
 //! go directly to the holder. A node that reaches no majority stops its owned actors before they start
@@ -40,10 +41,12 @@
 mod balancing;
 mod builder;
 mod clean_up;
+mod compat;
 mod database;
 pub mod entities;
 mod error;
 mod follower;
+mod format;
 mod holding;
 mod holdings;
 mod inbox;
@@ -52,7 +55,6 @@ mod leader;
 mod leave;
 mod links;
 mod loan;
-mod notes;
 mod ownership;
 mod packet;
 mod placed;
@@ -79,6 +81,7 @@ pub use entities::root::{
     Entities, Entity, EntityContext, EntityOptions, KeyChanges, KeyStore, KeyStoreError,
 };
 pub use error::{OwnershipError, StartError};
+pub use format::FormatError;
 pub use ownership::{Holder, Ownership};
 pub use placed::{Kind, Ownable, Placed};
 pub use shared_log::SharedLog;
@@ -90,6 +93,7 @@ pub mod __private {
     pub use crate::database::{DATABASE, Marks, require_database};
     pub use crate::entities::root::locate;
     pub use crate::entities::shard_of;
+    pub use crate::format::format_of;
     pub use crate::shared_log::{Found, LogError, Write};
 
     pub mod probe {

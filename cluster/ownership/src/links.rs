@@ -8,12 +8,13 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 use umbel_cluster::{Extension, ExtensionHandle, PacketError};
-use umbel_grants::Name;
+use umbel_grants::{Name, Refusal};
 use umbel_protocol::{NodeId, NodeName};
 
+use crate::compat::Version;
 use crate::database::{Lookup, Report};
-use crate::packet::{Answer, Packet, Path, Reign, Relayed, Request, Status, Update, Version};
-use crate::quorum::format::{decode, encode};
+use crate::packet::{Answer, Packet, Path, Reign, Relayed, Request, Status, Update};
+use crate::quorum::format::{decode, encode, encode_as};
 use crate::quorum::{Quorum, Wire};
 use crate::replicated::Replicated;
 use crate::requests::Requests;
@@ -99,7 +100,7 @@ impl Links {
 
     /// Returns the epochs of all shards that wait for late entities, as far as their holders are present.
     pub(crate) fn lending(&self) -> BTreeSet<u64> {
-        self.roster.lock().statuses().flat_map(|(_, it)| &it.standing.lending).copied().collect()
+        self.roster.lock().statuses().flat_map(|(_, it)| &it.lending).copied().collect()
     }
 
     /// Returns the status of the leader.
@@ -137,6 +138,21 @@ impl Links {
     /// Returns whether a node has at least [`Version::V2`].
     pub(crate) fn is_current(&self, node: &NodeName) -> bool {
         self.version(node) >= Version::V2
+    }
+
+    /// Returns the newest format of a node that is present.
+    pub(crate) fn format_max(&self, node: &str) -> Option<u8> {
+        let roster = self.roster.lock();
+        roster.statuses().find(|(it, _)| it.as_str() == node).map(|(_, it)| it.format_max)
+    }
+
+    /// Returns the linked nodes that lack the format of the table.
+    pub(crate) fn refused(&self) -> Vec<NodeName> {
+        self.roster.lock().refused.keys().cloned().collect()
+    }
+
+    fn refuses(&self, node: &NodeName) -> bool {
+        self.roster.lock().refused.contains_key(node)
     }
 
     /// Changes the status of this node, and announces it if it differs in more than its index.
@@ -184,12 +200,13 @@ impl Links {
         match &to.via {
             Some(relay) => self.send_relayed(relay, &Relayed::To(to.node.clone(), packet)),
             None if to.node == self.me => self.dispatch(to, packet),
-            None => self.send_bytes(&to.node, encode(&packet)),
+            None => self.send_bytes(&to.node, encode_as(packet.format(), &packet)),
         }
     }
 
     fn send_relayed(&self, to: &NodeName, relayed: &Relayed) -> Result<(), PacketError> {
-        let mut bytes = encode(relayed);
+        let (Relayed::To(_, packet) | Relayed::From(_, packet)) = relayed;
+        let mut bytes = encode_as(packet.format(), relayed);
         bytes.insert(0, OF_RELAY);
         self.send_bytes(to, bytes)
     }
@@ -209,7 +226,9 @@ impl Links {
                 let _ = Version::NEWEST_FIRST
                     .into_iter()
                     .filter(|it| possible.contains(it))
-                    .try_for_each(|it| handle.send(peer, encode(&it.announcement(&roster.own))));
+                    .try_for_each(|it| {
+                        handle.send(peer, encode(&it.announcement(roster.own.clone())))
+                    });
             }
         }
     }
@@ -220,6 +239,18 @@ impl Links {
             return;
         }
         roster.versions.insert(node.clone(), version);
+        if roster.shuts_out(&status) {
+            if roster.refuse(Instant::now(), node) {
+                tracing::error!(
+                    target: "umbel", %node, format = roster.own.format,
+                    "a node lacks the format of the ownership table, and gets neither a lease nor a vote: upgrade it"
+                );
+                // It must see the group, or it could form another one.
+                self.announce(&roster, roster.linked.get(node));
+                self.choose_leader(&mut roster);
+            }
+            return;
+        }
         let before = roster.hear(Instant::now(), node.clone(), status);
         self.announce(&roster, roster.linked.get(node).filter(|_| before.is_none()));
         // The choice reads all statuses, so it must not follow each of them.
@@ -256,20 +287,20 @@ impl Links {
     fn dispatch(&self, from: &Path, packet: Packet) -> Result<(), PacketError> {
         match packet {
             // Only a node's own link shows that it is present.
-            Packet::Status(_) | Packet::Standing(..) | Packet::StandingV3(..)
-                if from.via.is_some() => {}
-            Packet::Status(status) => self.hear(&from.node, Version::V1, status),
-            Packet::Standing(status, standing) => {
-                self.hear(&from.node, Version::V2, Status { standing, ..status });
+            Packet::StatusV1(_) | Packet::StatusV2(_) | Packet::Status(_) if from.via.is_some() => {
             }
-            Packet::StandingV3(status, standing) => {
-                self.hear(&from.node, Version::V3, Status { standing, ..status });
+            Packet::StatusV1(status) => self.hear(&from.node, Version::V1, status.into()),
+            Packet::StatusV2(status) => self.hear(&from.node, Version::V2, status.into()),
+            Packet::Status(status) => self.hear(&from.node, Version::V3, status),
+            Packet::Request { id, .. } if self.refuses(&from.node) => {
+                let answer = Answer::Refused(Refusal::Invalid);
+                return self.send(from, Packet::Answer { id, answer });
             }
             Packet::Seek { round } => {
                 let leader = self.leader.borrow().clone();
                 match leader {
                     Some((leader, _)) if leader.node == self.me => {
-                        return self.send(from, Packet::Found { round, status: self.own() });
+                        return self.send(from, Packet::Found { round, status: self.own().into() });
                     }
                     Some((Path { node, via: None }, _)) if from.via.is_none() => {
                         return self.relay(from, &node, packet);
@@ -278,6 +309,7 @@ impl Links {
                 }
             }
             Packet::Found { round, status } => {
+                let status = status.into();
                 let finding = Finding { at: Instant::now(), path: from.clone(), round, status };
                 self.roster.lock().find(finding);
             }
@@ -328,6 +360,7 @@ impl Extension for Links {
         let peer = Path::direct(from.name.clone());
         // After a failure, the sender repeats its request, or a follower notices a gap.
         let _ = match &packet[..] {
+            [OF_VOTER | OF_RELAY, ..] if self.refuses(&from.name) => return,
             [OF_VOTER, packet @ ..] => {
                 if let Some(voter) = self.receivers.read().voter.upgrade() {
                     voter.heard(from.name.as_str(), packet);
@@ -349,7 +382,8 @@ impl Extension for Links {
 impl Wire for Arc<Links> {
     fn send(&self, node: &str, mut packet: Vec<u8>) -> bool {
         packet.insert(0, OF_VOTER);
-        node.parse().is_ok_and(|node| self.send_bytes(&node, packet).is_ok())
+        node.parse()
+            .is_ok_and(|node| !self.refuses(&node) && self.send_bytes(&node, packet).is_ok())
     }
 }
 

@@ -4,12 +4,15 @@ use serde::{Deserialize, Serialize};
 use umbel_grants::{Name, Refusal, SessionId};
 use umbel_protocol::NodeName;
 
+use crate::compat::{StatusV1, StatusV2};
 use crate::database::{Lookup, Report};
+use crate::quorum::format::version_of;
 
 /// A packet from one node to another, or to itself.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Packet {
-    Status(Status),
+    /// The status of a node of commit 9655c8e.
+    StatusV1(StatusV1),
     Request {
         group: u64,
         id: u64,
@@ -30,10 +33,10 @@ pub(crate) enum Packet {
     /// The leader's answer to a seek.
     Found {
         round: u64,
-        status: Status,
+        status: StatusV1,
     },
-    /// A status with its standing. Older nodes drop it, so it also shows the sender's release.
-    Standing(Status, Standing),
+    /// The status of a node of commit 0ac809c.
+    StatusV2(StatusV2),
     /// The number of states of entities that a leaving node has lost. Older nodes drop it.
     Lost {
         entities: Name,
@@ -46,30 +49,20 @@ pub(crate) enum Packet {
         id: u64,
         report: Report,
     },
-    /// A status with its standing, from a node of [`Version::V3`]. Older nodes drop it.
-    StandingV3(Status, Standing),
+    /// The status of a node that announces its formats. Older nodes drop it.
+    Status(Status),
 }
 
-/// The packets that a node understands. Each version has its own packet for the status, which older nodes drop.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Version {
-    #[default]
-    V1,
-    /// Adds the standing, relays and loans.
-    V2,
-    /// Adds lookups, and the layouts of states that move by order.
-    V3,
-}
-
-impl Version {
-    pub(crate) const NEWEST_FIRST: [Self; 3] = [Self::V3, Self::V2, Self::V1];
-
-    /// Returns the packet that announces a status in this version.
-    pub(crate) fn announcement(self, status: &Status) -> Packet {
+impl Packet {
+    /// Returns the format that the receiver and a relay must have.
+    pub(crate) fn format(&self) -> u8 {
         match self {
-            Self::V1 => Packet::Status(status.clone()),
-            Self::V2 => Packet::Standing(status.clone(), status.standing.clone()),
-            Self::V3 => Packet::StandingV3(status.clone(), status.standing.clone()),
+            Self::Request { request: Request::Propose(command), .. } => version_of([command]),
+            Self::Update { update: Update::Commands { commands, .. }, .. } => version_of(commands),
+            Self::Update { update: Update::Snapshot { offset: 0, part, .. }, .. } => {
+                version_of([part])
+            }
+            _ => 1,
         }
     }
 }
@@ -98,6 +91,8 @@ impl Path {
 }
 
 /// The state of a node, which it announces after each change and once a second.
+///
+/// The fields after `is_leaving` have their defaults if the node is too old for them, and through a relay.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Status {
     /// The id of the node's disk, if it has one that works.
@@ -112,21 +107,6 @@ pub(crate) struct Status {
     /// The voters, if the node leads them.
     pub(crate) voters: Vec<NodeName>,
     pub(crate) is_leaving: bool,
-    /// Travels beside the status. It is the default for an older node, and through a relay.
-    #[serde(skip)]
-    pub(crate) standing: Standing,
-}
-
-impl Status {
-    /// Returns whether the node has begun to leave. An older node shows that only at the end.
-    pub(crate) fn leaves(&self) -> bool {
-        self.is_leaving || self.standing.is_resigning
-    }
-}
-
-/// The part of a node's state that older nodes neither announce nor read.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Standing {
     /// True from the start of a leave. The node then wants to give up its vote and the lead.
     pub(crate) is_resigning: bool,
     /// True if the node's disk votes, and has caught up since the node's start.
@@ -141,6 +121,19 @@ pub(crate) struct Standing {
     pub(crate) away_seconds: Vec<(NodeName, u64)>,
     /// The epochs of the node's shards that have given a [loan](crate::loan). The leader moves none of them.
     pub(crate) lending: Vec<u64>,
+    /// The newest format of the table that the node has.
+    pub(crate) format_max: u8,
+    /// The format of the node's copy of the table.
+    pub(crate) format: u8,
+    /// True if the cluster has had no node with an older format since it was formed. Nodes copy it from their leader.
+    pub(crate) is_new: bool,
+}
+
+impl Status {
+    /// Returns whether the node has begun to leave. An older node shows that only at the end.
+    pub(crate) fn leaves(&self) -> bool {
+        self.is_leaving || self.is_resigning
+    }
 }
 
 /// The time in which one node leads a group.

@@ -3,11 +3,11 @@
 use std::collections::VecDeque;
 
 use tokio::sync::watch;
-use umbel_grants::{Changed, Grants, Purpose, Refusal};
+use umbel_grants::{Changed, Command, CommandV2, Grants, Purpose, Refusal};
 
 use crate::packet::Update;
 use crate::quorum::Table;
-use crate::quorum::format::{decode, encode};
+use crate::quorum::format::{Unreadable, decode, encode, encode_as, version_of};
 
 /// Number of commands that are kept for followers. One that lacks more gets a snapshot.
 const RECENT_MAX: usize = 4096;
@@ -26,15 +26,64 @@ pub(crate) struct Replicated {
     pub(crate) replan: watch::Sender<()>,
 }
 
+/// A command of any format.
+pub(crate) enum AnyCommand {
+    V1(Command),
+    V2(CommandV2),
+}
+
+impl AnyCommand {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        match self {
+            Self::V1(command) => encode(command),
+            Self::V2(command) => encode_as(2, command),
+        }
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Unreadable> {
+        match version_of([bytes]) {
+            1 => decode(bytes).map(Self::V1),
+            _ => decode(bytes).map(Self::V2),
+        }
+    }
+}
+
+impl From<Command> for AnyCommand {
+    fn from(command: Command) -> Self {
+        Self::V1(command)
+    }
+}
+
+impl From<CommandV2> for AnyCommand {
+    fn from(command: CommandV2) -> Self {
+        Self::V2(command)
+    }
+}
+
 /// Applies an encoded command to a copy of the table.
 pub(crate) fn apply(grants: &mut Grants, index: u64, command: &[u8]) -> Result<Changed, Refusal> {
-    match decode(command) {
-        Ok(command) => grants.apply(index, command),
+    match AnyCommand::decode(command) {
+        Ok(AnyCommand::V1(command)) => grants.apply(index, command),
+        Ok(AnyCommand::V2(command)) => grants.apply_v2(index, command),
         Err(_) => Err(grants.skip(index)),
     }
 }
 
+/// Reads a snapshot of any format.
+pub(crate) fn restore(snapshot: &[u8]) -> Result<Grants, Unreadable> {
+    match version_of([snapshot]) {
+        1 => decode(snapshot),
+        _ => decode(snapshot).map(|(grants, facts)| Grants::with_facts(grants, facts)),
+    }
+}
+
 impl Replicated {
+    /// Returns whether a command may enter the log. Any of a later format shuts older nodes out, which only a raise may do.
+    pub(crate) fn admits(&self, command: &[u8]) -> bool {
+        version_of([command]) <= self.grants.format()
+            || matches!(AnyCommand::decode(command), Ok(AnyCommand::V2(CommandV2::Raise)))
+    }
+
     /// Returns the next updates for a copy at the index `after`, and the index that they lead to.
     pub(crate) fn updates(&self, after: u64) -> (Vec<Update>, u64) {
         let index = self.grants.index();
@@ -84,11 +133,14 @@ impl Table for Replicated {
     }
 
     fn snapshot(&self) -> Vec<u8> {
-        encode(&self.grants)
+        match self.grants.facts() {
+            None => encode(&self.grants),
+            Some(facts) => encode_as(2, &(&self.grants, facts)),
+        }
     }
 
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), String> {
-        self.grants = decode(snapshot).map_err(|why| why.to_string())?;
+        self.grants = restore(snapshot).map_err(|why| why.to_string())?;
         self.recent.clear();
         Ok(())
     }

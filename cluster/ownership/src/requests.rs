@@ -13,12 +13,13 @@ use crate::clean_up::on_drop;
 use crate::links::Links;
 use crate::packet::{Answer, Packet, Path, Request};
 use crate::quorum::format::encode;
+use crate::replicated::AnyCommand;
 use crate::seeker::ROUND;
 
 /// Time after which an answer counts as lost. The leader gives up earlier.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The requests that wait for an answer.
 pub(crate) struct Requests<A = Answer> {
@@ -113,8 +114,9 @@ impl Links {
     }
 
     /// Repeats a command until a leader decides it.
-    pub(crate) async fn decide(&self, command: Command) -> Result<u64, Refusal> {
-        self.insist(|| Request::Propose(encode(&command))).await
+    pub(crate) async fn decide(&self, command: impl Into<AnyCommand>) -> Result<u64, Refusal> {
+        let command = command.into();
+        self.insist(|| Request::Propose(command.encode())).await
     }
 
     /// Proposes a command that must not be executed twice. Begins no attempt after `until`.

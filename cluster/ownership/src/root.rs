@@ -85,7 +85,9 @@ pub(crate) async fn run(
         if let Some(why) = refusal {
             tracing::error!(target: "umbel", why, "this node cannot use its shared log, and runs no owned actors");
             // No other node may take the index of this table for that of its own log.
-            shared.links.update(|it| *it = Status { is_leaving: true, ..Status::default() });
+            shared.links.update(|it| {
+                *it = Status { is_leaving: true, format_max: it.format_max, ..Status::default() };
+            });
             shared.links.handle.write().take();
             shared.links.leader.send_replace(None);
             // Operators see the reason until the node stops.
@@ -98,7 +100,8 @@ pub(crate) async fn run(
         shared.state.lock().table = Grants::default();
         shared.links.update(|it| {
             let old = std::mem::take(it);
-            (it.is_leaving, it.standing.is_resigning) = (old.is_leaving, old.standing.is_resigning);
+            (it.is_leaving, it.is_resigning) = (old.is_leaving, old.is_resigning);
+            it.format_max = old.format_max;
         });
         // Without a disk the node still works, and does not vote.
         voter = Voter::temporary(&shared, forms_after).await.ok();

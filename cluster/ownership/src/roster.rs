@@ -6,10 +6,11 @@ use std::fmt;
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_grants::SESSIONS_MAX;
+use umbel_grants::{FORMAT_MAX, SESSIONS_MAX};
 use umbel_protocol::{NodeId, NodeName};
 
-use crate::packet::{Path, Reign, Status, Version};
+use crate::compat::Version;
+use crate::packet::{Path, Reign, Status};
 
 /// Time without a status after which a node counts as absent.
 const SILENCE_MAX: Duration = Duration::from_millis(2500);
@@ -26,6 +27,8 @@ pub(crate) struct Roster {
     /// The version of this node, and the newest one that each linked node has announced.
     pub(crate) versions: BTreeMap<NodeName, Version>,
     heard: BTreeMap<NodeName, (Instant, Status)>,
+    /// The time of the last status of each node that lacks the format of the table. These nodes count as absent.
+    pub(crate) refused: BTreeMap<NodeName, Instant>,
     /// The incarnations that were present, and no longer are.
     lost: BTreeSet<NodeId>,
     /// The best answer in the current round of seeking.
@@ -65,7 +68,20 @@ impl Roster {
     pub(crate) fn new(me: NodeName) -> Self {
         let (own, linked, heard, lost, best, detour, last_leader, recovery) = Default::default();
         let versions = BTreeMap::from([(me.clone(), Version::NEWEST_FIRST[0])]);
-        Self { me, own, linked, versions, heard, lost, best, detour, last_leader, recovery }
+        let refused = BTreeMap::new();
+        Self {
+            me,
+            own,
+            linked,
+            versions,
+            heard,
+            refused,
+            lost,
+            best,
+            detour,
+            last_leader,
+            recovery,
+        }
     }
 
     /// Returns the version of a node, or the oldest one if the node has not announced any.
@@ -96,9 +112,26 @@ impl Roster {
 
     /// Records the status of a linked node. Returns its previous one.
     pub(crate) fn hear(&mut self, now: Instant, node: NodeName, status: Status) -> Option<Status> {
-        let known = self.recovery.into_iter().chain(status.standing.recovery);
+        let known = self.recovery.into_iter().chain(status.recovery);
         self.recovery = known.max_by_key(|it| it.number);
+        self.own.is_new &= status.format_max >= FORMAT_MAX;
+        self.refused.remove(&node);
         self.heard.insert(node, (now, status)).map(|(_, before)| before)
+    }
+
+    /// Returns whether a node with this status lacks the format of this node's table.
+    ///
+    /// A node of another group has another table. So has one that leads, for example by a shared log that was restored.
+    pub(crate) fn shuts_out(&self, status: &Status) -> bool {
+        status.format_max < self.own.format
+            && status.leads.is_none()
+            && status.group.is_none_or(|group| Some(group) == self.own.group)
+    }
+
+    /// Counts a linked node as absent, although it was heard. Returns `false` if it is refused already.
+    pub(crate) fn refuse(&mut self, now: Instant, node: &NodeName) -> bool {
+        self.heard.remove(node);
+        self.refused.insert(node.clone(), now).is_none()
     }
 
     /// Records a link. Another incarnation of a node may be of another release.
@@ -115,6 +148,7 @@ impl Roster {
             self.linked.remove(&peer.name);
             self.versions.remove(&peer.name);
             self.heard.remove(&peer.name);
+            self.refused.remove(&peer.name);
             self.lose(peer.clone());
             self.detour.take_if(|it| it.path.via.as_ref() == Some(&peer.name));
         }
@@ -126,6 +160,7 @@ impl Roster {
         let silent: Vec<_> =
             silent.filter_map(|(node, _)| self.linked.get(&node).cloned()).collect();
         silent.into_iter().for_each(|node| self.lose(node));
+        self.refused.retain(|_, at| now - *at < SILENCE_MAX);
         self.detour.take_if(|it| now - it.at >= SILENCE_MAX);
     }
 
@@ -186,14 +221,16 @@ impl Roster {
     pub(crate) fn choose_leader(&mut self) -> Option<(Path, Reign)> {
         let (path, status) = self.leader()?;
         let reign = status.leads?;
-        self.last_leader = Some((path.node.clone(), status.clone()));
+        let status = status.clone();
+        self.own.is_new = status.is_new;
+        self.last_leader = Some((path.node.clone(), status));
         Some((path, reign))
     }
 
     /// Returns the voters as the last leader has named them. Before that, the newest disk counts, and
     /// without any `first_voters`.
     pub(crate) fn known_voters(&self, first_voters: &BTreeSet<NodeName>) -> Vec<NodeName> {
-        let on_disk = || self.statuses().map(|(_, it)| &it.standing.voters_on_disk).max();
+        let on_disk = || self.statuses().map(|(_, it)| &it.voters_on_disk).max();
         let led = self.last_leader.as_ref().map(|(_, status)| &status.voters);
         match led.or_else(|| on_disk().map(|(_, voters)| voters)) {
             Some(voters) if !voters.is_empty() => voters.clone(),
@@ -203,7 +240,7 @@ impl Roster {
 
     /// Returns the time for which voters have been away, as the last leader has counted it.
     pub(crate) fn absences(&self) -> BTreeMap<NodeName, Duration> {
-        let away = self.last_leader.iter().flat_map(|(_, it)| &it.standing.away_seconds);
+        let away = self.last_leader.iter().flat_map(|(_, it)| &it.away_seconds);
         away.map(|(node, seconds)| (node.clone(), Duration::from_secs(*seconds))).collect()
     }
 
@@ -222,7 +259,7 @@ impl Roster {
     /// Returns the rank of a leader that this node may follow: older groups and newer reigns win.
     fn rank(&self, status: &Status) -> Option<(Reverse<u64>, u64)> {
         let Reign { group, number } = status.leads?;
-        let mut recoveries = self.recovery.iter().chain(&self.own.standing.recovery);
+        let mut recoveries = self.recovery.iter().chain(&self.own.recovery);
         let is_outdated = recoveries.any(|it| it.group == group && it.number > number);
         let is_own = self.own.group.is_none_or(|own| own == group);
         (is_own && !is_outdated).then_some((Reverse(group), number))

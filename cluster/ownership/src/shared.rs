@@ -14,7 +14,9 @@ use umbel_actors::__private::owned::Whereabouts;
 use umbel_actors::wire::ActorPath;
 use umbel_cluster::__private::{Account, Owner};
 use umbel_cluster::Node;
-use umbel_grants::{Changed, Grants, Key, Kind, Name, SessionId, Signature};
+use umbel_grants::{
+    Changed, CommandV2, Grants, Key, Kind, Name, Refusal, SessionId, Setting, Signature,
+};
 use umbel_protocol::NodeName;
 
 use crate::database::Database;
@@ -23,6 +25,7 @@ use crate::holding::Runner;
 use crate::holdings::Holdings;
 use crate::leave;
 use crate::links::Links;
+use crate::packet::Request;
 use crate::probe::{Probe, Safeguard};
 use crate::roster::Outage;
 use crate::routes::{self, Routes, Stage, Target, View};
@@ -122,6 +125,11 @@ impl Shared {
         self.state.lock().table.index()
     }
 
+    /// Returns the format of this node's copy of the table.
+    pub(crate) fn format(&self) -> u8 {
+        self.state.lock().table.format()
+    }
+
     /// Changes the state, and makes routes and actors agree with the affected rows.
     pub(crate) fn update(self: &Arc<Self>, change: impl FnOnce(&mut State) -> Changed) {
         let mut state = self.state.lock();
@@ -171,6 +179,31 @@ impl Shared {
     /// Waits until the copy of the table has the command with this index.
     pub(crate) async fn catch_up(&self, index: u64) {
         self.until(|state| (state.table.index() >= index).then_some(())).await;
+    }
+
+    /// Waits until the copy of the table has all commands that were committed before this call.
+    pub(crate) async fn refresh(&self) -> Result<(), Refusal> {
+        self.catch_up(self.links.insist(|| Request::Index).await?).await;
+        Ok(())
+    }
+
+    /// Changes a setting, and returns when the copy of the table has it. The caller limits the time.
+    pub(crate) async fn set(&self, setting: Setting) -> Result<(), Refusal> {
+        loop {
+            self.refresh().await?;
+            if self.state.lock().table.settings().has(&setting) {
+                return Ok(());
+            }
+            let changed = if self.format() == 1 {
+                self.change_note(&setting).await
+            } else {
+                self.links.decide(CommandV2::Set(setting.clone())).await.map(drop)
+            };
+            // The other refusals mean that another writer or a raise was faster.
+            if let Err(why @ (Refusal::Full | Refusal::Invalid)) = changed {
+                return Err(why);
+            }
+        }
     }
 
     /// Returns the whereabouts of any row with this key. One existed at the index `since`.

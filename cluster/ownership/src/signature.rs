@@ -7,9 +7,11 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use umbel_actors::Message;
-use umbel_grants::{Command, Kind, Refusal, SessionId, Signature};
+use umbel_grants::{Command, CommandV2, Kind, Refusal, SessionId, Signature};
 
 use crate::error::OwnershipError;
+use crate::format;
+use crate::replicated::AnyCommand;
 use crate::shared::{Shared, State};
 
 /// Time beyond a lease within which the session of a dead node expires, also after an election.
@@ -38,17 +40,48 @@ impl Shared {
         kind: &Kind,
         own: &Signature,
     ) -> Result<u64, NotOffered> {
-        // A label cannot be withdrawn, so this node publishes none that it knows to be wrong.
-        self.agree(kind, own).await?;
-        let labelling = self.state.lock().table.labelling(session, kind, own);
-        if let Some(labelling) = labelling {
-            self.catch_up(self.links.decide(labelling).await?).await;
-            self.agree(kind, own).await?;
+        loop {
+            let format = self.format();
+            let offered = self.offer_in(format, session, kind, own).await;
+            let is_repeated = match &offered {
+                // If the session goes on, the cause is a raise, or a rival that the next attempt finds.
+                Err(NotOffered::Refused(Refusal::Outdated)) => {
+                    self.refresh().await?;
+                    self.state.lock().session() == Some(session)
+                }
+                // Labels take the room of kinds.
+                Err(NotOffered::Refused(Refusal::Full)) if format == 1 => {
+                    self.refresh().await?;
+                    format::raise_if_new(self).await
+                }
+                _ => false,
+            };
+            if !is_repeated {
+                return offered;
+            }
         }
+    }
+
+    /// Makes one attempt, with the commands of a format.
+    async fn offer_in(
+        &self,
+        format: u8,
+        session: SessionId,
+        kind: &Kind,
+        own: &Signature,
+    ) -> Result<u64, NotOffered> {
+        // This also keeps the node from publishing a wrong label, which cannot be withdrawn.
+        self.agree(kind, own).await?;
+        let offer = if format == 1 {
+            self.label(session, kind, own).await?;
+            AnyCommand::V1(Command::Offer { session, kind: kind.clone() })
+        } else {
+            AnyCommand::V2(CommandV2::Declare(session, kind.clone(), own.clone()))
+        };
         if let Some(database) = self.database(kind) {
             database.check(self, session, kind).await?;
         }
-        Ok(self.links.decide(Command::Offer { session, kind: kind.clone() }).await?)
+        Ok(self.links.decide(offer).await?)
     }
 
     /// Checks that no node declares a kind with other types. A node that is not linked may have been

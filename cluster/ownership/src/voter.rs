@@ -16,7 +16,7 @@ use crate::probe::Safeguard;
 use crate::quorum::{self, Quorum, VoterOptions};
 use crate::replicated::Replicated;
 use crate::shared::Shared;
-use crate::voters::{is_caught_up, notes};
+use crate::voters::is_caught_up;
 
 const SURVEY_INTERVAL: Duration = Duration::from_millis(250);
 const FORM_INTERVAL: Duration = Duration::from_millis(50);
@@ -98,29 +98,29 @@ impl Voter {
             let voters: Vec<NodeName> = voters.collect::<BTreeSet<_>>().into_iter().collect();
             let (floor, group) = {
                 let table = &shared.state.lock().table;
-                (notes::floor(table), table.group())
+                (table.settings().floor, table.group())
             };
             let predates = |disk: &Replicated| {
-                notes::floor(&disk.grants) < floor
+                disk.grants.settings().floor < floor
                     && disk.grants.group().is_none_or(|own| Some(own) == group)
             };
             // The leader sends nothing to a disk before this check, so it is made only once.
-            let is_checked = shared.links.own().standing.floor == floor;
+            let is_checked = shared.links.own().floor == floor;
             if !is_checked && !voters.is_empty() && self.quorum.read(predates) {
                 return;
             }
             let (is_caught_up, last) = (is_caught_up(shared), self.quorum.progress().last);
             let recovery = self.quorum.read(|disk| {
-                let number = Some(notes::floor(&disk.grants)).filter(|floor| *floor > 0)?;
+                let number = Some(disk.grants.settings().floor).filter(|floor| *floor > 0)?;
                 Some(Reign { group: disk.grants.group()?, number })
             });
             shared.links.update(|status| {
-                status.standing.recovery = recovery;
+                status.recovery = recovery;
                 status.has_log = !voters.is_empty();
-                (status.standing.is_caught_up, status.standing.floor) = (is_caught_up, floor);
-                if status.standing.voters_on_disk.1 != voters {
+                (status.is_caught_up, status.floor) = (is_caught_up, floor);
+                if status.voters_on_disk.1 != voters {
                     self.advise(shared, &voters);
-                    status.standing.voters_on_disk = (last.unwrap_or(0), voters);
+                    status.voters_on_disk = (last.unwrap_or(0), voters);
                 }
             });
             sleep(SURVEY_INTERVAL).await;

@@ -1,7 +1,6 @@
 //! The voters as a program sees and steers them.
 
 mod commands;
-pub(crate) mod notes;
 mod survivor;
 
 use std::collections::BTreeSet;
@@ -94,8 +93,8 @@ impl Ownership {
 pub(crate) fn states(shared: &Shared) -> Vec<VoterState> {
     let links = &shared.links;
     let (voters, mut present) = (links.known_voters(&shared.first_voters), links.present());
-    present.entry(links.me.clone()).or_default().standing.is_caught_up = is_caught_up(shared);
-    let removed = notes::removed(&shared.state.lock().table);
+    present.entry(links.me.clone()).or_default().is_caught_up = is_caught_up(shared);
+    let removed = shared.state.lock().table.settings().removed.clone();
     let leader = links.leader.borrow().as_ref().map(|(path, _)| path.node.clone());
     let with_disks = present.iter().filter(|(_, it)| it.disk.is_some()).map(|(node, _)| node);
     let nodes: BTreeSet<_> = with_disks.chain(&voters).chain(&removed).collect();
@@ -112,7 +111,7 @@ pub(crate) fn states(shared: &Shared) -> Vec<VoterState> {
             None => VoterHealth::Away,
             Some(Status { disk: None, .. }) => VoterHealth::NoDisk,
             Some(it) if it.leaves() => VoterHealth::Leaving,
-            Some(it) if can_lag && !it.standing.is_caught_up => VoterHealth::Behind,
+            Some(it) if can_lag && !it.is_caught_up => VoterHealth::Behind,
             Some(_) => VoterHealth::Healthy,
         };
         VoterState { node: node.to_string(), role, health }

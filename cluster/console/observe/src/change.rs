@@ -91,7 +91,8 @@ impl Observer {
                     }
                 }
             }
-            _ if Steering::of(request).is_some() => match self.find_leader(&peering).await {
+            _ if Steering::of(request).is_some() => match self.find_leader(request, &peering).await
+            {
                 Ok(leader) => leader,
                 Err(why) => return Data::refusal(why),
             },
@@ -107,7 +108,7 @@ impl Observer {
             },
             _ => {
                 return Data::refusal(
-                    "`change` must be leave, restart, reload, retry, discard, grant or refuse, or a change of the voters or of balancing",
+                    "`change` must be leave, restart, reload, retry, discard, grant, refuse or raise_format, or a change of the voters or of balancing",
                 );
             }
         };

@@ -39,6 +39,8 @@ pub enum Permission {
     /// `umbel approvals`: the node shows the calls of its agents that wait for a person, with their
     /// arguments, and grants or refuses them.
     Approvals,
+    /// `umbel format raise`: the node raises the format of the ownership table, which cannot be undone.
+    Format,
 }
 
 impl Observe {
@@ -81,6 +83,7 @@ impl Permission {
             Self::DeadLetters => "dead_letters",
             Self::Messages => "messages",
             Self::Approvals => "approvals",
+            Self::Format => "format",
         }
     }
 }

@@ -29,7 +29,7 @@ pub(crate) const COUNTED_MAX: usize = 100;
 const UNLISTED: &str = " This node has at least";
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 44] = [
+pub(crate) const NAMES: [&str; 45] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -58,6 +58,7 @@ pub(crate) const NAMES: [&str; 44] = [
     "no_quorum",
     "no_lease",
     "log_went_back",
+    "old_format",
     "other_database",
     "second_quorum",
     "voter_missing",

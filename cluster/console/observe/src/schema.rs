@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 pub use self::approval::OpenApproval;
 pub use self::data::Data;
 pub use self::durable::{DeadPage, DurableKind, DurableNode, Projection, StoredLetter};
-pub use self::ownership::{Entities, HotKey, Voter};
+pub use self::ownership::{Entities, HotKey, TableFormat, Voter};
 pub use self::request::Request;
 pub use self::rows::{
     Actor, Child, Event, Figures, Finding, Heard, Instance, Item, Kind, Letter, Link, Member,

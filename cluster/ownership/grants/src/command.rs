@@ -7,11 +7,13 @@ use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 use umbel_protocol::NodeName;
 
+use crate::facts::Setting;
 use crate::row::{Key, Kind, Name, Policy};
 use crate::session::{Enrolment, SessionId};
+use crate::signature::Signature;
 
-/// A change of the table. Nodes of earlier releases would skip a new variant, so there is none: a new
-/// fact becomes a [note](crate::Grants::note).
+/// A change of the table that every format has. Nodes of earlier releases would skip a new variant, so a new
+/// command belongs to a new format, as those of [`CommandV2`] do.
 ///
 /// A command names the session, epoch or reign that it was decided for. So one that arrives late or
 /// twice does no harm. The exceptions are `Claim` and `Spawn`, which a node never repeats.
@@ -22,7 +24,7 @@ pub enum Command {
     Lead { group: u64 },
     /// Opens a session.
     Enrol(Enrolment),
-    /// Adds a kind to a session. Creates the row of a singleton, or the shards of entities.
+    /// Adds a kind to a session. Creates the row of a singleton, or the shards of entities. Format 2 refuses it.
     Offer { session: SessionId, kind: Kind },
     /// Asks the leader to move everything away from a session.
     Drain { session: SessionId },
@@ -48,6 +50,22 @@ pub enum Command {
     Yield { key: Key, epoch: u64 },
     /// Sets the number of voters that the leader keeps.
     Voters { count: u8 },
+}
+
+/// A change of the table that format 2 has added. A table of format 1 takes only the raise.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum CommandV2 {
+    /// Raises the table to format 2, and turns its notes and labels into [`Facts`](crate::Facts).
+    ///
+    /// It is never refused, because an older node cannot pass it in the log anyway.
+    Raise,
+    /// Changes a setting of the cluster.
+    Set(Setting),
+    /// Offers a kind with these types. It is outdated if the kind has a [rival](crate::Grants::rivals).
+    Declare(SessionId, Kind, Signature),
+    /// Records that the node of a session compares its databases with those of other nodes.
+    CheckDatabases(SessionId),
 }
 
 /// The way in which a holder's actor has ended.

@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use umbel_protocol::NodeId;
 
-use crate::command::{Changed, Command, Ending, Refusal};
+use crate::command::{Changed, Command, CommandV2, Ending, Refusal};
+use crate::facts::{Facts, Setting};
 use crate::row::{Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row};
 use crate::session::{Session, SessionId};
+use crate::signature::SHAPE_BYTES_MAX;
 
 /// Maximum number of names and shards together.
 pub const ROWS_MAX: usize = 65_536;
@@ -24,14 +26,19 @@ pub const KINDS_MAX: usize = 1024;
 
 /// The table that maps each name and shard to its holder and epoch. All nodes apply the same
 /// commands in the same order, so their copies are equal at equal indices.
+///
+/// Its serialized form is that of format 1. A snapshot of format 2 also needs the [`facts`](Self::facts).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grants {
     index: u64,
     group: Option<u64>,
     reign: u64,
     voter_count: Option<u8>,
-    sessions: BTreeMap<SessionId, Session>,
-    rows: BTreeMap<Key, Row>,
+    pub(crate) sessions: BTreeMap<SessionId, Session>,
+    pub(crate) rows: BTreeMap<Key, Row>,
+    /// `None` in format 1.
+    #[serde(skip)]
+    pub(crate) facts: Option<Facts>,
 }
 
 type Applied = Result<Changed, Refusal>;
@@ -123,6 +130,8 @@ impl Grants {
                 self.sessions.insert(SessionId(index), session);
                 Ok(Changed::NoRow)
             }
+            // Its sender has compared labels, or writes a note. It must begin again in the new format.
+            Command::Offer { .. } if self.facts.is_some() => Err(Refusal::Outdated),
             Command::Offer { session, kind } => self.offer(session, kind),
             Command::Drain { session } => {
                 self.session(session)?.is_leaving = true;
@@ -199,6 +208,50 @@ impl Grants {
         }
     }
 
+    /// Applies a command of format 2, as [`apply`](Self::apply) does.
+    ///
+    /// # Errors
+    /// Returns a [`Refusal`] if only the index has changed.
+    pub fn apply_v2(&mut self, index: u64, command: CommandV2) -> Result<Changed, Refusal> {
+        self.index = index;
+        match command {
+            CommandV2::Raise if self.facts.is_some() => {}
+            CommandV2::Raise => self.facts = Some(self.take_notes_and_labels()),
+            CommandV2::Set(setting) => {
+                let settings = &mut self.facts_mut()?.settings;
+                let adds =
+                    matches!(setting, Setting::Removed(_, true) | Setting::Preferred(_, true));
+                require(
+                    !adds || settings.removed.len() + settings.preferred.len() < ROWS_MAX,
+                    Refusal::Full,
+                )?;
+                settings.set(setting);
+            }
+            CommandV2::Declare(session, kind, mut signature) => {
+                self.facts_mut()?;
+                require(signature.shape.len() <= SHAPE_BYTES_MAX, Refusal::Invalid)?;
+                require(self.rivals(&kind, &signature).is_empty(), Refusal::Outdated)?;
+                let changed = self.offer(session, kind.clone())?;
+                signature.message = Name::cut(signature.message).to_string();
+                self.facts_mut()?
+                    .signatures
+                    .entry(session)
+                    .or_default()
+                    .insert(kind, vec![signature]);
+                return Ok(changed);
+            }
+            CommandV2::CheckDatabases(session) => {
+                self.session(session)?;
+                self.facts_mut()?.database_checkers.insert(session);
+            }
+        }
+        Ok(Changed::NoRow)
+    }
+
+    fn facts_mut(&mut self) -> Result<&mut Facts, Refusal> {
+        self.facts.as_mut().ok_or(Refusal::Outdated)
+    }
+
     fn offer(&mut self, session: SessionId, kind: Kind) -> Applied {
         let kinds = &self.session(session)?.kinds;
         require(kinds.len() < KINDS_MAX || kinds.contains(&kind), Refusal::Full)?;
@@ -243,6 +296,10 @@ impl Grants {
 
     fn close(&mut self, session: SessionId) -> Applied {
         self.sessions.remove(&session).ok_or(Refusal::Outdated)?;
+        if let Some(facts) = &mut self.facts {
+            facts.signatures.remove(&session);
+            facts.database_checkers.remove(&session);
+        }
         self.rows.retain(|_, row| {
             row.grant.take_if(|grant| grant.session == session).is_none() || row.outlives_its_node()
         });

@@ -20,10 +20,11 @@
 
 mod bytes;
 mod command;
+mod compat;
 mod electorate;
+mod facts;
 mod grants;
 mod leases;
-mod notes;
 mod plan;
 mod row;
 mod session;
@@ -32,13 +33,14 @@ mod tenure;
 #[cfg(test)]
 mod tests;
 
-pub use command::{Changed, Command, Ending, Refusal};
+pub use command::{Changed, Command, CommandV2, Ending, Refusal};
+pub use compat::{BALANCING_PAUSED, RESERVED};
 pub use electorate::{Electorate, Poll, Step, Voters};
+pub use facts::{FORMAT_MAX, Facts, Setting, Settings};
 pub use grants::{
     ARGUMENT_BYTES_MAX, Grants, KINDS_MAX, RESTARTS_MAX, ROWS_MAX, SESSIONS_MAX, SHARDS_MAX,
 };
 pub use leases::{Leases, Verdict};
-pub use notes::{BALANCING_PAUSED, RESERVED};
 pub use plan::{GATHERING, Plan};
 pub use row::{Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row};
 pub use session::{Enrolment, Session, SessionId};

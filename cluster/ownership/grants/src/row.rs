@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 use umbel_protocol::{NodeName, Role, Text};
 
 use crate::command::Ending;
-use crate::notes::is_reserved;
 use crate::session::SessionId;
 
 /// The name of an owned actor, of a kind of actors, or of a type of entities.
@@ -150,12 +149,6 @@ impl Kind {
     pub fn name(&self) -> &Name {
         let (Self::Actor(name) | Self::Singleton(name) | Self::Entities(name, _)) = self;
         name
-    }
-
-    /// Returns whether this is a fact about the node, and no constructor.
-    #[must_use]
-    pub fn is_label(&self) -> bool {
-        is_reserved(self.name())
     }
 }
 

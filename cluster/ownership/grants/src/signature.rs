@@ -1,18 +1,8 @@
 //! The types with which nodes declare a kind.
-//!
-//! A node publishes them as a *label*: a kind with a reserved name, of which no row exists. Every
-//! release keeps it in the node's session, and it ends with that session.
-//!
-//! A node first offers its label, then looks for a [rival](Grants::rivals), and offers the kind only if
-//! there is none. Of two nodes with different types, the later one therefore sees the earlier one.
 
 use std::fmt;
 
-use crate::command::Command;
-use crate::grants::Grants;
-use crate::notes::RESERVED;
-use crate::row::{Kind, Name};
-use crate::session::{Session, SessionId};
+use serde::{Deserialize, Serialize};
 
 /// Maximum length of a shape.
 pub const SHAPE_BYTES_MAX: usize = 100;
@@ -20,11 +10,8 @@ pub const SHAPE_BYTES_MAX: usize = 100;
 /// The end of a shape of which only the beginning is known.
 pub const SHAPE_CUT: &str = "..";
 
-/// Number of kinds and labels from which a session gets no more labels. The rest is for kinds.
-const LABELLED_MAX: usize = 256;
-
 /// The types with which a node declares a kind.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signature {
     /// The name of the type of the messages. It is only for people to read.
     pub message: String,
@@ -46,18 +33,6 @@ impl Signature {
         self.fingerprint == other.fingerprint
             && (one == two || begins(one, two) || begins(two, one))
     }
-
-    fn label(&self, kind: &Kind) -> Kind {
-        let Self { message, fingerprint, shape } = self;
-        Kind::Actor(Name::cut(format!("{}{fingerprint:08x}/{shape}/{message}", prefix(kind))))
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        let (fingerprint, text) = text.split_once('/')?;
-        let (shape, message) = text.split_once('/')?;
-        let fingerprint = u32::from_str_radix(fingerprint, 16).ok()?;
-        Some(Self { message: message.to_owned(), fingerprint, shape: shape.to_owned() })
-    }
 }
 
 impl fmt::Display for Signature {
@@ -66,54 +41,3 @@ impl fmt::Display for Signature {
         if self.shape.is_empty() { Ok(()) } else { write!(f, " for `{}`", self.shape) }
     }
 }
-
-impl Grants {
-    /// Returns the command that publishes a signature, unless the session has it or is too full.
-    #[must_use]
-    pub fn labelling(&self, session: SessionId, kind: &Kind, own: &Signature) -> Option<Command> {
-        let (kinds, label) = (&self.sessions().get(&session)?.kinds, own.label(kind));
-        (kinds.len() < LABELLED_MAX && !kinds.contains(&label))
-            .then_some(Command::Offer { session, kind: label })
-    }
-
-    /// Returns the sessions that declare a kind with types that do not match `own`, and those types.
-    ///
-    /// A session that has the label and not the kind is still declaring it, or was refused. It counts
-    /// only while no session has both. A session without a label is of an earlier release.
-    #[must_use]
-    pub fn rivals(&self, kind: &Kind, own: &Signature) -> Vec<(SessionId, Signature)> {
-        let prefix = prefix(kind);
-        let labelled = self.sessions().iter().filter_map(|(id, session)| {
-            // A session has several labels if it has tried again after a refusal.
-            let theirs = signatures(session, &prefix).max_by_key(|theirs| theirs.matches(own))?;
-            Some((*id, session.kinds.contains(kind), theirs))
-        });
-        let labelled: Vec<_> = labelled.collect();
-        let is_offered = labelled.iter().any(|(_, offers, _)| *offers);
-        let is_rival = |(_, offers, theirs): &(_, bool, Signature)| {
-            *offers == is_offered && !theirs.matches(own)
-        };
-        labelled.into_iter().filter(is_rival).map(|(id, _, theirs)| (id, theirs)).collect()
-    }
-}
-
-fn signatures(session: &Session, prefix: &str) -> impl Iterator<Item = Signature> {
-    let labels = session.kinds.range(Kind::Actor(Name::cut(prefix))..);
-    labels.map_while(move |it| it.name().as_str().strip_prefix(prefix)).filter_map(Signature::parse)
-}
-
-/// Returns the beginning of the labels of a kind: the version of their format, and the FNV-1a hash of
-/// the kind's name, which would not fit.
-fn prefix(kind: &Kind) -> String {
-    let sort = match kind {
-        Kind::Actor(_) => 'a',
-        Kind::Singleton(_) => 's',
-        Kind::Entities(..) => 'e',
-    };
-    let add = |hash: u64, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-    let hash = kind.name().as_str().bytes().fold(0xcbf2_9ce4_8422_2325, add);
-    format!("{RESERVED}type/1/{sort}{hash:016x}/")
-}
-
-#[cfg(test)]
-mod tests;

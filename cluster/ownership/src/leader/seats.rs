@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use umbel_grants::{Electorate, Poll, Refusal, Step, Voters};
+use umbel_grants::{Electorate, Poll, Refusal, Settings, Step, Voters};
 use umbel_protocol::NodeName;
 
 use super::{Leader, Log};
@@ -15,7 +15,6 @@ use crate::probe::Safeguard;
 use crate::quorum::{Quorum, Voter};
 use crate::replicated::Replicated;
 use crate::shared::Shared;
-use crate::voters::notes;
 
 /// Time for a new voter to get the table. A repeated change goes on where the last one has stopped.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,7 +55,7 @@ impl<'a> Seats<'a> {
             let away = electorate.away().iter().map(|(node, away)| (node.clone(), away.as_secs()));
             self.links.update(|status| {
                 status.voters = poll.voters.keys().cloned().collect();
-                status.standing.away_seconds = away.collect();
+                status.away_seconds = away.collect();
             });
             match step {
                 Step::Keep => *self.leader.dismissed.lock() = poll.leaving,
@@ -94,13 +93,13 @@ impl<'a> Seats<'a> {
         let voters: Voters = self.quorum.voters().into_iter().filter_map(voter).collect();
         let (floor, mut poll) = self.quorum.read(|table| {
             let table = &table.grants;
-            let (removed, preferred) = (notes::removed(table), notes::preferred(table));
+            let Settings { removed, preferred, floor, .. } = table.settings().into_owned();
             let poll = Poll { removed, preferred, count: table.voter_count(), ..Poll::default() };
-            (notes::floor(table), poll)
+            (floor, poll)
         });
         // After a recovery, the log of any earlier voter can conflict with the group's.
         let is_clean = |node: &NodeName, status: &Status| {
-            status.standing.floor == floor
+            status.floor == floor
                 || status.disk == voters.get(node).copied()
                 || (!status.has_log && !self.links.is_current(node))
         };

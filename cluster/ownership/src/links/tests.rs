@@ -5,7 +5,7 @@ use umbel_actors::{Message, Reply};
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_protocol::Identity;
 
-use crate::packet::Version;
+use crate::compat::Version;
 use crate::{Entity, EntityContext, EntityOptions, Ownership};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -8,7 +8,7 @@ use umbel_actors::storage::{
 };
 
 use super::error::StartError;
-use super::format::{decode, encode};
+use super::format::decode;
 use super::kept::{Base, Kept, Owner, Record};
 
 /// Maximum length of a record. The longest one is the snapshot.
@@ -70,14 +70,16 @@ impl<'a> Replacement<'a> {
             Err(why) => return Err(why.into()),
         }
         let mut journal = Journal::open(storage, &new, options(), |_| {}).await?;
-        let records = [Record::Owner(owner), Record::Base(base)].map(|record| encode(&record));
+        let records = [Record::Owner(owner), Record::Base(base)].map(|record| record.encode());
         journal.append_and_sync(&records).await?;
         Ok(Self { storage, path, new, journal })
     }
 
     /// Adds the records that follow the snapshot, and replaces the old file durably.
     pub(super) async fn finish(mut self, records: &[Record]) -> Result<Journal, WriteError> {
-        self.journal.append_and_sync(&records.iter().map(encode).collect::<Vec<_>>()).await?;
+        self.journal
+            .append_and_sync(&records.iter().map(Record::encode).collect::<Vec<_>>())
+            .await?;
         self.storage.rename(&self.new, self.path).await?;
         self.storage.sync_directory(&self.path.parent()).await?;
         Ok(self.journal)

@@ -1,6 +1,9 @@
 //! The encoding of everything that a voter stores or sends. It does not change with openraft.
 //!
 //! The first byte is the version. The rest is a value in the encoding of messages.
+//!
+//! A command or a snapshot has the version of its format. A record or a packet has the highest version of its
+//! contents. So an older node refuses the whole of it, and never skips a command that it does not know.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +15,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use thiserror::Error;
 use umbel_actors::codec::{self, DecodeError, Limits};
+use umbel_grants::FORMAT_MAX;
 
 use super::group::{Batch, Group};
-
-/// The version of the format that this release writes.
-const VERSION: u8 = 1;
 
 /// The reason why bytes were not read.
 #[derive(Debug, Error)]
@@ -27,15 +28,26 @@ pub(crate) enum Unreadable {
     Value(#[from] DecodeError),
 }
 
+/// Returns the version that a reader of all these encoded values needs.
+pub(crate) fn version_of(contents: impl IntoIterator<Item = impl AsRef<[u8]>>) -> u8 {
+    let versions = contents.into_iter().filter_map(|it| it.as_ref().first().copied());
+    versions.filter(|it| *it <= FORMAT_MAX).fold(1, u8::max)
+}
+
+/// Encodes a value that every release may read.
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
-    let mut bytes = vec![VERSION];
+    encode_as(1, value)
+}
+
+pub(crate) fn encode_as(version: u8, value: &impl Serialize) -> Vec<u8> {
+    let mut bytes = vec![version];
     codec::encode(value, &mut bytes, usize::MAX).expect("the types of this module can be encoded");
     bytes
 }
 
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Unreadable> {
     match bytes.split_first() {
-        Some((&VERSION, value)) => Ok(codec::decode(value, Limits::default())?),
+        Some((1..=FORMAT_MAX, value)) => Ok(codec::decode(value, Limits::default())?),
         other => Err(Unreadable::Version(other.map(|(version, _)| *version))),
     }
 }
@@ -161,6 +173,15 @@ enum Content {
     Nothing,
     Commands(Vec<Vec<u8>>),
     Members(Members),
+}
+
+impl Line {
+    pub(super) fn commands(&self) -> &[Vec<u8>] {
+        match &self.content {
+            Content::Commands(commands) => commands,
+            Content::Nothing | Content::Members(_) => &[],
+        }
+    }
 }
 
 impl From<&Entry<Group>> for Line {

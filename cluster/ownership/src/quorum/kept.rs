@@ -6,7 +6,7 @@ use std::sync::Arc;
 use openraft::{Entry, LogState};
 use serde::{Deserialize, Serialize};
 
-use super::format::{Applied, Ballot, Bytes, Line, Position};
+use super::format::{Applied, Ballot, Bytes, Line, Position, encode_as, version_of};
 use super::group::Group;
 
 /// The kind of a voter's file, in its first record.
@@ -25,6 +25,17 @@ pub(super) enum Record {
     Cut(u64),
     /// The state before the first entry.
     Base(Arc<Base>),
+}
+
+impl Record {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let version = match self {
+            Self::Entry(line) => version_of(line.commands()),
+            Self::Base(base) => version_of([&base.table.0]),
+            Self::Owner(_) | Self::Vote(_) | Self::Cut(_) => 1,
+        };
+        encode_as(version, self)
+    }
 }
 
 /// The voter that a file belongs to.

@@ -78,7 +78,7 @@ impl Log {
         let owner = match owner {
             Some(owner) if (Owner { voter: new.voter, ..owner.clone() }) == new => owner,
             None if journal.replayed().records == 0 => {
-                journal.append_and_sync(&[encode(&Record::Owner(new.clone()))]).await?;
+                journal.append_and_sync(&[Record::Owner(new.clone()).encode()]).await?;
                 new
             }
             owner => {
@@ -158,7 +158,7 @@ impl Log {
         let mut place = self.0.journal.lock().await;
         let mut journal = place.take().ok_or(WriteError::Closed)?;
         let since = Instant::now();
-        journal.append_and_sync(&records.iter().map(encode).collect::<Vec<_>>()).await?;
+        journal.append_and_sync(&records.iter().map(Record::encode).collect::<Vec<_>>()).await?;
         self.count_sync(since.elapsed());
         records.into_iter().for_each(|record| self.0.kept.lock().add(record));
         self.put_back(&mut place, journal);

@@ -12,7 +12,7 @@ use parking_lot::RwLock;
 
 use super::Table;
 use super::error::StartError;
-use super::format::{Applied, Bytes, decode, encode};
+use super::format::{Applied, Bytes, decode, encode_as, version_of};
 use super::group::Group;
 use super::kept::Base;
 use super::log::Log;
@@ -59,7 +59,9 @@ impl<T: Table> State<T> {
 
     pub(super) fn snapshot(&self) -> Base {
         let applied = Applied::new(self.last, &self.members);
-        Base { applied, table: Bytes(encode(&(self.commands, Bytes(self.table.snapshot())))) }
+        let table = self.table.snapshot();
+        let table = encode_as(version_of([&table]), &(self.commands, Bytes(table)));
+        Base { applied, table: Bytes(table) }
     }
 
     fn restore(&mut self, base: &Base) -> Result<(), String> {

@@ -9,7 +9,7 @@ use openraft::{Raft, SnapshotMeta};
 use serde::{Deserialize, Serialize};
 
 use super::election;
-use super::format::{Applied, Ballot, Line, Position};
+use super::format::{Applied, Ballot, Line, Position, encode_as, version_of};
 use super::group::Group;
 use super::peers::Peers;
 
@@ -78,6 +78,19 @@ pub(super) enum Answer {
     PreVoted {
         is_granted: bool,
     },
+}
+
+impl Packet {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let version = match &self.body {
+            Body::Request(Request::Append { entries, .. }) => {
+                version_of(entries.iter().flat_map(Line::commands))
+            }
+            Body::Request(Request::Snapshot { offset: 0, part, .. }) => version_of([part]),
+            _ => 1,
+        };
+        encode_as(version, self)
+    }
 }
 
 impl Answer {

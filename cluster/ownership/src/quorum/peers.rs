@@ -24,7 +24,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
 
 use super::election::Stance;
-use super::format::{Position, decode, encode};
+use super::format::{Position, decode};
 use super::group::Group;
 use super::log::Log;
 use super::packet::{Answer, Body, Packet, Request};
@@ -96,7 +96,7 @@ impl Peers {
         let (peers, raft, node) = (self.clone(), raft.clone(), node.to_owned());
         tokio::spawn(async move {
             let body = Body::Answer(peers.serve(&raft, from, request).await);
-            peers.0.wire.send(&node, encode(&Packet { to: from, from: to, number, body }));
+            peers.0.wire.send(&node, Packet { to: from, from: to, number, body }.encode());
             drop(permit);
         });
     }
@@ -252,7 +252,7 @@ impl Peer {
         let packet = Packet { to: self.voter, from: inner.me, number, body };
         let answer = loop {
             if inner.is_muted.load(Ordering::Relaxed)
-                || !inner.wire.send(&self.node, encode(&packet))
+                || !inner.wire.send(&self.node, packet.encode())
             {
                 return Err(NoAnswer::NotConnected);
             }

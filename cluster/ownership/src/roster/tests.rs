@@ -121,7 +121,7 @@ fn an_outage_is_blamed_on_the_majority_only_if_that_is_missing() {
 fn the_absences_that_a_leader_has_announced_outlast_it() {
     let (now, mut status) = (Instant::now(), leads(2));
     let mut roster = roster(now);
-    status.standing.away_seconds = vec![(name("r"), 400)];
+    status.away_seconds = vec![(name("r"), 400)];
     roster.hear(now, name("p"), status);
     roster.choose_leader();
     roster.unlink(&id("p"));
@@ -134,7 +134,7 @@ fn a_leader_from_before_a_recovery_of_its_group_is_not_followed() {
     let now = Instant::now();
     for (group, number, is_followed) in [(7, 1000, false), (8, 1000, true), (7, 1, true)] {
         let (mut roster, mut status) = (roster(now), follows());
-        status.standing.recovery = Some(Reign { group, number });
+        status.recovery = Some(Reign { group, number });
         roster.hear(now, name("q"), status);
         roster.unlink(&id("q"));
         assert_eq!(roster.leader().is_some(), is_followed, "group {group} at {number}");

@@ -9,14 +9,13 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+use umbel_grants::FORMAT_MAX;
 
 use super::{Client, LogError, Write};
 use crate::quorum::Table;
+use crate::quorum::format::version_of;
 use crate::replicated::Replicated;
 use crate::shared::Shared;
-
-/// The version of the records that this release writes.
-const FORMAT: u32 = 1;
 
 const HEAD: &str = "head";
 const TABLE: &str = "table";
@@ -35,7 +34,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The record that each write replaces.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Head {
-    pub(super) format: u32,
+    /// The format of the table. It rises in the same write as the table's, so an older node reads no further.
+    pub(super) format: u8,
     pub(super) cluster: String,
     /// The stamp of the write. The log has another one after a claim.
     pub(super) stamp: i64,
@@ -80,7 +80,7 @@ impl Head {
             format: u32,
         }
         let Versioned { format } = parse(json)?;
-        if format != FORMAT {
+        if !(1..=FORMAT_MAX.into()).contains(&format) {
             return Err(format!("the log has format {format}: use the release that wrote it"));
         }
         match parse::<Self>(json)? {
@@ -113,8 +113,8 @@ impl<'a> Pen<'a> {
             .inspect_err(|why| client.cannot_read(why))
             .map_err(LogError::Failed)?;
         let (cluster, leader) = (shared.node.cluster().to_string(), shared.links.me.to_string());
-        let head =
-            Head { format: FORMAT, cluster, stamp, leader, index, batches, ..Head::default() };
+        let format = table.grants.format();
+        let head = Head { format, cluster, stamp, leader, index, batches, ..Head::default() };
         let used: usize = records.iter().skip(1).flatten().map(|it| it.len()).sum();
         Ok((Self { shared, client, head, room_bytes: BYTES_MAX.saturating_sub(used) }, table))
     }
@@ -136,6 +136,7 @@ impl<'a> Pen<'a> {
             let json = print(&commands.iter().map(|it| Hex::of(it)).collect::<Vec<_>>());
             self.room_bytes = self.room_bytes.saturating_sub(json.len());
             records.push((batch(self.head.batches), json));
+            self.head.format = self.head.format.max(version_of(commands));
             self.head.batches += 1;
             self.head.index += commands.len() as u64;
         }
@@ -147,6 +148,7 @@ impl<'a> Pen<'a> {
     /// Replaces the whole log by a table.
     pub(super) async fn replace(&mut self, table: &Replicated) -> Result<(), LogError> {
         let records = vec![self.table(&table.snapshot())];
+        self.head.format = table.grants.format();
         self.head.index = table.grants.index();
         self.write(records).await
     }

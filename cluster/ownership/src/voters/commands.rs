@@ -5,9 +5,9 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::time::timeout;
 use umbel_derive::DebugAsDisplay;
+use umbel_grants::Setting;
 use umbel_protocol::NodeName;
 
-use super::notes::{PREFERRED, REMOVED};
 use super::{VoterHealth, VoterRole, VoterState, states};
 use crate::ownership::Ownership;
 use crate::packet::Request;
@@ -112,7 +112,7 @@ pub(crate) async fn remove(shared: &Shared, node: &str) -> Result<(), VoterError
         return Err(VoterError::NoSuccessor);
     }
     in_time(async {
-        write(shared, REMOVED, node).await?;
+        set(shared, Setting::Removed(name(node)?, true)).await?;
         until_voters(shared, |votes| !votes(node)).await;
         Ok(())
     })
@@ -121,7 +121,7 @@ pub(crate) async fn remove(shared: &Shared, node: &str) -> Result<(), VoterError
 
 pub(crate) async fn admit(shared: &Shared, node: &str) -> Result<(), VoterError> {
     Nodes::of(shared)?.get(node)?;
-    in_time(erase(shared, REMOVED, node)).await
+    in_time(set(shared, Setting::Removed(name(node)?, false))).await
 }
 
 pub(crate) async fn replace(shared: &Shared, old: &str, new: &str) -> Result<(), VoterError> {
@@ -131,11 +131,11 @@ pub(crate) async fn replace(shared: &Shared, old: &str, new: &str) -> Result<(),
         return Err(VoterError::NotASpare(new.to_owned()));
     }
     in_time(async {
-        write(shared, PREFERRED, new).await?;
-        erase(shared, REMOVED, new).await?;
-        write(shared, REMOVED, old).await?;
+        set(shared, Setting::Preferred(name(new)?, true)).await?;
+        set(shared, Setting::Removed(name(new)?, false)).await?;
+        set(shared, Setting::Removed(name(old)?, true)).await?;
         until_voters(shared, |votes| !votes(old) && votes(new)).await;
-        erase(shared, PREFERRED, new).await
+        set(shared, Setting::Preferred(name(new)?, false)).await
     })
     .await
 }
@@ -199,12 +199,12 @@ fn healthy(state: &VoterState) -> Result<&VoterState, VoterError> {
     }
 }
 
-async fn write(shared: &Shared, prefix: &str, node: &str) -> Result<(), VoterError> {
-    shared.write_note(&format!("{prefix}{node}"), &[]).await.map_err(|_| VoterError::Full)
+async fn set(shared: &Shared, setting: Setting) -> Result<(), VoterError> {
+    shared.set(setting).await.map_err(|_| VoterError::Full)
 }
 
-async fn erase(shared: &Shared, prefix: &str, node: &str) -> Result<(), VoterError> {
-    shared.erase_note(&format!("{prefix}{node}")).await.map_err(|_| VoterError::Unknown)
+fn name(node: &str) -> Result<NodeName, VoterError> {
+    node.parse().map_err(|_| VoterError::NoSuchNode(node.to_owned()))
 }
 
 /// Waits until a leader announces voters for which `holds` returns true.

@@ -7,12 +7,11 @@ use thiserror::Error;
 use umbel_actors::System;
 use umbel_actors::storage::Storage;
 use umbel_derive::DebugAsDisplay;
-use umbel_grants::{Command, Grants, Kind, Purpose, SessionId};
+use umbel_grants::{CommandV2, Grants, Kind, Purpose, Setting};
 
-use super::notes::FLOOR;
-use crate::quorum::format::encode;
+use crate::compat;
 use crate::quorum::{Recovery, RecoveryError};
-use crate::replicated::Replicated;
+use crate::replicated::{AnyCommand, Replicated};
 use crate::voter::file;
 
 /// Number of commands that the disk is assumed to lack at most, if the wall clock is wrong.
@@ -129,24 +128,21 @@ impl Survivor {
             return Err(RecoverError::Floor);
         }
         self.recovery.raise_index(floor);
-        self.note_floor(floor).ok_or(RecoverError::Full)?;
+        self.set_floor(floor)?;
         // The old sessions stay, so their names are free only after their leases.
         self.recovery.finish(system.random()).await.map_err(RecoverError::of)?;
         Ok(floor)
     }
 
-    /// Writes the note by which the other old disks learn that they are outdated.
-    fn note_floor(&mut self, floor: u64) -> Option<()> {
-        let (erasure, value) = (self.table().erasure(FLOOR), encode(&floor));
-        for command in erasure.into_iter().chain([Command::enrol_clerk()]) {
-            self.recovery.execute(&encode(&command));
+    /// Records the floor, by which the other old disks learn that they are outdated.
+    fn set_floor(&mut self, floor: u64) -> Result<(), RecoverError> {
+        let setting = Setting::Floor(floor);
+        if self.table().format() == 1 {
+            compat::put_note(&mut self.recovery, &setting);
+        } else {
+            self.recovery.execute(&AnyCommand::V2(CommandV2::Set(setting)).encode());
         }
-        let session = SessionId(self.recovery.index());
-        let commands = Command::write_note(session, FLOOR, &value).ok()?;
-        for command in commands.into_iter().chain([Command::Close { session }]) {
-            self.recovery.execute(&encode(&command));
-        }
-        (self.table().note(FLOOR)? == value).then_some(())
+        if self.table().settings().floor == floor { Ok(()) } else { Err(RecoverError::Full) }
     }
 
     fn table(&self) -> &Grants {

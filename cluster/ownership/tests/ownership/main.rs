@@ -9,6 +9,7 @@ mod entities;
 mod fencing;
 mod findings;
 mod fleet;
+mod format;
 mod order;
 mod placed;
 mod placement;

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     ANSWER_BYTES_MAX, Actor, Child, DeadPage, DurableKind, Entities, Event, Figures, Finding,
-    Instance, Item, Kind, Letter, Link, Member, OpenApproval, SMALL_CLUSTER, Topic, Voter, json,
+    Instance, Item, Kind, Letter, Link, Member, OpenApproval, SMALL_CLUSTER, TableFormat, Topic,
+    Voter, json,
 };
 use crate::rules::SETTLED_MS;
 
@@ -50,6 +51,9 @@ pub struct Data {
     /// The voters and the spares, the leader first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub voters: Vec<Voter>,
+    /// The format of the ownership table. Answers on the format and on voters have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub format: Option<TableFormat>,
     /// The entities of each type on each node.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub entities: Vec<Entities>,
@@ -124,6 +128,8 @@ impl Data {
         self.letters.append(&mut other.letters);
         self.items.append(&mut other.items);
         self.voters.append(&mut other.voters);
+        let formats = other.format.into_iter().chain(self.format.take());
+        self.format = formats.max_by_key(|it| it.is_of_leader);
         self.entities.append(&mut other.entities);
         self.is_balancing_paused |= other.is_balancing_paused;
         self.durable.append(&mut other.durable);

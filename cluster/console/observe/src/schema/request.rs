@@ -16,7 +16,7 @@ pub struct Request {
     /// One of [`Request::kinds`].
     pub get: String,
     /// Instead of `get`: `leave`, `restart`, `reload`, `remove_voter`, `admit_voter`, `replace_voter`,
-    /// `lead`, `pause_balancing`, `resume_balancing`, `retry`, `discard`, `grant` or `refuse`.
+    /// `lead`, `pause_balancing`, `resume_balancing`, `raise_format`, `retry`, `discard`, `grant` or `refuse`.
     pub change: String,
     /// The beginning of a name or path, a part of an event's text, or a change's target.
     pub name: String,
@@ -84,7 +84,8 @@ impl Request {
     /// Returns the subjects that can be requested.
     #[must_use]
     pub fn kinds() -> Vec<&'static str> {
-        [&Self::KINDS[..], &["voters", "entities", "durable", "dead", "approvals"]].concat()
+        [&Self::KINDS[..], &["voters", "entities", "durable", "dead", "approvals", "format"]]
+            .concat()
     }
 
     /// Returns a request for the whole answer on a subject.
@@ -139,6 +140,8 @@ impl Request {
         } else if ["retry", "discard"].contains(&&*request.change) && Remedy::of(&request).is_none()
         {
             "`letter` must be the id of a dead letter, or all".to_owned()
+        } else if request.change == "raise_format" && request.name.parse::<u8>().is_err() {
+            "`name` must be the number of a format".to_owned()
         } else if request.letter.len() + request.page.len() > 64 {
             "the page or the id has more than 64 bytes".to_owned()
         } else if request.reason.len() > if request.change == "refuse" { 2048 } else { 0 } {

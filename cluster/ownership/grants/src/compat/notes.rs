@@ -1,4 +1,4 @@
-//! Facts about the whole cluster that the table keeps beside its grants.
+//! The settings of the cluster in format 1.
 //!
 //! A node of an earlier release skips a command that it does not know, and its snapshots have no room
 //! for another field. So a *note* is written by commands that every release knows. A short-lived
@@ -10,17 +10,12 @@ use std::time::Duration;
 
 use umbel_protocol::{Incarnation, NodeId, Profile};
 
+use super::{RESERVED, is_reserved};
 use crate::command::{Command, Refusal};
+use crate::facts::{Setting, Settings};
 use crate::grants::Grants;
 use crate::row::{Key, Kind, Name, Policy, Purpose, Row};
 use crate::session::{Enrolment, Session, SessionId};
-
-/// The beginning of the names of notes and labels. [`Key::is_note`] decides which ones these are.
-pub const RESERVED: &str = "$umbel/";
-
-/// The reserved families of names after [`RESERVED`]. Programs may use all others, so this list never
-/// grows: the name of a new note begins with `note/`.
-const FAMILIES: [&str; 4] = ["clerk/", "note/", "type/", "voter/"];
 
 /// The name of the node in the session of a clerk.
 const CLERK: &str = "umbel-clerk";
@@ -30,6 +25,33 @@ const CLERK_LEASE: Duration = Duration::from_secs(20);
 
 /// The note that is present while balancing is paused.
 pub const BALANCING_PAUSED: &str = "balancing-paused";
+
+/// The prefix of the empty note of each node that must not vote.
+const REMOVED: &str = "voter/removed/";
+
+/// The prefix of the empty note of each spare that gets the next free seat.
+const PREFERRED: &str = "voter/preferred/";
+
+/// The note with the floor of the last recovery.
+const FLOOR: &str = "voter/floor";
+
+/// The version of a floor, and the codec's mark for a number of eight bytes. Each floor is at least 2^32.
+const FLOOR_HEADER: [u8; 2] = [1, 253];
+
+impl Setting {
+    /// Returns the name of its note in format 1, and the value. `None` stands for the absence of the note.
+    #[must_use]
+    pub fn note(&self) -> (String, Option<Vec<u8>>) {
+        match self {
+            Self::BalancingPaused(is_set) => (BALANCING_PAUSED.to_owned(), is_set.then(Vec::new)),
+            Self::Removed(node, is_set) => (format!("{REMOVED}{node}"), is_set.then(Vec::new)),
+            Self::Preferred(node, is_set) => (format!("{PREFERRED}{node}"), is_set.then(Vec::new)),
+            Self::Floor(floor) => {
+                (FLOOR.to_owned(), Some([&FLOOR_HEADER[..], &floor.to_le_bytes()].concat()))
+            }
+        }
+    }
+}
 
 impl Command {
     /// Returns the command that opens the session of a clerk.
@@ -92,10 +114,28 @@ impl Grants {
         written
     }
 
-    /// Returns whether an operator has paused the moves for balance.
-    #[must_use]
-    pub fn is_balancing_paused(&self) -> bool {
-        self.note(BALANCING_PAUSED).is_some()
+    pub(crate) fn noted_settings(&self) -> Settings {
+        let nodes = |prefix| self.notes(prefix).filter_map(|(node, _)| node.parse().ok()).collect();
+        let floor = self.note(FLOOR).and_then(|it| it.strip_prefix(&FLOOR_HEADER)?.try_into().ok());
+        Settings {
+            is_balancing_paused: self.note(BALANCING_PAUSED).is_some(),
+            removed: nodes(REMOVED),
+            preferred: nodes(PREFERRED),
+            floor: floor.map_or(0, u64::from_le_bytes),
+        }
+    }
+
+    /// Removes the notes of the settings, and returns those.
+    pub(super) fn take_notes(&mut self) -> Settings {
+        let settings = self.noted_settings();
+        let is_setting = |name: &str| {
+            [BALANCING_PAUSED, FLOOR].contains(&name)
+                || name.starts_with(REMOVED)
+                || name.starts_with(PREFERRED)
+        };
+        self.rows
+            .retain(|key, _| !key.name.as_str().strip_prefix(RESERVED).is_some_and(is_setting));
+        settings
     }
 }
 
@@ -114,13 +154,6 @@ impl Session {
         let node = &self.enrolment.node;
         node.name.as_str() == CLERK && node.incarnation == Incarnation(0)
     }
-}
-
-/// Returns whether a name is one of Umbel's own, which programs cannot use.
-pub(crate) fn is_reserved(name: &Name) -> bool {
-    name.as_str().strip_prefix(RESERVED).is_some_and(|rest| {
-        rest == BALANCING_PAUSED || FAMILIES.iter().any(|family| rest.starts_with(family))
-    })
 }
 
 fn reserved(name: &str) -> Result<Name, Refusal> {

@@ -1,0 +1,154 @@
+//! The format of the table, and its raise.
+//!
+//! The checks here only keep a raise from shutting out a node that is needed. Safety rests on the
+//! [encoding](crate::quorum::format): an older node can read neither the raise nor anything after it.
+
+use std::future::pending;
+use std::time::Duration;
+
+use thiserror::Error;
+use tokio::time::{sleep, timeout};
+use umbel_derive::DebugAsDisplay;
+use umbel_grants::{CommandV2, FORMAT_MAX, Grants};
+
+use crate::links::Links;
+use crate::ownership::Ownership;
+use crate::packet::{Answer, Request};
+use crate::replicated::AnyCommand;
+use crate::requests::RETRY_INTERVAL;
+use crate::shared::Shared;
+
+/// Time in which the first nodes of a new cluster arrive. It is the default of `start_within`.
+const SETTLING: Duration = Duration::from_secs(60);
+
+/// Interval at which a new cluster repeats a raise that an absent node has prevented.
+const RAISE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The reason why the format of the table was not raised.
+#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum FormatError {
+    /// This release does not have the format. Nothing was changed.
+    #[error("this release has no format {0}: its newest one is {FORMAT_MAX}")]
+    NoSuchFormat(u8),
+    /// These nodes lack the format. Nothing was changed.
+    #[error("the format is missing on {}: upgrade all nodes first", .0.join(", "))]
+    OldNodes(Vec<String>),
+    /// This node does not hear that one, which votes or has a lease. Nothing was changed.
+    #[error(
+        "{0} is away, and may lack the format: start it, or remove it from the voters and wait until its lease has ended"
+    )]
+    Away(String),
+    /// This node reaches no leader. Nothing was changed.
+    #[error("this node reaches no leader (`umbel status` names the cause)")]
+    NoQuorum,
+    /// The raise was proposed, and not confirmed. It may still take effect, so start no older node.
+    #[error(
+        "the raise was not confirmed, and may still take effect: repeat it, and start no older node"
+    )]
+    Unknown,
+}
+
+impl Ownership {
+    /// Returns the format of the cluster's table, according to this node's copy. A node that lacks it cannot join.
+    ///
+    /// A new cluster takes the newest format, 2, after its first minute, unless a node has lacked it. Any other
+    /// cluster keeps format 1 until [`raise_format`](Self::raise_format).
+    #[must_use]
+    pub fn format(&self) -> u8 {
+        self.shared.format()
+    }
+
+    /// Raises the format of the cluster's table, unless it has this one or a later one. No actor stops for that.
+    ///
+    /// **This cannot be undone.** A release that lacks the format can neither join the cluster nor open its table afterwards.
+    ///
+    /// # Errors
+    /// Returns [`FormatError::OldNodes`] or [`FormatError::Away`] unless all nodes and voters have announced the format.
+    pub async fn raise_format(&self, format: u8) -> Result<(), FormatError> {
+        raise(&self.shared, format).await
+    }
+}
+
+/// Returns the newest format that a node has announced, or `None` if it is absent.
+#[must_use]
+pub fn format_of(owned: &Ownership, node: &str) -> Option<u8> {
+    owned.shared.links.format_max(node)
+}
+
+/// Raises the format, and returns when this node's copy of the table has it.
+pub(crate) async fn raise(shared: &Shared, format: u8) -> Result<(), FormatError> {
+    if !(1..=FORMAT_MAX).contains(&format) {
+        return Err(FormatError::NoSuchFormat(format));
+    }
+    let mut is_proposed = false;
+    let attempts = async {
+        loop {
+            shared.refresh().await.map_err(|_| FormatError::NoQuorum)?;
+            if shared.format() >= format {
+                return Ok(());
+            }
+            // Each attempt has a check of its own, because the nodes may have changed meanwhile.
+            check(shared)?;
+            is_proposed = true;
+            let raise = Request::Propose(AnyCommand::V2(CommandV2::Raise).encode());
+            if let Answer::Done(_) = shared.links.ask(raise).await {
+                tracing::info!(target: "umbel", format, "the format of the ownership table is raised");
+            } else {
+                sleep(RETRY_INTERVAL).await;
+            }
+        }
+    };
+    let raised = timeout(shared.patience(), attempts).await.unwrap_or(Err(FormatError::NoQuorum));
+    raised.map_err(|why| if is_proposed { FormatError::Unknown } else { why })
+}
+
+/// Raises the format of a new cluster when its first nodes have had the time to arrive. Never returns.
+pub(crate) async fn raise_when_settled(shared: &Shared) {
+    if shared.links.own().is_new {
+        let system = shared.node.system();
+        let is_early = system.buggify("ownership.format.early");
+        sleep(if is_early { Duration::from_millis(system.random() % 8_000) } else { SETTLING })
+            .await;
+        while shared.links.own().is_new && !raise_if_new(shared).await {
+            sleep(RAISE_INTERVAL).await;
+        }
+        shared.links.update(|status| status.is_new = false);
+    }
+    pending().await
+}
+
+/// Raises the format of a new cluster at once. Returns whether the table has the newest one.
+pub(crate) async fn raise_if_new(shared: &Shared) -> bool {
+    shared.format() == FORMAT_MAX
+        || (shared.links.own().is_new && raise(shared, FORMAT_MAX).await.is_ok())
+}
+
+/// Returns the nodes that this one hears, and that lack the newest format.
+pub(crate) fn lacking(shared: &Shared) -> Vec<String> {
+    let older = shared.links.present().into_iter().filter(|(_, it)| it.format_max < FORMAT_MAX);
+    older.map(|(node, _)| node).chain(shared.links.refused()).map(|it| it.to_string()).collect()
+}
+
+/// Returns the format of the cluster's table if this node lacks it.
+pub(crate) fn too_new(links: &Links, table: &Grants) -> Option<u8> {
+    let format = links.status_of_leader().map_or(0, |it| it.format).max(table.format());
+    (format > links.own().format_max).then_some(format)
+}
+
+/// Checks that each voter, each node with a session, and each other present node has the newest format.
+fn check(shared: &Shared) -> Result<(), FormatError> {
+    let older = lacking(shared);
+    if !older.is_empty() {
+        return Err(FormatError::OldNodes(older));
+    }
+    let voters = shared.links.known_voters(&shared.first_voters);
+    let present = shared.links.present();
+    let table = &shared.state.lock().table;
+    let sessions = table.sessions().values().filter(|it| !it.is_clerk());
+    let mut needed = voters.iter().chain(sessions.map(|it| &it.enrolment.node.name));
+    match needed.find(|node| !present.contains_key(*node)) {
+        Some(node) => Err(FormatError::Away(node.to_string())),
+        None => Ok(()),
+    }
+}
