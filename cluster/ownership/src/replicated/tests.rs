@@ -5,10 +5,13 @@ use std::time::Duration;
 
 use umbel_actors::System;
 use umbel_actors::storage::DirStorage;
-use umbel_grants::{Command, Ending, Enrolment, Key, Kind, Name, Policy, Restart, SessionId};
+use umbel_grants::{
+    Command, Ending, Enrolment, Key, Kind, Name, Policy, Restart, SessionId, Setting, Signature,
+};
 use umbel_protocol::{Incarnation, NodeId, Profile, Role};
 
 use super::*;
+use crate::packet::Packet;
 use crate::quorum::{Quorum, VoterOptions, Wire};
 
 struct Alone;
@@ -61,11 +64,10 @@ fn commands() -> Vec<Command> {
     ]
 }
 
-/// The file has a snapshot of the table after the commands, and then the same commands as entries.
-#[tokio::test(start_paused = true)]
-async fn a_file_in_format_1_with_a_snapshot_and_every_command_opens_whole() {
+/// Starts the only voter of a group from the content of its file.
+async fn open(file: &[u8]) -> (Quorum<Replicated>, tempfile::TempDir) {
     let directory = tempfile::tempdir().unwrap();
-    std::fs::write(directory.path().join("log"), include_bytes!("format-1.journal")).unwrap();
+    std::fs::write(directory.path().join("log"), file).unwrap();
     let options = VoterOptions {
         storage: Arc::new(DirStorage::open(directory.path()).await.unwrap()),
         path: "log".parse().unwrap(),
@@ -78,6 +80,13 @@ async fn a_file_in_format_1_with_a_snapshot_and_every_command_opens_whole() {
     let voter =
         Quorum::start(&System::new("a"), options, Replicated::default(), Alone).await.unwrap();
     voter.leadership().wait_for(|it| it.is_here).await.unwrap();
+    (voter, directory)
+}
+
+/// The file has a snapshot of the table after the commands, and then the same commands as entries.
+#[tokio::test(start_paused = true)]
+async fn a_file_in_format_1_with_a_snapshot_and_every_command_opens_whole() {
+    let (voter, _directory) = open(include_bytes!("format-1.journal")).await;
     let last = Command::Voters { count: 1 };
     voter.propose(encode(&last)).await.unwrap();
     let (entries, mut expected) = ([commands(), vec![last]].concat(), Grants::default());
@@ -92,4 +101,55 @@ async fn a_file_in_format_1_with_a_snapshot_and_every_command_opens_whole() {
         assert_eq!(table.grants, expected);
         assert_eq!(table.recent, entries.iter().map(encode).collect::<Vec<_>>());
     });
+}
+
+/// Returns commands of every kind that format 2 has added, for the table that [`commands`] leave.
+fn commands_v2() -> Vec<Vec<u8>> {
+    let signature =
+        Signature { message: "Pay".to_owned(), fingerprint: 42, shape: "u64".to_owned() };
+    let commands = [
+        CommandV2::Raise,
+        CommandV2::Set(Setting::BalancingPaused(true)),
+        CommandV2::Set(Setting::Removed("b".parse().unwrap(), true)),
+        CommandV2::Set(Setting::Preferred("c".parse().unwrap(), true)),
+        CommandV2::Set(Setting::Floor(1 << 51)),
+        CommandV2::Declare(SessionId(2), Kind::Actor(Name::cut("k")), signature),
+        CommandV2::CheckDatabases(SessionId(2)),
+    ];
+    commands.map(|it| AnyCommand::V2(it).encode()).into()
+}
+
+fn table_after(later: &[Vec<u8>]) -> Replicated {
+    let mut table = Replicated::default();
+    for command in commands().iter().map(encode).chain(later.iter().cloned()) {
+        assert_eq!(table.apply(table.grants.index() + 1, &command), encode(&None::<Refusal>));
+    }
+    table
+}
+
+/// The file has a snapshot after the commands of both formats, and then those of format 2 as entries.
+#[tokio::test(start_paused = true)]
+async fn a_file_in_format_2_with_a_snapshot_and_every_command_opens_whole() {
+    let (voter, _directory) = open(include_bytes!("format-2.journal")).await;
+    voter.confirm().await.unwrap();
+    let expected = table_after(&[commands_v2(), commands_v2()].concat());
+    voter.read(|table| {
+        assert_eq!(table.grants, expected.grants);
+        assert_eq!(table.recent, commands_v2());
+    });
+}
+
+#[test]
+fn only_a_raise_brings_a_later_version_into_the_log_and_the_updates() {
+    let format = |table: &Replicated| {
+        Packet::Update { group: 0, update: table.updates(0).0.remove(0) }.format()
+    };
+    let commands = commands_v2();
+    for (later, expected, admitted) in [(0, 1, 1), (1, 2, commands.len())] {
+        let mut table = table_after(&commands[..later]);
+        assert_eq!(commands.iter().filter(|it| table.admits(it)).count(), admitted);
+        assert_eq!(format(&table), expected);
+        table.restore(&table.snapshot()).unwrap();
+        assert_eq!((format(&table), table.grants.format()), (expected, expected));
+    }
 }

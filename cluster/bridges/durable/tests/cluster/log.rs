@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
-use umbel::cluster::{Identity, MemoryNetwork};
+use umbel::cluster::{Identity, MemoryNetwork, Observe, Permission};
 use umbel::durable::store::{Commit, Fence, State, Tables};
 use umbel::durable::{MemoryStore, StoreLog};
-use umbel::ownership::{Ownership, OwnershipBuilder, StartError};
+use umbel::ownership::{FormatError, Ownership, OwnershipBuilder, StartError};
 use umbel::{Context, Node};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -18,6 +18,9 @@ const KIND: &str = "$umbel/ownership";
 
 /// The records of version 1, after one node has declared the singleton `where`. Never change this file.
 const FIXTURE: &str = include_str!("log-1.json");
+
+/// The same log, after a pause of the balancing and a raise to version 2. Never change this file.
+const FIXTURE_2: &str = include_str!("log-2.json");
 
 struct Where;
 
@@ -236,9 +239,60 @@ async fn a_log_of_version_1_opens_with_its_rows_and_its_epochs() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_log_of_version_1_rises_only_on_command_and_stays_raised_when_it_is_restored() {
+    let cluster = Cluster::with(serde_json::from_str(FIXTURE).unwrap());
+    let format = || cluster.records()["head"]["format"].clone();
+    let x = cluster.member("x", None).await;
+    x.owned.pause_balancing().await.unwrap();
+    sleep(90 * SECOND).await;
+    let older = cluster.node("y", Some("x")).await;
+    cluster.builder(&older).format_max(1).start().await.unwrap();
+    assert_eq!(x.owned.raise_format(2).await, Err(FormatError::OldNodes(vec!["y".into()])));
+    older.leave(30 * SECOND).await;
+    sleep(3 * SECOND).await;
+    assert_eq!(format(), 1);
+
+    let (backup, holder) = (cluster.store.tables().clone(), x.ask().await);
+    x.owned.raise_format(2).await.unwrap();
+    assert_eq!((format(), x.ask().await), (2.into(), holder.clone()));
+    let older = cluster.builder(&cluster.node("z", Some("x")).await).format_max(1);
+    assert!(matches!(older.start().await, Err(StartError::Format(2))));
+
+    *cluster.store.tables() = backup;
+    sleep(20 * SECOND).await;
+    assert!(x.ask().await.1 > holder.1 && x.owned.is_balancing_paused());
+    assert_eq!(format(), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_log_of_version_2_opens_with_its_rows_and_its_settings() {
+    let cluster = Cluster::with(serde_json::from_str(FIXTURE_2).unwrap());
+    let owned = cluster.builder(&cluster.node("b", None).await).start().await.unwrap();
+    assert_eq!(owned.holder("where").await.unwrap().unwrap().node.name.as_str(), "x");
+    assert_eq!((owned.format(), owned.is_balancing_paused()), (2, true));
+    assert_eq!(cluster.records()["head"]["format"], 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_pauses_balancing_and_raises_the_format_without_voters() {
+    let cluster = Cluster::default();
+    let identity = Identity::new("shop".parse().unwrap(), "a".parse().unwrap());
+    let observe =
+        Observe::new().without_socket().allow(Permission::Balancing).allow(Permission::Format);
+    let node = Node::builder().transport(cluster.network.transport(identity)).observe(observe);
+    let node = node.listen("a").start().await.unwrap();
+    let owned = cluster.builder(&node).start().await.unwrap();
+    for (change, name) in [("pause_balancing", "balancing"), ("raise_format", "2")] {
+        let request = serde_json::json!({"v": 1, "change": change, "name": name, "confirm": name});
+        node.observer().unwrap().ask(&request.to_string()).await;
+    }
+    assert_eq!((owned.format(), owned.is_balancing_paused()), (2, true));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_log_that_is_newer_foreign_or_damaged_is_refused_with_that_reason_and_not_changed() {
     for (field, value, reason) in [
-        ("format", Value::from(2), "the log has format 2"),
+        ("format", Value::from(3), "the log has format 3"),
         ("cluster", Value::from("bank"), "the log belongs to cluster bank"),
         ("batches", Value::from(1000), "a batch is missing"),
         ("batches", Value::from(u32::MAX), "too many batches"),
