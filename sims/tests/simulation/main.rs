@@ -14,6 +14,7 @@ mod disk;
 #[cfg(feature = "command")]
 mod every_state;
 mod following;
+mod format;
 mod journal;
 mod leases;
 mod leavings;
