@@ -82,13 +82,12 @@ fn apply(shared: &Arc<Shared>, update: Update, download: &mut Download) {
                     replicated::apply(&mut state.table, index, command).unwrap_or(Changed::NoRow)
                 });
                 if let Some(probe) = &shared.probe {
-                    let command = match AnyCommand::decode(command) {
-                        Ok(AnyCommand::V1(command)) => Some(command),
-                        // The probe sees its effect with the next command.
-                        Ok(AnyCommand::V2(_)) => continue,
-                        Err(_) => None,
-                    };
-                    probe.applied(&shared.state.lock().table, command);
+                    let table = &shared.state.lock().table;
+                    match AnyCommand::decode(command) {
+                        Ok(AnyCommand::V1(command)) => probe.applied(table, Some(command)),
+                        Ok(AnyCommand::V2(_)) => probe.applied_v2(table),
+                        Err(_) => probe.applied(table, None),
+                    }
                 }
             }
             shared.probe_voter();

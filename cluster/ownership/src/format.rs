@@ -3,13 +3,15 @@
 //! The checks here only keep a raise from shutting out a node that is needed. Safety rests on the
 //! [encoding](crate::quorum::format): an older node can read neither the raise nor anything after it.
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::time::Duration;
 
 use thiserror::Error;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use umbel_derive::DebugAsDisplay;
 use umbel_grants::{CommandV2, FORMAT_MAX, Grants};
+use umbel_protocol::NodeId;
 
 use crate::links::Links;
 use crate::ownership::Ownership;
@@ -21,7 +23,7 @@ use crate::shared::Shared;
 /// Time in which the first nodes of a new cluster arrive. It is the default of `start_within`.
 const SETTLING: Duration = Duration::from_secs(60);
 
-/// Interval at which a new cluster repeats a raise that an absent node has prevented.
+/// Interval at which the leader of a new cluster looks at its nodes.
 const RAISE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The reason why the format of the table was not raised.
@@ -70,12 +72,6 @@ impl Ownership {
     }
 }
 
-/// Returns the newest format that a node has announced, or `None` if it is absent.
-#[must_use]
-pub fn format_of(owned: &Ownership, node: &str) -> Option<u8> {
-    owned.shared.links.format_max(node)
-}
-
 /// Raises the format, and returns when this node's copy of the table has it.
 pub(crate) async fn raise(shared: &Shared, format: u8) -> Result<(), FormatError> {
     if !(1..=FORMAT_MAX).contains(&format) {
@@ -90,7 +86,9 @@ pub(crate) async fn raise(shared: &Shared, format: u8) -> Result<(), FormatError
             }
             // Each attempt has a check of its own, because the nodes may have changed meanwhile.
             check(shared)?;
-            is_proposed = true;
+            if !std::mem::replace(&mut is_proposed, true) {
+                tracing::info!(target: "umbel", format, "this node proposes to raise the format of the ownership table");
+            }
             let raise = Request::Propose(AnyCommand::V2(CommandV2::Raise).encode());
             if let Answer::Done(_) = shared.links.ask(raise).await {
                 tracing::info!(target: "umbel", format, "the format of the ownership table is raised");
@@ -108,9 +106,16 @@ pub(crate) async fn raise_when_settled(shared: &Shared) {
     if shared.links.own().is_new {
         let system = shared.node.system();
         let is_early = system.buggify("ownership.format.early");
-        sleep(if is_early { Duration::from_millis(system.random() % 8_000) } else { SETTLING })
-            .await;
-        while shared.links.own().is_new && !raise_if_new(shared).await {
+        let wait = if is_early { Duration::from_millis(system.random() % 8_000) } else { SETTLING };
+        let since = Instant::now();
+        // A node that uses a relay may be an older one, and may be restarting at the time of the check.
+        let mut unheard = BTreeSet::new();
+        while shared.links.own().is_new && since.elapsed() < wait + SETTLING {
+            unheard.extend(enrolled(shared));
+            unheard.retain(|node| !shared.links.has(node) && !shared.links.has_lost(node));
+            if since.elapsed() >= wait && unheard.is_empty() && raise_if_new(shared).await {
+                break;
+            }
             sleep(RAISE_INTERVAL).await;
         }
         shared.links.update(|status| status.is_new = false);
@@ -144,11 +149,20 @@ fn check(shared: &Shared) -> Result<(), FormatError> {
     }
     let voters = shared.links.known_voters(&shared.first_voters);
     let present = shared.links.present();
-    let table = &shared.state.lock().table;
-    let sessions = table.sessions().values().filter(|it| !it.is_clerk());
-    let mut needed = voters.iter().chain(sessions.map(|it| &it.enrolment.node.name));
-    match needed.find(|node| !present.contains_key(*node)) {
+    let mut needed = voters.into_iter().chain(enrolled(shared).into_iter().map(|node| node.name));
+    match needed.find(|node| !present.contains_key(node)) {
         Some(node) => Err(FormatError::Away(node.to_string())),
         None => Ok(()),
     }
+}
+
+/// Returns the node of each session.
+fn enrolled(shared: &Shared) -> Vec<NodeId> {
+    let table = &shared.state.lock().table;
+    table
+        .sessions()
+        .values()
+        .filter(|it| !it.is_clerk())
+        .map(|it| it.enrolment.node.clone())
+        .collect()
 }

@@ -93,7 +93,6 @@ pub mod __private {
     pub use crate::database::{DATABASE, Marks, require_database};
     pub use crate::entities::root::locate;
     pub use crate::entities::shard_of;
-    pub use crate::format::format_of;
     pub use crate::shared_log::{Found, LogError, Write};
 
     pub mod probe {

@@ -140,12 +140,6 @@ impl Links {
         self.version(node) >= Version::V2
     }
 
-    /// Returns the newest format of a node that is present.
-    pub(crate) fn format_max(&self, node: &str) -> Option<u8> {
-        let roster = self.roster.lock();
-        roster.statuses().find(|(it, _)| it.as_str() == node).map(|(_, it)| it.format_max)
-    }
-
     /// Returns the linked nodes that lack the format of the table.
     pub(crate) fn refused(&self) -> Vec<NodeName> {
         self.roster.lock().refused.keys().cloned().collect()

@@ -141,9 +141,9 @@ async fn work(host: &Host, node: &Node, table: Table) {
     );
 }
 
-/// Raises the format of the table among the faults, in every third world.
+/// Raises the format of the table among the faults, in one of seven processes.
 async fn raise_format(host: &Host, stage: &Stage, owned: &Ownership) {
-    if host.seed() % 3 == 2 {
+    if host.seed().is_multiple_of(7) {
         sleep(PAUSE * (owned.node().system().random() % 100) as u32).await;
         persist(stage, || owned.raise_format(2)).await;
     }

@@ -3,7 +3,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use umbel_actors::{Message, Reply};
 use umbel_cluster::{MemoryNetwork, Node};
-use umbel_protocol::Identity;
+use umbel_grants::{Command, Enrolment};
+use umbel_protocol::{Identity, Incarnation, NodeId, Profile};
 
 use crate::compat::Version;
 use crate::{Entity, EntityContext, EntityOptions, Ownership};
@@ -80,4 +81,15 @@ async fn a_node_that_has_missed_the_first_announcements_still_learns_the_version
     b.shared.links.roster.lock().versions.insert(a.shared.links.me.clone(), Version::V2);
     tokio::time::sleep(2 * SECOND).await;
     assert_eq!(b.shared.links.version(&a.shared.links.me), Version::V3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_cluster_keeps_format_1_after_the_session_of_a_node_that_its_leader_has_never_heard()
+{
+    let a = start(&MemoryNetwork::new(), "a", None).await;
+    let node = NodeId { name: "relayed".parse().unwrap(), incarnation: Incarnation(1) };
+    let enrolment = Enrolment { node, profile: Profile::default(), lease: 5 * SECOND, inbox: 0 };
+    a.shared.links.decide(Command::Enrol(enrolment)).await.unwrap();
+    tokio::time::sleep(130 * SECOND).await;
+    assert_eq!((a.format(), a.shared.links.own().is_new), (1, false));
 }

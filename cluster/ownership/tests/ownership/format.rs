@@ -9,7 +9,6 @@ use tokio::time::sleep;
 use umbel_actors::System;
 use umbel_actors::storage::{Journal, JournalOptions};
 use umbel_cluster::{Extension, NodeId};
-use umbel_ownership::__private::format_of;
 use umbel_ownership::{
     FormatError, Kind, Ownership, OwnershipError, StartError, Survivor, VoterRole,
 };
@@ -53,7 +52,6 @@ async fn an_older_node_that_joins_a_new_cluster_late_keeps_the_way_back_open() {
     let mut fleet = Fleet::of("abc").await;
     sleep(30 * SECOND).await;
     let d = older(&fleet, 'd').await.unwrap();
-    assert_eq!(["b", "d", "z"].map(|it| format_of(fleet.any(), it)), [Some(2), Some(1), None]);
     assert_eq!(fleet.on('b').raise_format(2).await, Err(FormatError::OldNodes(vec!["d".into()])));
     d.leave().await;
     sleep(40 * SECOND).await;
@@ -71,7 +69,7 @@ async fn a_raise_is_refused_while_a_voter_or_a_node_with_a_lease_is_away() {
     assert_eq!(fleet.any().raise_format(3).await, Err(FormatError::NoSuchFormat(3)));
     fleet.start("d").await;
     fleet.crash("d").await;
-    until(async || format_of(fleet.any(), "d").is_none()).await;
+    until(async || fleet.any().voter_states().len() == 3).await;
     assert_eq!(fleet.any().raise_format(2).await, Err(FormatError::Away("d".into())));
     fleet.crash("c").await;
     sleep(10 * SECOND).await;

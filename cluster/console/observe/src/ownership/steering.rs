@@ -92,9 +92,9 @@ impl Observer {
         let (found, missing) = self.gather(&Request::get("voters"), peering).await;
         let leaders: Vec<_> =
             found.voters.iter().filter(|it| it.role == "leader").map(|it| &*it.node).collect();
-        // A shared log has a leader and no voters. Any node can explain that the leader is too old for a raise.
+        // A shared log has a leader and no voters. Any node can refuse a raise that a node is too old for.
         if let Some(format) = found.format.as_ref().filter(|_| leaders.len() <= 1)
-            && (request.change == "raise_format"
+            && ((request.change == "raise_format" && !format.lacking.is_empty())
                 || (format.is_of_leader && found.voters.is_empty()))
         {
             return Ok(format.seen_by.clone());
