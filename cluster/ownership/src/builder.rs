@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
@@ -176,17 +177,16 @@ impl OwnershipBuilder {
                 ExtendError::NameTaken(_) => StartError::AlreadyStarted,
                 _ => StartError::Stopping,
             })?;
-            let (runtime, (state, changed)) = (Handle::current(), Default::default());
             let shared = Arc::new(Shared {
                 node,
                 lease,
                 move_within,
                 first_voters,
                 log: log.map(|log| Client::new(log, lease, listening_max)),
-                runtime,
+                runtime: Handle::current(),
+                changed: links.changed.clone(),
                 links,
-                state,
-                changed,
+                state: Mutex::default(),
                 probe,
             });
             let voter = match storage {

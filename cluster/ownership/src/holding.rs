@@ -188,9 +188,9 @@ impl Holding {
     /// meanwhile.
     pub(crate) async fn loan_ended(&self) {
         let (links, epoch) = (&self.shared.links, self.epoch);
-        let is_lent =
-            |state: &State| state.holdings.as_ref().is_some_and(|it| it.loans.covers(&self.key));
-        if !is_lent(&self.shared.state.lock()) {
+        let end_in = |state: &State| state.holdings.as_ref()?.loans.end(&self.key);
+        let current_end = || end_in(&self.shared.state.lock());
+        if current_end().is_none() {
             return;
         }
         links.update(|status| {
@@ -198,7 +198,10 @@ impl Holding {
             lending.extend((lending.len() < LENDING_MAX).then_some(epoch));
         });
         let _end = on_drop(|| links.update(|it| it.lending.retain(|it| *it != epoch)));
-        self.shared.until(|state| (!is_lent(state)).then_some(())).await;
+        while let Some(end) = current_end() {
+            let is_changed = self.shared.until(|state| (end_in(state) != Some(end)).then_some(()));
+            let _ = timeout_at(end, is_changed).await;
+        }
     }
 
     /// Runs work that outlasts this grant, but not the session. A node that leaves waits for it.

@@ -9,7 +9,7 @@ use crate::clean_up::on_drop;
 use crate::packet::{Request, Status};
 use crate::quorum::patience;
 use crate::routes::Stage;
-use crate::shared::Shared;
+use crate::shared::{Shared, State};
 use crate::shared_log::has_successor;
 
 /// Minimum time for which a leaving node waits for the end of an election.
@@ -17,6 +17,9 @@ const ELECTION: Duration = Duration::from_secs(2);
 
 /// Time for which a leaving node waits for the start of the actors that have moved.
 const OPENING: Duration = Duration::from_millis(500);
+
+/// Interval at which a leaving node looks whether its tasks have ended and its messages are sent.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Moves everything that can move, stops the rest, and closes the session. The caller limits the time.
 pub(crate) async fn hand_over(shared: &Shared) {
@@ -86,11 +89,11 @@ async fn give_up_everything(shared: &Shared) {
     if let Some(holdings) = &mut shared.state.lock().holdings {
         holdings.close();
     }
-    shared.until(|state| state.holdings.as_ref().is_none_or(|it| it.is_idle()).then_some(())).await;
+    poll(shared, |state| state.holdings.as_ref().is_none_or(|it| it.is_idle())).await;
     shared.close_routes(Stage::Closing);
     // If this node leads, the next holders need it to open their rows without an election.
     let _ = timeout(OPENING, shared.until(|state| (!is_opening(&state.table)).then_some(()))).await;
-    shared.until(|state| (!state.routes.hold_back()).then_some(())).await;
+    poll(shared, |state| !state.routes.hold_back()).await;
     shared.close_routes(Stage::Closed);
     links.update(|status| status.is_leaving = true);
     let _ = links.decide(Command::Close { session }).await;
@@ -100,6 +103,11 @@ async fn give_up_everything(shared: &Shared) {
         let others_stay = || links.present().values().any(|status| !status.is_leaving);
         shared.until(|_| (!votes() || !others_stay()).then_some(())).await;
     }
+}
+
+/// Waits for a condition that can change without a notification.
+async fn poll(shared: &Shared, holds: impl Fn(&State) -> bool) {
+    while timeout(POLL_INTERVAL, shared.until(|it| holds(it).then_some(()))).await.is_err() {}
 }
 
 /// Returns whether rows will still move from or to a session.

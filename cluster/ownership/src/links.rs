@@ -39,6 +39,8 @@ pub(crate) struct Links {
     roster: Mutex<Roster>,
     /// The path to the leader of this node's group, if one is known.
     pub(crate) leader: watch::Sender<Option<(Path, Reign)>>,
+    /// Notified when a link, the leader, or a status has changed. A new index alone does not count.
+    pub(crate) changed: watch::Sender<()>,
     pub(crate) requests: Requests,
     pub(crate) lookups: Requests<Report>,
     pub(crate) receivers: RwLock<Receivers>,
@@ -65,11 +67,11 @@ pub(crate) struct Call {
 
 impl Links {
     pub(crate) fn new(me: NodeName, random: u64) -> Arc<Self> {
-        let (handle, leader, receivers, losses) = Default::default();
+        let (handle, leader, changed, receivers, losses) = Default::default();
         let roster = Mutex::new(Roster::new(me.clone()));
         let requests = Requests::new(random);
         let lookups = Requests::new(random);
-        Arc::new(Self { me, handle, roster, leader, requests, lookups, receivers, losses })
+        Arc::new(Self { me, handle, roster, leader, changed, requests, lookups, receivers, losses })
     }
 
     /// Returns the status of this node.
@@ -245,11 +247,14 @@ impl Links {
             }
             return;
         }
+        let index = status.index;
         let before = roster.hear(Instant::now(), node.clone(), status);
         self.announce(&roster, roster.linked.get(node).filter(|_| before.is_none()));
         // The choice reads all statuses, so it must not follow each of them.
-        if leads || before.is_some_and(|it| it.leads.is_some()) {
+        if leads || before.as_ref().is_some_and(|it| it.leads.is_some()) {
             self.choose_leader(&mut roster);
+        } else if before.map(|it| Status { index, ..it }).as_ref() != roster.status(node) {
+            self.changed.send_replace(());
         }
     }
 
@@ -265,6 +270,7 @@ impl Links {
     fn choose_leader(&self, roster: &mut Roster) {
         let leader = roster.choose_leader();
         self.leader.send_if_modified(|known| std::mem::replace(known, leader) != *known);
+        self.changed.send_replace(());
     }
 
     /// Passes a packet on over one link. If that fails, a request is answered as not executed.

@@ -125,12 +125,12 @@ impl Loans {
         }
     }
 
-    /// Returns whether the previous holder of a shard may still run entities.
-    pub(crate) fn covers(&self, key: &Key) -> bool {
-        self.0.get(key).is_some_and(|(_, end)| *end > Instant::now())
+    /// Returns the time until which the previous holder of a shard may run entities, unless it has passed.
+    pub(crate) fn end(&self, key: &Key) -> Option<Instant> {
+        self.0.get(key).map(|(_, end)| *end).filter(|end| *end > Instant::now())
     }
 
     pub(crate) fn have_ended(&self) -> bool {
-        self.0.keys().all(|key| !self.covers(key))
+        self.0.keys().all(|key| self.end(key).is_none())
     }
 }

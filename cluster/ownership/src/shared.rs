@@ -8,7 +8,6 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use umbel_actors::__private::owned::Whereabouts;
 use umbel_actors::wire::ActorPath;
@@ -31,10 +30,6 @@ use crate::roster::Outage;
 use crate::routes::{self, Routes, Stage, Target, View};
 use crate::shared_log::Client;
 
-/// Interval at which a condition is checked again although the state has not changed. It may depend
-/// on the links.
-const RECHECK: Duration = Duration::from_millis(50);
-
 /// The state that all parts of a node's ownership share.
 pub(crate) struct Shared {
     pub(crate) node: Node,
@@ -48,6 +43,7 @@ pub(crate) struct Shared {
     pub(crate) runtime: Handle,
     pub(crate) links: Arc<Links>,
     pub(crate) state: Mutex<State>,
+    /// The same channel as [`Links::changed`].
     pub(crate) changed: watch::Sender<()>,
     pub(crate) probe: Option<Box<dyn Probe>>,
 }
@@ -165,14 +161,17 @@ impl Shared {
         routes.keys().for_each(|key| drop(routes.follow(&view, key)));
     }
 
-    /// Waits until `check` returns a value.
+    /// Waits until `check` returns a value. It runs after each change of the table, the session, the links or a status.
+    ///
+    /// The source of any other change that it depends on must notify `changed`.
     pub(crate) async fn until<R>(&self, mut check: impl FnMut(&State) -> Option<R>) -> R {
         let mut changed = self.changed.subscribe();
         loop {
             if let Some(value) = check(&self.state.lock()) {
                 return value;
             }
-            let _ = timeout(RECHECK, changed.changed()).await;
+            // This holds a sender, so the wait cannot fail.
+            let _ = changed.changed().await;
         }
     }
 
