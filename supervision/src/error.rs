@@ -3,6 +3,7 @@ use std::{error::Error, fmt, sync::Arc, time::Duration};
 use ractor::SpawnErr;
 
 use crate::engine::Refusal;
+use crate::exit::{causes, with_causes};
 
 /// The reason why a supervisor did not start. No part of it is left running.
 #[derive(thiserror::Error)]
@@ -278,21 +279,6 @@ impl fmt::Debug for GaveUp {
 fn reason(outermost: &(dyn Error + 'static)) -> String {
     let ours =
         |error: &&(dyn Error + 'static)| error.is::<StartError>() || error.is::<ChildError>();
-    let innermost = causes(outermost).filter(ours).last().unwrap_or(outermost);
-    let wrapped = |error: &(dyn Error + 'static)| {
-        matches!(error.downcast_ref(), Some(SpawnErr::StartupFailed(_)))
-    };
-    let mut text = innermost.to_string();
-    for cause in causes(innermost).skip(1).filter(|cause| !wrapped(*cause)) {
-        let cause = cause.to_string();
-        if !text.contains(&cause) {
-            text = format!("{text}: {cause}");
-        }
-    }
-    text
-}
-
-/// Returns an iterator over an error and its sources.
-fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
-    std::iter::successors(Some(error), |&error| error.source())
+    let innermost = causes(Some(outermost)).filter(ours).last().unwrap_or(outermost);
+    with_causes(innermost.to_string(), innermost.source())
 }

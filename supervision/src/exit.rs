@@ -68,7 +68,14 @@ impl fmt::Display for ChildExit {
 }
 
 /// Maximum number of errors in a chain, whose sources may form a circle.
-const CAUSES_MAX: usize = 64;
+pub const CAUSES_MAX: usize = 64;
+
+/// Returns an error and its sources, at most [`CAUSES_MAX`] in all.
+pub fn causes<'a>(
+    first: Option<&'a (dyn std::error::Error + 'static)>,
+) -> impl Iterator<Item = &'a (dyn std::error::Error + 'static)> {
+    std::iter::successors(first, |&error| error.source()).take(CAUSES_MAX)
+}
 
 /// Formats an error and its sources in one line. A source whose text is already part of the line is
 /// skipped, and so is ractor's text for a failed start, which calls each error a panic.
@@ -80,7 +87,7 @@ pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
 /// Appends an error and its sources to a text, as [`chain`] formats them.
 #[must_use]
 pub fn with_causes(mut text: String, first: Option<&(dyn std::error::Error + 'static)>) -> String {
-    for error in std::iter::successors(first, |error| error.source()).take(CAUSES_MAX) {
+    for error in causes(first) {
         if matches!(error.downcast_ref(), Some(SpawnErr::StartupFailed(_))) {
             continue;
         }

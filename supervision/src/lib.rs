@@ -128,7 +128,7 @@ pub use crate::{error::InvalidChildSpec as Senseless, event::EventKind as Happen
 #[doc(hidden)]
 pub mod __private {
     pub use crate::engine::window::Window;
-    pub use crate::exit::{chain, with_causes};
+    pub use crate::exit::{CAUSES_MAX, causes, chain, with_causes};
     pub use crate::stopper::{SHUTDOWN, Stopper, time_to_drain};
 
     pub mod contained {
