@@ -11,6 +11,8 @@
 //! | [`Remote`], [`RemoteMethod`] | the interface, the arguments | encode a call for other nodes |
 
 mod call;
+pub(crate) mod carrier;
+mod chain;
 mod encoding;
 mod error;
 pub(crate) mod inspection;
@@ -26,6 +28,7 @@ mod timers;
 pub use serde;
 
 pub use self::call::{Call, CallFuture};
+pub use self::chain::ErrorChain;
 pub use self::encoding::{
     Encoding, Remote, RemoteMethod, RemoteReturns, Signatures, encoded_default, is_default,
 };

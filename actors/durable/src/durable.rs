@@ -6,6 +6,7 @@ use std::fmt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use umbel_actors::__private::methods::Retryable;
+use umbel_actors::supervision::__private::with_causes;
 
 use crate::turn::Turn;
 
@@ -101,20 +102,19 @@ impl Failure {
 impl<E: Into<Box<dyn Error>>> From<E> for Failure {
     fn from(why: E) -> Self {
         let why = why.into();
-        let mut text = why.to_string();
-        for cause in std::iter::successors(why.source(), |&it| it.source()).take(8) {
-            let cause = cause.to_string();
-            if !text.contains(&cause) {
-                text = format!("{text}: {cause}");
-            }
-        }
-        Self(text)
+        Self(with_causes(why.to_string(), why.source()))
     }
 }
 
 impl Retryable for Failure {
     fn is_retryable(&self) -> bool {
         true
+    }
+}
+
+impl From<Failure> for anyhow::Error {
+    fn from(why: Failure) -> Self {
+        Self::msg(why)
     }
 }
 

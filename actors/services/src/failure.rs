@@ -2,12 +2,13 @@
 
 use std::any::type_name;
 use std::error::Error;
-use std::fmt;
+use std::{fmt, ptr};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use umbel_actors::__private::methods::Retryable;
 use umbel_actors::methods;
+use umbel_actors::supervision::__private::with_causes;
 
 use crate::error::CallError;
 
@@ -129,6 +130,12 @@ impl Retryable for Failure {
     }
 }
 
+impl From<Failure> for anyhow::Error {
+    fn from(why: Failure) -> Self {
+        Self::msg(why)
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.code.as_ref().filter(|code| !code.starts_with(DETAILS)) {
@@ -140,25 +147,25 @@ impl fmt::Display for Failure {
 
 impl<E: Error> From<E> for Failure {
     fn from(why: E) -> Self {
-        let mut message = why.to_string();
-        let mut source = why.source();
-        while let Some(cause) = source {
-            let text = cause.to_string();
-            // Many errors already contain the text of their source.
-            if !message.contains(&text) {
-                message = format!("{message}: {text}");
-            }
-            source = cause.source();
-        }
+        let message = with_causes(why.to_string(), why.source());
         // `E` need not be `'static`, so it cannot be downcast.
         let generic = |name: &'static str| name.split('<').next();
         let is_of_handle = generic(type_name::<E>()) == generic(type_name::<methods::Error>());
-        if type_name::<E>() == type_name::<CallError>() || (is_of_handle && why.source().is_none())
+        if type_name::<E>() == type_name::<CallError>()
+            || (is_of_handle && !contains_its_source(&why))
         {
             return Self::new(message);
         }
         Self::unexpected(message)
     }
+}
+
+/// Returns whether the source of an error is one of its fields. For the error of a handle, that tells
+/// `Ask` and `Durable` from `Failed`, whose causes are on the heap and can have the same types and texts.
+fn contains_its_source<E: Error>(why: &E) -> bool {
+    let start = ptr::from_ref(why).addr();
+    why.source()
+        .is_some_and(|it| (start..start + size_of::<E>()).contains(&ptr::from_ref(it).addr()))
 }
 
 #[cfg(test)]
@@ -209,6 +216,14 @@ mod tests {
         let lost = Failure::from(methods::Error::<String>::Ask(umbel_actors::AskError::Dropped));
         assert!(lost.is_unexpected());
         assert_eq!(lost.to_string(), "the actor dropped the reply without an answer");
+    }
+
+    #[test]
+    fn the_error_of_a_method_stays_an_answer_even_if_its_cause_is_a_lost_ask() {
+        let lost = methods::Error::<String>::Ask(umbel_actors::AskError::Dropped);
+        let failed = methods::Error::Failed(anyhow::Error::from(lost));
+        assert!(failed.source().is_some());
+        assert!(!Failure::from(failed).is_unexpected());
     }
 
     #[test]

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use umbel_actors::__private::methods::{Asking, EntityPath, Route, name_of};
 use umbel_actors::System;
 use umbel_actors::methods::{
-    self, Call, Error, Interface, Invocation, Responder, Returns, ServiceError, Target,
+    self, Call, Error, ErrorChain, Interface, Invocation, Responder, Returns, ServiceError, Target,
 };
 
 use crate::call::CallContext;
@@ -171,10 +171,17 @@ impl<A: Serve> Route<Invocation<A>> for Through {
     }
 }
 
-/// Converts the error of a method.
+/// Converts the error of a method. An error of any type is unexpected, as after `?` into a [`Failure`].
 fn failure<E: Serialize + fmt::Display + 'static>(why: E) -> Failure {
-    let own = (&why as &dyn Any).downcast_ref::<Failure>().cloned();
-    own.unwrap_or_else(|| Failure::new(why.to_string()).with_details(&why))
+    let any: &dyn Any = &why;
+    if let Some(failure) = any.downcast_ref::<Failure>() {
+        return failure.clone();
+    }
+    let answer = Failure::new(why.to_string()).with_details(&why);
+    match any.is::<ErrorChain>() {
+        true => Failure { code: answer.code, ..Failure::unexpected(format!("{why:#}")) },
+        false => answer,
+    }
 }
 
 /// Returns the error that the method has returned, if the call has failed because of one.

@@ -8,11 +8,14 @@ use std::sync::Arc;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use umbel_derive::DebugAsDisplay;
 
+use super::carrier::source_of;
 use crate::error::{AskError, TellError};
 
 /// The reason why a call returned no value. `E` is the method's own error.
 ///
-/// `?` converts it to a `Box<dyn Error>` or to a `String`.
+/// `?` converts it to an `anyhow::Error`, a `Box<dyn Error>` or a `String`. Its `source` has the causes of `E`
+/// if that is an `anyhow::Error`, a boxed error, an `io::Error` or an [`ErrorChain`](super::ErrorChain). For a
+/// type of your own, use [`Error::boxed`].
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Error<E = Never> {
@@ -80,6 +83,14 @@ impl<E> Error<E> {
             Self::Service(why) => why.was_not_handled,
             Self::Durable(why) => why.was_not_handled(),
         }
+    }
+
+    /// Boxes the method's own error, so that `source` has its causes: `call.await.map_err(Error::boxed)?`.
+    pub fn boxed(self) -> Error<Box<dyn StdError + Send + Sync>>
+    where
+        E: Into<Box<dyn StdError + Send + Sync>>,
+    {
+        self.map(Into::into)
     }
 
     /// Converts the method's own error.
@@ -180,7 +191,8 @@ impl<E: fmt::Display> StdError for Error<E> {
         match self {
             Self::Ask(why) => Some(why),
             Self::Durable(why) => Some(why),
-            Self::Failed(_) | Self::Unsupported(_) | Self::Service(_) => None,
+            Self::Failed(why) => source_of(why),
+            Self::Unsupported(_) | Self::Service(_) => None,
         }
     }
 }

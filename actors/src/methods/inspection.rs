@@ -47,9 +47,9 @@ impl ErrorReport {
         Self { text: with_causes(why.to_string(), why.source()), is_retryable: false }
     }
 
-    /// Creates the report of an error that may not be final.
+    /// Creates the report of an error that may not be final. Its alternate format has its causes.
     pub fn of_retryable(why: &dyn Retryable) -> Self {
-        Self { text: why.to_string(), is_retryable: why.is_retryable() }
+        Self { text: format!("{why:#}"), is_retryable: why.is_retryable() }
     }
 }
 

@@ -4,7 +4,9 @@
 
 use std::marker::PhantomData;
 
-pub use umbel_actors::__private::methods::{Answered, ErrorReport, Inspect};
+pub use umbel_actors::__private::methods::{
+    Answered, Declared, ErrorReport, HasNoCarrier, Inspect, Portable, Survey,
+};
 
 use crate::methods::serde::Serialize;
 use crate::methods::serde::de::DeserializeOwned;
@@ -55,7 +57,8 @@ pub struct Sent<T: IsSent>(PhantomData<T>);
 /// An argument or an answer that other nodes or a service get.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is encoded for other nodes or a service, so it needs `Serialize` and `Deserialize`",
-    note = "derive both, also for the error of a `Result`; or mark the method `#[local]`"
+    note = "derive both, also for the error of a `Result`; or mark the method `#[local]`",
+    note = "`umbel::methods::ErrorChain` has both, and can take the place of any error or cause"
 )]
 pub trait IsEncoded: Serialize + DeserializeOwned {}
 

@@ -109,6 +109,10 @@ impl Job {
         self.fail(turn, Declined(Expired))
     }
 
+    pub fn by_anyhow(&mut self, turn: &mut Turn<Self>) -> anyhow::Result<()> {
+        self.fail(turn, Expired).context("cannot pay")
+    }
+
     pub fn mute(&mut self, turn: &mut Turn<Self>) -> Alias<Mute> {
         self.fail(turn, Mute)
     }
@@ -156,6 +160,13 @@ async fn an_error_under_an_alias_undoes_a_turn_and_fails_a_job() {
     assert_eq!(outcome(&jobs).await, (0, 1, CHAIN.into()));
     jobs.get("job").mute().tell().await.unwrap();
     assert_eq!(outcome(&jobs).await, (0, 1, std::any::type_name::<Mute>().into()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_error_of_anyhow_repeats_a_job_and_its_dead_letter_has_the_causes() {
+    let jobs = jobs().await;
+    jobs.get("job").by_anyhow().tell().await.unwrap();
+    assert_eq!(outcome(&jobs).await, (0, 3, CHAIN.into()));
 }
 
 #[tokio::test(start_paused = true)]

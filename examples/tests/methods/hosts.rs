@@ -3,6 +3,7 @@
 //! Where hosts differ, the expected results are the cells of a table in `docs/reference/methods.md`.
 
 mod callers;
+mod causes;
 mod cycles;
 mod manual;
 mod singletons;

@@ -1,6 +1,7 @@
 //! Actors whose methods are their messages, as a program that depends on `umbel` writes them.
 
 mod allocations;
+mod causes;
 mod compiler;
 mod entities;
 mod failures;

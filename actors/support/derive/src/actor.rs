@@ -3,6 +3,7 @@
 mod advice;
 mod block;
 mod calls;
+mod carriers;
 mod conditions;
 mod durable;
 mod handle;
@@ -46,13 +47,14 @@ pub(crate) fn expand(options: TokenStream, input: TokenStream) -> TokenStream {
     }
     let mut mistakes = Mistakes::default();
     let options = options::read(options, &mut mistakes);
-    let generated = Block::read(&mut item, options, &mut mistakes).map(|block| generate(&block));
+    let generated = Block::read(&mut item, options, &mut mistakes).map(generate);
     let errors = mistakes.0.into_iter().map(syn::Error::into_compile_error);
     quote!(#item #generated #(#errors)*)
 }
 
-fn generate(block: &Block) -> TokenStream {
-    let mut items = TokenStream::new();
+fn generate(mut block: Block) -> TokenStream {
+    let mut items = carriers::replace(&mut block);
+    let block = &block;
     if !matches!(block.form, Form::Implementation { .. }) {
         items.extend([advice::checks(block), calls::generate(block), handle::generate(block)]);
         items.extend(block.options.is_remote.then(|| remote::generate(block)));

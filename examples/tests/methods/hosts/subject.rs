@@ -7,6 +7,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::time::sleep;
+use umbel::ActorResult;
+use umbel::methods::Error;
 
 /// A handle to the subject. That of a durable actor has a type of its own.
 #[derive(Clone)]
@@ -124,6 +126,18 @@ macro_rules! subject {
 
             pub fn pay(&mut self) -> Result<(), Declined> {
                 self.pay_by_alias()
+            }
+
+            pub fn pay_by_anyhow(&mut self) -> anyhow::Result<()> {
+                Ok(self.pay()?)
+            }
+
+            pub async fn pay_by_box(&mut self) -> ActorResult {
+                Ok(self.pay()?)
+            }
+
+            pub fn pay_by_handle(&mut self) -> Result<(), Error<anyhow::Error>> {
+                self.pay_by_anyhow().map_err(Error::Failed)
             }
 
             pub fn pay_by_alias(&mut self) -> Payment {

@@ -29,6 +29,10 @@ pub(super) struct Method {
     pub(super) answer: Type,
     /// The declared return type.
     pub(super) output: Type,
+    /// True if the answer has the name of a `Result`.
+    is_fallible: bool,
+    /// The function from the returned value to the answer, if their types may differ.
+    pub(super) conversion: Option<TokenStream>,
 }
 
 pub(super) enum Parameter {
@@ -96,6 +100,8 @@ impl Method {
             is_async: signature.asyncness.is_some(),
             is_mutable: spelling::self_is_mutable(signature) == Some(true),
             parameters,
+            is_fallible: spelling::is_result(reply.as_ref().unwrap_or(&output)),
+            conversion: None,
             answer: reply.unwrap_or_else(|| output.clone()),
             output,
         })
@@ -136,7 +142,7 @@ impl Method {
     /// Returns the kind of the answer, as a type.
     pub(super) fn returns(&self) -> TokenStream {
         let answer = &self.answer;
-        match spelling::is_result(answer) {
+        match self.is_fallible {
             true => quote!(::umbel::methods::Fallible<#answer>),
             false => quote!(::umbel::methods::Value<#answer>),
         }
@@ -155,7 +161,12 @@ impl Method {
         let ident = &self.ident;
         let (span, function) = (ident.span(), at(ident.span(), quote!(#owner::#ident)));
         let actor = at(span, actor);
-        awaited(self.is_async, span, quote_spanned!(span=> #function(#actor, #(#values),*)))
+        let call =
+            awaited(self.is_async, span, quote_spanned!(span=> #function(#actor, #(#values),*)));
+        match &self.conversion {
+            Some(convert) => quote_spanned!(span=> #convert(#call)),
+            None => call,
+        }
     }
 }
 
