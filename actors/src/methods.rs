@@ -19,9 +19,11 @@ pub(crate) mod inspection;
 mod interface;
 mod invocation;
 mod once;
+mod receiver;
 mod responder;
 mod returns;
 pub(crate) mod route;
+mod routed_ask;
 mod target;
 mod timers;
 

@@ -92,7 +92,8 @@ pub fn serve<A: Serve, H: AsRef<Target<A>>>(
 }
 
 impl<A: Serve> Service for Served<A> {
-    fn methods(methods: Methods<Self>) -> Methods<Self> {
+    fn methods(mut methods: Methods<Self>) -> Methods<Self> {
+        methods.are_forwarded = true;
         A::methods(methods)
     }
 }
@@ -100,7 +101,8 @@ impl<A: Serve> Service for Served<A> {
 impl<A: Serve, M: ServedMethod<A>> Handle<M> for Served<A> {
     async fn handle(&self, request: M, call: &CallContext) -> Result<M::Answer, Failure> {
         let target = self.0(call);
-        Call::new(&target, request).within(call.remaining()).await.map_err(|why| match why {
+        let within = call.remaining().min(target.deadline().unwrap_or(Duration::MAX));
+        Call::new(&target, request).within(within).await.map_err(|why| match why {
             Error::Failed(why) => failure(why),
             why if why.was_not_handled() => Failure::new(why.to_string()).transient(),
             why => Failure::unexpected(why),

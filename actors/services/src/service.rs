@@ -112,6 +112,8 @@ pub struct Methods<S> {
     entries: Vec<Entry<S>>,
     /// The name of a method that was registered twice.
     duplicate: Option<&'static str>,
+    /// True if the methods pass their requests on to the queue of an actor.
+    pub(crate) are_forwarded: bool,
 }
 
 pub(crate) struct Entry<S> {
@@ -131,7 +133,12 @@ pub(crate) enum Execute<S> {
 
 impl<S: Service> Methods<S> {
     pub(crate) fn of_service() -> Self {
-        S::methods(Self { by_name: BTreeMap::new(), entries: Vec::new(), duplicate: None })
+        S::methods(Self {
+            by_name: BTreeMap::new(),
+            entries: Vec::new(),
+            duplicate: None,
+            are_forwarded: false,
+        })
     }
 
     /// Adds a method. A service with two methods of the same name fails to start.

@@ -224,6 +224,18 @@ impl<T: Send + 'static> Reply<T> {
     }
 }
 
+impl<T: serde::de::DeserializeOwned + Send + 'static> Reply<T> {
+    /// Wakes a task when the reply [is cancelled](Self::is_cancelled). The reply must stay on this node.
+    #[doc(hidden)]
+    pub fn wake_on_cancel(&self, waker: Waker) {
+        let wake = Box::new(move || waker.wake());
+        match &self.right {
+            Right::Local(cell) => cell.on_cancel(wake),
+            Right::Remote(right) => right.answers.on_cancel(right.correlation, wake),
+        }
+    }
+}
+
 impl<T> Right<T> {
     /// Returns the flag that is set when the reply is sent over a link.
     fn spent(&self) -> &AtomicBool {

@@ -1,20 +1,20 @@
 //! A call through a handle.
 
 use std::fmt;
+use std::future::poll_fn;
 use std::marker::PhantomData;
-use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-
+use super::receiver::{Receiver, not_routed};
 use super::responder::Caller;
 use super::returns::{AnswerOf, ErrOf, OkOf, name};
-use super::route::{Asking, EntityPath, Route};
-use super::target::Receiver;
+use super::route::{EntityPath, Route};
+use super::routed_ask::RoutedAsk;
 use super::{Error, Interface, Invocation, Method, Responder, Returns, Target};
 use crate::address::{Ask, Compose};
-use crate::ask::reply::{Answer, Reply};
+use crate::ask::reply::Reply;
 
 /// A call of the method `M` that was not sent yet. Await it for the answer, or [`tell`](Call::tell) it.
 ///
@@ -32,8 +32,13 @@ pub struct CallFuture<'a, A: Interface, M: Method<A>>(Way<'a, A, M>);
 
 enum Way<'a, A: Interface, M: Method<A>> {
     Direct(Ask<'a, Invocation<A>, AnswerOf<A, M>, Request<A, M>>),
-    Routed(BoxFuture<'a, Result<AnswerOf<A, M>, Error>>),
+    Unsent(&'a dyn Route<Invocation<A>>, Option<M>, Option<Duration>),
+    Routed(RoutedAsk<'a, AnswerOf<A, M>>),
+    Done,
 }
+
+// No field is ever pinned.
+impl<A: Interface, M: Method<A>> Unpin for Way<'_, A, M> {}
 
 /// Arguments that wait for their reply. A closure would give the future no name, and so cost a box.
 struct Request<A, M>(M, PhantomData<fn(&A)>);
@@ -42,12 +47,12 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     /// Creates a call.
     #[inline]
     pub fn new(target: &'a Target<A>, arguments: M) -> Self {
-        Self { target, arguments, within: None }
+        Self { target, arguments, within: target.deadline() }
     }
 
     /// Limits the time for the answer, or that for which a tell waits for room. By default an answer has
     /// [`ASK_DEADLINE`](crate::ASK_DEADLINE), a service and a durable actor have their own deadlines, and
-    /// any other tell waits as long as necessary.
+    /// any other tell waits as long as necessary. [`Target::with_deadline`] sets another default for a handle.
     #[inline]
     pub fn within(self, deadline: Duration) -> Self {
         Self { within: Some(deadline), ..self }
@@ -66,6 +71,27 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
         deliver(self.target, self.within, self.message())
     }
 
+    /// Returns the future of the answer with a clone of the handle, so that it can be spawned or collected:
+    /// `tokio::spawn(rooms.get(key).len().ask_owned())`. The call is sent when the future is first polled.
+    ///
+    /// # Errors
+    /// Returns the same errors as the awaited call.
+    pub fn ask_owned(
+        self,
+    ) -> impl Future<Output = Result<OkOf<A, M>, Error<ErrOf<A, M>>>> + Send + use<A, M> {
+        let (target, arguments, within) = (self.target.clone(), self.arguments, self.within);
+        async move { Call { target: &target, arguments, within }.await }
+    }
+
+    /// Returns the future of [`Call::tell`] with a clone of the handle, so that it can be spawned or collected.
+    ///
+    /// # Errors
+    /// Returns an [`Error`] if the call was not sent.
+    pub fn tell_owned(self) -> impl Future<Output = Result<(), Error>> + Send + use<A, M> {
+        let (target, within, message) = (self.target.clone(), self.within, self.message());
+        async move { deliver(&target, within, message).await }
+    }
+
     /// Sends the call as [`Call::tell`] does, if there is room for it. Never waits.
     ///
     /// # Errors
@@ -74,8 +100,9 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     #[inline]
     pub fn try_tell(self) -> Result<(), Error> {
         match &self.target.0 {
-            Receiver::Address(address) => Ok(address.try_tell(self.message())?),
-            Receiver::Route(route) => route.try_send(self.message()),
+            Receiver::Route(route, _) => route.try_send(self.message()),
+            _ if const { A::IS_ALWAYS_ROUTED } => not_routed(),
+            Receiver::Address(address, _) => Ok(address.try_tell(self.message())?),
         }
     }
 
@@ -106,9 +133,9 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     /// Returns the path of the receiver, for a call that is stored instead of sent.
     #[doc(hidden)]
     pub fn path(&self) -> Result<EntityPath, String> {
-        match &self.target.0 {
-            Receiver::Address(address) => Err(format!("{address} has no key")),
-            Receiver::Route(route) => route.path(),
+        match self.target.0.address() {
+            Ok(address) => Err(format!("{address} has no key")),
+            Err(route) => route.path(),
         }
     }
 }
@@ -119,25 +146,48 @@ async fn deliver<A: Interface>(
     message: Invocation<A>,
 ) -> Result<(), Error> {
     match &target.0 {
-        Receiver::Address(address) => Ok(address.tell_limited(within, message).await?),
-        Receiver::Route(route) => route.send(message, None, within).await,
+        Receiver::Route(route, _) => route.send(message, None, within).await,
+        Receiver::Address(address, _) => {
+            // The code after an `await` is compiled even behind a constant, so the test is in the poll.
+            let mut telling = pin!(address.tell_limited(within, message));
+            let told = poll_fn(|cx| {
+                if const { A::IS_ALWAYS_ROUTED } { not_routed() } else { telling.as_mut().poll(cx) }
+            });
+            Ok(told.await?)
+        }
     }
 }
 
-pub(super) async fn ask_by<A: Interface, M: Method<A>>(
-    route: &dyn Route<Invocation<A>>,
-    (arguments, id): (M, Option<&str>),
+/// Begins an ask through a route.
+pub(super) fn ask_by<'a, A: Interface, M: Method<A>>(
+    route: &'a dyn Route<Invocation<A>>,
+    arguments: M,
+    id: Option<&'a str>,
     within: Option<Duration>,
-) -> Result<AnswerOf<A, M>, Error> {
-    let timeout = within.unwrap_or_else(|| route.deadline());
-    let (reply, answer) = Answer::within(timeout);
-    let ask = Some(Asking { ask: answer.ask(), within: timeout });
-    let message = Request(arguments, PhantomData).compose(reply);
-    match id {
-        Some(id) => route.send_once(id, message, ask, within).await?,
-        None => route.send(message, ask, within).await?,
+) -> RoutedAsk<'a, AnswerOf<A, M>> {
+    let mut ask = RoutedAsk::new(if let Some(within) = within { within } else { route.deadline() });
+    let message = Request(arguments, PhantomData).compose(ask.reply());
+    let asking = Some(ask.asking());
+    ask.sending = Some(match id {
+        Some(id) => route.send_once(id, message, asking, within),
+        None => route.send(message, asking, within),
+    });
+    ask
+}
+
+/// Returns the value or the error of a method, or else the error of its call.
+#[inline]
+pub(super) fn result<R: Returns>(
+    outcome: Result<R::Answer, Error>,
+) -> Result<R::Ok, Error<R::Err>> {
+    match outcome {
+        Ok(answer) => R::split(answer).map_err(Error::Failed),
+        Err(why) => Err(widen(why)),
     }
-    Ok(answer.wait(None).await?)
+}
+
+pub(super) fn widen<E>(why: Error) -> Error<E> {
+    why.map(|never| match never {})
 }
 
 impl<A: Interface, M: Method<A>> Compose<AnswerOf<A, M>, Invocation<A>> for Request<A, M> {
@@ -154,13 +204,13 @@ impl<'a, A: Interface, M: Method<A>> IntoFuture for Call<'a, A, M> {
     #[inline]
     fn into_future(self) -> Self::IntoFuture {
         CallFuture(match &self.target.0 {
-            Receiver::Address(address) => {
+            Receiver::Route(route, _) => Way::Unsent(&**route, Some(self.arguments), self.within),
+            _ if const { A::IS_ALWAYS_ROUTED } => not_routed(),
+            Receiver::Address(address, _) => {
                 let request = Request(self.arguments, PhantomData);
-                let within = self.within.unwrap_or_else(|| address.ask_deadline());
+                let within =
+                    if let Some(within) = self.within { within } else { address.ask_deadline() };
                 Way::Direct(Ask::new(address, within, request))
-            }
-            Receiver::Route(route) => {
-                Way::Routed(Box::pin(ask_by(&**route, (self.arguments, None), self.within)))
             }
         })
     }
@@ -171,14 +221,29 @@ impl<A: Interface, M: Method<A>> Future for CallFuture<'_, A, M> {
 
     #[inline]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        let answered = |answer| M::Returns::split(answer).map_err(Error::Failed);
         match &mut self.get_mut().0 {
-            Way::Direct(ask) => Pin::new(ask).poll(cx).map(|outcome| answered(outcome?)),
-            Way::Routed(ask) => ask
-                .as_mut()
-                .poll(cx)
-                .map(|outcome| answered(outcome.map_err(|why| why.map(|never| match never {}))?)),
+            Way::Direct(ask) if const { !A::IS_ALWAYS_ROUTED } => {
+                Poll::Ready(match ready!(Pin::new(ask).poll(cx)) {
+                    Ok(answer) => M::Returns::split(answer).map_err(Error::Failed),
+                    Err(why) => Err(why.into()),
+                })
+            }
+            way => Poll::Ready(result::<M::Returns>(ready!(way.poll_routed(cx)))),
         }
+    }
+}
+
+impl<A: Interface, M: Method<A>> Way<'_, A, M> {
+    fn poll_routed(&mut self, cx: &mut Context<'_>) -> Poll<Result<AnswerOf<A, M>, Error>> {
+        if let Self::Unsent(route, arguments, within) = self
+            && let Some(arguments) = arguments.take()
+        {
+            *self = Self::Routed(ask_by(*route, arguments, None, *within));
+        }
+        let Self::Routed(ask) = self else { panic!("a call is not polled after it has completed") };
+        let outcome = ready!(Pin::new(ask).poll(cx));
+        *self = Self::Done;
+        Poll::Ready(outcome)
     }
 }
 

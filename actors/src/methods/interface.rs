@@ -20,6 +20,10 @@ pub trait Interface: Sized + 'static {
     /// The encoding of calls for other nodes.
     const ENCODING: Encoding<Self> = Encoding::LOCAL;
 
+    /// True if all calls take a route, so that the handle need not compile the code of an address.
+    #[doc(hidden)]
+    const IS_ALWAYS_ROUTED: bool = false;
+
     /// An enum with a variant for each method, which holds its arguments and a [`Responder`].
     type Calls: Send + 'static;
 

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use super::call::ask_by;
+use super::call::{ask_by, result, widen};
 use super::returns::{ErrOf, OkOf};
 use super::route::{Route, no_ids};
-use super::target::Receiver;
-use super::{Call, Error, Interface, Invocation, Method, Returns};
+use super::{Call, Error, Interface, Invocation, Method};
 
 /// A [`Call`] with an id that was not sent yet. Await it for the answer, or [`tell`](Once::tell) it.
 #[must_use = "a call is not sent until you write `.await` for its answer, or `.tell().await`"]
@@ -54,10 +53,32 @@ impl<'a, A: Interface, M: Method<A>> Once<'a, A, M> {
         route.send_once(&self.id, self.call.message(), None, within).await
     }
 
+    /// Returns the future of the answer with a clone of the handle, as [`Call::ask_owned`] does.
+    ///
+    /// # Errors
+    /// Returns the same errors as the awaited call.
+    pub fn ask_owned(
+        self,
+    ) -> impl Future<Output = Result<OkOf<A, M>, Error<ErrOf<A, M>>>> + Send + use<A, M> {
+        let Self { call: Call { target, arguments, within }, id } = self;
+        let target = target.clone();
+        async move { Once { call: Call { target: &target, arguments, within }, id }.await }
+    }
+
+    /// Returns the future of [`Once::tell`] with a clone of the handle, as [`Call::tell_owned`] does.
+    ///
+    /// # Errors
+    /// Returns an [`Error`] if the call was not stored, or if that is unknown.
+    pub fn tell_owned(self) -> impl Future<Output = Result<(), Error>> + Send + use<A, M> {
+        let Self { call: Call { target, arguments, within }, id } = self;
+        let target = target.clone();
+        async move { Once { call: Call { target: &target, arguments, within }, id }.tell().await }
+    }
+
     fn route(&self) -> Result<&'a dyn Route<Invocation<A>>, Error> {
-        match &self.call.target.0 {
-            Receiver::Address(address) => Err(no_ids(address)),
-            Receiver::Route(route) => Ok(&**route),
+        match self.call.target.0.address() {
+            Ok(address) => Err(no_ids(address)),
+            Err(route) => Ok(route),
         }
     }
 }
@@ -67,11 +88,9 @@ impl<'a, A: Interface, M: Method<A>> IntoFuture for Once<'a, A, M> {
     type IntoFuture = BoxFuture<'a, Self::Output>;
 
     fn into_future(self) -> Self::IntoFuture {
-        let widen = |why: Error| why.map(|never| match never {});
         Box::pin(async move {
             let (route, Call { arguments, within, .. }) = (self.route().map_err(widen)?, self.call);
-            let answer = ask_by(route, (arguments, Some(&self.id)), within).await.map_err(widen)?;
-            M::Returns::split(answer).map_err(Error::Failed)
+            result::<M::Returns>(ask_by(route, arguments, Some(&self.id), within).await)
         })
     }
 }

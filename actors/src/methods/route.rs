@@ -47,6 +47,14 @@ pub trait Route<M>: fmt::Display + Send + Sync + 'static {
     /// Sends a message if that is possible at once.
     fn try_send(&self, message: M) -> Result<(), Error>;
 
+    /// Returns the address, if this route only wraps one.
+    fn address(&self) -> Option<&Address<M>>
+    where
+        M: Message,
+    {
+        None
+    }
+
     /// Returns the system of the caller.
     fn system(&self) -> &System;
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::future::pending;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -11,6 +12,7 @@ use serde::de::Error as _;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use super::receiver::{Deadline, Receiver};
 use super::route::{EntityPath, Route};
 use super::{Interface, IntoKey, Invocation, Keyed, Remote};
 use crate::address::Address;
@@ -21,12 +23,7 @@ use crate::wire;
 /// The receiver of a handle's calls: an address, an entity or a service. A handle wraps one.
 ///
 /// Two targets are equal if they have the same address, the same entity, or a service of the same name.
-pub struct Target<A: Interface>(pub(super) Receiver<Invocation<A>>);
-
-pub(super) enum Receiver<M: crate::Message> {
-    Address(Address<M>),
-    Route(Arc<dyn Route<M>>),
-}
+pub struct Target<A: Interface>(pub(super) Receiver<A>);
 
 /// A target in a message. Variants are only ever appended.
 #[derive(Serialize, Deserialize)]
@@ -47,16 +44,30 @@ impl<A: Interface> Target<A> {
     /// Creates the target at the end of a route.
     #[doc(hidden)]
     pub fn routed(route: Arc<dyn Route<Invocation<A>>>) -> Self {
-        Self(Receiver::Route(route))
+        Self(Receiver::Route(route, Deadline::NONE))
+    }
+
+    /// Returns a handle whose calls have this deadline, unless [`Call::within`](super::Call::within) sets
+    /// another: `account.as_ref().with_deadline(deadline)`.
+    ///
+    /// The deadline is rounded up to milliseconds, and is at most 49 days. Clones keep it, but a handle
+    /// that is sent to another node does not.
+    #[must_use]
+    pub fn with_deadline(&self, deadline: Duration) -> A::Handle {
+        Self(self.0.with_deadline(Deadline::new(deadline))).into()
+    }
+
+    /// Returns the deadline that [`Target::with_deadline`] has set.
+    #[inline]
+    #[must_use]
+    pub fn deadline(&self) -> Option<Duration> {
+        self.0.deadline().get()
     }
 
     /// Returns the address, or `None` for an entity or a service.
     #[must_use]
     pub fn address(&self) -> Option<&Address<Invocation<A>>> {
-        match &self.0 {
-            Receiver::Address(address) => Some(address),
-            Receiver::Route(_) => None,
-        }
+        self.0.address().ok()
     }
 
     /// Stops a local actor after its current call, as [`Address::stop`] does. Returns `false` for any other
@@ -87,9 +98,9 @@ impl<A: Interface> Target<A> {
     /// Waits until an actor has ended for good, as [`Address::until_gone`] does. For an entity or a
     /// service, waits until this system has stopped.
     pub async fn until_gone(&self) {
-        match &self.0 {
-            Receiver::Address(address) => address.until_gone().await,
-            Receiver::Route(route) => route.system().stopped().await,
+        match self.0.address() {
+            Ok(address) => address.until_gone().await,
+            Err(route) => route.system().stopped().await,
         }
     }
 
@@ -119,24 +130,21 @@ impl<T: Actor<Message = Invocation<A>>, A: Interface> Context<T> {
 
 impl<A: Interface> From<Address<Invocation<A>>> for Target<A> {
     fn from(address: Address<Invocation<A>>) -> Self {
-        Self(Receiver::Address(address))
+        Self(Receiver::of(address, Deadline::NONE))
     }
 }
 
 impl<A: Interface> Clone for Target<A> {
     fn clone(&self) -> Self {
-        Self(match &self.0 {
-            Receiver::Address(address) => Receiver::Address(address.clone()),
-            Receiver::Route(route) => Receiver::Route(route.clone()),
-        })
+        Self(self.0.with_deadline(self.0.deadline()))
     }
 }
 
 impl<A: Interface> PartialEq for Target<A> {
     fn eq(&self, other: &Self) -> bool {
-        match (&self.0, &other.0) {
-            (Receiver::Address(a), Receiver::Address(b)) => a == b,
-            (Receiver::Route(a), Receiver::Route(b)) => a.path() == b.path(),
+        match (self.0.address(), other.0.address()) {
+            (Ok(a), Ok(b)) => a == b,
+            (Err(a), Err(b)) => a.path() == b.path(),
             _ => false,
         }
     }
@@ -146,18 +154,18 @@ impl<A: Interface> Eq for Target<A> {}
 
 impl<A: Interface> Hash for Target<A> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        match &self.0 {
-            Receiver::Address(address) => address.hash(state),
-            Receiver::Route(route) => route.path().map(|path| path.key).hash(state),
+        match self.0.address() {
+            Ok(address) => address.hash(state),
+            Err(route) => route.path().map(|path| path.key).hash(state),
         }
     }
 }
 
 impl<A: Interface> fmt::Display for Target<A> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.0 {
-            Receiver::Address(address) => address.fmt(f),
-            Receiver::Route(route) => route.fmt(f),
+        match self.0.address() {
+            Ok(address) => address.fmt(f),
+            Err(route) => route.fmt(f),
         }
     }
 }
@@ -172,9 +180,9 @@ impl<A: Remote> Serialize for Target<A> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         wire::with(|_| ())
             .ok_or_else(|| S::Error::custom("a handle can travel only in a message to an actor"))?;
-        match &self.0 {
-            Receiver::Address(address) => Travelling::Address(address),
-            Receiver::Route(route) => Travelling::Entity(route.path().map_err(S::Error::custom)?),
+        match self.0.address() {
+            Ok(address) => Travelling::Address(address),
+            Err(route) => Travelling::Entity(route.path().map_err(S::Error::custom)?),
         }
         .serialize(to)
     }

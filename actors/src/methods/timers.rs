@@ -7,7 +7,6 @@ use tokio::time::{MissedTickBehavior, interval_at, sleep_until};
 
 use super::responder::Caller;
 use super::returns::name;
-use super::target::Receiver;
 use super::{Call, Error, Interface, Invocation, Method, Responder, Target};
 use crate::clock::after;
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
@@ -90,9 +89,9 @@ impl<A: Interface, M: Method<A>> Call<'_, A, M> {
 
 /// Returns the system that gets the dead letters of a timer. A remote address knows none.
 fn system_of<A: Interface>(target: &Target<A>) -> Option<System> {
-    match &target.0 {
-        Receiver::Address(_) => hooks::with(|hook| hook.system.clone()),
-        Receiver::Route(route) => Some(route.system().clone()),
+    match target.0.address() {
+        Ok(_) => hooks::with(|hook| hook.system.clone()),
+        Err(route) => Some(route.system().clone()),
     }
 }
 
@@ -102,7 +101,8 @@ async fn fire<A: Interface, M: Method<A>>(
     system: Option<&System>,
     arguments: M,
 ) -> bool {
-    let Err(why) = Call::new(target, arguments).tell().await else { return true };
+    let call = Call { target, arguments, within: None };
+    let Err(why) = call.tell().await else { return true };
     let method = name::<A, M>();
     tracing::warn!(target: "umbel", method, to = %target, %why, "the call of a timer has failed");
     if let Some(system) = system {

@@ -5,6 +5,7 @@
 mod callers;
 mod causes;
 mod cycles;
+mod handles;
 mod manual;
 mod singletons;
 mod site;

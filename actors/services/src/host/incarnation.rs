@@ -214,6 +214,10 @@ impl<S: Service> Incarnation<S> {
         let mut is_begun = false;
         // Check at each wake-up whether the caller has stopped waiting. If so, drop the request.
         let run = poll_fn(|cx| {
+            if !is_begun && self.methods.are_forwarded {
+                // The next wake-up would otherwise be the answer of the actor.
+                job.wake_if_unneeded(cx.waker());
+            }
             // (At its deadline, a request counts as timed out and not as abandoned.)
             if std::mem::replace(&mut is_begun, true)
                 && job.is_unneeded()

@@ -1,6 +1,7 @@
 //! Requests that a service has accepted.
 
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -85,6 +86,15 @@ impl Job {
     /// retry it.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.reply.as_ref().is_none_or(Reply::is_cancelled)
+    }
+
+    /// Wakes a task when the request becomes [unneeded](Self::is_unneeded).
+    pub(crate) fn wake_if_unneeded(&self, waker: &Waker) {
+        if !self.is_repeatable
+            && let Some(reply) = &self.reply
+        {
+            reply.wake_on_cancel(waker.clone());
+        }
     }
 
     pub(crate) fn waited(&self, now: Instant) -> Duration {

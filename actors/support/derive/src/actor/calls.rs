@@ -49,6 +49,7 @@ pub(super) fn generate(block: &Block) -> TokenStream {
             const ENCODING: ::umbel::methods::Encoding<Self> = ::umbel::methods::Encoding::REMOTE;
         )
     });
+    let is_always_routed = block.options.durable.is_some() && matches!(block.form, Form::Inherent);
     let timed = (!matches!(block.host, Some(Host::Entity | Host::Durable)))
         .then(|| quote!(#quiet impl #of ::umbel::methods::Timed for #subject #such {}));
     let declares = matches!(block.form, Form::Trait).then(|| {
@@ -72,6 +73,7 @@ pub(super) fn generate(block: &Block) -> TokenStream {
         impl #of ::umbel::methods::Interface for #subject #such {
             const NAME: &'static str = #name;
             const METHODS: &'static [&'static str] = &[#(#names),*];
+            const IS_ALWAYS_ROUTED: bool = #is_always_routed;
             #encoding
             type Calls = #calls #with;
             type Handle = #handle #with;

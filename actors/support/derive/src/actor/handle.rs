@@ -21,7 +21,8 @@ pub(super) fn generate(block: &Block) -> TokenStream {
     let constructors = at(block.ident.span(), constructors(block, &address));
     let about =
         format!("The handle that calls `{}`, wherever it runs. Cheap to clone.", block.ident);
-    let implement = |name: TokenStream, items: TokenStream| quote!(#quiet impl #of #name for #ident #with #such { #items });
+    // An inline function is compiled only in a program that calls it.
+    let implement = |name: TokenStream, items: TokenStream| quote!(#quiet impl #of #name for #ident #with #such { #[inline] #items });
     let format = |name: TokenStream| {
         let fmt = quote! {
             fn fmt(&self, f: &mut ::core::fmt::Formatter<'_>) -> ::core::fmt::Result {
@@ -59,7 +60,7 @@ pub(super) fn generate(block: &Block) -> TokenStream {
                 }
             ),
         ),
-        implement(quote!(::core::cmp::Eq), quote!()),
+        quote!(#quiet impl #of ::core::cmp::Eq for #ident #with #such {}),
         implement(
             quote!(::core::hash::Hash),
             quote! {
@@ -117,6 +118,7 @@ fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
     };
     let of = quote! {
         /// Returns the handle for an address, such as that of a supervised actor or of a singleton.
+        #[inline]
         pub fn of(address: #address) -> Self {
             Self(address.into())
         }
@@ -141,12 +143,14 @@ fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
     };
     let service = quote! {
         /// Returns a handle whose calls go to the service of this name, through its middleware.
+        #[inline]
         pub fn service(services: &::umbel::services::ServiceManager, name: &str) -> Self {
             Self(services.service(name).target())
         }
     };
     let resolve = quote! {
         /// Returns the handle of an actor that any node has registered, as `Node::resolve` finds it.
+        #[inline]
         pub async fn resolve(node: &::umbel::Node, name: &str) -> #result<Self, ::umbel::cluster::ResolveError> {
             node.resolve::<#message>(name).await.map(|address| Self(address.into()))
         }
@@ -159,6 +163,7 @@ fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
     };
     let register = quote! {
         /// Offers this actor to all nodes under a name, as `Node::register` does. It must run on `node`.
+        #[inline]
         pub async fn register(&self, node: &::umbel::Node, name: &str) -> #result<(), ::umbel::cluster::RegisterError> {
             let refusal = || ::umbel::cluster::RegisterError::NotLocal(::std::string::ToString::to_string(self));
             node.register(name, self.0.address().ok_or_else(refusal)?).await
@@ -168,11 +173,15 @@ fn constructors(block: &Block, address: &TokenStream) -> TokenStream {
     let of_target = |name: &'static str, output: TokenStream| {
         let ident = format_ident!("{name}");
         let about = format!("Calls [`Target::{name}`](umbel::methods::Target::{name}).");
-        (name, quote!(#[doc = #about] pub fn #ident(&self) -> #output { self.0.#ident() }))
+        (
+            name,
+            quote!(#[doc = #about] #[inline] pub fn #ident(&self) -> #output { self.0.#ident() }),
+        )
     };
     let future = quote!(::umbel::actors::futures_util::future::BoxFuture);
     let until_gone = quote! {
         /// Waits until the actor has ended for good.
+        #[inline]
         pub async fn until_gone(&self) {
             self.0.until_gone().await
         }
