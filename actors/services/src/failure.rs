@@ -2,13 +2,13 @@
 
 use std::any::type_name;
 use std::error::Error;
-use std::{fmt, ptr};
+use std::fmt;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use umbel_actors::__private::methods::Retryable;
-use umbel_actors::methods;
 use umbel_actors::supervision::__private::with_causes;
+use umbel_actors::{AskError, methods};
 
 use crate::error::CallError;
 
@@ -151,21 +151,19 @@ impl<E: Error> From<E> for Failure {
         // `E` need not be `'static`, so it cannot be downcast.
         let generic = |name: &'static str| name.split('<').next();
         let is_of_handle = generic(type_name::<E>()) == generic(type_name::<methods::Error>());
-        if type_name::<E>() == type_name::<CallError>()
-            || (is_of_handle && !contains_its_source(&why))
-        {
+        if type_name::<E>() == type_name::<CallError>() || (is_of_handle && !is_unanswered(&why)) {
             return Self::new(message);
         }
         Self::unexpected(message)
     }
 }
 
-/// Returns whether the source of an error is one of its fields. For the error of a handle, that tells
-/// `Ask` and `Durable` from `Failed`, whose causes are on the heap and can have the same types and texts.
-fn contains_its_source<E: Error>(why: &E) -> bool {
-    let start = ptr::from_ref(why).addr();
-    why.source()
-        .is_some_and(|it| (start..start + size_of::<E>()).contains(&ptr::from_ref(it).addr()))
+/// Returns whether the error of a handle says no more than that a call has no answer.
+fn is_unanswered(why: &dyn Error) -> bool {
+    why.source().is_some_and(|it| {
+        (it.is::<AskError>() || it.is::<methods::DurableError>())
+            && it.to_string() == why.to_string()
+    })
 }
 
 #[cfg(test)]
@@ -213,15 +211,15 @@ mod tests {
     #[test]
     fn the_error_of_a_method_stays_an_answer_but_a_lost_ask_is_unexpected() {
         assert_eq!(Failure::from(methods::Error::Failed("sold out")), Failure::new("sold out"));
-        let lost = Failure::from(methods::Error::<String>::Ask(umbel_actors::AskError::Dropped));
+        let lost = Failure::from(methods::Error::<String>::Ask(AskError::Dropped));
         assert!(lost.is_unexpected());
         assert_eq!(lost.to_string(), "the actor dropped the reply without an answer");
     }
 
     #[test]
     fn the_error_of_a_method_stays_an_answer_even_if_its_cause_is_a_lost_ask() {
-        let lost = methods::Error::<String>::Ask(umbel_actors::AskError::Dropped);
-        let failed = methods::Error::Failed(anyhow::Error::from(lost));
+        let failed =
+            methods::Error::Failed(anyhow::Error::from(AskError::Dropped).context("sold out"));
         assert!(failed.source().is_some());
         assert!(!Failure::from(failed).is_unexpected());
     }
