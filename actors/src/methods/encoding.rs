@@ -117,8 +117,7 @@ pub trait RemoteMethod<A: Interface>:
 /// The answer of a method that other nodes can call.
 #[diagnostic::on_unimplemented(
     message = "the answer of this method crosses nodes, so it needs `Serialize` and `Deserialize`",
-    label = "derive both for the type of this answer, and for that of its error",
-    note = "if other nodes do not call the method, mark it `#[local]`"
+    label = "derive both for the type of this answer, and for that of its error"
 )]
 pub trait RemoteReturns: Returns<Answer: Encodable, Ok: Encodable, Err: Encodable> {}
 

@@ -68,6 +68,21 @@ impl<T: Serialize + DeserializeOwned> IsEncoded for T {}
 /// The check of [`IsEncoded`].
 pub struct Encoded<T: IsEncoded>(PhantomData<T>);
 
+/// An argument or an answer of an entity or a durable actor.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is encoded, so it needs `Serialize` and `Deserialize`",
+    note = "entities and durable actors encode all messages, also those with `#[local]`, because timers move and calls are stored",
+    note = "derive both, also for the error of a `Result`; or keep the value in the actor's resources",
+    note = "`umbel::methods::ErrorChain` has both, and can take the place of any error or cause"
+)]
+pub trait IsKept: Serialize + DeserializeOwned {}
+
+#[diagnostic::do_not_recommend]
+impl<T: Serialize + DeserializeOwned> IsKept for T {}
+
+/// The check of [`IsKept`].
+pub struct Kept<T: IsKept>(PhantomData<T>);
+
 /// An argument with `#[default]`.
 #[diagnostic::on_unimplemented(
     message = "an argument with `#[default]` needs `Default` and `PartialEq`, and `{Self}` lacks one",
@@ -171,6 +186,33 @@ pub trait WithService {}
     note = "run `cargo add umbel -F cluster`"
 )]
 pub trait WithCluster {}
+
+/// Defines a message that hides the handle's function of the same name. If a program calls it as that function,
+/// the compiler prints the line with the name, and so its comment.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __hiding {
+    ([$($head:tt)*] start $($rest:tt)*) => {
+        $($head)*
+        fn start // Your message hides the handle's function. Write `Ref::from(system.start(actor).await?)`.
+        $($rest)*
+    };
+    ([$($head:tt)*] follow $($rest:tt)*) => {
+        $($head)*
+        fn follow // Your message hides the handle's function. Write `Ref::of(node.follow(name))`.
+        $($rest)*
+    };
+    ([$($head:tt)*] resolve $($rest:tt)*) => {
+        $($head)*
+        fn resolve // Your message hides the handle's function. Write `Ref::of(node.resolve(name).await?)`.
+        $($rest)*
+    };
+    ([$($head:tt)*] register $($rest:tt)*) => {
+        $($head)*
+        fn register // Your message hides the handle's function. Write `node.register(name, address)`.
+        $($rest)*
+    };
+}
 
 /// Expands to the first of two blocks of items.
 #[doc(hidden)]

@@ -119,3 +119,8 @@ fn an_interface_needs_no_feature_and_another_crate_can_implement_it() {
     check(&rustc, "programs/interface.rs", &[]);
     check(&rustc, "programs/implementation.rs", &["--extern=interface"]);
 }
+
+#[test]
+fn a_renamed_dependency_needs_one_line() {
+    check(&Rustc::new().renamed("actors"), "programs/renamed.rs", &UNUSED);
+}

@@ -47,9 +47,10 @@ pub(crate) fn expand(options: TokenStream, input: TokenStream) -> TokenStream {
     }
     let mut mistakes = Mistakes::default();
     let options = options::read(options, &mut mistakes);
+    let warning = hooks::Hook::warning(&item, &options);
     let generated = Block::read(&mut item, options, &mut mistakes).map(generate);
     let errors = mistakes.0.into_iter().map(syn::Error::into_compile_error);
-    quote!(#item #generated #(#errors)*)
+    quote!(#item #generated #warning #(#errors)*)
 }
 
 fn generate(mut block: Block) -> TokenStream {

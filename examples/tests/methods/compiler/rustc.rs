@@ -17,6 +17,8 @@ pub(super) struct Rustc {
     dependencies: Vec<Unit>,
     /// The path of `umbel`.
     umbel: PathBuf,
+    /// The name by which programs know `umbel`.
+    name: &'static str,
     edition: &'static str,
 }
 
@@ -32,7 +34,13 @@ impl Rustc {
     pub(super) fn new() -> Self {
         let dependencies = Unit::of_this_test().dependencies(&["umbel", "serde"]);
         let umbel = dependencies[0].library();
-        Self { output: TempDir::new().unwrap(), dependencies, umbel, edition: "2024" }
+        Self {
+            output: TempDir::new().unwrap(),
+            dependencies,
+            umbel,
+            name: "umbel",
+            edition: "2024",
+        }
     }
 
     /// Returns a compiler for programs that depend on `umbel` without its features. That crate is little
@@ -50,6 +58,10 @@ impl Rustc {
         rustc
     }
 
+    pub(super) fn renamed(self, name: &'static str) -> Self {
+        Self { name, ..self }
+    }
+
     pub(super) fn edition(self, edition: &'static str) -> Self {
         Self { edition, ..self }
     }
@@ -57,7 +69,7 @@ impl Rustc {
     /// Checks a file as a library, and returns the diagnostics in their order.
     pub(super) fn check(&self, file: &str, options: &[&str]) -> Vec<Value> {
         let mut command = self.command(file);
-        command.arg(external("umbel", &self.umbel));
+        command.arg(external(self.name, &self.umbel));
         command.arg(external("serde", &self.dependencies[1].library()));
         let output = command.args(options).arg("--error-format=json").output().unwrap();
         let text = String::from_utf8(output.stderr).unwrap();

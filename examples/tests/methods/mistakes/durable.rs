@@ -19,6 +19,7 @@ struct Order;
 impl Order {
     fn started(&mut self) {} //~ a durable actor has no hooks
     pub fn get(&self) {}
+    pub fn failed(&mut self, reason: String) {} //~ a durable actor has no hooks
     pub fn place(&mut self, context: &Context<Self>) {} //~ take `&mut Turn<Self>`
     pub fn pay(&mut self, reply: Reply<u8>) {} //~ return the answer
 }

@@ -107,3 +107,9 @@ mod hooks {
         fn failed(&mut self, why: String) {} //~ write `why: &str`
     }
 }
+
+mod renamed {
+    struct Counter;
+    #[umbel::actor(crate = actors)] //~ `extern crate its_name as umbel;`
+    impl Counter {}
+}

@@ -52,6 +52,9 @@ struct Cart(u8);
 #[umbel::actor(entity(key = String))] //~ derive `Default`
 impl Cart {
     pub fn get(&self) -> u8 { self.0 }
+    #[local]
+    fn flush(&self, it: Plain) {} //~ also those with `#[local]`
+    fn failed(&self, reason: String) {} //~ an entity has no hook `failed`
 }
 
 mod search {

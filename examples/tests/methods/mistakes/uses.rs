@@ -63,3 +63,13 @@ impl Account for Checking {
 async fn start(system: System) {
     AccountRef::start(&system, Checking).await; //~ write `#[umbel::actor]` above
 }
+
+struct Job;
+#[umbel::actor]
+impl Job {
+    pub fn start(&mut self) {}
+}
+
+async fn hidden(system: System) {
+    JobRef::start(&system, Job).await; //~ `Ref::from(system.start(actor).await?)`
+}

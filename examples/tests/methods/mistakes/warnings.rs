@@ -11,3 +11,21 @@ async fn call(counter: CounterRef) {
     counter.add(); //~ a call is not sent until you write `.await`
     counter.add().tell(); //~ futures do nothing unless you `.await`
 }
+
+#[derive(Default)]
+struct Cart(String);
+
+#[umbel::actor(entity(key = String))]
+impl Cart {
+    fn start(key: String) -> Self { Self(key) } //~ Umbel does not call this `start`
+    pub fn get(&self) {}
+}
+
+#[derive(Default)]
+struct Race;
+
+#[umbel::actor(entity(key = String))]
+impl Race {
+    fn start() -> u8 { 0 }
+    pub fn get(&self) {}
+}

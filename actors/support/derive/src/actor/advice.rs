@@ -48,6 +48,8 @@ pub(super) fn checks(block: &Block) -> TokenStream {
         let name = format_ident!("{name}");
         at(of.span(), quote!(_: ::umbel::__private::#name<#of>,))
     };
+    let is_always_encoded = block.options.entity.is_some() || block.options.durable.is_some();
+    let encoded = if is_always_encoded { "Kept" } else { "Encoded" };
     let methods = block.methods.iter().map(|method| {
         let answer = &method.answer;
         let has_serde = block.encodes(method) || block.serves(method);
@@ -57,12 +59,12 @@ pub(super) fn checks(block: &Block) -> TokenStream {
             // An attribute may name other functions or types for the argument.
             let is_plain = it.serde.is_empty() && it.schemars.is_empty();
             checks.extend(check("Sent", &it.of));
-            checks.extend((has_serde && is_plain).then(|| check("Encoded", &it.of)));
+            checks.extend((has_serde && is_plain).then(|| check(encoded, &it.of)));
             checks.extend((has_serde && it.has_default).then(|| check("Defaulted", &it.of)));
             checks.extend((is_tool && is_plain).then(|| check("Described", &it.of)));
         }
         checks.extend(check("Sent", answer));
-        checks.extend(has_serde.then(|| check("Encoded", answer)));
+        checks.extend(has_serde.then(|| check(encoded, answer)));
         quote!(const _: () = { fn check #of (#checks) #such {} };)
     });
     // The compiler cannot explain a second block, but it prints the name that both define.
@@ -75,6 +77,20 @@ pub(super) fn state(block: &Block, actor: &Type) -> TokenStream {
     let ((of, _, such), quiet) = (block.generics.split_for_impl(), quiet());
     let check = at(block.ident.span(), quote!(::umbel::__private::State<#actor>));
     quote!(#quiet const _: () = { fn check #of (_: #check) #such {} };)
+}
+
+/// Returns an item that causes a warning at `place`. A macro has no other way than a deprecation.
+pub(super) fn warning(place: Span, text: &str) -> TokenStream {
+    at(
+        place,
+        quote! {
+            const _: () = {
+                #[deprecated = #text]
+                const WARNING: () = ();
+                WARNING
+            };
+        },
+    )
 }
 
 /// Returns code that is `then` if `umbel` has a feature, and `otherwise` if not.

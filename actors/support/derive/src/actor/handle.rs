@@ -99,11 +99,11 @@ fn call(block: &Block, method: &Method) -> TokenStream {
         ident.span(),
         quote!(::umbel::methods::Call::new(&self.0, #literal { #(#names,)* #marker })),
     );
-    quote_spanned! {ident.span()=>
-        #docs
-        #(#deprecation)*
-        #[inline]
-        #visibility fn #ident(&self, #(#names: #types),*) -> #call { #body }
+    let head = quote!(#docs #(#deprecation)* #[inline] #visibility);
+    let rest = quote_spanned!(ident.span()=> #ident(&self, #(#names: #types),*) -> #call { #body });
+    match ident.to_string().as_str() {
+        "start" | "follow" | "resolve" | "register" => quote!(::umbel::__hiding! { [#head] #rest }),
+        _ => quote_spanned!(ident.span()=> #head fn #rest),
     }
 }
 

@@ -1,10 +1,11 @@
 //! The methods that run at the start and at the end of an actor or an entity.
 
-use proc_macro2::TokenStream;
-use quote::{quote, quote_spanned};
+use proc_macro2::{TokenStream, TokenTree};
+use quote::{ToTokens, quote, quote_spanned};
 use syn::spanned::Spanned;
-use syn::{Error, Ident, ReturnType, Signature, Type};
+use syn::{Error, Ident, ImplItem, Item, ReturnType, Signature, Type};
 
+use super::advice;
 use super::method::{awaited, typed};
 use super::options::Options;
 use super::spans::at;
@@ -32,13 +33,36 @@ impl Hook {
         }
     }
 
+    /// Returns the warning about a function that looks like the constructor of an entity, but is none.
+    pub(super) fn warning(item: &Item, options: &Options) -> Option<TokenStream> {
+        let (Item::Impl(item), Some(_)) = (item, &options.entity) else { return None };
+        let signature = item.items.iter().find_map(|member| match member {
+            ImplItem::Fn(it) if it.sig.ident == "start" && !Self::is_one(&it.sig) => Some(&it.sig),
+            _ => None,
+        })?;
+        let (actor, output) =
+            (&spelling::last(&item.self_ty)?.ident, signature.output.to_token_stream());
+        let is_actor =
+            |token| matches!(token, TokenTree::Ident(it) if it == "Self" || it == *actor);
+        let text = "Umbel does not call this `start`, so the entity starts as its `Default`: add the parameter \
+                    `&mut EntityContext<'_, Self>`, or choose another name";
+        (signature.receiver().is_none() && output.into_iter().any(is_actor))
+            .then(|| advice::warning(signature.ident.span(), text))
+    }
+
     pub(super) fn read(signature: &Signature, options: &Options) -> syn::Result<Self> {
         let (ident, is_entity) = (signature.ident.clone(), options.entity.is_some());
-        if ident == "arrived" && !is_entity {
-            return Err(Error::new(
-                ident.span(),
-                "`arrived` is a hook of entities: choose another name",
-            ));
+        let refuse = |text: &str| Err(Error::new(ident.span(), text));
+        if options.durable.is_some() {
+            return refuse(
+                "a durable actor has no hooks, and begins as its `Default`; if this is no hook, choose another name",
+            );
+        } else if ident == "arrived" && !is_entity {
+            return refuse("`arrived` is a hook of entities: choose another name");
+        } else if ident == "failed" && is_entity && typed(signature).next().is_some() {
+            return refuse(
+                "an entity has no hook `failed`; if this is no hook, choose another name",
+            );
         }
         let is_mutable = spelling::self_is_mutable(signature);
         if let Some(receiver) = signature.receiver().filter(|_| is_mutable.is_none()) {
@@ -53,7 +77,9 @@ impl Hook {
                 Some(host) => (quote!(context), host),
                 None if ident == "failed" && is_borrowed => (quote!(why), Host::Actor),
                 None if ident == "failed" => {
-                    return wrong("the reason is a text: write `why: &str`");
+                    return wrong(
+                        "the reason is a text: write `why: &str`; if this is no hook, choose another name",
+                    );
                 }
                 None if !is_entity => {
                     return wrong(

@@ -57,6 +57,11 @@ impl Options {
             Some("service") => self.service = Some(meta.path.span()),
             Some("tools") => self.tools = Some(meta.path.span()),
             Some("name") => self.name = Some(name(meta.value()?.parse()?)?),
+            Some("crate") => {
+                return Err(meta.error(
+                    "for a renamed dependency, write `extern crate its_name as umbel;` in the root of the crate",
+                ));
+            }
             _ => {
                 return Err(meta.error(
                     "expected `remote`, `entity(key = Type)`, `durable`, `service`, `tools` or `name = \"..\"`",

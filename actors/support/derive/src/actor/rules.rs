@@ -96,9 +96,6 @@ impl Block {
             (self.options.durable, self.host) = (None, None);
             return;
         }
-        for hook in &self.hooks {
-            add(hook.ident.span(), "a durable actor has no hooks: it begins as its `Default`");
-        }
         if let Some(constant) = &self.constant {
             add(constant.span(), "a durable actor has no address: remove this");
         }
