@@ -130,12 +130,6 @@ impl Retryable for Failure {
     }
 }
 
-impl From<Failure> for anyhow::Error {
-    fn from(why: Failure) -> Self {
-        Self::msg(why)
-    }
-}
-
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.code.as_ref().filter(|code| !code.starts_with(DETAILS)) {
@@ -147,11 +141,15 @@ impl fmt::Display for Failure {
 
 impl<E: Error> From<E> for Failure {
     fn from(why: E) -> Self {
-        let message = with_causes(why.to_string(), why.source());
         // `E` need not be `'static`, so it cannot be downcast.
         let generic = |name: &'static str| name.split('<').next();
         let is_of_handle = generic(type_name::<E>()) == generic(type_name::<methods::Error>());
-        if type_name::<E>() == type_name::<CallError>() || (is_of_handle && !is_unanswered(&why)) {
+        if is_of_handle && !is_unanswered(&why) {
+            // The method has chosen this text as its answer, and may hide the causes from clients.
+            return Self::new(why.to_string());
+        }
+        let message = with_causes(why.to_string(), why.source());
+        if type_name::<E>() == type_name::<CallError>() {
             return Self::new(message);
         }
         Self::unexpected(message)
@@ -221,7 +219,7 @@ mod tests {
         let failed =
             methods::Error::Failed(anyhow::Error::from(AskError::Dropped).context("sold out"));
         assert!(failed.source().is_some());
-        assert!(!Failure::from(failed).is_unexpected());
+        assert_eq!(Failure::from(failed), Failure::new("sold out"));
     }
 
     #[test]

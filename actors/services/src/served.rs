@@ -173,14 +173,14 @@ impl<A: Serve> Route<Invocation<A>> for Through {
     }
 }
 
-/// Converts the error of a method. An error of any type is unexpected, as after `?` into a [`Failure`].
+/// Converts the error of a method. An error of any type has the same effect as after `?` into a [`Failure`].
 fn failure<E: Serialize + fmt::Display + 'static>(why: E) -> Failure {
     let any: &dyn Any = &why;
     if let Some(failure) = any.downcast_ref::<Failure>() {
         return failure.clone();
     }
     let answer = Failure::new(why.to_string()).with_details(&why);
-    match any.is::<ErrorChain>() {
+    match any.downcast_ref().is_some_and(ErrorChain::is_unexpected) {
         true => Failure { code: answer.code, ..Failure::unexpected(format!("{why:#}")) },
         false => answer,
     }

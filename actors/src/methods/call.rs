@@ -73,6 +73,7 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
 
     /// Returns the future of the answer with a clone of the handle, so that it can be spawned or collected:
     /// `tokio::spawn(rooms.get(key).len().ask_owned())`. The call is sent when the future is first polled.
+    /// A spawned task is another caller, so its call has no order with those of its creator.
     ///
     /// # Errors
     /// Returns the same errors as the awaited call.

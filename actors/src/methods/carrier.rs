@@ -4,6 +4,7 @@
 //! these types one by one: to find their causes, and to replace them where an answer is encoded.
 
 use std::error::Error as StdError;
+use std::fmt::Display;
 use std::marker::PhantomData;
 use std::{io, ptr};
 
@@ -37,14 +38,6 @@ pub(super) fn source_of<'a, E>(why: &'a E) -> Source<'a> {
     None
 }
 
-/// A `Result` whose error is a carrier without an encoding.
-pub trait HasCarrier {}
-
-impl<T> HasCarrier for Result<T, anyhow::Error> {}
-impl<T> HasCarrier for Result<T, Box<dyn StdError + Send + Sync>> {}
-impl<T> HasCarrier for Result<T, io::Error> {}
-impl<T, E> HasCarrier for Result<T, Error<E>> {}
-
 /// A stand-in for the return type of a method. If a constant named that type itself, the compiler would check
 /// its bounds, which can depend on the handle, and so on that constant.
 pub trait Declared {
@@ -57,7 +50,7 @@ pub trait Declared {
 #[derive(Debug)]
 pub struct Survey<D>(PhantomData<D>);
 
-impl<D: Declared<Answer: HasCarrier>> Survey<D> {
+impl<D: Declared<Answer: Portable<true>>> Survey<D> {
     /// The result of the test.
     pub const HAS_CARRIER: bool = true;
 }
@@ -88,11 +81,22 @@ impl<T> Portable<false> for T {
     }
 }
 
-impl<T, E: Into<Box<dyn StdError + Send + Sync>>> Portable<true> for Result<T, E> {
-    type Answer = Result<T, ErrorChain>;
+macro_rules! portable {
+    ($([$($parameter:tt)*] $carrier:ty => $convert:path;)*) => {$(
+        impl<T, $($parameter)*> Portable<true> for Result<T, $carrier> {
+            type Answer = Result<T, ErrorChain>;
 
-    #[inline]
-    fn answer(value: Self) -> Self::Answer {
-        value.map_err(ErrorChain::new)
-    }
+            #[inline]
+            fn answer(value: Self) -> Self::Answer {
+                value.map_err($convert)
+            }
+        }
+    )*};
+}
+
+portable! {
+    [] anyhow::Error => ErrorChain::new;
+    [] Box<dyn StdError + Send + Sync> => ErrorChain::new;
+    [] io::Error => ErrorChain::new;
+    [E: Display + 'static] Error<E> => ErrorChain::of_call;
 }

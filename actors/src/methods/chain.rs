@@ -25,18 +25,42 @@ use super::inspection::Retryable;
 pub struct ErrorChain {
     text: String,
     cause: Option<Box<Self>>,
+    is_unexpected: bool,
+}
+
+/// The encoding of a chain. It crosses nodes, so it never changes.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "ErrorChain")]
+struct Flat {
+    /// The texts, the outermost first.
+    texts: Vec<String>,
+    is_unexpected: bool,
 }
 
 impl ErrorChain {
     /// Copies the texts of any error and of its causes.
     pub fn new(why: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
-        Self::of(texts(&*why.into()))
+        Self::of(Flat { texts: texts(&*why.into()), is_unexpected: true })
     }
 
-    fn of(texts: Vec<String>) -> Self {
+    /// Copies the error of a call that a method passes on.
+    pub(super) fn of_call<E: fmt::Display + 'static>(why: super::Error<E>) -> Self {
+        let is_unexpected = matches!(why, super::Error::Ask(_) | super::Error::Durable(_));
+        Self::of(Flat { texts: texts(&why), is_unexpected })
+    }
+
+    /// Returns whether a service takes the error for a fault of its own, and not for an answer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unexpected(&self) -> bool {
+        self.is_unexpected
+    }
+
+    fn of(Flat { texts, is_unexpected }: Flat) -> Self {
+        let link = |cause, text| Self { text, cause, is_unexpected };
         let mut texts = texts.into_iter().take(CAUSES_MAX);
         let text = texts.next().unwrap_or_default();
-        Self { text, cause: texts.rfold(None, |cause, text| Some(Box::new(Self { text, cause }))) }
+        link(texts.rfold(None, |cause, text| Some(Box::new(link(cause, text)))), text)
     }
 }
 
@@ -73,15 +97,14 @@ impl fmt::Debug for ErrorChain {
     }
 }
 
-/// The encoding is a list of the texts, the outermost first.
 impl Serialize for ErrorChain {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        texts(self).serialize(to)
+        Flat { texts: texts(self), is_unexpected: self.is_unexpected }.serialize(to)
     }
 }
 
 impl<'de> Deserialize<'de> for ErrorChain {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Vec::deserialize(from).map(Self::of)
+        Flat::deserialize(from).map(Self::of)
     }
 }

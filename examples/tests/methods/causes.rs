@@ -44,17 +44,21 @@ fn a_failed_call_has_the_text_of_its_error_and_the_cause_as_its_source() {
 }
 
 #[test]
-fn both_failures_take_the_causes_of_a_call_and_convert_to_anyhow() {
+fn a_failed_turn_has_the_causes_of_a_call_but_the_answer_of_a_service_hides_them() {
     let why = || Error::Failed(declined());
     assert_eq!(anyhow::Error::from(durable::Failure::from(why())).to_string(), CHAIN);
-    assert_eq!(anyhow::Error::from(services::Failure::from(why())).to_string(), CHAIN);
+    assert_eq!(services::Failure::from(why()), services::Failure::new("cannot pay"));
 }
 
 #[test]
 fn a_chain_is_encoded_as_a_list_of_1_to_64_texts() {
-    assert_eq!(json!(ErrorChain::new(declined())), json!(["cannot pay", "the card has expired"]));
+    let encoded = |texts: &[&str]| json!({ "texts": texts, "is_unexpected": true });
+    assert_eq!(
+        json!(ErrorChain::new(declined())),
+        encoded(&["cannot pay", "the card has expired"])
+    );
     for (sent, kept) in [(0, 1), (64, 64), (100_000, 64)] {
-        let chain: ErrorChain = serde_json::from_value(json!(vec!["why"; sent])).unwrap();
+        let chain: ErrorChain = serde_json::from_value(encoded(&vec!["why"; sent])).unwrap();
         assert_eq!(anyhow::Error::from(chain).chain().count(), kept);
     }
 }
@@ -112,16 +116,22 @@ impl<const FAILURES: u32> Flaky<FAILURES> {
     }
 
     #[idempotent]
+    pub fn pass_on(&self) -> Result<u32, Error<anyhow::Error>> {
+        self.pay().map_err(Error::Failed)
+    }
+
+    #[idempotent]
     pub fn check(&self) -> Result<u32> {
         self.pay()
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_service_repeats_only_an_idempotent_method_after_an_error_of_any_type() {
+async fn a_service_repeats_only_an_idempotent_method_after_an_error_that_is_no_answer() {
     let services = ServiceManager::builder(&System::new("test")).build();
-    services.start(ServiceHost::new("flaky", Flaky::<2>::default)).await.unwrap();
-    let flaky = FlakyRef::<2>::service(&services, "flaky");
+    services.start(ServiceHost::new("flaky", Flaky::<3>::default)).await.unwrap();
+    let flaky = FlakyRef::<3>::service(&services, "flaky");
     assert_eq!(format!("{:#}", flaky.pay().await.unwrap_err()), CHAIN);
-    assert_eq!(flaky.check().await, Ok(3));
+    assert_eq!(format!("{:#}", flaky.pass_on().await.unwrap_err()), CHAIN);
+    assert_eq!(flaky.check().await, Ok(4));
 }

@@ -17,7 +17,9 @@ fn an_error_of_any_type_keeps_its_causes() {
         let (why, others) = on!(site.subject, it => {
             (it.pay_by_anyhow().await, [it.pay_by_box().await, it.pay_by_handle().await])
         });
-        assert_eq!(others, [why.clone(), why.clone()]);
+        for other in others {
+            assert_eq!(other.map_err(causes), why.clone().map_err(causes));
+        }
         match (why.unwrap_err(), site.count().await) {
             (why @ Error::Failed(_), 3) => {
                 assert_eq!(causes(why), CAUSES);
