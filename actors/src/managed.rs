@@ -138,8 +138,9 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
         arguments: A::Arguments,
     ) -> HookResult<Self::State> {
         let owner = self.owner.lock().take().expect("ractor calls pre_start once");
-        let (system, reader) = (self.system.clone(), Reader::Ractor(myself.clone()));
-        let guard = IncarnationGuard::new(system, owner, self.mailbox, reader);
+        let reader =
+            Reader::Ractor(RactorMailbox::new(myself.clone(), self.mailbox.throughput.get()));
+        let guard = IncarnationGuard::new(self.system.clone(), owner, self.mailbox, reader);
         let guard = self.guard.get_or_init(|| Arc::new(guard));
         if guard.is_too_late() {
             return Err("the system is shutting down".into());

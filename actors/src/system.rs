@@ -312,10 +312,15 @@ impl System {
         self.inner.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Returns the head of a new slot, for an actor of the type `A` with messages of the type `M`.
-    pub(crate) fn slot_head<A>(&self, name: Option<String>, place: Place) -> SlotHead {
+    /// Returns the head of a new slot, for an actor whose type has the name `kind`.
+    pub(crate) fn slot_head(
+        &self,
+        kind: &'static str,
+        name: Option<String>,
+        place: Place,
+    ) -> SlotHead {
         let identity = (self.next_id(), WeakSystem(Arc::downgrade(&self.inner)));
-        let mut head = SlotHead::new(identity, type_name::<A>(), place);
+        let mut head = SlotHead::new(identity, kind, place);
         head.name = name.map(Arc::from);
         head.is_audited = self.inner.auditor.is_some();
         head

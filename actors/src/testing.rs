@@ -67,7 +67,8 @@ impl<A: Actor> TestContext<A> {
     /// Panics outside a tokio runtime.
     #[must_use]
     pub fn new(system: &System) -> Self {
-        let slot = Slot::new(system.slot_head::<A>(None, Place::Test), false);
+        let slot =
+            Slot::new(system.slot_head(std::any::type_name::<A>(), None, Place::Test), false);
         let (owner, mailbox) = (SlotOwner::new(Arc::clone(&slot)), system.mailbox(None, None));
         let guard = IncarnationGuard::new(system.clone(), owner, mailbox, Reader::Own(None));
         guard.started();

@@ -76,6 +76,10 @@ impl Lifecycle {
         self.read(|it| !it.children.is_empty())
     }
 
+    pub(crate) fn has_no_dependents(&self) -> bool {
+        !self.has_dependents()
+    }
+
     pub(crate) fn has_dependents(&self) -> bool {
         self.read(|it| !it.children.is_empty() || !it.tasks.is_empty())
     }

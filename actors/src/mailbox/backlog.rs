@@ -50,7 +50,7 @@ impl<T> Backlog<T> {
     }
 
     /// Adds a message, and wakes the actor. Returns the message if the backlog is closed.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn push(&self, message: T) -> Result<(), T> {
         let mut state = self.state.lock();
         if state.is_closed {
@@ -136,11 +136,8 @@ impl<T> Backlog<T> {
             mem::swap(&mut state.waiting, batch);
             return Refill::Filled;
         }
-        for buffer in [&mut state.waiting, batch] {
-            if buffer.capacity() * size_of::<T>() > IDLE_BUFFER_BYTES_MAX {
-                *buffer = VecDeque::new();
-            }
-        }
+        free_if_large(&mut state.waiting);
+        free_if_large(batch);
         if state.is_closed {
             return Refill::Closed;
         }
@@ -169,13 +166,23 @@ impl<T> Backlog<T> {
     pub(crate) fn take_all(&self) -> VecDeque<T> {
         let mut state = self.state.lock();
         let mut all = mem::take(&mut state.waiting);
-        mem::take(&mut state.urgent).into_iter().rev().for_each(|urgent| all.push_front(urgent));
+        let mut urgent = mem::take(&mut state.urgent);
+        while let Some(message) = urgent.pop_back() {
+            all.push_front(message);
+        }
         all
     }
 }
 
+#[inline]
+fn free_if_large<T>(buffer: &mut VecDeque<T>) {
+    if buffer.capacity() * size_of::<T>() > IDLE_BUFFER_BYTES_MAX {
+        *buffer = VecDeque::new();
+    }
+}
+
 /// Releases the lock, and wakes the actor if it is idle.
-#[inline(always)]
+#[cfg_attr(not(debug_assertions), inline(always))]
 fn wake<T>(mut state: MutexGuard<'_, State<T>>) {
     let waker = state.waker.take();
     drop(state);

@@ -61,7 +61,9 @@ impl<M> Envelope<M> {
     /// Drops a message that no actor will take. Its caller, if there is one, learns that.
     pub(crate) fn discard(self) {
         // The dropped reply would report that the actor had taken the request.
-        self.meta.ask.iter().for_each(|ask| ask.close());
+        if let Some(ask) = &self.meta.ask {
+            ask.close();
+        }
         contained::discard(self);
     }
 }

@@ -25,12 +25,28 @@ pub(crate) struct RactorMailbox<M> {
     pub(crate) batch_max: usize,
     /// The retained mailbox, and the number of this incarnation in it.
     pub(crate) retained: Option<(Arc<RetainedMailbox<M>>, u64)>,
+    // Pointers, so that only actors of ractor's trait compile these functions.
+    pub(crate) send: SendOne<M>,
+    pub(crate) send_all: SendAll<M>,
 }
 
+type SendOne<M> =
+    fn(&RactorMailbox<M>, &Backlog<Envelope<M>>, Envelope<M>) -> Result<(), Envelope<M>>;
+type SendAll<M> = fn(&RactorMailbox<M>, &Backlog<Envelope<M>>, &mut VecDeque<Envelope<M>>);
+
 impl<M: ractor::Message> RactorMailbox<M> {
+    pub(crate) fn new(actor: ActorRef<M>, batch_max: usize) -> Box<Self> {
+        Box::new(Self {
+            actor,
+            batch_max,
+            retained: None,
+            send: Self::send,
+            send_all: Self::send_all,
+        })
+    }
+
     /// Sends a message. Returns it if ractor refuses it, because the actor drains or stops.
-    #[inline(never)]
-    pub(crate) fn send(
+    fn send(
         &self,
         backlog: &Backlog<Envelope<M>>,
         envelope: Envelope<M>,
@@ -46,11 +62,7 @@ impl<M: ractor::Message> RactorMailbox<M> {
     }
 
     /// Sends all messages. Those that ractor refuses stay in `batch`.
-    pub(crate) fn send_all(
-        &self,
-        backlog: &Backlog<Envelope<M>>,
-        batch: &mut VecDeque<Envelope<M>>,
-    ) {
+    fn send_all(&self, backlog: &Backlog<Envelope<M>>, batch: &mut VecDeque<Envelope<M>>) {
         let has_batches = self.batch_max > 1;
         loop {
             let sent = if has_batches {

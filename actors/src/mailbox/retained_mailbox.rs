@@ -1,6 +1,6 @@
 //! Unread messages that are kept for an actor's next incarnation.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -57,10 +57,10 @@ impl<M> RetainedMailbox<M> {
     }
 
     /// Makes a new incarnation the reader. Returns its number, and the unread messages.
-    pub(crate) fn start_incarnation(&self) -> (u64, Vec<Envelope<M>>) {
+    pub(crate) fn start_incarnation(&self) -> (u64, VecDeque<Envelope<M>>) {
         let mut state = self.state.lock();
         state.reader += 1;
-        (state.reader, state.unread.drain(..).filter_map(|shared| shared.take()).collect())
+        (state.reader, state.take_unread())
     }
 
     /// Sends one message to an incarnation by calling `send`, which returns the shared envelope.
@@ -87,8 +87,11 @@ impl<M> RetainedMailbox<M> {
     }
 
     /// Keeps messages that an incarnation has not taken.
-    pub(crate) fn keep(&self, unread: impl IntoIterator<Item = Envelope<M>>) {
-        self.state.lock().unread.extend(unread.into_iter().map(SharedEnvelope::new));
+    pub(crate) fn keep(&self, unread: VecDeque<Envelope<M>>) {
+        let mut state = self.state.lock();
+        for envelope in unread {
+            state.unread.push_back(SharedEnvelope::new(envelope));
+        }
     }
 
     /// Records how an incarnation ended.
@@ -98,25 +101,31 @@ impl<M> RetainedMailbox<M> {
 
     /// Returns the number of unread messages.
     pub(crate) fn len(&self) -> u64 {
-        self.state.lock().unread.iter().filter(|unread| !unread.is_taken()).count() as u64
+        let mut count = 0;
+        for shared in &self.state.lock().unread {
+            count += u64::from(!shared.is_taken());
+        }
+        count
     }
 
-    /// Drops all messages and fails their asks, because there will be no next incarnation. Returns
-    /// the numbers of unread messages by their names, and how the last incarnation ended.
-    pub(crate) fn close(
-        &self,
-        name: fn(&M) -> &'static str,
-    ) -> (BTreeMap<&'static str, u64>, Exit) {
-        let (unread, last_exit) = {
-            let mut state = self.state.lock();
-            state.closed = true;
-            (std::mem::take(&mut state.unread), state.last_exit.clone())
-        };
-        let mut lost = BTreeMap::new();
-        for envelope in unread.into_iter().filter_map(|shared| shared.take()) {
-            *lost.entry(name(&envelope.message)).or_default() += 1;
-            envelope.discard();
+    /// Returns the unread messages, and how the last incarnation ended. There will be no next one.
+    pub(crate) fn close(&self) -> (VecDeque<Envelope<M>>, Exit) {
+        let mut state = self.state.lock();
+        state.closed = true;
+        let unread = state.take_unread();
+        state.unread = VecDeque::new();
+        (unread, state.last_exit.clone())
+    }
+}
+
+impl<M> State<M> {
+    fn take_unread(&mut self) -> VecDeque<Envelope<M>> {
+        let mut unread = VecDeque::new();
+        while let Some(shared) = self.unread.pop_front() {
+            if let Some(envelope) = shared.take() {
+                unread.push_back(envelope);
+            }
         }
-        (lost, last_exit)
+        unread
     }
 }

@@ -85,7 +85,8 @@ impl<M: Message> Inbox<M> {
 
     pub(super) fn unstash(&mut self) {
         let Held { batch, stash, .. } = self.held.get_mut();
-        for message in std::mem::take(stash).into_iter().rev() {
+        let mut stash = std::mem::take(stash);
+        while let Some(message) = stash.pop() {
             let mut meta = Meta::default();
             self.incarnation.receipt(&mut meta, Position::Any).iter().for_each(Receipt::report);
             batch.push_front(Envelope { message, meta });

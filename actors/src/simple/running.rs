@@ -131,7 +131,7 @@ impl<A: Actor> Running<A> {
         drop(actor);
         contained::discard(context);
         if has_dependents {
-            lifecycle.until(|it| !it.has_dependents()).await;
+            lifecycle.until(Lifecycle::has_no_dependents).await;
         }
         drop(guard);
         outcome
@@ -167,17 +167,19 @@ async fn after_failure<A: Actor>(
     let lifecycle = &guard.incarnation().lifecycle;
     lifecycle.dismiss_children(Request::Kill);
     let why = lifecycle.failure().unwrap_or_default();
-    let hook = Guarded::new(guard, async {
-        tokio::select! {
-            biased;
-            result = actor.failed(&why, context) => result,
-            () = async { tokio::time::sleep(FAILED_WITHIN).await } => {
-                Err(format!("it has not returned within {FAILED_WITHIN:?}").into())
-            }
-        }
-    });
+    let hook = Guarded::new(guard, async { within_limit(pin!(actor.failed(&why, context))).await });
     if let Err(Abnormal::Failed(why)) = hook.await {
         report_second_failure(guard.hooks.slot.head(), why);
+    }
+}
+
+async fn within_limit(failed: Pin<&mut (dyn Future<Output = ActorResult> + Send)>) -> ActorResult {
+    tokio::select! {
+        biased;
+        result = failed => result,
+        () = async { tokio::time::sleep(FAILED_WITHIN).await } => {
+            Err(format!("it has not returned within {FAILED_WITHIN:?}").into())
+        }
     }
 }
 
@@ -229,7 +231,7 @@ impl<F: Future<Output = ActorResult>> Future for Guarded<'_, F> {
         let polled = this.poller.poll(hooks, cx);
         if matches!(polled, Poll::Ready(Err(_))) {
             // An interrupted hook holds values of the user, whose `Drop` may panic.
-            let _ = contained::run(|| this.hooks.set(None));
+            let _ = contained::run(&mut (|| this.hooks.set(None)) as &mut dyn FnMut());
         }
         polled
     }

@@ -54,7 +54,7 @@ impl System {
         keep_unread: bool,
     ) -> Result<SlotOwner<A::Message>, SpawnError> {
         let is_restarted = matches!(place, Place::Child { is_restarted: true, .. });
-        let mut head = self.slot_head::<A>(name, place);
+        let mut head = self.slot_head(std::any::type_name::<A>(), name, place);
         head.addresses = (A::STOPS_WITH_LAST_ADDRESS && !is_restarted).then(AtomicUsize::default);
         self.claim(Slot::new(head, keep_unread))
     }

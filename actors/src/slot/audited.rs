@@ -6,6 +6,7 @@ use super::{Incarnation, SlotHead};
 use crate::audit::{Auditor, Step};
 use crate::error::AskError;
 use crate::hooks;
+use crate::lifecycle::{AnyIncarnation, Lifecycle};
 use crate::mailbox::envelope::{Meta, RareMeta};
 use crate::message::Message;
 
@@ -43,6 +44,10 @@ impl SlotHead {
     #[inline]
     pub(super) fn audit(&self, step: impl FnOnce() -> Step) {
         self.prepare(|_| step()).iter().for_each(Receipt::report);
+    }
+
+    pub(super) fn audit_begun(&self, lifecycle: &Lifecycle) {
+        self.audit(|| Step::Begun { incarnation: hooks::taker_of(lifecycle).0, kind: self.kind });
     }
 
     /// Reports the error of an ask whose request was accepted.
@@ -90,16 +95,18 @@ impl<M: Message> Incarnation<M> {
     /// Gives a message a number, and returns the report that it was accepted.
     #[inline]
     pub(crate) fn receipt(&self, meta: &mut Meta, position: Position) -> Option<Receipt> {
-        self.is_audited.then(|| self.slot.upgrade())??.head.receipt(meta, position)
+        if self.is_audited { self.slot.upgrade()?.head.receipt(meta, position) } else { None }
     }
+}
 
+impl dyn AnyIncarnation {
     /// Reports that a message was taken out of the mailbox.
     pub(super) fn audit_taken(&self, rare: Option<&RareMeta>, is_skipped: bool) {
         if let Some(message) = rare.and_then(|rare| rare.number)
-            && let Some(slot) = self.slot.upgrade()
+            && let Some(slot) = self.slot()
         {
-            let by = hooks::taker_of(&self.lifecycle).0;
-            slot.head.audit(|| Step::Taken { message, by, is_skipped });
+            let by = hooks::taker_of(self.lifecycle()).0;
+            slot.head().audit(|| Step::Taken { message, by, is_skipped });
         }
     }
 }

@@ -1,17 +1,19 @@
 //! The beginning and the end of an incarnation.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ractor::{ActorCell, ActorRef};
+use ractor::ActorCell;
 use umbel_supervision::__private::contained;
 
 use super::{Incarnation, Place, SlotHead, SlotOwner};
 use crate::audit::Step;
 use crate::dead_letter::DeadLetterReason;
-use crate::hooks::{self, HookContext};
-use crate::lifecycle::{AnyIncarnation, Event};
+use crate::hooks::HookContext;
+use crate::lifecycle::{AnyIncarnation, Event, Lifecycle};
 use crate::mailbox::MailboxOptions;
-use crate::message::Message;
+use crate::mailbox::ractor_mailbox::RactorMailbox;
+use crate::message::{Addressee, Message};
 use crate::owned::LEASE_LOST;
 use crate::system::System;
 use crate::watch::Exit;
@@ -21,7 +23,7 @@ pub(crate) enum Reader<M> {
     /// Umbel's own, with the cell of the actor or of its nearest ancestor that has one.
     Own(Option<ActorCell>),
     /// The loop of this actor of ractor's trait.
-    Ractor(ActorRef<M>),
+    Ractor(Box<RactorMailbox<M>>),
 }
 
 /// The handle by which a loop holds its incarnation. Dropping it ends the incarnation, so it is
@@ -48,8 +50,7 @@ impl<M: Message> IncarnationGuard<M> {
         reader: Reader<M>,
     ) -> Self {
         let incarnation = Incarnation::new(&system, &owner, options, reader);
-        let (taker, kind) = (hooks::taker_of(&incarnation.lifecycle), owner.head.kind);
-        owner.head.audit(|| Step::Begun { incarnation: taker.0, kind });
+        owner.head.audit_begun(&incarnation.lifecycle);
         owner
             .restart_buffer
             .flush_to(|it| incarnation.send_beyond(it), || owner.current.fill(incarnation.clone()));
@@ -89,7 +90,7 @@ impl<M: Message> Drop for IncarnationGuard<M> {
         if lifecycle.end_dependents() && ractor.is_none() {
             let runtime = runtime.clone();
             let finish = async move {
-                end.incarnation.lifecycle.until(|it| !it.has_dependents()).await;
+                end.incarnation.lifecycle.until(Lifecycle::has_no_dependents).await;
                 drop(end);
             };
             crate::task::spawn_on(&runtime, Box::pin(finish));
@@ -103,17 +104,8 @@ impl<M: Message> Drop for End<M> {
         let (head, lifecycle) = (&owner.head, &incarnation.lifecycle);
         let exit = lifecycle.set_exit(Exit::Killed);
         let unread = incarnation.dispose_of_unread(&owner, &exit);
-        lifecycle.set_task(None);
-        let has_started = lifecycle.record(Event::Ended).has(Event::Started);
-        let has_dependents = || incarnation.ractor.is_none() && lifecycle.has_dependents();
-        head.audit(|| Step::Ended { has_dependents: has_dependents() });
-        report_exit(head, &exit, has_started, incarnation.ractor.is_some());
-        // Dead letters go to subscribers, whose code may panic.
-        for ((to, name), count) in unread {
-            let _ = contained::run(|| {
-                head.lose_for(to, name, count, || DeadLetterReason::Unread(exit.clone()))
-            });
-        }
+        report_exit(head, lifecycle, &exit, incarnation.ractor.is_some());
+        report_unread(head, &exit, unread);
         let watchers = head.take_watchers();
         // The supervisor may have started the next incarnation.
         if owner.current.clear(incarnation) {
@@ -126,8 +118,20 @@ impl<M: Message> Drop for End<M> {
     }
 }
 
-/// Counts and logs the abnormal end of an incarnation.
-fn report_exit(head: &SlotHead, exit: &Exit, has_started: bool, is_of_ractor: bool) {
+fn report_unread(head: &SlotHead, exit: &Exit, unread: BTreeMap<(Addressee, &str), u64>) {
+    // Dead letters go to subscribers, whose code may panic.
+    for ((to, name), count) in unread {
+        let _ = contained::run(|| {
+            head.lose_for(to, name, count, DeadLetterReason::Unread(exit.clone()))
+        });
+    }
+}
+
+/// Records the end of an incarnation. Counts and logs it if it is abnormal.
+fn report_exit(head: &SlotHead, lifecycle: &Lifecycle, exit: &Exit, is_of_ractor: bool) {
+    lifecycle.set_task(None);
+    let has_started = lifecycle.record(Event::Ended).has(Event::Started);
+    head.audit(|| Step::Ended { has_dependents: !is_of_ractor && lifecycle.has_dependents() });
     if !exit.is_normal() {
         metrics::counter!("umbel_actors_failed_total", "actor" => head.kind).increment(1);
     }

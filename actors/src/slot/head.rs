@@ -218,7 +218,7 @@ impl SlotHead {
     }
 
     /// Records that the actor has ended for good. `clean_up` runs before any observer learns of it.
-    pub(super) fn end_for_good(&self, clean_up: impl FnOnce()) {
+    pub(super) fn end_for_good(&self, clean_up: &dyn Fn()) {
         let observers = {
             let mut observers = self.observers.lock();
             self.is_gone.store(true, Ordering::Release);
@@ -237,25 +237,13 @@ impl SlotHead {
     }
 
     /// Reports accepted messages that the actor will not handle.
-    pub(crate) fn lose(&self, message: &str, count: u64, why: impl FnOnce() -> DeadLetterReason) {
+    pub(crate) fn lose(&self, message: &str, count: u64, why: DeadLetterReason) {
         self.lose_for(Addressee::Actor, message, count, why);
     }
 
     /// Reports accepted messages that the actor, or one of its entities, will not handle.
-    pub(crate) fn lose_for(
-        &self,
-        to: Addressee,
-        message: &str,
-        count: u64,
-        why: impl FnOnce() -> DeadLetterReason,
-    ) {
-        if count > 0 {
-            self.report_loss(to, message, count, why());
-        }
-    }
-
-    fn report_loss(&self, to: Addressee, message: &str, count: u64, why: DeadLetterReason) {
-        let Some(system) = self.system.upgrade() else { return };
+    pub(crate) fn lose_for(&self, to: Addressee, message: &str, count: u64, why: DeadLetterReason) {
+        let Some(system) = self.system.upgrade().filter(|_| count > 0) else { return };
         self.audit(|| Step::Lost(count));
         let label = self.label().to_string();
         let to = match to {

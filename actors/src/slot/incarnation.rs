@@ -19,7 +19,7 @@ use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Phase, Request};
 use crate::mailbox::MailboxOptions;
 use crate::mailbox::backlog::Backlog;
 use crate::mailbox::caller::Caller;
-use crate::mailbox::envelope::{Admission, Envelope, Meta, RareMeta, has_spans};
+use crate::mailbox::envelope::{Admission, Envelope, Meta, PendingAsk, RareMeta, Taker, has_spans};
 use crate::mailbox::ractor_mailbox::RactorMailbox;
 use crate::message::{Addressee, Message, name_of};
 use crate::system::System;
@@ -66,19 +66,19 @@ impl<M: Message> Incarnation<M> {
         options: MailboxOptions,
         reader: Reader<M>,
     ) -> Arc<Self> {
-        let started = slot.retained.as_ref().map(|retained| retained.start_incarnation());
-        let (number, unread) = started.unwrap_or_default();
-        let (cell, ractor) = match reader {
+        let (cell, mut ractor) = match reader {
             Reader::Own(cell) => (cell, None),
-            Reader::Ractor(actor) => {
-                let retained = slot.retained.clone().map(|retained| (retained, number));
-                let batch_max = if retained.is_some() { 1 } else { options.throughput.get() };
-                (
-                    Some(actor.get_cell()),
-                    Some(Box::new(RactorMailbox { actor, batch_max, retained })),
-                )
-            }
+            Reader::Ractor(mailbox) => (Some(mailbox.actor.get_cell()), Some(mailbox)),
         };
+        let mut unread = VecDeque::new();
+        if let Some(retained) = &slot.retained {
+            let number;
+            (number, unread) = retained.start_incarnation();
+            if let Some(ractor) = &mut ractor {
+                ractor.retained = Some((retained.clone(), number));
+                ractor.batch_max = 1;
+            }
+        }
         let kind = slot.head.kind;
         let handled = count_start(kind);
         let incarnation = Arc::new(Self {
@@ -97,7 +97,7 @@ impl<M: Message> Incarnation<M> {
         for envelope in unread {
             incarnation.lifecycle.gate.readmit(envelope.meta.admission);
             if let (Err(refused), Some(retained)) = (incarnation.send(envelope), &slot.retained) {
-                retained.keep([refused]);
+                retained.keep(VecDeque::from([refused]));
             }
         }
         incarnation
@@ -111,7 +111,7 @@ impl<M: Message> Incarnation<M> {
 
     /// Puts a message into the mailbox. The gate has admitted it. Returns it if the mailbox has
     /// closed meanwhile.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn send(&self, envelope: Envelope<M>) -> Result<(), Envelope<M>> {
         if self.is_audited { self.put_audited(envelope) } else { self.put(envelope) }
     }
@@ -122,12 +122,12 @@ impl<M: Message> Incarnation<M> {
         self.put(envelope).map(|()| receipt.iter().for_each(Receipt::report))
     }
 
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     fn put(&self, envelope: Envelope<M>) -> Result<(), Envelope<M>> {
         let admission = envelope.meta.admission;
         let sent = match &self.ractor {
             None => self.backlog.push(envelope),
-            Some(ractor) => ractor.send(&self.backlog, envelope),
+            Some(ractor) => (ractor.send)(ractor, &self.backlog, envelope),
         };
         if sent.is_err() {
             self.refused(admission);
@@ -137,8 +137,8 @@ impl<M: Message> Incarnation<M> {
 
     /// Sends a request as [`Self::send`] does, and lets its ask fail at its deadline.
     pub(super) fn send_request(&self, envelope: Envelope<M>) -> Result<(), Envelope<M>> {
-        let asks = self.pending_asks.get_or_init(|| Some(PendingAsks::new(self.runtime.clone())));
-        let Some((asks, ask)) = asks.as_ref().zip(envelope.meta.ask.clone()) else {
+        let asks = pending_asks(&self.pending_asks, Some(&self.runtime));
+        let Some((asks, ask)) = asks.zip(envelope.meta.ask.clone()) else {
             self.refused(envelope.meta.admission);
             return Err(envelope);
         };
@@ -159,14 +159,20 @@ impl<M: Message> Incarnation<M> {
         if !self.lifecycle.gate.enter_beyond(batch.len()) {
             return self.stop_if_drained();
         }
-        let receipts: Vec<_> =
-            batch.iter_mut().map_while(|it| self.receipt(&mut it.meta, Position::Last)).collect();
+        let mut receipts = Vec::new();
+        if self.is_audited {
+            for envelope in &mut *batch {
+                receipts.extend(self.receipt(&mut envelope.meta, Position::Last));
+            }
+        }
         match &self.ractor {
             None => self.backlog.push_all(batch),
-            Some(ractor) => ractor.send_all(&self.backlog, batch),
+            Some(ractor) => (ractor.send_all)(ractor, &self.backlog, batch),
         }
         receipts.iter().rev().skip(batch.len()).rev().for_each(Receipt::report);
-        batch.iter().for_each(|refused| self.refused(refused.meta.admission));
+        for refused in batch {
+            self.refused(refused.meta.admission);
+        }
     }
 
     /// Puts a message before all waiting ones. Returns it if the mailbox is closed, or if it holds as
@@ -208,7 +214,7 @@ impl<M: Message> Incarnation<M> {
         if let Some(slot) = self.slot.upgrade() {
             self.receipt(&mut Meta::default(), Position::Any).iter().for_each(Receipt::report);
             let exit = self.lifecycle.failure().map_or(Exit::Stopped, Exit::Failed);
-            slot.head.lose(name, 1, || DeadLetterReason::Unread(exit));
+            slot.head.lose(name, 1, DeadLetterReason::Unread(exit));
         }
     }
 
@@ -243,50 +249,32 @@ impl<M: Message> Incarnation<M> {
 
     fn stop_ractor(&self) {
         let reason = self.lifecycle.state().has(Event::Dismissed).then(|| SHUTDOWN.to_owned());
-        self.ractor.iter().for_each(|ractor| ractor.actor.stop(reason.clone()));
+        if let Some(ractor) = &self.ractor {
+            ractor.actor.stop(reason);
+        }
     }
 
     /// Records that the actor takes a message out of its mailbox. Returns `None` and drops the
     /// message if it is a request whose callers no longer wait.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn take(&self, Envelope { mut message, meta }: Envelope<M>) -> Option<(M, Turn)> {
         let Meta { admission, ask, rare } = meta;
         self.lifecycle.gate.leave_as(admission);
-        let taker = hooks::taker_of(&self.lifecycle);
-        let is_awaited = ask.as_ref().is_none_or(|ask| ask.take(taker))
-            && rare.as_ref().is_none_or(|rare| {
-                rare.asks.is_empty() || rare.asks.iter().filter(|ask| ask.take(taker)).count() > 0
-            });
-        if !is_awaited {
-            self.audit_taken(rare.as_deref(), true);
-            self.skip(message);
+        if !is_awaited(ask.as_deref(), rare.as_deref(), hooks::taker_of(&self.lifecycle)) {
+            count_skipped(self, rare.as_deref());
+            reply::drop_with_reason(&Unanswered::Expired, message);
             return None;
         }
         let method = M::method_of(&message).and_then(|method| self.methods.as_ref()?.take(method));
         method.unwrap_or(&self.handled).increment(1);
         message.set_caller(|| Caller::of(ask, rare.as_ref().map_or(&[], |rare| &rare.asks)));
         let is_plain = rare.is_none() && !has_spans();
-        let turn = if is_plain { Turn::default() } else { self.turn(name_of(&message), rare) };
+        let turn = if is_plain {
+            Turn::default()
+        } else {
+            Turn::new(self, name_of(&message), self.traces.as_ref(), rare)
+        };
         Some((message, turn))
-    }
-
-    #[cold]
-    fn skip(&self, message: M) {
-        if let Some(slot) = self.slot.upgrade() {
-            let kind = slot.head.kind;
-            metrics::counter!("umbel_questions_skipped_total", "actor" => kind).increment(1);
-        }
-        reply::drop_with_reason(&Unanswered::Expired, message);
-    }
-
-    #[inline(never)]
-    fn turn(&self, message: &str, rare: Option<Box<RareMeta>>) -> Turn {
-        self.audit_taken(rare.as_deref(), false);
-        let mut rare = rare.map_or_else(RareMeta::default, |rare| *rare);
-        let slot = (rare.trace.is_some() || has_spans()).then(|| self.slot.upgrade()).flatten();
-        let span =
-            slot.and_then(|slot| span((slot.head.label(), message), self.traces.as_ref(), &rare));
-        Turn { span, _job: rare.job.take() }
     }
 
     /// Keeps the unread messages for the next incarnation, or drops them. Returns the numbers of
@@ -360,7 +348,7 @@ impl<M: Message> AnyIncarnation for Incarnation<M> {
         self.lifecycle.gate.close();
         self.backlog.close();
         if slot.as_ref().is_none_or(|slot| slot.retained.is_none())
-            && let Some(asks) = self.pending_asks.get_or_init(|| None)
+            && let Some(asks) = pending_asks(&self.pending_asks, None)
         {
             asks.close();
         }
@@ -371,8 +359,22 @@ impl<M: Message> AnyIncarnation for Incarnation<M> {
 }
 
 impl Turn {
+    #[inline(never)]
+    fn new(
+        of: &dyn AnyIncarnation,
+        message: &str,
+        traces: Option<&Arc<dyn Traces>>,
+        rare: Option<Box<RareMeta>>,
+    ) -> Self {
+        of.audit_taken(rare.as_deref(), false);
+        let mut rare = rare.map_or_else(RareMeta::default, |rare| *rare);
+        let slot = (rare.trace.is_some() || has_spans()).then(|| of.slot()).flatten();
+        let span = slot.and_then(|slot| span((slot.head().label(), message), traces, &rare));
+        Self { span, _job: rare.job.take() }
+    }
+
     /// Runs a part of the handler in the span of its message.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn in_span<R>(&self, work: impl FnOnce() -> R) -> R {
         let _entered = self.span.as_deref().map(Span::enter);
         work()
@@ -415,4 +417,31 @@ fn span(
 fn count_start(kind: &'static str) -> metrics::Counter {
     metrics::counter!("umbel_actors_started_total", "actor" => kind).increment(1);
     metrics::counter!("umbel_messages_handled_total", "actor" => kind)
+}
+
+/// Returns the pending asks. The first call creates them on `runtime`, or without one prevents that for good.
+#[inline]
+fn pending_asks<'a>(
+    asks: &'a OnceLock<Option<Arc<PendingAsks>>>,
+    runtime: Option<&Handle>,
+) -> Option<&'a Arc<PendingAsks>> {
+    asks.get_or_init(|| runtime.cloned().map(PendingAsks::new)).as_ref()
+}
+
+/// Takes the asks of a message. Returns `false` if it is a request whose callers no longer wait.
+#[cfg_attr(not(debug_assertions), inline(always))]
+fn is_awaited(ask: Option<&dyn PendingAsk>, rare: Option<&RareMeta>, taker: Taker) -> bool {
+    ask.is_none_or(|ask| ask.take(taker))
+        && rare.is_none_or(|rare| {
+            rare.asks.is_empty() || rare.asks.iter().filter(|ask| ask.take(taker)).count() > 0
+        })
+}
+
+#[cold]
+fn count_skipped(by: &dyn AnyIncarnation, rare: Option<&RareMeta>) {
+    by.audit_taken(rare, true);
+    if let Some(slot) = by.slot() {
+        metrics::counter!("umbel_questions_skipped_total", "actor" => slot.head().kind)
+            .increment(1);
+    }
 }

@@ -32,15 +32,24 @@ impl<M: Message> SlotOwner<M> {
             reply::drop_with_reason(&Unanswered::NoSuchActor, Contained::new(envelope));
         }
         for ((is_remote, name), count) in lost {
-            self.head.lose(name, count, || match is_remote {
-                false => DeadLetterReason::Unread(Exit::NoSuchActor),
-                true => DeadLetterReason::Undeliverable(Unanswered::NoSuchActor),
-            });
+            self.head.lose(
+                name,
+                count,
+                match is_remote {
+                    false => DeadLetterReason::Unread(Exit::NoSuchActor),
+                    true => DeadLetterReason::Undeliverable(Unanswered::NoSuchActor),
+                },
+            );
         }
         if let Some(retained) = &self.retained {
-            let (unread, exit) = retained.close(name_of);
-            for (name, count) in unread {
-                self.head.lose(name, count, || DeadLetterReason::Unread(exit.clone()));
+            let (unread, exit) = retained.close();
+            let mut lost = BTreeMap::<_, u64>::new();
+            for envelope in unread {
+                *lost.entry(name_of(&envelope.message)).or_default() += 1;
+                envelope.discard();
+            }
+            for (name, count) in lost {
+                self.head.lose(name, count, DeadLetterReason::Unread(exit.clone()));
             }
         }
     }
@@ -69,6 +78,6 @@ impl<M: Message> Drop for SlotOwner<M> {
         if let Some(system) = self.head.system.upgrade() {
             system.forget(&self.head);
         }
-        self.head.end_for_good(|| self.lose_kept());
+        self.head.end_for_good(&|| self.lose_kept());
     }
 }

@@ -1,4 +1,6 @@
 //! Sending a message to a local actor.
+//!
+//! The path of a message is inlined only in optimized builds. In others, its copies would only take time to compile.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -19,7 +21,7 @@ pub(super) type Ask = Option<Arc<dyn PendingAsk>>;
 
 impl<M: Message> Slot<M> {
     /// Sends a message without waiting.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(crate) fn offer(&self, message: M, ask: Ask) -> Result<(), TellError<M>> {
         let current = self.current.load();
         let Some(incarnation) = current.get() else { return Err(self.absent(message)) };
@@ -124,7 +126,7 @@ impl<M: Message> Slot<M> {
 impl<M: Message> Incarnation<M> {
     /// Puts a message into the mailbox. The caller has taken a permit for it. Returns the message if
     /// the mailbox has closed meanwhile.
-    #[inline(always)]
+    #[cfg_attr(not(debug_assertions), inline(always))]
     pub(super) fn send_with_permit(&self, message: M, ask: Ask) -> Result<(), M> {
         let mut envelope = self.envelope(message, Admission::Permit);
         let sent = match ask {

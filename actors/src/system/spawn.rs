@@ -61,7 +61,7 @@ impl System {
         self.inner.end_events.wait_for(self.root()).await;
         // Checked after the wait, because a shutdown may have started meanwhile.
         self.check_running()?;
-        let head = self.slot_head::<A>(options.name, Place::TopLevel);
+        let head = self.slot_head(std::any::type_name::<A>(), options.name, Place::TopLevel);
         let owner = self.claim(Slot::new(head, false))?;
         let address = Address::local(Arc::clone(&owner));
         let mailbox = self.mailbox(options.mailbox_capacity, options.throughput);
@@ -124,7 +124,8 @@ impl System {
     where
         F: Future<Output = Result<(ActorCell, JoinHandle<()>), SpawnErr>> + Send + 'static,
     {
-        let head = self.slot_head::<A>(Some(name.clone()), Place::Supervised);
+        let head =
+            self.slot_head(std::any::type_name::<A>(), Some(name.clone()), Place::Supervised);
         let slot = Slot::new(head, keep_unread);
         let (system, owner, start) = (self.clone(), SlotOwner::new(slot.clone()), Arc::new(start));
         // If the name is taken, the next start tries again: a supervisor that is restarted declares
