@@ -82,7 +82,7 @@ impl<M: Message> Address<M> {
     /// A hook does not wait for an actor that waits for it:
     /// - If the receiver is the hook's own actor, or waits for room in that actor's mailbox, directly
     ///   or through others, a full mailbox gives [`TellError::Full`]. This applies to the hook itself
-    ///   and not to a task that it spawns. A cycle through an entity or another node takes about 3 s to find.
+    ///   and not to a task that it spawns. A cycle through an entity or another node lasts 10 s before that.
     /// - A start hook does not wait for an actor that has no incarnation. Its message is kept. The
     ///   same applies to a hook in whose mailbox a supervised actor's start hook waits for room.
     /// - An actor that is stopping, or that its supervisor, its parent or the system has asked to

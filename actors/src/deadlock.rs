@@ -6,8 +6,9 @@
 
 mod graph;
 mod survey;
+mod tells;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::future::pending;
 use std::sync::{Arc, Weak};
@@ -20,9 +21,10 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 pub use self::graph::Wait;
-use self::graph::{Party, Rank, Suspects};
+use self::graph::{Rank, Suspects};
 pub(crate) use self::survey::Receiver;
 use self::survey::{Sender, Survey};
+use self::tells::{Tell, Tells};
 use crate::clock::{after, time_out};
 use crate::rendezvous::place;
 use crate::system::System;
@@ -65,21 +67,34 @@ struct State {
     /// The hash of the node's name.
     node: u64,
     network: Option<Weak<dyn Network>>,
-    tells: BTreeMap<Rank, Tell>,
+    tells: Tells,
     recorded: u64,
-    /// The senders and receivers of the failed tells, each with the depth of the sender's mailbox at its failure.
-    failed: BTreeMap<(Party, Party), Option<u64>>,
+    /// The entities that have a [`FullQueue`].
+    full_queues: BTreeSet<u64>,
     reports: BTreeMap<String, (Instant, Arc<[Wait]>)>,
     is_searching: bool,
 }
 
-/// A tell that has waited for long.
-struct Tell {
-    ends: Arc<(Sender, Receiver)>,
-    parties: (Party, Party),
-    /// `None` if the tell has failed. It stays while the rest of its cycle waits, so that the next
-    /// tell in its place fails without a delay.
-    fail: Option<oneshot::Sender<()>>,
+/// The proof that senders wait for an entity itself, and not for the network. It holds until it is dropped.
+#[derive(Debug)]
+pub struct FullQueue {
+    system: System,
+    entity: u64,
+}
+
+impl FullQueue {
+    /// Records that the queue of an entity of this node is full, and that a sending node waits for it.
+    #[must_use]
+    pub fn new(system: &System, entity: u64) -> Self {
+        system.detector().state.lock().full_queues.insert(entity);
+        Self { system: system.clone(), entity }
+    }
+}
+
+impl Drop for FullQueue {
+    fn drop(&mut self) {
+        self.system.detector().state.lock().full_queues.remove(&self.entity);
+    }
 }
 
 /// Connects a system with the links of its node.
@@ -103,8 +118,8 @@ pub fn receive(system: &System, peer: &str, mut waits: Vec<Wait>) {
 /// Completes if a tell without a deadline closes a cycle by waiting for room in the queue of an entity.
 /// `entity` is the number under which that [runs](crate::owned::Guests::run), on whichever node.
 #[must_use]
-pub fn at_entity(entity: u64) -> BoxFuture<'static, ()> {
-    Box::pin(at(Receiver::Entity(entity), &"an entity"))
+pub fn at_entity(entity: u64, name: &(dyn fmt::Display + Sync)) -> BoxFuture<'_, ()> {
+    Box::pin(at(Receiver::Entity(entity), name))
 }
 
 /// Completes if the running hook or entity closes a cycle by waiting for `receiver`, which the log calls `to`.
@@ -115,17 +130,16 @@ pub(crate) async fn at(receiver: Receiver, to: &(dyn fmt::Display + Sync)) {
     let node = detector.state.lock().node;
     let Some(awaited) = receiver.party(&system, node) else { return pending().await };
     let parties = (sender.party(node), awaited);
-    if detector.is_known_cycle(parties, sender.depth()) {
+    let tell = Tell { sender, receiver, parties, since: Instant::now() };
+    if detector.state.lock().tells.is_known_cycle(&tell) {
         return;
     }
     time_out(Some(after(INTERVAL)), Some(&detector.runtime)).await;
-    let (fail, failed) = oneshot::channel();
-    let ends = Arc::new((sender, receiver));
-    record(&system, Tell { ends: ends.clone(), parties, fail: Some(fail) });
-    if failed.await.is_err() {
+    let tell = Arc::new(tell);
+    if record(&system, tell.clone()).await.is_err() {
         return pending().await;
     }
-    log(&ends.0, to);
+    log(&tell.sender, to);
 }
 
 /// Logs a tell that has failed because it closed a cycle.
@@ -140,28 +154,16 @@ impl Detector {
     pub(crate) fn new() -> Self {
         Self { runtime: Handle::current(), state: Mutex::default() }
     }
-
-    /// Returns whether a tell between these parties has failed, and the rest of its cycle still waits.
-    fn is_known_cycle(&self, parties: (Party, Party), depth: Option<u64>) -> bool {
-        let mut state = self.state.lock();
-        let Some(&before) = state.failed.get(&parties) else { return false };
-        // Waiting senders go on when half of a mailbox is read, which no report shows yet.
-        if depth.zip(before).is_some_and(|(now, before)| now < before && now <= before / 2) {
-            state.failed.remove(&parties);
-            return false;
-        }
-        true
-    }
 }
 
 /// Adds a tell, and starts the search if it is not running.
-fn record(system: &System, tell: Tell) {
+fn record(system: &System, tell: Arc<Tell>) -> oneshot::Receiver<()> {
     let micros = system.clock().now().as_micros() as u64;
     let detector = system.detector();
     let mut state = detector.state.lock();
     state.recorded += 1;
     let rank = Rank { micros, node: state.node, number: state.recorded };
-    state.tells.insert(rank, tell);
+    let failure = state.tells.add(rank, tell);
     if !std::mem::replace(&mut state.is_searching, true) {
         drop(state);
         let system = system.clone();
@@ -173,25 +175,21 @@ fn record(system: &System, tell: Tell) {
         };
         task::spawn_on(&detector.runtime, Box::pin(search));
     }
+    failure
 }
 
 /// Reports the waits of this system, and fails each tell that closes a cycle. Returns `false` if none is left.
 fn search(system: &System, suspects: &mut Suspects) -> bool {
     let now = Instant::now();
     let mut state = system.detector().state.lock();
-    let State { tells, failed, reports, .. } = &mut *state;
     // Dropped without the lock, because a mailbox can hold values of the user.
-    let ended: Vec<_> = tells
-        .extract_if(.., |_, tell| match &tell.fail {
-            Some(fail) => fail.is_closed(),
-            None => !failed.contains_key(&tell.parties),
-        })
-        .collect();
-    let tells: Vec<_> = tells.iter().map(|(rank, it)| (*rank, it.ends.clone())).collect();
-    reports.retain(|_, (received, _)| now - *received < REPORT_AGE_MAX);
-    let reports = reports.clone();
+    let ended = state.tells.remove_ended(now);
+    let tells = state.tells.list();
+    state.reports.retain(|_, (received, _)| now - *received < REPORT_AGE_MAX);
+    let reports = state.reports.clone();
     let network = state.network.as_ref().and_then(Weak::upgrade);
     let mut survey = Survey::new(system, state.node);
+    survey.add_full_queues(&state.full_queues);
     state.is_searching = !tells.is_empty();
     drop(state);
     drop(ended);
@@ -202,8 +200,8 @@ fn search(system: &System, suspects: &mut Suspects) -> bool {
         return false;
     }
 
-    for (rank, ends) in &tells {
-        survey.add_tell(*rank, &ends.0, &ends.1);
+    for (rank, tell, has_failed) in &tells {
+        survey.add_tell(*rank, tell, *has_failed);
     }
     if let Some(network) = &network {
         for (peer, (_, waits)) in &reports {
@@ -212,22 +210,8 @@ fn search(system: &System, suspects: &mut Suspects) -> bool {
     }
     let reported = || reports.values().flat_map(|(at, waits)| waits.iter().map(|it| (it, *at)));
     let own = graph::relevant(survey.finish(), reported().map(|(wait, _)| wait));
-    let confirmed = suspects.confirm(own.iter().map(|it| (it, now)).chain(reported()), now);
-    let closing = graph::closing(&confirmed, &own);
-
-    let mut state = system.detector().state.lock();
-    let State { tells, failed, .. } = &mut *state;
-    let before = std::mem::take(failed);
-    for rank in closing {
-        let Some(tell) = tells.get_mut(&rank) else { continue };
-        let depth = tell.ends.0.depth();
-        if tell.fail.take().is_some_and(|fail| fail.send(()).is_ok()) {
-            failed.insert(tell.parties, depth);
-        } else if let Some(depth) = before.get(&tell.parties) {
-            failed.insert(tell.parties, *depth);
-        }
-    }
-    drop(state);
+    let closing = suspects.decide(&own, reported(), now);
+    system.detector().state.lock().tells.fail(closing, now);
     if let Some(network) = network {
         network.report(own);
     }

@@ -135,7 +135,7 @@ pub mod __private {
         pub use crate::avoidance::Avoidance;
     }
     pub mod deadlock {
-        pub use crate::deadlock::{Holders, Network, Wait, at_entity, attach, receive};
+        pub use crate::deadlock::{FullQueue, Holders, Network, Wait, at_entity, attach, receive};
     }
     pub mod inspect {
         pub use crate::inspect::*;

@@ -402,9 +402,14 @@ fn registry_message(message: RegistryMessage) -> ControlMessage {
 
 impl Network for NodeContext {
     fn report(&self, waits: Vec<Wait>) {
-        // A report is repeated soon, so a slow lane may miss it.
-        let lanes: Vec<_> =
-            self.controls.lock().values().filter(|it| it.has_room()).cloned().collect();
+        // A report is repeated soon, so a slow lane may miss it. The last one is empty.
+        let lanes: Vec<_> = self
+            .controls
+            .lock()
+            .values()
+            .filter(|it| waits.is_empty() || it.has_room())
+            .cloned()
+            .collect();
         ControlSender::send_to_all(&lanes, &ControlMessage::Blocked(waits));
     }
 

@@ -11,6 +11,9 @@ use tokio::time::Instant;
 /// they can show a cycle whose waits never existed together.
 const CONFIRM_AFTER: Duration = Duration::from_secs(1);
 
+/// The age up to which a report can fail a tell.
+const FRESH_FOR: Duration = Duration::from_secs(1);
+
 /// The maximum number of edges in the report of one node.
 const EDGES_MAX: usize = 16_384;
 
@@ -21,6 +24,8 @@ pub struct Wait {
     pub(super) any_of: Vec<Party>,
     /// Present if the wait is a tell that the detector can fail.
     pub(super) rank: Option<Rank>,
+    /// True if the tell has failed. It only shows that the next one would close a cycle, too.
+    pub(super) has_failed: bool,
 }
 
 /// A vertex of the graph. Nodes are named by the hashes of their names.
@@ -43,6 +48,8 @@ pub(super) enum Party {
         to: u64,
         is_bulk: bool,
     },
+    /// The room in the queue of an entity.
+    Queue(u64),
 }
 
 /// The position of a tell among all of the cluster. Later tells rank higher, as far as the clocks agree.
@@ -57,18 +64,33 @@ pub(super) struct Rank {
 #[derive(Default)]
 pub(super) struct Suspects(BTreeMap<Wait, Instant>);
 
+impl Wait {
+    /// Creates a wait that the detector cannot end.
+    pub(super) fn new(waiter: Party, any_of: Vec<Party>) -> Self {
+        Self { waiter, any_of, rank: None, has_failed: false }
+    }
+}
+
 impl Suspects {
-    /// Takes all known waits, each with the time at which it was last seen. Returns those that are certainly endless.
-    pub(super) fn confirm<'a>(
+    /// Returns the tells among `own` that close a confirmed cycle, and the failed ones that would still close
+    /// one. Each reported wait comes with the time of its report.
+    pub(super) fn decide<'a>(
         &mut self,
-        seen: impl Iterator<Item = (&'a Wait, Instant)>,
+        own: &'a [Wait],
+        reported: impl Iterator<Item = (&'a Wait, Instant)>,
         now: Instant,
-    ) -> BTreeSet<&'a Wait> {
-        let seen: BTreeMap<_, _> = seen.collect();
-        let mut waits = endless(seen.keys().copied().collect());
+    ) -> Vec<Rank> {
+        let seen: BTreeMap<_, _> = reported.chain(own.iter().map(|it| (it, now))).collect();
+        let is_fresh = |wait: &&Wait| now <= seen[*wait] + FRESH_FOR;
+        let mut waits = endless(seen.keys().copied().filter(|it| !it.has_failed).collect());
         self.0 = waits.iter().map(|&it| (it.clone(), *self.0.get(it).unwrap_or(&now))).collect();
-        waits.retain(|&it| seen[it] >= self.0[it] + CONFIRM_AFTER);
-        endless(waits)
+        waits.retain(|it| is_fresh(it) && seen[it] >= self.0[*it] + CONFIRM_AFTER);
+        let mut ranks = closing(waits, own);
+        let failed: Vec<_> = own.iter().filter(|it| it.has_failed).cloned().collect();
+        if !failed.is_empty() {
+            ranks.extend(closing(seen.keys().copied().filter(is_fresh).collect(), &failed));
+        }
+        ranks
     }
 }
 
@@ -96,10 +118,11 @@ fn endless(mut waits: BTreeSet<&Wait>) -> BTreeSet<&Wait> {
     waits
 }
 
-/// Returns the tells among `own` that rank highest in a cycle of `endless`. All nodes agree on them.
-pub(super) fn closing(endless: &BTreeSet<&Wait>, own: &[Wait]) -> Vec<Rank> {
+/// Returns the tells among `own` that rank highest in an endless cycle. All nodes agree on them.
+fn closing(waits: BTreeSet<&Wait>, own: &[Wait]) -> Vec<Rank> {
+    let endless = endless(waits);
     let mut by_waiter = BTreeMap::<Party, Vec<&Wait>>::new();
-    for wait in endless {
+    for wait in &endless {
         by_waiter.entry(wait.waiter).or_default().push(wait);
     }
     let mut by_start = BTreeMap::<Party, Vec<&Wait>>::new();

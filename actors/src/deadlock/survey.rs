@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::Holders;
 use super::graph::{Party, Rank, Wait};
+use super::tells::Tell;
 use crate::hooks;
 use crate::lifecycle::cycles::{self, Actor, Awaited};
 use crate::owned::Guests;
@@ -29,6 +30,8 @@ pub(super) struct Sender {
     /// The actor, or the worker of the entity.
     slot: Arc<dyn AnySlot>,
     entity: Option<u64>,
+    /// The entity that waits for this start hook.
+    starter: Option<u64>,
 }
 
 /// The receiver for which a tell waits.
@@ -43,22 +46,35 @@ impl<'a> Survey<'a> {
         Self { system, node, waits: Vec::new(), open: Vec::new() }
     }
 
-    pub(super) fn add_tell(&mut self, rank: Rank, sender: &Sender, receiver: &Receiver) {
-        if let Receiver::Local(awaited) = receiver {
+    pub(super) fn add_tell(&mut self, rank: Rank, tell: &Tell, has_failed: bool) {
+        let sender = &tell.sender;
+        if let Receiver::Local(awaited) = &tell.receiver {
             if !awaited.lasts() {
                 return;
             }
             self.open.push(awaited.receiver.clone());
         }
-        let Some(awaited) = receiver.party(self.system, self.node) else { return };
-        let sending = sender.party(self.node);
-        self.waits.push(Wait { waiter: sending, any_of: vec![awaited], rank: Some(rank) });
-        // A hook that starts an actor waits for that start.
+        let (sending, awaited) = tell.parties;
+        self.waits.push(Wait {
+            waiter: sending,
+            any_of: vec![awaited],
+            rank: Some(rank),
+            has_failed,
+        });
+        // A hook or an entity that starts an actor waits for that start.
+        if let Some(entity) = sender.starter {
+            self.waits.push(Wait::new(Party::Entity(entity), vec![sending]));
+        }
         for starter in successors(sender.slot.any_incarnation(), cycles::starter).skip(1) {
             if let Some(waiter) = party_of(&starter, self.system, self.node) {
-                self.waits.push(Wait { waiter, any_of: vec![sending], rank: None });
+                self.waits.push(Wait::new(waiter, vec![sending]));
             }
         }
+    }
+
+    pub(super) fn add_full_queues(&mut self, entities: &BTreeSet<u64>) {
+        let wait = |&entity| Wait::new(Party::Queue(entity), vec![Party::Entity(entity)]);
+        self.waits.extend(entities.iter().map(wait));
     }
 
     /// Adds the reasons why a peer has to wait for its link to this node. Only this node knows them: to
@@ -77,7 +93,7 @@ impl<'a> Survey<'a> {
                 self.add_holders(share, &[actor]);
             }
             if !holders.data.is_empty() {
-                self.waits.push(Wait { waiter: share, any_of: vec![credit], rank: None });
+                self.waits.push(Wait::new(share, vec![credit]));
             }
         }
     }
@@ -105,7 +121,7 @@ impl<'a> Survey<'a> {
     fn add_actors(&mut self, waiter: Party, actors: Vec<Actor>) {
         let parties = actors.iter().map(|it| party_of(it, self.system, self.node));
         if let Some(any_of) = parties.collect::<Option<BTreeSet<_>>>() {
-            self.waits.push(Wait { waiter, any_of: Vec::from_iter(any_of), rank: None });
+            self.waits.push(Wait::new(waiter, Vec::from_iter(any_of)));
             self.open.extend(actors);
         }
     }
@@ -115,7 +131,8 @@ impl Sender {
     /// Returns the hook or the entity that is running on this thread, and its system.
     pub(super) fn current() -> Option<(System, Self)> {
         let entity = Guests::current().map(|(_, entity)| entity);
-        hooks::with_any(|it| (it.system.clone(), Self { slot: it.slot.clone(), entity }))
+        let starter = Guests::running().filter(|_| entity.is_none());
+        hooks::with_any(|it| (it.system.clone(), Self { slot: it.slot.clone(), entity, starter }))
     }
 
     pub(super) fn party(&self, node: u64) -> Party {
@@ -145,7 +162,7 @@ impl Receiver {
             Self::Remote { path, is_large: false } => {
                 Party::Share { from: node, to: place(path.node.as_bytes()), actor: path.actor }
             }
-            Self::Entity(entity) => Party::Entity(*entity),
+            Self::Entity(entity) => Party::Queue(*entity),
         })
     }
 }

@@ -109,6 +109,25 @@ impl<M: Message> Slot<M> {
     }
 }
 
+/// Waits until an actor is ready for its next message.
+fn until_progress(slot: Arc<dyn AnySlot>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        loop {
+            let changed = pin!(slot.head().changed.notified());
+            let Some(current) = slot.any_incarnation() else {
+                changed.await;
+                continue;
+            };
+            tokio::select! {
+                biased;
+                () = current.lifecycle().progress.wait() => return,
+                // The next incarnation may make progress.
+                () = changed => {}
+            }
+        }
+    })
+}
+
 /// Returns the codec for messages of this schema, or the reason why they are not of the type `T`.
 fn codec<T: Message>(schema: u32) -> Result<&'static Codec<T>, Unanswered> {
     let Some(codec) = &T::CODEC else {
@@ -176,21 +195,7 @@ impl<M: Message> Deliver for Slot<M> {
     }
 
     fn gets_on(self: Arc<Self>) -> BoxFuture<'static, ()> {
-        Box::pin(async move {
-            loop {
-                let changed = pin!(self.head.changed.notified());
-                let Some(current) = self.incarnation() else {
-                    changed.await;
-                    continue;
-                };
-                tokio::select! {
-                    biased;
-                    () = current.lifecycle.progress.wait() => return,
-                    // The next incarnation may make progress.
-                    () = changed => {}
-                }
-            }
-        })
+        until_progress(self)
     }
 
     fn depth(&self) -> u64 {

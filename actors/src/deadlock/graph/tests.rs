@@ -6,11 +6,12 @@ fn wait(waiter: u64, any_of: &[u64], number: u64) -> Wait {
         waiter: Party::Entity(waiter),
         any_of: any_of.iter().copied().map(Party::Entity).collect(),
         rank: (number > 0).then_some(Rank { micros: 0, node: 0, number }),
+        has_failed: false,
     }
 }
 
 fn failing(waits: &[Wait]) -> Vec<u64> {
-    closing(&endless(waits.iter().collect()), waits).iter().map(|it| it.number).collect()
+    closing(waits.iter().collect(), waits).iter().map(|it| it.number).collect()
 }
 
 #[test]
@@ -32,13 +33,30 @@ fn a_cycle_through_shared_credit_is_a_deadlock_only_if_all_holders_wait() {
 fn a_cycle_is_confirmed_only_by_a_later_report_of_the_same_tells() {
     let start = Instant::now();
     let later = start + CONFIRM_AFTER;
-    let confirmed = |number, received| {
-        let (own, first, second) = (wait(1, &[2], 1), wait(2, &[1], 2), wait(2, &[1], number));
+    let failing = |number, received, now| {
+        let own = [wait(1, &[2], 9)];
         let mut suspects = Suspects::default();
-        assert!(suspects.confirm([(&own, start), (&first, start)].into_iter(), start).is_empty());
-        suspects.confirm([(&own, later), (&second, received)].into_iter(), later).len()
+        assert_eq!(suspects.decide(&own, [(&wait(2, &[1], 2), start)].into_iter(), start), []);
+        suspects.decide(&own, [(&wait(2, &[1], number), received)].into_iter(), now).len()
     };
-    assert_eq!([confirmed(2, later), confirmed(2, start), confirmed(3, later)], [2, 0, 0]);
+    assert_eq!(failing(2, later, later), 1);
+    assert_eq!(failing(2, start, later), 0);
+    assert_eq!(failing(3, later, later), 0);
+    assert_eq!(failing(2, later, later + 2 * FRESH_FOR), 0);
+}
+
+#[test]
+fn a_failed_tell_fails_no_other_and_stays_only_while_its_cycle_is_reported() {
+    let own = [Wait { has_failed: true, ..wait(1, &[2], 3) }, wait(3, &[1], 4)];
+    let reported = [wait(2, &[1], 1), wait(2, &[3], 2)];
+    let mut suspects = Suspects::default();
+    let mut decide = |at, now| suspects.decide(&own, reported.iter().map(|it| (it, at)), now);
+    let start = Instant::now();
+    let later = start + CONFIRM_AFTER;
+    for now in [start, later] {
+        assert_eq!(decide(now, now), own[0].rank.as_slice());
+    }
+    assert_eq!(decide(later, later + 2 * FRESH_FOR), []);
 }
 
 #[test]
@@ -60,10 +78,12 @@ fn the_encoding_of_a_wait_never_changes() {
             Party::Entity(6),
             Party::Share { from: 4, to: 7, actor: 8 },
             Party::Credit { from: 4, to: 7, is_bulk: true },
+            Party::Queue(11),
         ],
         rank: Some(Rank { micros: 9, node: 4, number: 10 }),
+        has_failed: true,
     };
     let mut bytes = Vec::new();
     crate::codec::encode(&wait, &mut bytes, 100).unwrap();
-    assert_eq!(bytes, [0, 4, 5, 3, 1, 6, 2, 4, 7, 8, 3, 4, 7, 1, 1, 9, 4, 10]);
+    assert_eq!(bytes, [0, 4, 5, 4, 1, 6, 2, 4, 7, 8, 3, 4, 7, 1, 4, 11, 1, 9, 4, 10, 1]);
 }

@@ -22,6 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use umbel_actors::__private::owned::Guests;
 use umbel_actors::__private::{deadlock, rendezvous};
 use umbel_actors::MAILBOX_CAPACITY;
+use umbel_grants::Name;
 
 use super::timers::after;
 
@@ -219,8 +220,8 @@ impl Gate {
     }
 
     /// Waits for room in the window. Returns `false` if the sender could wait for ever.
-    pub(super) async fn pass(&self, receiver: Identity, wait: Wait) -> bool {
-        let closes_cycle = async { deadlock::at_entity(receiver.0).await };
+    pub(super) async fn pass(&self, receiver: Identity, name: &Name, wait: Wait) -> bool {
+        let closes_cycle = async { deadlock::at_entity(receiver.0, name).await };
         tokio::select! {
             biased;
             permit = self.window.acquire() => {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use umbel_actors::__private::deadlock::FullQueue;
 use umbel_actors::__private::owned::Caller;
 use umbel_actors::wire::Unanswered;
 use umbel_actors::{DeadLetterReason, Exit, RemoteMessage, Reply};
@@ -32,6 +33,8 @@ pub(super) struct Queue {
     unboxed: Option<Box<dyn Unboxed>>,
     /// The questions of sending nodes, which are answered when there is room.
     probes: Vec<Reply<Room>>,
+    /// Present while there are probes.
+    awaited: Option<FullQueue>,
     is_moving: bool,
 }
 
@@ -44,6 +47,7 @@ impl Queue {
             entries: VecDeque::new(),
             unboxed: None,
             probes: Vec::new(),
+            awaited: None,
             is_moving: false,
         }
     }
@@ -85,6 +89,7 @@ impl Queue {
             let (boxed, envelope) = self.entries.pop_front()?;
             self.count_out(1);
             if !self.is_full() {
+                self.awaited = None;
                 self.probes.drain(..).for_each(|probe| probe.send(room(&self.host)));
             }
             if !envelope.caller.as_ref().is_some_and(Caller::has_left) {
@@ -100,6 +105,8 @@ impl Queue {
         if self.is_full() {
             self.probes.retain(|probe| !probe.is_cancelled());
             self.probes.push(probe);
+            let full = || FullQueue::new(self.host.system(), self.host.identity(&*self.key).0);
+            self.awaited.get_or_insert_with(full);
         } else {
             probe.send(room(&self.host));
         }
@@ -109,6 +116,7 @@ impl Queue {
     pub(super) fn depart(&mut self) {
         self.is_moving = true;
         self.probes.clear();
+        self.awaited = None;
         self.host.ledger.late.fetch_add(1, Ordering::Relaxed);
         self.host.ledger.late_queued.fetch_add(self.len() as u64, Ordering::Relaxed);
     }

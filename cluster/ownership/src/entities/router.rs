@@ -97,9 +97,9 @@ impl Router {
             Entry::Free => None,
             Entry::Sampled => Some(Box::pin(self.gates.resumed().map(|()| true))),
             Entry::Gated(gate) if gate.try_pass() => None,
-            Entry::Gated(gate) => {
-                Some(Box::pin(async move { gate.pass(self.gates.identity(hash), wait).await }))
-            }
+            Entry::Gated(gate) => Some(Box::pin(async move {
+                gate.pass(self.gates.identity(hash), &self.name, wait).await
+            })),
         }
     }
 
@@ -147,14 +147,16 @@ impl Router {
     ) -> BoxFuture<'_, Result<Duration, AskError>> {
         Box::pin(async move {
             let since = Instant::now();
-            let left =
-                match timeout(within, gate.pass(self.gates.identity(hash), Wait::UntilDeadline))
-                    .await
-                {
-                    Ok(true) => within.checked_sub(since.elapsed()).ok_or(AskError::NoRoom(within)),
-                    Ok(false) => Err(AskError::Overloaded),
-                    Err(_) => Err(AskError::NoRoom(within)),
-                };
+            let left = match timeout(
+                within,
+                gate.pass(self.gates.identity(hash), &self.name, Wait::UntilDeadline),
+            )
+            .await
+            {
+                Ok(true) => within.checked_sub(since.elapsed()).ok_or(AskError::NoRoom(within)),
+                Ok(false) => Err(AskError::Overloaded),
+                Err(_) => Err(AskError::NoRoom(within)),
+            };
             left.map_err(|why| self.explain(why, hash, within))
         })
     }

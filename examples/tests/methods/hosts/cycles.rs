@@ -4,9 +4,10 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
+use umbel::actors::Pool;
 use umbel::methods::Error;
-use umbel::ownership::EntityOptions;
+use umbel::ownership::{EntityOptions, Ownership};
 use umbel::{AskError, Node};
 
 use super::manual::{BOTH, assert_row};
@@ -99,6 +100,13 @@ impl Stage {
         lost
     }
 
+    /// Tells rows until one has waited 8 s, by a timeout that Umbel cannot see.
+    pub async fn flood_until_timeout(&self, to: StageRef) {
+        while let Ok(told) = timeout(8 * SECOND, to.take("x".repeat(BYTES)).tell()).await {
+            told.unwrap();
+        }
+    }
+
     pub fn take(&mut self, _row: String) {
         self.taken += 1;
     }
@@ -132,6 +140,15 @@ async fn ring(nodes: &[&Node]) -> Vec<Member> {
     members
 }
 
+/// Runs an entity on one node, which the member before it reaches from `caller`.
+async fn entity(name: &str, holder: &Ownership, caller: &Ownership) -> Member {
+    let options = EntityOptions::new().shards(1);
+    let own = StageRef::entity(&holder.entities_with::<Stage>(name, options).await.unwrap(), 1);
+    let inward = StageRef::entity(&caller.find_entities::<Stage>(name).await.unwrap().unwrap(), 1);
+    inward.taken().await.unwrap();
+    Member { own, inward }
+}
+
 /// Lets each member flood the next, a second after the one before. Returns whether each has lost tells.
 async fn flood(ring: &[Member], rows: (u32, usize), first_limit: Option<Duration>) -> Vec<bool> {
     join_all(ring.iter().enumerate().map(async |(index, member)| {
@@ -153,7 +170,7 @@ async fn in_a_cycle_over_three_nodes_only_the_last_sender_loses_tells() {
     let ring = ring(&[a, b, b, c]).await;
     let since = Instant::now();
     assert_eq!(flood(&ring, (ROWS, BYTES), None).await, [false, false, false, true]);
-    assert!(since.elapsed() < 11 * SECOND, "{:?}", since.elapsed());
+    assert!(since.elapsed() < 18 * SECOND, "{:?}", since.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
@@ -181,10 +198,8 @@ async fn a_pipeline_whose_last_stage_spends_a_minute_in_a_call_loses_nothing() {
     let nodes = nodes().await;
     let [_other, holder] = owners(&nodes).await;
     let [a, b] = &nodes;
-    let entities = holder.entities_with::<Stage>("stages", EntityOptions::new().shards(1)).await;
-    let entity = StageRef::entity(&entities.unwrap(), 1);
     let mut stages = ring(&[a, b, a, b, b]).await;
-    stages.insert(4, Member { own: entity.clone(), inward: entity });
+    stages.insert(4, entity("stages", &holder, &holder).await);
     stages[5].own.pause(MINUTE).tell().await.unwrap();
     let since = Instant::now();
     join_all(stages.windows(2).map(async |pair| {
@@ -207,4 +222,32 @@ async fn actors_that_tell_each_other_lose_nothing_while_a_third_one_holds_the_cr
         pair[1].own.flood(pair[0].inward.clone(), (ROWS, BYTES), SECOND, None).within(2 * MINUTE),
     );
     assert_eq!(lost, (Ok(0), Ok(0)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cycle_of_two_entities_ends_without_a_wait_for_each_tell() {
+    let [a, b] = &owners(&nodes().await).await;
+    let ring = [entity("first", a, b).await, entity("second", b, a).await];
+    assert!(flood(&ring, (ROWS, 1), None).await.contains(&true));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cycle_through_the_worker_of_a_pool_ends() {
+    let [a, b] = &nodes().await;
+    let mut ring = ring(&[a, b]).await;
+    let own = StageRef::of(a.system().start(Pool::new(1, Stage::default)).await.unwrap());
+    own.register(a, "pool").await.unwrap();
+    ring[0] = Member { own, inward: StageRef::resolve(b, "pool").await.unwrap() };
+    assert_eq!(flood(&ring, (ROWS, BYTES), None).await, [false, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cycle_that_the_program_ends_by_its_own_timeout_fails_no_tell() {
+    let [a, b] = &nodes().await;
+    let pair = ring(&[a, b]).await;
+    let ended = tokio::join!(
+        pair[0].own.flood_until_timeout(pair[1].inward.clone()).within(MINUTE),
+        pair[1].own.flood(pair[0].inward.clone(), (ROWS, BYTES), SECOND, None).within(MINUTE),
+    );
+    assert_eq!(ended, (Ok(()), Ok(0)));
 }
