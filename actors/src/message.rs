@@ -74,6 +74,10 @@ pub trait Message: ractor::Message {
     #[doc(hidden)]
     const CODEC: Option<Codec<Self>>;
 
+    /// True if no program can name the type, so that its actors get no raw casts through ractor.
+    #[doc(hidden)]
+    const IS_PRIVATE: bool = false;
+
     /// The names of the methods, if the messages are calls.
     #[doc(hidden)]
     const METHOD_NAMES: &'static [&'static str] = &[];

@@ -3,7 +3,9 @@
 //! The loop runs on its own task. Inside a hook of ractor it would not see a stop or a drain of the
 //! cell while it waits for a message. The cell passes those on, and ends as the loop has ended.
 
+use std::any::Any;
 use std::future::pending;
+use std::marker::PhantomData;
 use std::sync::{Arc, OnceLock};
 
 use futures_util::FutureExt;
@@ -21,30 +23,54 @@ use crate::message::Message;
 use crate::slot::Incarnation;
 
 /// An incarnation that has started, and its loop.
-pub(super) type Started<M> = (Arc<Incarnation<M>>, BoxFuture<'static, Outcome>);
+pub(super) type Started = (Arc<dyn AnyIncarnation>, BoxFuture<'static, Outcome>);
 
 /// A function that starts an incarnation with this cell.
-pub(super) type Start<M> =
-    Box<dyn FnOnce(ActorCell) -> BoxFuture<'static, Result<Started<M>, ActorProcessingErr>> + Send>;
+pub(super) type Start =
+    Box<dyn FnOnce(ActorCell) -> BoxFuture<'static, Result<Started, ActorProcessingErr>> + Send>;
 
-/// Starts an incarnation and its cell. Returns the cell, and the task of the loop.
-pub(super) async fn spawn<M: Message>(
-    start: Start<M>,
+/// A cell that has started, and the task of its loop.
+type Spawned = Result<(ActorCell, JoinHandle<()>), SpawnErr>;
+
+/// The message of a cell that takes no raw casts.
+#[derive(umbel_derive::Message)]
+struct NoCast;
+
+/// Starts an incarnation and its cell.
+///
+/// ractor checks the type of a raw cast, and compiles its loop for each type. So the actors to which no
+/// program can cast share one.
+pub(super) fn spawn<M: Message>(
+    start: Start,
     supervisor: ActorCell,
-) -> Result<(ActorCell, JoinHandle<()>), SpawnErr> {
+) -> BoxFuture<'static, Spawned> {
+    if const { M::IS_PRIVATE } {
+        spawn_private(start, supervisor)
+    } else {
+        spawn_as::<M>(start, supervisor).boxed()
+    }
+}
+
+#[inline(never)]
+fn spawn_private(start: Start, supervisor: ActorCell) -> BoxFuture<'static, Spawned> {
+    spawn_as::<NoCast>(start, supervisor).boxed()
+}
+
+async fn spawn_as<M: Message>(start: Start, supervisor: ActorCell) -> Spawned {
     let (sender, mut task) = oneshot::channel();
-    let cell = Cell { incarnation: OnceLock::new() };
+    let cell = Cell::<M> { incarnation: OnceLock::new(), casts: PhantomData };
     let (cell, _) = ActorRuntime::spawn_linked(None, cell, (start, sender), supervisor).await?;
     Ok((cell.get_cell(), task.try_recv().expect("a cell that has started has spawned its loop")))
 }
 
 struct Cell<M: Message> {
-    incarnation: OnceLock<Arc<Incarnation<M>>>,
+    incarnation: OnceLock<Arc<dyn AnyIncarnation>>,
+    casts: PhantomData<fn(M)>,
 }
 
 impl<M: Message> Cell<M> {
-    fn incarnation(&self) -> &Incarnation<M> {
-        self.incarnation.get().expect("ractor calls pre_start before every other hook")
+    fn incarnation(&self) -> &dyn AnyIncarnation {
+        &**self.incarnation.get().expect("ractor calls pre_start before every other hook")
     }
 }
 
@@ -52,7 +78,7 @@ impl<M: Message> ractor::Actor for Cell<M> {
     type Msg = M;
     /// The result of the loop. Its sender is dropped after a kill.
     type State = oneshot::Receiver<Result<(), String>>;
-    type Arguments = (Start<M>, oneshot::Sender<JoinHandle<()>>);
+    type Arguments = (Start, oneshot::Sender<JoinHandle<()>>);
 
     async fn pre_start(
         &self,
@@ -69,7 +95,7 @@ impl<M: Message> ractor::Actor for Cell<M> {
                 Err(Abnormal::Killed) => return myself.kill(),
             };
             let _ = ended.send(result);
-            let is_dismissed = incarnation.lifecycle.state().has(Event::Dismissed);
+            let is_dismissed = incarnation.lifecycle().state().has(Event::Dismissed);
             myself.stop(is_dismissed.then(|| SHUTDOWN.to_owned()));
         };
         let _ = task.send(crate::task::spawn(Box::pin(run)));
@@ -78,7 +104,10 @@ impl<M: Message> ractor::Actor for Cell<M> {
 
     /// Passes a raw cast on.
     async fn handle(&self, _: ActorRef<M>, message: M, _: &mut Self::State) -> ActorResult {
-        self.incarnation().send_or_lose(message);
+        if let Some(incarnation) = (self.incarnation() as &dyn Any).downcast_ref::<Incarnation<M>>()
+        {
+            incarnation.send_or_lose(message);
+        }
         Ok(())
     }
 

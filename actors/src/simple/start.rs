@@ -100,14 +100,15 @@ impl System {
         let mailbox = self.mailbox(options.mailbox_capacity, None);
         self.declare::<A, _, _>(name.into(), options.keep_unread, move |owner, supervisor| {
             let (system, make) = (system.clone(), make.clone());
-            let start: cell::Start<_> = Box::new(move |cell| {
+            let start: cell::Start = Box::new(move |cell| {
                 let running = Running::new(Launch { system, owner, mailbox, cell: Some(cell) });
                 let started = running.start(async move { make().await.map_err(Into::into) });
-                let with_loop =
-                    |it: Box<Running<A>>| (it.guard.incarnation().clone(), it.run().boxed());
+                let with_loop = |it: Box<Running<A>>| -> cell::Started {
+                    (it.guard.incarnation().clone(), it.run().boxed())
+                };
                 started.map(move |started| started.map(with_loop)).boxed()
             });
-            cell::spawn(start, supervisor)
+            cell::spawn::<A::Message>(start, supervisor)
         })
     }
 }

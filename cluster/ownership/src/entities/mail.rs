@@ -76,6 +76,7 @@ impl<K: Key, M: RemoteMessage> Message for Mail<K, M> {
     const NAME: &'static str = M::NAME;
     const FINGERPRINT: u32 = !M::FINGERPRINT;
     const CODEC: Option<Codec<Self>> = derive::codec();
+    const IS_PRIVATE: bool = true;
     const METHOD_NAMES: &'static [&'static str] = M::METHOD_NAMES;
 
     #[inline]
