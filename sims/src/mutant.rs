@@ -169,6 +169,8 @@ pub enum Mutant {
     OnlyHints,
     /// A holder that was fenced never claims its shard again.
     NeverClaimsAgain,
+    /// An ask does not wait for the earlier tells of its caller.
+    OvertakesTells,
 }
 
 impl Mutant {
@@ -272,7 +274,7 @@ impl Mutant {
     ];
 
     /// The mutants of durable actors and of their store.
-    pub const OF_DURABLE: [Self; 18] = [
+    pub const OF_DURABLE: [Self; 19] = [
         Self::AnswersEarly,
         Self::ReadSkipsStamp,
         Self::NoStamp,
@@ -291,6 +293,7 @@ impl Mutant {
         Self::OneCursor,
         Self::OnlyHints,
         Self::NeverClaimsAgain,
+        Self::OvertakesTells,
     ];
 
     /// Returns the name of the invariant that must catch this mutant.
@@ -350,6 +353,7 @@ impl Mutant {
             }
             Self::RunsAhead => "sees-committed",
             Self::TakesLater | Self::IgnoresGoneMail => "mail-once",
+            Self::OvertakesTells => "ask-follows-tells",
             Self::SortsById => "mail-in-order",
             Self::ReceiptLater | Self::MissesOwnReceipt => "once-per-id",
             Self::UnknownAsRefused => "errors-true",

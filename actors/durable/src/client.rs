@@ -12,7 +12,7 @@ use crate::inbox::Inbox;
 use crate::json;
 use crate::limits::{self, FAR_OFF};
 use crate::probe::{Safeguard, Step};
-use crate::request::{Outcome, Request, margin};
+use crate::request::{Caller, Outcome, Request, margin};
 use crate::shared::Shared;
 use crate::store::shard_of;
 
@@ -45,21 +45,34 @@ impl Client {
         draft: Draft<'_>,
         within: Duration,
     ) -> Result<Arc<str>, DurableError> {
-        let request = self.request(draft).map_err(Invalid)?;
+        let mut request = self.request(draft).map_err(Invalid)?;
+        let last_tells = &self.inbox.last_tells;
+        let flow = last_tells.flow(&request.key);
+        if !request.is_tell && !self.omits(Safeguard::FollowsTells) {
+            request.after = last_tells.get(flow);
+        }
         self.observe(Step::Called(&request));
-        let result = self.insist(&request, within.min(FAR_OFF)).await;
+        let result = self.retry(&request, within.min(FAR_OFF)).await;
         self.observe(Step::Returned(&request, &result));
-        result
+        let answer = result?;
+        if let Some(id) = request.after {
+            last_tells.remove(flow, id);
+        } else if request.is_tell
+            && let Ok(position) = serde_json::from_str(&answer)
+        {
+            last_tells.insert(flow, position);
+        }
+        Ok(answer)
     }
 
     fn request(&self, Draft { key, id, message, is_tell }: Draft<'_>) -> Result<Request, String> {
         let (key, message) = (limits::name("key", key)?, message?);
         let id = id.map(|id| limits::name("id", id)).transpose()?;
         let once = id.map(|id| (id, (json::digest(&message) ^ u64::from(is_tell)).cast_signed()));
-        Ok(Request { key, message, is_tell, once, token: self.shared.random() })
+        Ok(Request { key, message, is_tell, once, token: self.shared.random(), after: None })
     }
 
-    async fn insist(&self, request: &Request, within: Duration) -> Result<Arc<str>, DurableError> {
+    async fn retry(&self, request: &Request, within: Duration) -> Result<Arc<str>, DurableError> {
         let (began, mut is_in_doubt, mut tries) = (Instant::now(), false, 0);
         let mut left = within;
         loop {
@@ -95,7 +108,7 @@ impl Client {
             return cluster.send(self.kind, request, within).await;
         }
         let (caller, outcome) = oneshot::channel();
-        self.inbox.submit(request, within, Box::new(|outcome| _ = caller.send(outcome)));
+        self.inbox.submit(request, within, Caller::Local(caller));
         Outcome::Failed(Unknown(match timeout(within, outcome).await {
             Ok(Ok(outcome)) => return outcome,
             Ok(Err(_)) => "the worker of the actor has stopped".into(),

@@ -1,13 +1,14 @@
 //! The decisions of a holder of one kind: which turn starts, what is read, what is committed, who is answered.
 //!
 //! The engine is pure. It knows states and messages only as JSON, so undoing a turn means dropping a text.
-//! It has at most one call of the store in progress. All turns that end meanwhile form the next commit.
+//! It has at most one claim, read or commit in progress. All turns that end meanwhile form the next commit.
 
 mod actor;
 mod batch;
 mod cache;
 mod calls;
 mod ending;
+mod order;
 mod reading;
 mod requests;
 mod shard;
@@ -30,14 +31,11 @@ use self::shard::Shard;
 pub(crate) use self::turns::Start;
 use crate::options::Options;
 use crate::probe::{Probe, Safeguard, Step};
-use crate::request::Outcome;
+use crate::request::{Caller, Outcome};
 use crate::store::{Mail, SHARDS, shard_of, shards};
 
 /// Interval at which a holder reads its mail without a hint. This also shows a lost shard.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The function that passes an outcome to a caller.
-pub(crate) type Caller = Box<dyn FnOnce(Outcome) + Send>;
 
 /// The time on both clocks.
 #[derive(Clone, Copy)]
@@ -95,6 +93,10 @@ pub(crate) struct Engine {
     ready: VecDeque<Arc<str>>,
     /// The actors that need their state or a receipt.
     unread: VecDeque<Arc<str>>,
+    /// The keys and ids of the mail in the lookup that is in progress.
+    sought: Vec<(Arc<str>, i64)>,
+    /// The number of tells that this holder has stored.
+    told: u64,
     running: usize,
     /// The turns that have ended and are in no call yet, in order.
     pending: VecDeque<Done>,
@@ -126,6 +128,8 @@ impl Engine {
             shards: std::array::from_fn(|_| Shard::default()),
             ready: VecDeque::new(),
             unread: VecDeque::new(),
+            sought: Vec::new(),
+            told: 0,
             running: 0,
             pending: VecDeque::new(),
             pending_bytes: 0,

@@ -8,10 +8,10 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use crate::engine::Caller;
 use crate::limits::FAR_OFF;
-use crate::request::{Outcome, Request, margin};
+use crate::request::{Caller, Outcome, Request, margin};
 use crate::store::{SHARDS, shard_of, shards};
+use crate::tells::LastTells;
 
 /// The time that the running turns of a shard have in a planned move.
 const RELEASE_WITHIN: Duration = Duration::from_secs(5);
@@ -21,6 +21,7 @@ const RELEASE_WITHIN: Duration = Duration::from_secs(5);
 pub struct Inbox {
     content: Mutex<Content>,
     pub(crate) changed: Notify,
+    pub(crate) last_tells: LastTells,
 }
 
 struct Content {
@@ -52,7 +53,11 @@ impl Inbox {
     pub(crate) fn new() -> Self {
         let (inputs, hints, granted, has_worker) = Default::default();
         let content = Content { inputs, hints, grants: [None; SHARDS], granted, has_worker };
-        Self { content: Mutex::new(content), changed: Notify::new() }
+        Self {
+            content: Mutex::new(content),
+            changed: Notify::new(),
+            last_tells: LastTells::default(),
+        }
     }
 
     /// Lets this node hold a shard.
@@ -70,18 +75,12 @@ impl Inbox {
         self.content.lock().grants[usize::from(shard)].is_some()
     }
 
-    /// Passes a request to the worker. Its caller waits for `within`. If `caller` is dropped without a
-    /// call, the outcome is unknown.
-    pub fn submit(
-        &self,
-        request: Request,
-        within: Duration,
-        caller: Box<dyn FnOnce(Outcome) + Send>,
-    ) {
+    /// Passes a request to the worker. Its caller waits for `within`.
+    pub fn submit(&self, request: Request, within: Duration, caller: Caller) {
         let mut content = self.content.lock();
         if !content.has_worker || content.grants[usize::from(shard_of(&request.key))].is_none() {
             drop(content);
-            return caller(Outcome::Later("this node does not run the actor now".into()));
+            return caller.answer(Outcome::Later("this node does not run the actor now".into()));
         }
         let until = Instant::now() + (within - margin(within)).min(FAR_OFF);
         self.push(&mut content, Input::Request(request, until, caller));
@@ -106,7 +105,7 @@ impl Inbox {
         self.content.lock().has_worker = false;
         for input in self.take().0 {
             if let Input::Request(_, _, caller) = input {
-                caller(Outcome::Later("the worker of the actor has stopped".into()));
+                caller.answer(Outcome::Later("the worker of the actor has stopped".into()));
             }
         }
     }

@@ -53,6 +53,7 @@ mod request;
 mod runner;
 mod shared;
 pub mod store;
+mod tells;
 mod turn;
 mod when;
 mod worker;
@@ -86,6 +87,7 @@ pub mod __private {
     pub use crate::inbox::{Inbox, Tenure};
     pub use crate::limits::reason;
     pub use crate::probe::{Cause, Probe, Safeguard, Step};
-    pub use crate::request::{Outcome, Request};
+    pub use crate::request::{Caller, Outcome, Request};
     pub use crate::shared::Cluster;
+    pub use crate::tells::Sender;
 }

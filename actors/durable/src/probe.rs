@@ -104,4 +104,6 @@ pub enum Safeguard {
     Polls,
     /// A holder that was fenced claims its shard again.
     ClaimsAgain,
+    /// An ask waits for the earlier tells of its caller.
+    FollowsTells,
 }

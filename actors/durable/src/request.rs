@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use umbel_actors::Reply;
 
 use crate::DurableError;
 
@@ -20,6 +22,29 @@ pub struct Request {
     pub once: Option<(Arc<str>, i64)>,
     /// A random number, which is the same in all repetitions of one call.
     pub token: u64,
+    /// The id of the mail that an ask must follow. It travels beside the request, whose encoding is fixed.
+    #[serde(skip)]
+    pub after: Option<i64>,
+}
+
+/// The answer to a tell: the place of its mail among the tells to one actor. Older holders answer `null`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct Position {
+    /// The version of the shard, which is higher under each later holder.
+    pub(crate) version: i64,
+    /// The number of the tell among those that its holder has stored.
+    pub(crate) number: u64,
+    /// The id of the mail.
+    pub(crate) id: i64,
+}
+
+/// The way back to the caller of a request. If it is dropped without an answer, the outcome is unknown.
+#[non_exhaustive]
+pub enum Caller {
+    /// A caller on this node.
+    Local(oneshot::Sender<Outcome>),
+    /// A caller whose request has come through the cluster.
+    Remote(Reply<Outcome>),
 }
 
 /// The holder's reply. Variants are only ever appended.
@@ -37,6 +62,23 @@ pub enum Outcome {
 impl Request {
     pub(crate) fn id(&self) -> Option<&Arc<str>> {
         self.once.as_ref().map(|(id, _)| id)
+    }
+}
+
+impl Caller {
+    pub(crate) fn answer(self, outcome: Outcome) {
+        match self {
+            Self::Local(sender) => _ = sender.send(outcome),
+            Self::Remote(reply) => reply.send(outcome),
+        }
+    }
+
+    /// Returns whether the caller is known to have stopped waiting.
+    pub(crate) fn is_cancelled(&self) -> bool {
+        match self {
+            Self::Local(sender) => sender.is_closed(),
+            Self::Remote(reply) => reply.is_cancelled(),
+        }
     }
 }
 

@@ -9,6 +9,7 @@
 //! Times are milliseconds since 1970. Keys, ids and names are compared as bytes.
 
 mod commit;
+mod lookup;
 mod memory;
 mod read;
 mod rows;
@@ -22,6 +23,8 @@ use umbel_actors::__private::rendezvous;
 use umbel_derive::DebugAsDisplay;
 
 pub use self::commit::{Commit, Committed, Fence, Forgotten, NewReceipt, Posted};
+#[doc(hidden)]
+pub use self::lookup::Lookup;
 pub use self::memory::{MemoryStore, Tables};
 pub use self::read::{Mailbox, Read, Snapshot};
 pub use self::rows::{
@@ -97,6 +100,12 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
     /// Returns up to `limit` projections that a program follows. Those that have stopped come first.
     fn followed(&self, _limit: usize) -> Stored<'_, Vec<Followed>> {
         Box::pin(async { Ok(Vec::new()) })
+    }
+
+    /// Returns the ids in a lookup that belong to mail whose `due` is 0.
+    #[doc(hidden)]
+    fn waiting<'a>(&'a self, lookup: &'a Lookup) -> Stored<'a, Vec<i64>> {
+        Box::pin(lookup.by_pages(self))
     }
 
     /// Returns the observer of a simulation.

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::task::coop::consume_budget;
 use tokio::task::{AbortHandle, JoinSet, yield_now};
@@ -19,7 +18,7 @@ use crate::inbox::{Inbox, Input};
 use crate::limits::millis;
 use crate::runner::Runner;
 use crate::shared::Shared;
-use crate::store::{Store, StoreError, shards};
+use crate::store::{Store, StoreError, Stored, shards};
 use crate::turn::Setting;
 
 /// Time after which a call of the store counts as unanswered. A store should give up earlier by itself.
@@ -44,7 +43,8 @@ struct Worker {
     reporter: Reporter,
     turns: JoinSet<(Arc<str>, u64, Ending)>,
     running: BTreeMap<u64, AbortHandle>,
-    call: Option<BoxFuture<'static, Result<Reply, StoreError>>>,
+    call: Option<Stored<'static, Reply>>,
+    lookup: Option<Stored<'static, Vec<i64>>>,
     /// The waiters for the release of shards.
     releases: Vec<(u8, oneshot::Sender<()>)>,
 }
@@ -56,8 +56,17 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
         Arc::new(Setting { system: shared.system.clone(), options: profile.options.clone() });
     let engine = Engine::new(profile.clone(), now(shared), shared.random());
     let reporter = Reporter::new(shared, profile.kind);
-    let (turns, running, call, releases) = Default::default();
-    let mut worker = Worker { parts, setting, engine, reporter, turns, running, call, releases };
+    let mut worker = Worker {
+        parts,
+        setting,
+        engine,
+        reporter,
+        turns: JoinSet::new(),
+        running: BTreeMap::new(),
+        call: None,
+        lookup: None,
+        releases: Vec::new(),
+    };
     loop {
         let has_more = worker.step();
         if has_more {
@@ -96,9 +105,13 @@ impl Worker {
             self.start(start);
             started += 1;
         }
+        if let Some(lookup) = self.engine.next_lookup() {
+            let store = self.parts.shared.store.clone();
+            self.lookup = Some(Box::pin(async move { in_time(store.waiting(&lookup)).await }));
+        }
         if let Some(call) = self.engine.next_call() {
             let (store, kind) = (self.parts.shared.store.clone(), self.parts.profile.kind);
-            self.call = Some(Box::pin(async move { perform(&*store, kind, call).await }));
+            self.call = Some(Box::pin(async move { in_time(perform(&*store, kind, call)).await }));
         }
         self.carry_out();
         self.releases.retain(|(shard, _)| self.engine.has(*shard));
@@ -108,14 +121,11 @@ impl Worker {
     /// Waits for the next event, unless there is more to do, and passes it to the engine.
     async fn wait(&mut self, has_more: bool) {
         let wake_at = self.engine.wake_at();
-        let call = async {
-            let Some(call) = &mut self.call else { return pending().await };
-            call.await
-        };
         let (mut result, mut turn) = (None, None);
         tokio::select! {
             biased;
-            called = call => result = Some(called),
+            waiting = outcome(&mut self.lookup) => self.engine.looked_up(waiting),
+            called = outcome(&mut self.call) => result = Some(called),
             Some(ended) = self.turns.join_next() => turn = Some(ended),
             () = self.parts.inbox.changed.notified() => {}
             () = async {}, if has_more => {}
@@ -123,7 +133,6 @@ impl Worker {
         }
         self.engine.tick(now(&self.parts.shared));
         if let Some(result) = result {
-            self.call = None;
             self.engine.called(result);
         }
         // A task fails only if it was cancelled, because a turn catches its panic.
@@ -160,9 +169,11 @@ impl Worker {
     fn carry_out(&mut self) {
         for output in self.engine.outputs() {
             match output {
-                Output::Answer(caller, outcome) => caller(outcome),
+                Output::Answer(caller, outcome) => caller.answer(outcome),
                 Output::Cancel(turn) => {
-                    self.running.remove(&turn).iter().for_each(AbortHandle::abort)
+                    if let Some(task) = self.running.remove(&turn) {
+                        task.abort();
+                    }
                 }
                 Output::Hint(kind, shard) => self.parts.shared.hint(kind, shard),
                 Output::Note(note) => self.reporter.report(note),
@@ -172,17 +183,26 @@ impl Worker {
 }
 
 async fn perform(store: &dyn Store, kind: &'static str, call: Call) -> Result<Reply, StoreError> {
-    let result = async {
-        match call {
-            Call::Claim { shards, stamp } => {
-                store.claim(kind, &shards, stamp).await.map(Reply::Claimed)
-            }
-            Call::Read(read) => store.read(&read).await.map(Reply::Read),
-            Call::Commit(commit) => store.commit(&commit).await.map(|_| Reply::Committed),
+    match call {
+        Call::Claim { shards, stamp } => {
+            store.claim(kind, &shards, stamp).await.map(Reply::Claimed)
         }
-    };
+        Call::Read(read) => store.read(&read).await.map(Reply::Read),
+        Call::Commit(commit) => store.commit(&commit).await.map(|_| Reply::Committed),
+    }
+}
+
+/// Waits for the call in progress, or for ever if there is none.
+async fn outcome<T>(call: &mut Option<Stored<'_, T>>) -> Result<T, StoreError> {
+    let Some(running) = call else { return pending().await };
+    let result = running.await;
+    *call = None;
+    result
+}
+
+async fn in_time<T>(call: impl Future<Output = Result<T, StoreError>>) -> Result<T, StoreError> {
     let late = |_| Err(StoreError::Unknown(format!("no answer within {CALL_TIMEOUT:?}")));
-    timeout(CALL_TIMEOUT, result).await.unwrap_or_else(late)
+    timeout(CALL_TIMEOUT, call).await.unwrap_or_else(late)
 }
 
 fn now(shared: &Shared) -> Now {

@@ -49,7 +49,7 @@ fn large_and_small_tells_of_one_caller_run_once_and_in_order() {
 }
 
 #[test]
-fn an_ask_follows_the_tells_of_its_caller_unless_they_are_stored() {
+fn an_ask_follows_the_tells_of_its_caller() {
     assert_row("an ask after a tell of the same caller", BOTH, async |site| {
         for _ in 0..3 {
             on!(site.subject, it => it.add(SECOND).tell().await.unwrap());

@@ -3,6 +3,7 @@
 
 mod events;
 mod mail;
+mod order;
 mod requests;
 mod states;
 
@@ -15,6 +16,7 @@ use umbel_durable::store::{Commit, Mail, Posted, State, Tables};
 
 use self::events::Events;
 use self::mail::Mailbox;
+use self::order::Order;
 use self::requests::Requests;
 use self::states::Histories;
 use crate::network::Place;
@@ -30,6 +32,7 @@ pub(crate) struct Ledger {
     written: BTreeSet<u64>,
     histories: Histories,
     requests: Requests,
+    order: Order,
     content: Content,
     /// The latest time that each machine has seen. Its clock may have been set back since then.
     latest: BTreeMap<usize, i64>,
@@ -95,7 +98,10 @@ impl Ledger {
     /// Takes a step of a process whose clock shows `now`.
     pub(crate) fn observe(&mut self, (place, now): (Place, i64), kind: &'static str, step: Step) {
         match step {
-            Step::Called(request) => self.called(kind, request),
+            Step::Called(request) => {
+                self.called(kind, request);
+                self.order.called(place, kind, request);
+            }
             Step::Began { turn, cause, state, is_pure, .. } => {
                 let (actor, state) = (Actor::of(kind, cause), state.cloned());
                 if !is_pure {
@@ -127,8 +133,14 @@ impl Ledger {
             Step::Answered { turn } => {
                 let ended = self.ended[&turn].clone();
                 self.answered(&ended, self.written.contains(&turn));
+                self.check_order(&ended);
             }
-            Step::Returned(request, result) => self.returned(kind, request, result),
+            Step::Returned(request, result) => {
+                self.returned(kind, request, result);
+                if result.is_ok() {
+                    self.order.succeeded(place, kind, request);
+                }
+            }
             _ => {}
         }
     }
@@ -142,7 +154,10 @@ impl Ledger {
         let turns = self.turns_of(commit);
         self.write_states(&turns, tables);
         self.write_requests(&turns, commit);
-        turns.iter().for_each(|turn| self.write_mail(turn));
+        for turn in &turns {
+            self.write_mail(turn);
+            self.write_order(turn);
+        }
         self.write_events(&turns, commit);
         self.written.extend(&commit.turns);
         self.has_changed = true;
@@ -156,6 +171,7 @@ impl Ledger {
     pub(crate) fn restore(&mut self, content: Content, tables: &Tables) {
         (self.content, self.has_changed) = (content, true);
         self.histories.restore(tables);
+        self.order.was_restored = true;
     }
 
     /// Returns the violations since the last call, each with the name of its invariant.

@@ -117,6 +117,7 @@ pub(super) fn omitted(mutant: Mutant) -> Option<Safeguard> {
         Mutant::UnknownAsRefused => Safeguard::DoubtStays,
         Mutant::SkipsMissed => Safeguard::FiresLate,
         Mutant::FiresForgotten => Safeguard::DropsForgotten,
+        Mutant::OvertakesTells => Safeguard::FollowsTells,
         Mutant::OnlyHints => Safeguard::Polls,
         Mutant::NeverClaimsAgain => Safeguard::ClaimsAgain,
         _ => return None,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use umbel_durable::store::{
     Backlog, Claimed, Commit, Committed, Deployment, EventRows, Followed, LIST_BYTES, Listing,
-    Read, SHARDS, Snapshot, State, Stored, Sweep, Waiting,
+    Lookup, Read, SHARDS, Snapshot, State, Stored, Sweep, Waiting,
 };
 use umbel_durable::{Store, StoreError, Which};
 
@@ -39,6 +39,15 @@ const FOLLOWED: Sql = Sql::Query(
     WHERE followed <> 0 ORDER BY error IS NULL, kind, name LIMIT $1",
     "SELECT json_array(kind, name, error), cursor FROM umbel_cursor
     WHERE followed <> 0 ORDER BY error IS NULL, kind, name LIMIT $1",
+);
+/// `OFFSET` and `IS TRUE` rule out joins. PostgreSQL uses a range of the index for each shard, and a hash of the ids.
+const WAITING: Sql = Sql::Query(
+    "SELECT m.id::text FROM json_array_elements_text($2::json) s, LATERAL (
+        SELECT id FROM umbel_mail WHERE kind = $1 AND shard = s.value::int AND due = 0 ORDER BY n OFFSET 0) m
+    WHERE (m.id IN (SELECT value::bigint FROM json_array_elements_text($3::json))) IS TRUE",
+    "SELECT CAST(id AS TEXT) FROM umbel_mail
+    WHERE kind = $1 AND shard IN (SELECT value FROM json_each($2)) AND due = 0
+        AND id IN (SELECT value FROM json_each($3))",
 );
 
 impl SqlStore {
@@ -144,6 +153,14 @@ impl Store for SqlStore {
 
     fn mail<'a>(&'a self, listing: &'a Listing) -> Stored<'a, Vec<Waiting>> {
         self.list(MAIL, arguments::of_listing(listing), |row| row.mail().map(|(_, it)| it))
+    }
+
+    fn waiting<'a>(&'a self, Lookup { kind, shards, ids, .. }: &'a Lookup) -> Stored<'a, Vec<i64>> {
+        self.list(
+            WAITING,
+            vec![(*kind).into(), Argument::list(shards), Argument::list(ids)],
+            Row::head,
+        )
     }
 
     fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use super::{Caller, Load};
+use super::Load;
 use crate::probe::Cause;
-use crate::request::Request;
+use crate::request::{Caller, Request};
 use crate::store::{Receipt, State, Waiting};
 
 /// A row that the holder may not have read yet. The inner `None` means that the store has no such row.
@@ -22,6 +22,8 @@ pub(super) struct Actor {
     pub(super) queue: VecDeque<Job>,
     /// The tells, which need no turn of the handler and so do not wait for one.
     pub(super) tells: VecDeque<Job>,
+    /// The asks whose callers have told mail that is not in the queue yet.
+    pub(super) deferred: VecDeque<Job>,
     /// The turn whose handler runs.
     pub(super) running: Option<(u64, Job)>,
     /// The receipts for the ids of its requests, each with the number of those requests.
@@ -47,6 +49,8 @@ pub(super) struct Asked {
     pub(super) request: Request,
     pub(super) until: Instant,
     pub(super) caller: Caller,
+    /// The id of the mail that the ask follows, until a lookup has it.
+    pub(super) unsought: Option<i64>,
 }
 
 impl Actor {
@@ -62,7 +66,30 @@ impl Actor {
         if let Some(id) = job.id() {
             self.receipts.entry(id.clone()).or_default().0 += 1;
         }
+        if job.after().is_some_and(|id| !self.has_mail(id)) {
+            return self.deferred.push_back(job);
+        }
+        let mail = job.mail_id();
         self.line_of(&job).push_back(job);
+        if let Some(id) = mail {
+            self.admit(id);
+        }
+    }
+
+    fn has_mail(&self, id: i64) -> bool {
+        let running = self.running.iter().map(|(_, job)| job);
+        running.chain(&self.queue).any(|job| job.mail_id() == Some(id))
+    }
+
+    /// Queues the asks that follow this mail.
+    pub(super) fn admit(&mut self, id: i64) {
+        let asks = self.take_deferred(id);
+        self.queue.extend(asks);
+    }
+
+    /// Takes the deferred asks that follow this mail.
+    pub(super) fn take_deferred(&mut self, id: i64) -> VecDeque<Job> {
+        extract(&mut self.deferred, |job| job.after() == Some(id))
     }
 
     /// Returns the queue in which a job waits.
@@ -82,7 +109,10 @@ impl Actor {
         }
         match job {
             Job::Request(asked) => self.requests.remove(&asked.request.message),
-            Job::Mail(_) => self.letters -= 1,
+            Job::Mail(waiting) => {
+                self.letters -= 1;
+                self.admit(waiting.mail.id);
+            }
         }
         matches!(job, Job::Mail(_)) && self.letters == 0
     }
@@ -105,17 +135,10 @@ impl Actor {
         self.receipts.iter().filter(|(_, (_, receipt))| receipt.is_none()).map(|(id, _)| id)
     }
 
-    /// Takes the waiting jobs for which `leaves` is true out of both queues.
+    /// Takes the waiting jobs for which `leaves` is true out of all queues.
     pub(super) fn extract(&mut self, mut leaves: impl FnMut(&Job) -> bool) -> Vec<Job> {
-        let mut left = Vec::new();
-        for line in [&mut self.queue, &mut self.tells] {
-            if line.iter().any(&mut leaves) {
-                let (gone, kept): (VecDeque<_>, _) = line.drain(..).partition(&mut leaves);
-                *line = kept;
-                left.extend(gone);
-            }
-        }
-        left
+        let lines = [&mut self.queue, &mut self.tells, &mut self.deferred];
+        lines.into_iter().flat_map(|line| extract(line, &mut leaves)).collect()
     }
 }
 
@@ -134,6 +157,25 @@ impl Job {
         }
     }
 
+    /// Returns the id of the mail that an ask follows.
+    pub(super) fn after(&self) -> Option<i64> {
+        match self {
+            Self::Request(asked) => asked.request.after,
+            Self::Mail(_) => None,
+        }
+    }
+
+    fn mail_id(&self) -> Option<i64> {
+        match self {
+            Self::Request(_) => None,
+            Self::Mail(waiting) => Some(waiting.mail.id),
+        }
+    }
+
+    pub(super) fn is_cancelled(&self) -> bool {
+        matches!(self, Self::Request(asked) if asked.caller.is_cancelled())
+    }
+
     pub(super) fn is_tell(&self) -> bool {
         matches!(self, Self::Request(asked) if asked.request.is_tell)
     }
@@ -144,4 +186,14 @@ impl Job {
             Self::Mail(waiting) => Cause::Mail(&waiting.mail),
         }
     }
+}
+
+/// Takes the jobs for which `leaves` is true out of a queue.
+fn extract(line: &mut VecDeque<Job>, mut leaves: impl FnMut(&Job) -> bool) -> VecDeque<Job> {
+    if !line.iter().any(&mut leaves) {
+        return VecDeque::new();
+    }
+    let (left, kept) = line.drain(..).partition(leaves);
+    *line = kept;
+    left
 }

@@ -43,7 +43,7 @@ pub(crate) enum Reply {
 pub(super) struct Flight {
     /// The call in progress, or the commit that is sent again after a pause.
     call: Option<Call>,
-    is_sent: bool,
+    pub(super) is_sent: bool,
     /// The turns that end with that call.
     pub(super) batch: Vec<Done>,
     /// True if an earlier try of the commit has an unknown outcome, and so may still take effect.

@@ -9,7 +9,7 @@ use crate::DurableError::{self, IdReused};
 use crate::letter::plain;
 use crate::limits::millis;
 use crate::probe::{Safeguard, Step};
-use crate::request::{Outcome, Request};
+use crate::request::{Outcome, Position, Request};
 use crate::store::{Mail, NEVER, Posted, Receipt, State, shard_of};
 use crate::when::next_tick;
 
@@ -129,7 +129,10 @@ impl Engine {
                 let (id, sent) = (self.draw().cast_signed(), self.now.wall);
                 let mail = Mail { id, sent, ..plain(key.clone(), message.clone()) };
                 done.effects.mail.push(Posted { kind: self.profile.kind, mail });
-                done.answer("null".into());
+                self.told += 1;
+                let version = self.shards[usize::from(done.shard)].version;
+                let position = Position { version, number: self.told, id };
+                done.answer(serde_json::to_string(&position).expect("numbers are JSON").into());
             }
         }
         self.queue_up(done);
@@ -216,7 +219,8 @@ impl Engine {
     /// Plants the bug of an answer that does not wait for the store.
     fn answer_early(&mut self, done: &mut Done) {
         if let Job::Request(asked) = &mut done.job {
-            let caller = std::mem::replace(&mut asked.caller, Box::new(drop));
+            let nobody = super::Caller::Local(tokio::sync::oneshot::channel().0);
+            let caller = std::mem::replace(&mut asked.caller, nobody);
             self.observe(Step::Answered { turn: done.turn });
             self.outputs.push(super::Output::Answer(caller, done.outcome.clone()));
         }

@@ -6,13 +6,19 @@ use tokio::time::Instant;
 
 use super::actor::{Asked, Job};
 use super::shard::MOVING;
-use super::{Caller, Engine, Output};
-use crate::request::{Outcome, Request};
+use super::{Engine, Output};
+use crate::request::{Caller, Outcome, Request};
 use crate::store::{shard_of, shards};
 
 /// Maximum number and length of the requests of one actor, so that a slow actor leaves room for the others.
 const ACTOR_REQUESTS_MAX: usize = 1024;
 const ACTOR_BYTES_MAX: usize = 8 << 20;
+
+/// Maximum number of the deferred asks of one actor. They wait for a backlog, which other requests pass.
+const DEFERRED_MAX: usize = ACTOR_REQUESTS_MAX / 2;
+
+const BEHIND_TELLS: &str = "the actor was busy until the deadline, and an ask follows the earlier tells of \
+                            its caller: give it more time, or ask from another task";
 
 /// Minimum time between two searches for expired requests.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -20,25 +26,30 @@ const EXPIRY_INTERVAL: Duration = Duration::from_millis(20);
 impl Engine {
     /// Takes a request. Unless its turn has begun by `until`, its caller then learns that it is not handled.
     pub(crate) fn request(&mut self, request: Request, until: Instant, caller: Caller) {
-        if let Some(why) = self.refusal(&request.key) {
+        if let Some(why) = self.refusal(&request) {
             return self.outputs.push(Output::Answer(caller, Outcome::Later(why.into())));
         }
         let key = request.key.clone();
         self.requests.add(&request.message);
         self.watch(until);
-        self.activate(&key).push(Job::Request(Asked { request, until, caller }));
+        let unsought = request.after;
+        self.shards[usize::from(shard_of(&key))].wants_lookup |= unsought.is_some();
+        self.activate(&key).push(Job::Request(Asked { request, until, caller, unsought }));
         self.advance(&key);
     }
 
-    fn refusal(&self, key: &str) -> Option<&'static str> {
+    fn refusal(&self, Request { key, after, .. }: &Request) -> Option<&'static str> {
         let shard = &self.shards[usize::from(shard_of(key))];
-        let load = shard.actors.get(key).map(|actor| &actor.requests);
+        let actor = shard.actors.get(key);
+        let load = actor.map(|actor| &actor.requests);
         if !shard.is_open() {
             Some(MOVING)
         } else if load
             .is_some_and(|it| it.count >= ACTOR_REQUESTS_MAX || it.bytes >= ACTOR_BYTES_MAX)
         {
             Some("too many requests wait for the actor")
+        } else if after.is_some() && actor.is_some_and(|it| it.deferred.len() >= DEFERRED_MAX) {
+            Some(BEHIND_TELLS)
         } else {
             self.requests.is_full().then_some("too many requests wait on the actor's node")
         }
@@ -53,6 +64,10 @@ impl Engine {
     pub(super) fn expire(&mut self) {
         let (now, mut next) = (self.now.instant, None::<Instant>);
         for number in shards() {
+            if self.flight.outage.is_none() && self.shards[usize::from(number)].held.is_some() {
+                let is_behind = |job: &Job| matches!(job, Job::Request(it) if it.request.after.is_some() && it.until <= now);
+                self.dismiss(number, is_behind, &Outcome::Later(BEHIND_TELLS.into()));
+            }
             let why = match (&self.flight.outage, &self.shards[usize::from(number)].held) {
                 (Some(why), _) => why,
                 (None, None) => "the holder has not claimed the actor in time",

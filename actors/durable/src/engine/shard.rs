@@ -35,6 +35,8 @@ pub(super) struct Shard {
     pub(super) version: i64,
     pub(super) actors: BTreeMap<Arc<str>, Actor>,
     pub(super) wants_mail: bool,
+    /// True if an ask was deferred since the last lookup began.
+    pub(super) wants_lookup: bool,
     pub(super) next_due: Option<i64>,
 }
 
@@ -117,7 +119,7 @@ impl Engine {
                 self.cancel(turn);
                 self.finish(job, Outcome::Failed(Unavailable(why.into())));
             }
-            for job in actor.queue.into_iter().chain(actor.tells) {
+            for job in actor.queue.into_iter().chain(actor.tells).chain(actor.deferred) {
                 self.finish(job, Outcome::Later(why.into()));
             }
         }

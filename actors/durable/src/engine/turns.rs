@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::Engine;
 use super::actor::{Actor, Job};
 use crate::probe::{Safeguard, Step};
+use crate::request::Outcome;
 use crate::store::{State, shard_of};
 
 /// The length of the ended turns from which no further one starts until they are committed.
@@ -40,6 +41,11 @@ impl Engine {
             if can_start(actor, runs_ahead)
                 && let Some(job) = actor.queue.pop_front()
             {
+                if job.is_cancelled() {
+                    self.settle(job, Outcome::Later("the caller has cancelled the ask".into()));
+                    self.advance(&key);
+                    continue;
+                }
                 let state = actor.state.clone().flatten();
                 let start = self.start(turn, &job, state);
                 self.activate(&key).running = Some((turn, job));
@@ -114,6 +120,8 @@ fn take_without_turn(actor: &mut Actor) -> Option<Job> {
     if actor.tells.front().is_some_and(is_free) {
         return actor.tells.pop_front();
     }
-    actor.receipt(actor.queue.front()?)??;
+    // An answer shows its caller that the earlier tells have had their turns, and one of those may still run.
+    let ask = actor.queue.front().filter(|it| it.after().is_none() || actor.running.is_none())?;
+    actor.receipt(ask)??;
     actor.queue.pop_front()
 }

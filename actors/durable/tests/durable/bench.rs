@@ -155,7 +155,7 @@ impl Store for Bench {
     }
 
     fn mail<'a>(&'a self, listing: &'a Listing) -> Stored<'a, Vec<Waiting>> {
-        self.memory.mail(listing)
+        self.call(|| self.memory.mail(listing))
     }
 
     fn retry<'a>(&'a self, kind: &'a str, which: Which, now: i64) -> Stored<'a, u64> {

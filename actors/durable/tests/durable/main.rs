@@ -5,6 +5,7 @@ mod bounds;
 mod failures;
 mod mail;
 mod methods;
+mod order;
 mod reading;
 mod reminders;
 mod script;

@@ -23,6 +23,10 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// Pause after a declaration that has failed for this node's database.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
 
+/// The words by which an older node refuses [`ToShard::RequestAfter`]. `Undecodable` alone could also be
+/// about the answer, and a repetition would then run the turn twice.
+const LACKS_REQUEST_AFTER: &str = "integer `2`, expected variant index 0 <= i < 2";
+
 /// The form in which an `Ownership` is a [`Home`] of durable actors.
 #[derive(Debug)]
 #[non_exhaustive]
@@ -142,9 +146,19 @@ impl Cluster for Nodes {
             };
             let (key, left) =
                 (self.keys.of(shard_of(&request.key)), within.saturating_sub(began.elapsed()));
-            match shards.ask_within(left, key, |reply| ToShard::Request(request, left, reply)).await
-            {
+            let message = |reply| match request.after {
+                Some(id) => ToShard::RequestAfter(id, request.clone(), left, reply),
+                None => ToShard::Request(request.clone(), left, reply),
+            };
+            match shards.ask_within(left, key, message).await {
                 Ok(outcome) => outcome,
+                // The shard has moved to an older node since the tell, and that node keeps no order.
+                Err(AskError::Undecodable(why))
+                    if request.after.is_some() && why.contains(LACKS_REQUEST_AFTER) =>
+                {
+                    let left = within.saturating_sub(began.elapsed());
+                    self.send(kind, Request { after: None, ..request }, left).await
+                }
                 // These errors name the time of this attempt, which is not the caller's deadline.
                 Err(AskError::TimedOut(_)) => {
                     Outcome::Failed(DurableError::Unknown("no answer before the deadline".into()))

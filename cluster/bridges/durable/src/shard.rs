@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use umbel_actors::simple::ActorResult;
 use umbel_actors::{Message, Reply};
-use umbel_durable::__private::{Inbox, Outcome, Request, Tenure};
+use umbel_durable::__private::{Caller, Inbox, Outcome, Request, Tenure};
 use umbel_durable::store::{SHARDS, shards};
 use umbel_ownership::__private::shard_of;
 use umbel_ownership::entities::{AsyncEntity, EntityError, Parting};
@@ -21,6 +21,9 @@ pub(crate) enum ToShard {
     /// A request, with the time for which its caller waits.
     Request(Request, Duration, Reply<Outcome>),
     Hint,
+    /// An ask that follows the mail of this id. Only a holder that knows this variant reports such ids.
+    #[message(since = "ordered asks")]
+    RequestAfter(i64, Request, Duration, Reply<Outcome>),
 }
 
 /// The keys of the entities. Each is alone in the entities' shard of the same number, so the cluster
@@ -67,11 +70,14 @@ impl AsyncEntity for Shard {
         context: &mut EntityContext<'_, Self>,
     ) -> ActorResult {
         let (inbox, _) = context.resources();
+        let submit = |request, within, reply: Reply<Outcome>| {
+            inbox.submit(request, reply.remaining().unwrap_or(within), Caller::Remote(reply));
+        };
         match message {
             ToShard::Hint => inbox.hint(self.0.shard()),
-            ToShard::Request(request, within, reply) => {
-                let within = reply.remaining().unwrap_or(within);
-                inbox.submit(request, within, Box::new(|outcome| reply.send(outcome)));
+            ToShard::Request(request, within, reply) => submit(request, within, reply),
+            ToShard::RequestAfter(id, request, within, reply) => {
+                submit(Request { after: Some(id), ..request }, within, reply);
             }
         }
         Ok(())

@@ -148,7 +148,12 @@ where
     match chance.below(10) {
         0..3 => _ = actors.ask(key, first).await,
         3 => _ = tokio::join!(actors.ask(key, first), actors.ask(key, second)),
-        4 => _ = actors.tell(key, first).await,
+        4 => {
+            let _ = actors.tell(key, first).await;
+            if chance.one_in(2) {
+                let _ = actors.ask(key, second).await;
+            }
+        }
         5 => {
             _ = tokio::join!(actors.tell_once(key, &id, first), actors.tell_once(key, &id, second))
         }

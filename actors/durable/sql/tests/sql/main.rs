@@ -21,6 +21,7 @@ mod account;
 mod calls;
 mod dice;
 mod formats;
+mod lookups;
 mod model;
 mod opening;
 mod outages;

@@ -8,8 +8,10 @@ use tokio::time::{Instant, sleep};
 use umbel::actors::Clock;
 use umbel::cluster::{Identity, MemoryNetwork};
 use umbel::durable::{Actors, Durables, MemoryStore, Turn, When};
-use umbel::ownership::Ownership;
-use umbel::{Node, System};
+use umbel::ownership::entities::{AsyncEntity, EntityError};
+use umbel::ownership::{EntityContext, EntityOptions, Ownership};
+use umbel::{ActorResult, Message, Node, Reply, System};
+use umbel_durable::__private::Outcome;
 
 const SECOND: Duration = Duration::from_secs(1);
 const KEYS: u64 = 100;
@@ -59,6 +61,7 @@ impl Clock for Paused {
 
 struct Member {
     node: Node,
+    owned: Ownership,
     durables: Durables,
 }
 
@@ -81,7 +84,7 @@ impl Cluster {
         let node = node.system(System::builder(name).clock(self.2.clone()).start());
         let node = node.start().await.unwrap();
         let owned = Ownership::start(&node).await.unwrap();
-        Member { durables: Durables::start(&owned, self.1.clone()).await.unwrap(), node }
+        Member { durables: Durables::start(&owned, self.1.clone()).await.unwrap(), owned, node }
     }
 }
 
@@ -148,4 +151,66 @@ async fn a_request_to_a_kind_that_no_node_runs_fails_with_that_reason() {
     let (_cluster, [first, ..], _) = Cluster::start().await;
     let why = first.durables.actors::<Relay>().get("a").pass().within(SECOND).await.unwrap_err();
     assert!(why.was_not_handled() && why.to_string().contains("no node runs"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ask_follows_the_tells_of_its_caller_over_a_move_and_over_a_crash() {
+    for crashes in [false, true] {
+        let (_cluster, [.., ending], counters) = Cluster::start().await;
+        let key = all(&counters).await.iter().position(|it| it.1 == "d").unwrap().to_string();
+        for _ in 0..40 {
+            counters.get(&key).add(SECOND / 4).tell().await.unwrap();
+        }
+        let end = async {
+            sleep(SECOND).await;
+            if crashes {
+                ending.node.system().shutdown(Duration::ZERO).await;
+            } else {
+                ending.node.leave(30 * SECOND).await;
+            }
+        };
+        let ask = async { counters.get(&key).get().once("id").within(60 * SECOND).await };
+        assert_eq!(tokio::join!(ask, end).0, Ok((40, "c".into())));
+    }
+}
+
+/// A holder with the messages of 0ac809c. It answers a tell as the newer holder before it would have.
+struct OlderShard;
+
+#[derive(Message, Serialize, Deserialize)]
+#[message(remote, name = "umbel.Durable")]
+enum ToShard {
+    Request(Request, Duration, Reply<Outcome>),
+    Hint,
+}
+
+type Request = (String, String, bool, Option<(String, i64)>, u64);
+
+impl AsyncEntity for OlderShard {
+    type Key = u16;
+    type Message = ToShard;
+    type Resources = ();
+
+    async fn start(_: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
+        Ok(Self)
+    }
+
+    async fn handle(&mut self, message: ToShard, _: &mut EntityContext<'_, Self>) -> ActorResult {
+        if let ToShard::Request((_, _, is_tell, ..), _, reply) = message {
+            let answer =
+                if is_tell { r#"{"version":1,"number":1,"id":7}"# } else { r#"{"Ok":null}"# };
+            reply.send(Outcome::Answered(answer.into()));
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ask_after_a_tell_is_answered_if_its_shard_has_moved_to_an_older_node() {
+    let (_cluster, [caller, older, ..], _) = Cluster::start().await;
+    let options = EntityOptions::new().shards(64);
+    older.owned.entities_with::<OlderShard>("durable/Relay", options).await.unwrap();
+    let relay = caller.durables.actors::<Relay>().get("a");
+    relay.pass().tell().await.unwrap();
+    assert_eq!(relay.pass().await, Ok(()));
 }
