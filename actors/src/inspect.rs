@@ -1,6 +1,7 @@
-//! Readings of a system, for the observer of a node. They never contain messages or states.
+//! Readings of a system, for the observer of a node. They contain no states, and no messages but stored dead letters.
 
 mod census;
+pub mod durable;
 mod running;
 
 use std::any::Any;
@@ -28,6 +29,11 @@ pub trait View: Send + Sync {
 
     /// Reloads the subject of a row. Returns `None` if this view has nothing to reload by that name.
     fn reload(self: Arc<Self>, _name: &str) -> Option<BoxFuture<'static, Result<(), String>>> {
+        None
+    }
+
+    /// Returns this view as that of durable actors, if it is one.
+    fn durable(self: Arc<Self>) -> Option<Arc<dyn durable::DurableView>> {
         None
     }
 

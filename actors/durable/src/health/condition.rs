@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use serde::Serialize;
 use tokio::time::Instant;
+use umbel_actors::__private::inspect::durable::{KindReading, Lag, Reading};
 
 use super::failing::Failing;
-use super::lag::Lag;
 use crate::limits::millis;
 use crate::store::Backlog;
 
@@ -68,31 +67,6 @@ struct Surveyed {
     projections: Vec<Lag>,
 }
 
-/// The conditions at one moment. `umbel-observe` reads it by the names of its fields.
-#[derive(Serialize)]
-pub(super) struct Reading {
-    /// The cause of the oldest outage.
-    outage: Option<String>,
-    pub(super) outage_ms: u64,
-    surveyed_ms_ago: Option<u64>,
-    pub(super) kinds: Vec<KindReading>,
-}
-
-#[derive(Default, Serialize)]
-pub(super) struct KindReading {
-    pub(super) name: String,
-    pub(super) dead: u64,
-    pub(super) late_ms: u64,
-    runs: bool,
-    turn_within_ms: u64,
-    pub(super) shards: u64,
-    contested: u64,
-    lost_commits: u64,
-    failing: u64,
-    failure: Option<String>,
-    pub(super) projections: Vec<Lag>,
-}
-
 impl Kind {
     pub(super) fn fenced(&mut self, shard: u8, now: Instant) {
         let before = self.claims.get(&shard).filter(|(last, _)| now - *last < CLAIMS_GAP);
@@ -115,11 +89,7 @@ impl Kind {
 
 impl Conditions {
     /// Records the result of a survey that began at an instant, and at that time of the wall clock.
-    pub(super) fn surveyed(
-        &mut self,
-        (began, wall): (Instant, i64),
-        result: Result<Survey, String>,
-    ) {
+    pub(super) fn surveyed(&mut self, began: Instant, wall: i64, result: Result<Survey, String>) {
         let mail = |Backlog { kind, dead, due_since }| {
             let late_ms = due_since.map_or(0, |since| wall.saturating_sub(since).max(0));
             (kind, Surveyed { dead, late_ms: late_ms.unsigned_abs(), projections: Vec::new() })
@@ -127,8 +97,8 @@ impl Conditions {
         match result {
             Ok((backlogs, lags)) => {
                 for kind in self.kinds.values_mut() {
-                    let patience = millis(kind.turn_within.saturating_add(ATTEMPT_WITHIN));
-                    kind.failing.expire(wall.saturating_sub(patience));
+                    let within = millis(kind.turn_within.saturating_add(ATTEMPT_WITHIN));
+                    kind.failing.expire(wall.saturating_sub(within));
                 }
                 let mut kinds = BTreeMap::from_iter(backlogs.into_iter().take(KINDS_MAX).map(mail));
                 for (kind, lag) in lags {

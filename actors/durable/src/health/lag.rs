@@ -1,6 +1,6 @@
 //! The distance between the projections in a store and their events.
 
-use serde::Serialize;
+use umbel_actors::__private::inspect::durable::Lag;
 
 use crate::events::{Cursor, EventsError};
 use crate::limits::reason;
@@ -8,18 +8,6 @@ use crate::store::{Followed, Store, StoreError};
 
 /// Maximum number of projections in a survey. Each costs a call of the store.
 const PROJECTIONS_MAX: usize = 100;
-
-/// The condition of a projection. `umbel-observe` reads it by the names of its fields.
-#[derive(Clone, Default, Serialize)]
-pub(super) struct Lag {
-    pub(super) name: String,
-    /// The number of events that it has not applied.
-    behind: u64,
-    /// The age of the oldest of them.
-    pub(super) late_ms: u64,
-    /// The reason why it has stopped.
-    pub(super) error: Option<String>,
-}
 
 /// Returns each followed projection with its kind. The store decides, so a follower that has died counts too.
 pub(super) async fn measure(store: &dyn Store, now: i64) -> Result<Vec<(String, Lag)>, StoreError> {

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use metrics::gauge;
 use tokio::time::{Instant, timeout};
+use umbel_actors::__private::inspect::durable::Reading;
 use umbel_actors::System;
 
-use super::condition::Reading;
 use super::{Health, lag};
 use crate::limits::millis;
 use crate::shared::Shared;
@@ -37,7 +37,7 @@ pub(super) async fn run(system: System, health: Arc<Health>, shared: Weak<Shared
             let survey =
                 async { Ok((store.survey(wall).await?, lag::measure(store, wall).await?)) };
             let result = bounded(READ_WITHIN, Box::pin(survey)).await;
-            health.conditions.lock().surveyed((began, wall), result.map_err(|it| it.to_string()));
+            health.conditions.lock().surveyed(began, wall, result.map_err(|it| it.to_string()));
             (pause, exported) = (INTERVAL, export(&read(&shared), &exported));
         }
     };

@@ -4,8 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use umbel_actors::__private::inspect::durable::{DurableView, Letter, Page, Reading};
 use umbel_actors::__private::inspect::{View, ViewRow};
 
 use super::survey::{READ_WITHIN, bounded, read};
@@ -19,58 +18,35 @@ const CHANGE_WITHIN: Duration = Duration::from_secs(25);
 /// The number of dead letters on a page.
 const PAGE: usize = 20;
 
-#[derive(Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Request {
-    /// Answers with the conditions, without waiting.
-    Read,
-    /// Answers with a page of dead letters, and with the beginning of each message.
-    List {
-        kind: String,
-        page: String,
-        message_bytes_max: usize,
-    },
-    /// Answers with the number of the dead letters that were retried. No id means all.
-    Retry {
-        kind: String,
-        id: Option<i64>,
-    },
-    Discard {
-        kind: String,
-        id: Option<i64>,
-    },
-}
-
 impl View for Shared {
     /// Passes no rows. The observer merges the readings of all nodes into one row for each kind.
     fn rows(&self, _: &mut dyn FnMut(ViewRow)) {}
 
-    fn request(self: Arc<Self>, json: &str) -> Option<BoxFuture<'static, Result<String, String>>> {
-        let request = serde_json::from_str(json).ok()?;
-        Some(Box::pin(async move { Ok(answer(&self, request).await?.to_string()) }))
+    fn durable(self: Arc<Self>) -> Option<Arc<dyn DurableView>> {
+        Some(self)
     }
 }
 
-async fn answer(shared: &Shared, request: Request) -> Result<Value, String> {
-    let which = |id: Option<i64>| id.map_or(Which::All, Which::One);
-    match request {
-        Request::Read => Ok(json!(read(shared))),
-        Request::List { kind, page, message_bytes_max } => {
-            let listing = Listing { kind, only_dead: true, after: place(&page)?, limit: PAGE };
-            let listed = bounded(READ_WITHIN, Box::pin(list(shared, listing))).await;
-            let (letters, next) = listed.map_err(|why| why.to_string())?;
-            Ok(json!({
-                "letters": Value::from_iter(letters.iter().map(|it| letter(it, message_bytes_max))),
-                "next_page": next.map(|it| format!("{}.{}", it.shard, it.n)),
-            }))
-        }
-        Request::Retry { kind, id } => {
-            let now = millis(shared.system.clock().now());
-            change(shared, shared.store.retry(&kind, which(id), now)).await
-        }
-        Request::Discard { kind, id } => {
-            change(shared, shared.store.discard(&kind, which(id))).await
-        }
+impl DurableView for Shared {
+    fn read(&self) -> Reading {
+        read(self)
+    }
+
+    fn dead<'a>(&'a self, kind: &'a str, page: &'a str) -> BoxFuture<'a, Result<Page, String>> {
+        Box::pin(async move {
+            let listing =
+                Listing { kind: kind.into(), only_dead: true, after: place(page)?, limit: PAGE };
+            bounded(READ_WITHIN, Box::pin(list(self, listing))).await.map_err(|why| why.to_string())
+        })
+    }
+
+    fn retry<'a>(&'a self, kind: &'a str, id: Option<i64>) -> BoxFuture<'a, Result<u64, String>> {
+        let now = millis(self.system.clock().now());
+        Box::pin(change(self, self.store.retry(kind, id.map_or(Which::All, Which::One), now)))
+    }
+
+    fn discard<'a>(&'a self, kind: &'a str, id: Option<i64>) -> BoxFuture<'a, Result<u64, String>> {
+        Box::pin(change(self, self.store.discard(kind, id.map_or(Which::All, Which::One))))
     }
 }
 
@@ -87,35 +63,32 @@ fn place(page: &str) -> Result<Option<Place>, String> {
     }
 }
 
-/// Returns a page, and its last place if more follows. A page of large messages is short, but not the last.
-async fn list(
-    shared: &Shared,
-    listing: Listing,
-) -> Result<(Vec<Waiting>, Option<Place>), StoreError> {
+/// Returns a page. A page of large messages is short, but not the last.
+async fn list(shared: &Shared, listing: Listing) -> Result<Page, StoreError> {
     let letters = shared.store.mail(&listing).await?;
     let after = letters.last().map(Waiting::place);
     let rest = Listing { after, limit: 1, ..listing };
     let has_more = after.is_some() && !shared.store.mail(&rest).await?.is_empty();
-    Ok((letters, after.filter(|_| has_more)))
+    let next_page = after.filter(|_| has_more).map(|it| format!("{}.{}", it.shard, it.n));
+    Ok(Page { letters: letters.into_iter().map(letter).collect(), next_page })
 }
 
-fn letter(Waiting { mail, .. }: &Waiting, message_bytes_max: usize) -> Value {
-    json!({
-        "id": mail.id,
-        "key": &*mail.key,
-        "reminder": mail.name.as_deref(),
-        "sent": mail.sent.max(0),
-        "attempts": mail.attempts,
-        "error": mail.error.as_deref().unwrap_or_default(),
-        "message": mail.message[..mail.message.floor_char_boundary(message_bytes_max)],
-        "message_bytes": mail.message.len(),
-    })
+fn letter(Waiting { mail, .. }: Waiting) -> Letter {
+    Letter {
+        id: mail.id,
+        key: mail.key,
+        reminder: mail.name,
+        sent: mail.sent.max(0).unsigned_abs(),
+        attempts: mail.attempts.into(),
+        error: mail.error.unwrap_or_default(),
+        message: mail.message,
+    }
 }
 
-async fn change(shared: &Shared, call: Stored<'_, u64>) -> Result<Value, String> {
+async fn change(shared: &Shared, call: Stored<'_, u64>) -> Result<u64, String> {
     let result = bounded(CHANGE_WITHIN, call).await;
     shared.health.changed.notify_one();
-    result.map(Value::from).map_err(|why| match why {
+    result.map_err(|why| match why {
         StoreError::Unknown(_) | StoreError::Malformed(_) => {
             format!("the change may still take effect, because {why}")
         }

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
-use serde_json::json;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 use umbel_actors::__private::inspect::View;
 
-use crate::durable::ask;
 use crate::observed::Peering;
 use crate::observer::Observer;
 use crate::options::Permission;
@@ -76,6 +76,19 @@ fn shown(approval: OpenApproval, node: &str) -> OpenApproval {
         is_cut,
         ..approval
     }
+}
+
+/// Passes a request to a part of the program.
+fn ask<T: DeserializeOwned>(
+    view: Arc<dyn View>,
+    request: &Value,
+) -> BoxFuture<'static, Result<T, String>> {
+    let answer = view.request(&request.to_string());
+    Box::pin(async move {
+        let answer = answer.ok_or("the program does not know this request")?.await?;
+        serde_json::from_str(&answer)
+            .map_err(|why| format!("the program's answer is unreadable: {why}"))
+    })
 }
 
 impl Observer {

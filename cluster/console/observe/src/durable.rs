@@ -1,6 +1,4 @@
 //! Durable actors: the readings of this node, and the requests for dead letters.
-//!
-//! `umbel-durable` has the other end of the JSON here. Both ends are in one process, so it has no version.
 
 mod remedy;
 #[cfg(test)]
@@ -9,12 +7,8 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join};
-use serde::Deserialize;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
-use umbel_actors::__private::inspect::View;
+use futures_util::future::join;
+use umbel_actors::__private::inspect::durable::{DurableView, Lag, Letter, Page, Reading};
 
 pub(crate) use self::remedy::Remedy;
 use crate::collect::sort;
@@ -32,48 +26,6 @@ const LETTER_TEXT_BYTES_MAX: usize = 1024;
 
 /// Time in which a peer lists dead letters. It waits for its database for 10 s.
 const LIST_WITHIN: Duration = Duration::from_secs(11);
-
-/// The condition of one `Durables` of this node.
-#[derive(Deserialize)]
-struct Reading {
-    outage: Option<String>,
-    outage_ms: u64,
-    surveyed_ms_ago: Option<u64>,
-    kinds: Vec<KindReading>,
-}
-
-#[derive(Deserialize)]
-struct KindReading {
-    name: String,
-    dead: u64,
-    late_ms: u64,
-    runs: bool,
-    turn_within_ms: u64,
-    shards: u64,
-    contested: u64,
-    lost_commits: u64,
-    failing: u64,
-    failure: Option<String>,
-    projections: Vec<Projection>,
-}
-
-#[derive(Deserialize)]
-struct Page {
-    letters: Vec<Letter>,
-    next_page: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Letter {
-    id: i64,
-    key: String,
-    reminder: Option<String>,
-    sent: u64,
-    attempts: u64,
-    error: String,
-    message: String,
-    message_bytes: u64,
-}
 
 /// Makes one row of the rows of all nodes on a kind. Kinds that need attention come first.
 pub(crate) fn merge(kinds: &mut Vec<DurableKind>) {
@@ -94,73 +46,55 @@ fn choose<'a>(kind: &'a DurableKind, allows: &dyn Fn(&str) -> bool) -> Option<&'
     best.map(|it| it.node.as_str())
 }
 
-/// Passes a request to a part of the program.
-pub(crate) fn ask<T: DeserializeOwned>(
-    view: Arc<dyn View>,
-    request: &Value,
-) -> BoxFuture<'static, Result<T, String>> {
-    let answer = view.request(&request.to_string());
-    Box::pin(async move {
-        let answer = answer.ok_or("the program does not know this request")?.await?;
-        serde_json::from_str(&answer)
-            .map_err(|why| format!("the program's answer is unreadable: {why}"))
+fn rows(reading: &Reading, me: &str) -> impl Iterator<Item = DurableKind> {
+    reading.kinds.iter().map(move |it| DurableKind {
+        name: clean(&it.name),
+        dead: it.dead,
+        late_ms: it.late_ms,
+        surveyed_ms_ago: reading.surveyed_ms_ago,
+        turn_within_ms: it.turn_within_ms,
+        nodes: vec![DurableNode {
+            node: me.to_owned(),
+            runs: it.runs,
+            shards: it.shards,
+            contested: it.contested,
+            lost_commits: it.lost_commits,
+            failing: it.failing,
+            failure: it.failure.as_deref().map(clean),
+            outage_ms: reading.outage.as_ref().map(|_| reading.outage_ms),
+        }],
+        projections: it.projections.iter().map(projection).collect(),
     })
 }
 
-impl Reading {
-    fn rows(&self, me: &str) -> impl Iterator<Item = DurableKind> {
-        self.kinds.iter().map(move |it| DurableKind {
-            name: clean(&it.name),
-            dead: it.dead,
-            late_ms: it.late_ms,
-            surveyed_ms_ago: self.surveyed_ms_ago,
-            turn_within_ms: it.turn_within_ms,
-            nodes: vec![DurableNode {
-                node: me.to_owned(),
-                runs: it.runs,
-                shards: it.shards,
-                contested: it.contested,
-                lost_commits: it.lost_commits,
-                failing: it.failing,
-                failure: it.failure.as_deref().map(clean),
-                outage_ms: self.outage.as_ref().map(|_| self.outage_ms),
-            }],
-            projections: it.projections.iter().map(shown).collect(),
-        })
-    }
+fn projection(lag: &Lag) -> Projection {
+    let error = lag.error.as_deref().map(clean);
+    Projection { name: clean(&lag.name), behind: lag.behind, late_ms: lag.late_ms, error }
 }
 
-fn shown(projection: &Projection) -> Projection {
-    let (name, error) = (clean(&projection.name), projection.error.as_deref().map(clean));
-    Projection { name, error, ..*projection }
-}
-
-impl Letter {
-    fn shown(self, has_message: bool) -> StoredLetter {
-        StoredLetter {
-            id: self.id.to_string(),
-            key: clean_within(&self.key, LETTER_TEXT_BYTES_MAX / 2),
-            reminder: self.reminder.as_deref().map(clean),
-            sent: Time(self.sent),
-            attempts: self.attempts,
-            error: clean_within(&self.error, LETTER_TEXT_BYTES_MAX),
-            message: has_message.then(|| clean_within(&self.message, LETTER_TEXT_BYTES_MAX)),
-            message_bytes: self.message_bytes,
-        }
+fn shown(letter: &Letter, has_message: bool) -> StoredLetter {
+    StoredLetter {
+        id: letter.id.to_string(),
+        key: clean_within(&letter.key, LETTER_TEXT_BYTES_MAX / 2),
+        reminder: letter.reminder.as_deref().map(clean),
+        sent: Time(letter.sent),
+        attempts: letter.attempts,
+        error: clean_within(&letter.error, LETTER_TEXT_BYTES_MAX),
+        message: has_message.then(|| clean_within(&letter.message, LETTER_TEXT_BYTES_MAX)),
+        message_bytes: letter.message.len() as u64,
     }
 }
 
 impl Observer {
-    fn durable_readings(&self) -> impl Iterator<Item = (Arc<dyn View>, Reading)> + use<> {
-        let views = self.system.views().into_iter().filter(|(name, _)| *name == "durable");
-        views.filter_map(|(_, view)| {
-            let reading = ask(view.clone(), &json!("read")).now_or_never()?.ok()?;
-            Some((view, reading))
+    fn durable_readings(&self) -> impl Iterator<Item = (Arc<dyn DurableView>, Reading)> + use<> {
+        self.system.views().into_iter().filter_map(|(_, view)| view.durable()).map(|view| {
+            let reading = view.read();
+            (view, reading)
         })
     }
 
     /// Returns the view that knows a kind, and the kind's name in the database.
-    fn durable_view(&self, shown: &str) -> Result<(Arc<dyn View>, String), String> {
+    fn durable_view(&self, shown: &str) -> Result<(Arc<dyn DurableView>, String), String> {
         let found = self.durable_readings().find_map(|(view, reading)| {
             Some((view, reading.kinds.into_iter().find(|it| clean(&it.name) == shown)?.name))
         });
@@ -172,7 +106,7 @@ impl Observer {
         for (_, reading) in self.durable_readings() {
             let cause = reading.outage.as_deref().map(clean);
             findings.extend(cause.map(|it| rules::durable::outage(me, &it, reading.outage_ms)));
-            let of_kinds = reading.rows(me).flat_map(|kind| rules::durable::of_node(&kind));
+            let of_kinds = rows(&reading, me).flat_map(|kind| rules::durable::of_node(&kind));
             findings.extend(of_kinds.take(rules::COUNTED_MAX));
         }
         findings
@@ -182,7 +116,7 @@ impl Observer {
     pub(crate) fn durable(&self, name: &str) -> Data {
         let mut data = Data::default();
         for (_, reading) in self.durable_readings() {
-            data.durable.extend(reading.rows(&self.me).filter(|kind| {
+            data.durable.extend(rows(&reading, &self.me).filter(|kind| {
                 kind.name.starts_with(name) || kind.projections.iter().any(|it| it.name == name)
             }));
         }
@@ -238,14 +172,11 @@ impl Observer {
         let has_messages = self.options.allowed.contains(&Permission::Messages);
         let list = async {
             let (view, kind) = self.durable_view(&request.name)?;
-            // The further bytes make `clean_within` mark a cut.
-            let bytes = if has_messages { LETTER_TEXT_BYTES_MAX + 8 } else { 0 };
-            let list = json!({ "kind": kind, "page": request.page, "message_bytes_max": bytes });
-            ask(view, &json!({ "list": list })).await
+            view.dead(&kind, &request.page).await
         };
         match list.await {
             Ok(Page { letters, next_page }) => {
-                let letters = letters.into_iter().map(|it| it.shown(has_messages)).collect();
+                let letters = letters.iter().map(|it| shown(it, has_messages)).collect();
                 let page = DeadPage { node: self.me.clone(), letters, next_page };
                 Data { dead: Some(page), ..Data::default() }
             }

@@ -1,12 +1,13 @@
 //! The changes of dead letters. Any node that has the database and allows them makes them.
 
 use futures_util::future::BoxFuture;
-use serde_json::json;
 
-use super::ask;
 use crate::observer::Observer;
 use crate::schema::Request;
 use crate::text::{count, quoted};
+
+const RETRY: (&str, &str) = ("retry", "retried");
+const DISCARD: (&str, &str) = ("discard", "discarded");
 
 /// The retry or the deletion of dead letters of a kind.
 pub(crate) struct Remedy {
@@ -19,8 +20,7 @@ pub(crate) struct Remedy {
 impl Remedy {
     /// Returns `None` if the request is for another kind of change, or does not say which letters it means.
     pub(crate) fn of(request: &Request) -> Option<Self> {
-        let verbs = [("retry", "retried"), ("discard", "discarded")];
-        let verb = verbs.into_iter().find(|(verb, _)| *verb == request.change)?;
+        let verb = [RETRY, DISCARD].into_iter().find(|(verb, _)| *verb == request.change)?;
         let id = match request.letter.as_str() {
             "all" => None,
             id => Some(id.parse().ok()?),
@@ -64,8 +64,11 @@ impl Observer {
         let (found, shown) = (self.durable_view(kind), kind.to_owned());
         Box::pin(async move {
             let (view, kind) = found?;
-            let request = json!({ remedy.verb.0: { "kind": kind, "id": remedy.id } });
-            remedy.result(&shown, ask(view, &request).await?)
+            let change = match remedy.verb {
+                DISCARD => view.discard(&kind, remedy.id),
+                _ => view.retry(&kind, remedy.id),
+            };
+            remedy.result(&shown, change.await?)
         })
     }
 }

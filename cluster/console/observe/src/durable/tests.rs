@@ -104,11 +104,11 @@ fn a_change_that_names_no_letter_does_not_mean_all() {
 
 #[test]
 fn a_page_of_the_worst_texts_leaves_room_in_an_answer() {
-    let text = || "\"".repeat(1 << 20);
+    let text = || Arc::from("\"".repeat(1 << 20));
     let (key, reminder, error, message) = (text(), Some(text()), text(), text());
-    let (id, sent, attempts, message_bytes) = (i64::MIN, u64::MAX, u64::MAX, u64::MAX);
-    let letter = Letter { id, key, reminder, sent, attempts, error, message, message_bytes };
+    let (id, sent, attempts) = (i64::MIN, u64::MAX, u64::MAX);
+    let letter = Letter { id, key, reminder, sent, attempts, error, message };
     assert!(
-        20 * crate::schema::json(&letter.shown(true)).len() < crate::schema::ANSWER_BYTES_MAX / 2
+        20 * crate::schema::json(&shown(&letter, true)).len() < crate::schema::ANSWER_BYTES_MAX / 2
     );
 }

@@ -1,6 +1,5 @@
 //! The rules on durable actors. All nodes see the same database, so their findings are merged.
 
-use crate::collect::sort;
 use crate::schema::{Data, DurableKind, DurableNode, Finding, Projection};
 use crate::text::{count, quoted, some, span};
 
@@ -33,7 +32,7 @@ pub(crate) fn of_node(kind: &DurableKind) -> Vec<Finding> {
 /// Makes one finding of the reports of all nodes. The latest survey decides on the facts of the database.
 pub(crate) fn merge(data: &mut Data) {
     let mut reports: Vec<_> = data.attention.extract_if(.., |it| it.view == VIEW).collect();
-    sort(&mut reports, |it| ([!it.since.0, 0, 0], ""));
+    reports.sort_by_key(|it| it.since.0);
     let mut merged = Vec::<Finding>::new();
     for mut report in reports {
         let Some(first) = merged.iter_mut().find(|it| it.is_same(&report)) else {

@@ -1,0 +1,101 @@
+//! Readings of durable actors. They are here because the observer does not depend on their crate.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+
+/// The durable actors of a node on one store. The observer checks the permissions.
+pub trait DurableView: Send + Sync {
+    /// Returns the conditions, without a call of the store.
+    fn read(&self) -> Reading;
+
+    /// Returns a page of the dead letters of a kind. The name of the first page is empty.
+    fn dead<'a>(&'a self, kind: &'a str, page: &'a str) -> BoxFuture<'a, Result<Page, String>>;
+
+    /// Sends one dead letter or all again, and returns their number.
+    fn retry<'a>(&'a self, kind: &'a str, id: Option<i64>) -> BoxFuture<'a, Result<u64, String>>;
+
+    /// Deletes one dead letter or all, and returns their number.
+    fn discard<'a>(&'a self, kind: &'a str, id: Option<i64>) -> BoxFuture<'a, Result<u64, String>>;
+}
+
+/// The conditions at one moment.
+#[derive(Debug)]
+pub struct Reading {
+    /// The cause of the oldest outage.
+    pub outage: Option<String>,
+    /// The age of that outage.
+    pub outage_ms: u64,
+    /// The age of the last survey of the store.
+    pub surveyed_ms_ago: Option<u64>,
+    /// The kinds that this node runs, or that the survey has found.
+    pub kinds: Vec<KindReading>,
+}
+
+/// The condition of a kind.
+#[derive(Debug, Default)]
+pub struct KindReading {
+    /// The name in the store.
+    pub name: String,
+    /// Number of dead letters.
+    pub dead: u64,
+    /// The time for which the oldest due message had waited.
+    pub late_ms: u64,
+    /// True if this node runs the kind.
+    pub runs: bool,
+    /// The time for a turn.
+    pub turn_within_ms: u64,
+    /// Number of the shards that this node should hold.
+    pub shards: u64,
+    /// Number of those that another process keeps claiming.
+    pub contested: u64,
+    /// Number of confirmed commits that the store has recently lost.
+    pub lost_commits: u64,
+    /// Number of the stored messages that keep failing.
+    pub failing: u64,
+    /// The last error of these messages.
+    pub failure: Option<String>,
+    /// The followed projections.
+    pub projections: Vec<Lag>,
+}
+
+/// The condition of a projection.
+#[derive(Clone, Debug, Default)]
+pub struct Lag {
+    /// The name in the store.
+    pub name: String,
+    /// Number of the events that it has not applied.
+    pub behind: u64,
+    /// The age of the oldest of them.
+    pub late_ms: u64,
+    /// The reason why it has stopped.
+    pub error: Option<String>,
+}
+
+/// A page of dead letters.
+#[derive(Debug)]
+pub struct Page {
+    /// The dead letters.
+    pub letters: Vec<Letter>,
+    /// The name of the next page, unless this is the last.
+    pub next_page: Option<String>,
+}
+
+/// A dead letter.
+#[derive(Debug)]
+pub struct Letter {
+    /// The id.
+    pub id: i64,
+    /// The key of the receiver.
+    pub key: Arc<str>,
+    /// The name, if the message is a reminder.
+    pub reminder: Option<Arc<str>>,
+    /// The time at which it was sent, in milliseconds since 1970.
+    pub sent: u64,
+    /// Number of its attempts.
+    pub attempts: u64,
+    /// The reason of the last failure.
+    pub error: Arc<str>,
+    /// The message, as JSON.
+    pub message: Arc<str>,
+}
