@@ -7,8 +7,9 @@ use std::time::Duration;
 
 use crate::client::{Client, Draft};
 use crate::durable::Durable;
+use crate::durable::answer::decode_answer;
+use crate::durable::methods::{DurableMethods, Reference};
 use crate::limits::REQUEST_DEADLINE;
-use crate::methods::{self, DurableMethods};
 use crate::{DurableError, json};
 
 /// The handle to all durable actors of the kind `A`, wherever they run. Cheap to clone.
@@ -33,7 +34,7 @@ impl<A: Durable> Actors<A> {
     where
         A: DurableMethods,
     {
-        methods::handle(self, key.as_ref())
+        Reference::new(&self.client, key.as_ref(), self.within).handle::<A>()
     }
 
     /// Returns the same actors with another deadline for requests. Default: [`REQUEST_DEADLINE`].
@@ -47,7 +48,7 @@ impl<A: Durable> Actors<A> {
     /// # Errors
     /// Returns a [`DurableError`].
     pub async fn ask(&self, key: &str, message: A::Message) -> Result<A::Answer, DurableError> {
-        decode_answer(&self.call((key, None), message, false).await?)
+        decode_answer(&self.call(key, None, message, false).await?)
     }
 
     /// Asks under an id. Requests with the same key and id take effect once, and get the same answer. Umbel
@@ -61,7 +62,7 @@ impl<A: Durable> Actors<A> {
         id: &str,
         message: A::Message,
     ) -> Result<A::Answer, DurableError> {
-        decode_answer(&self.call((key, Some(id)), message, false).await?)
+        decode_answer(&self.call(key, Some(id), message, false).await?)
     }
 
     /// Stores a message, and returns after the commit. The message then takes effect exactly once, or
@@ -70,7 +71,7 @@ impl<A: Durable> Actors<A> {
     /// # Errors
     /// Returns a [`DurableError`].
     pub async fn tell(&self, key: &str, message: A::Message) -> Result<(), DurableError> {
-        self.call((key, None), message, true).await.map(drop)
+        self.call(key, None, message, true).await.map(drop)
     }
 
     /// Tells under an id, so that the message is stored once. Umbel repeats the request until its deadline.
@@ -83,25 +84,19 @@ impl<A: Durable> Actors<A> {
         id: &str,
         message: A::Message,
     ) -> Result<(), DurableError> {
-        self.call((key, Some(id)), message, true).await.map(drop)
+        self.call(key, Some(id), message, true).await.map(drop)
     }
 
     async fn call(
         &self,
-        (key, id): (&str, Option<&str>),
+        key: &str,
+        id: Option<&str>,
         message: A::Message,
         is_tell: bool,
     ) -> Result<Arc<str>, DurableError> {
         let message = json::encode("message", &message);
         self.client.call(Draft { key, id, message, is_tell }, self.within).await
     }
-}
-
-/// Decodes an answer. The turn is committed, so an error must not claim that it had no effect.
-pub(crate) fn decode_answer<T: serde::de::DeserializeOwned>(json: &str) -> Result<T, DurableError> {
-    serde_json::from_str(json).map_err(|why| {
-        DurableError::Unknown(format!("this program cannot decode the actor's answer: {why}"))
-    })
 }
 
 impl<A> Clone for Actors<A> {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::actors::Actors;
 use crate::durable::Durable;
+use crate::durable::state::decode_state;
 use crate::json;
 use crate::store::{Listing, StoreError};
 
@@ -38,7 +39,7 @@ impl<A: Durable> Actors<A> {
         while let page @ [.., (last, _)] = &*store.states(A::KIND, after.as_deref(), PAGE).await? {
             for (key, state) in page {
                 checked.states += 1;
-                checked.add(key, "state", json::decode_state::<A>(state).err());
+                checked.add(key, "state", decode_state::<A>(state).err());
             }
             after = Some(last.clone());
         }

@@ -1,5 +1,11 @@
 //! The trait of durable actors, and the failure of a turn.
 
+pub(crate) mod answer;
+pub(crate) mod letter;
+pub(crate) mod methods;
+pub(crate) mod state;
+pub(crate) mod turn;
+
 use std::error::Error;
 use std::fmt;
 
@@ -8,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use umbel_actors::__private::methods::Retryable;
 use umbel_actors::supervision::__private::with_causes;
 
-use crate::turn::Turn;
+use self::turn::Turn;
 
 /// An actor with a key, whose state is in a database. It begins as its `Default`.
 ///

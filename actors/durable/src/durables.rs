@@ -6,22 +6,21 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use thiserror::Error;
 use tokio::sync::Mutex;
-use umbel_actors::{Strategy, Supervisor, System};
-use umbel_derive::DebugAsDisplay;
+use umbel_actors::{Strategy, Supervisor};
 
 use crate::actors::Actors;
 use crate::client::Client;
 use crate::durable::Durable;
 use crate::engine::Profile;
-use crate::health;
+use crate::home::{Home, StartError};
 use crate::host::Host;
 use crate::limits::KIND_BYTES_MAX;
 use crate::options::Options;
-use crate::runner;
-use crate::shared::{Cluster, Shared};
-use crate::store::{Deployment, Store};
+use crate::runner::{self, Runner};
+use crate::shared::Shared;
+use crate::store::Store;
+use crate::survey;
 use crate::worker::Parts;
 
 /// The durable actors of a program, on one store. Cheap to clone. They run until the system stops.
@@ -60,47 +59,13 @@ pub struct Durables {
     running: Arc<Mutex<BTreeMap<&'static str, TypeId>>>,
 }
 
-/// The place in which durable actors run: a [`System`] for one process, or the `Ownership` of a node for a
-/// cluster. The compiler infers `Form`.
-#[diagnostic::on_unimplemented(
-    message = "durable actors cannot run on a `{Self}`",
-    note = "pass a `&System`, or an `&Ownership` for a cluster"
-)]
-pub trait Home<Form> {
-    /// Returns the system, the deployment, and the way to other nodes.
-    #[doc(hidden)]
-    fn parts(&self) -> (System, Deployment, Option<Arc<dyn Cluster>>);
-}
-
-/// The reason why durable actors were not started.
-#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum StartError {
-    /// The store cannot serve this deployment, or other nodes run the kind with another database.
-    #[error("{0}")]
-    Store(String),
-    /// The name, the format or an option of a kind is wrong.
-    #[error("cannot run the durable actors `{kind}`: {why}")]
-    Invalid {
-        /// The kind.
-        kind: &'static str,
-        /// The mistake.
-        why: &'static str,
-    },
-    /// The system or the cluster has not accepted the kind. Call again, unless the system stops.
-    #[error("the durable actors `{kind}` were not started: {why}")]
-    NotStarted {
-        /// The kind.
-        kind: &'static str,
-        /// The cause.
-        why: String,
-    },
-}
-
-impl Home<()> for System {
-    fn parts(&self) -> (System, Deployment, Option<Arc<dyn Cluster>>) {
-        (self.clone(), Deployment::Alone, None)
-    }
+/// The facts about a type of durable actors.
+struct Kind {
+    name: &'static str,
+    of: TypeId,
+    format: u32,
+    is_pure: bool,
+    runner: Runner,
 }
 
 impl Durables {
@@ -116,7 +81,7 @@ impl Durables {
         let (system, deployment, cluster) = home.parts();
         store.attach(deployment).map_err(StartError::Store)?;
         let shared = Arc::new(Shared::new(system, Arc::new(store), cluster));
-        health::start(&shared);
+        survey::start(&shared);
         Ok(Self { shared, running: Arc::default() })
     }
 
@@ -134,13 +99,14 @@ impl Durables {
     /// # Errors
     /// Returns a [`StartError`].
     pub async fn run_with<A: Durable>(&self, options: Options) -> Result<Actors<A>, StartError> {
-        let (kind, shared) = (A::KIND, self.shared.clone());
-        if !(1..=i32::MAX.cast_unsigned()).contains(&A::FORMAT) {
-            return Err(StartError::Invalid { kind, why: "`FORMAT` must be from 1 to 2^31 - 1" });
-        }
-        let profile = Profile { kind, is_pure: A::PURE, options, probe: shared.probe.clone() };
-        let parts = Parts { inbox: shared.inbox(kind), shared, profile, runner: runner::run::<A> };
-        self.host(TypeId::of::<A>(), parts).await?;
+        let kind = Kind {
+            name: A::KIND,
+            of: TypeId::of::<A>(),
+            format: A::FORMAT,
+            is_pure: A::PURE,
+            runner: runner::attempt::<A>,
+        };
+        self.host(kind, options).await?;
         Ok(self.actors())
     }
 
@@ -152,14 +118,20 @@ impl Durables {
 
     /// Starts a kind. The future is boxed here, so that a program does not compile it again.
     #[inline(never)]
-    fn host(&self, of: TypeId, parts: Parts) -> BoxFuture<'_, Result<(), StartError>> {
-        Box::pin(self.start_worker(of, parts))
+    fn host(&self, kind: Kind, options: Options) -> BoxFuture<'_, Result<(), StartError>> {
+        Box::pin(self.start_worker(kind, options))
     }
 
-    async fn start_worker(&self, of: TypeId, parts: Parts) -> Result<(), StartError> {
-        let (kind, inbox, system) = (parts.profile.kind, parts.inbox.clone(), &self.shared.system);
+    async fn start_worker(&self, kind: Kind, options: Options) -> Result<(), StartError> {
+        let Kind { name: kind, of, format, is_pure, runner } = kind;
+        let (inbox, system) = (self.shared.inbox(kind), &self.shared.system);
+        let profile = Profile { kind, is_pure, options, probe: self.shared.probe.clone() };
+        let parts = Parts { inbox: inbox.clone(), shared: self.shared.clone(), profile, runner };
         let invalid = |why| StartError::Invalid { kind, why };
         let not_started = |why: String| StartError::NotStarted { kind, why };
+        if !(1..=i32::MAX.cast_unsigned()).contains(&format) {
+            return Err(invalid("`FORMAT` must be from 1 to 2^31 - 1"));
+        }
         if !(1..=KIND_BYTES_MAX).contains(&kind.len()) || kind.contains(char::is_control) {
             return Err(invalid("the name of a kind has 1 to 100 bytes, and no control character"));
         }

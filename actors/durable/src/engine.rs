@@ -133,7 +133,7 @@ impl Engine {
             running: 0,
             pending: VecDeque::new(),
             pending_bytes: 0,
-            flight: Flight::default(),
+            flight: Flight::new(),
             requests: Load::default(),
             letters: Load::default(),
             expiry: None,

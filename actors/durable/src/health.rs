@@ -1,13 +1,10 @@
 //! The condition of the durable actors of a node, as logs, metrics and operators see it.
 //!
-//! Each worker reports its own kind here. `survey` adds the facts about the store, and `view` passes both to
+//! Each worker reports its own kind here. `survey` adds the facts about the store, and passes both to
 //! the observer of the node.
 
 mod condition;
 mod failing;
-mod lag;
-mod survey;
-mod view;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +17,6 @@ use tokio::time::Instant;
 
 use self::condition::{Conditions, Kind, Outage};
 use crate::engine::Note;
-use crate::shared::Shared;
 use crate::store::NEVER;
 
 /// Minimum time between two log lines of the same sort for one kind. The metrics count all.
@@ -29,9 +25,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The condition of the durable actors of a node.
 #[derive(Default)]
 pub(crate) struct Health {
-    conditions: Mutex<Conditions>,
+    pub(crate) conditions: Mutex<Conditions>,
     /// Starts the next survey early.
-    changed: Notify,
+    pub(crate) changed: Notify,
 }
 
 /// The receiver of the notes of one worker. The kind counts as running while this exists.
@@ -47,13 +43,6 @@ pub(crate) struct Reporter {
     logged: BTreeMap<&'static str, Instant>,
 }
 
-/// Shows the durable actors to the observer of their node, and starts the surveys of their store.
-pub(crate) fn start(shared: &Arc<Shared>) {
-    let weak = Arc::downgrade(shared);
-    shared.system.publish_view("durable", weak.clone());
-    tokio::spawn(survey::run(shared.system.clone(), shared.health.clone(), weak));
-}
-
 impl Health {
     /// Records the time for a turn of a kind, in which its message is not yet late.
     pub(crate) fn declare(&self, kind: &'static str, turn_within: Duration) {
@@ -67,11 +56,11 @@ impl Health {
 
 impl Reporter {
     /// Records all counters at once, because an alert on an increase misses the first value.
-    pub(crate) fn new(shared: &Shared, kind: &'static str) -> Self {
-        shared.health.update(kind, |it| it.workers += 1);
+    pub(crate) fn new(health: Arc<Health>, kind: &'static str) -> Self {
+        health.update(kind, |it| it.workers += 1);
         Self {
             kind,
-            health: shared.health.clone(),
+            health,
             turns: counter!("umbel_durable_turns_total", "kind" => kind),
             commits: counter!("umbel_durable_commits_total", "kind" => kind),
             failed_attempts: counter!("umbel_durable_failed_attempts_total", "kind" => kind),

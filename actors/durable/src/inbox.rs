@@ -51,8 +51,13 @@ pub struct Tenure {
 
 impl Inbox {
     pub(crate) fn new() -> Self {
-        let (inputs, hints, granted, has_worker) = Default::default();
-        let content = Content { inputs, hints, grants: [None; SHARDS], granted, has_worker };
+        let content = Content {
+            inputs: Vec::new(),
+            hints: 0,
+            grants: [None; SHARDS],
+            granted: 0,
+            has_worker: false,
+        };
         Self {
             content: Mutex::new(content),
             changed: Notify::new(),

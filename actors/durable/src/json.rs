@@ -3,59 +3,48 @@
 mod lossless;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use serde_ignored::Path;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use umbel_actors::__private::rendezvous::{mixed, place};
 
-use crate::durable::{Durable, Failure};
 use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
-use crate::store::State;
-
-/// A value of any type, as JSON. It is the answer of a durable actor with methods.
-#[derive(Clone, Serialize, Deserialize)]
-#[serde(transparent)]
-pub struct Json(Box<RawValue>);
 
 /// The fields of a stored state that this program does not know. They are written back as they are.
 #[derive(Default)]
 pub(crate) struct Unknown(BTreeMap<String, Box<RawValue>>);
 
-impl Json {
-    /// Encodes a value.
-    ///
-    /// # Errors
-    /// Fails if JSON cannot hold the value.
-    pub fn new(value: &impl Serialize) -> Result<Self, Failure> {
-        lossless::check(value)?;
-        Ok(Self(serde_json::value::to_raw_value(value)?))
-    }
-
-    /// Returns the text.
-    #[must_use]
-    pub fn get(&self) -> &str {
-        self.0.get()
-    }
-}
-
-impl fmt::Debug for Json {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.get())
-    }
+/// The fields that a decoder has skipped.
+#[derive(Default)]
+struct Ignored {
+    /// The names of those in the outermost object.
+    top: BTreeSet<String>,
+    /// The path of the last other one.
+    deep: Option<String>,
 }
 
 /// Encodes a state, a message, an answer or an event.
 pub(crate) fn encode(what: &str, value: &impl Serialize) -> Result<Arc<str>, String> {
-    let text = lossless::check(value).and_then(|()| serde_json::to_string(value));
-    storable(what, &text.map_err(|why| format!("the {what} cannot be stored: {why}"))?)
+    storable(what, text(value))
 }
 
-fn storable(what: &str, text: &str) -> Result<Arc<str>, String> {
+fn text(value: &impl Serialize) -> serde_json::Result<String> {
+    lossless::check(value)?;
+    serde_json::to_string(value)
+}
+
+/// Encodes a value, without a check of its limits.
+pub(crate) fn raw(value: &impl Serialize) -> serde_json::Result<Box<RawValue>> {
+    lossless::check(value)?;
+    serde_json::value::to_raw_value(value)
+}
+
+fn storable(what: &str, text: serde_json::Result<String>) -> Result<Arc<str>, String> {
+    let text = &*text.map_err(|why| format!("the {what} cannot be stored: {why}"))?;
     if text.len() > VALUE_BYTES_MAX {
         let bytes = text.len();
         return Err(format!(
@@ -93,61 +82,69 @@ fn depth(json: &str) -> usize {
 
 /// Decodes a message. A field that this program does not know is an error.
 pub(crate) fn decode_message<T: DeserializeOwned>(json: &str) -> Result<T, String> {
-    let mut unknown = None;
-    let value = decode(json, |path| unknown = Some(path.to_string()))?;
-    unknown.map_or(Ok(value), |path| Err(format!("unknown field `{path}`")))
+    let mut ignored = Ignored::default();
+    let value = decode(json, &mut ignored)?;
+    ignored.deny()?;
+    Ok(value)
 }
 
-/// Decodes a state of this format or of a lower one.
-pub(crate) fn decode_state<A: Durable>(state: &State) -> Result<(A, Unknown), String> {
-    let (format, own) = (state.format, A::FORMAT);
-    if format > own {
-        return Err(format!("it has format {format}, and this program knows formats up to {own}"));
-    }
-    if format == own {
-        return decode_current(&state.json);
-    }
-    let mut value = serde_json::from_str(&state.json).map_err(|why| why.to_string())?;
-    A::upgrade(format, &mut value).map_err(|why| format!("upgrade from format {format}: {why}"))?;
-    decode_current(&value.to_string())
+/// Decodes a value, and returns the fields of its outermost object that this program does not know.
+pub(crate) fn decode_fields<T: DeserializeOwned>(json: &str) -> Result<(T, Unknown), String> {
+    let mut ignored = Ignored::default();
+    Ok((decode(json, &mut ignored)?, ignored.keep(json)?))
 }
 
-fn decode_current<A: Durable>(json: &str) -> Result<(A, Unknown), String> {
-    let (mut top, mut deep) = (BTreeSet::new(), None);
-    let actor = decode(json, |path| match path {
-        Path::Map { parent, key } if is_root(parent) => drop(top.insert(key)),
-        path => deep = Some(path.to_string()),
-    })?;
-    let mut unknown = Unknown::default();
-    if !top.is_empty() {
-        unknown.0 = serde_json::from_str(json).unwrap_or_default();
-        unknown.0.retain(|name, _| top.remove(name));
-    }
-    match deep.or(top.pop_first()) {
-        Some(path) => Err(format!("this program would lose its field `{path}`")),
-        None => Ok((actor, unknown)),
+fn decode<T: DeserializeOwned>(json: &str, ignored: &mut Ignored) -> Result<T, String> {
+    let mut reader = serde_json::Deserializer::from_str(json);
+    match (serde_ignored::deserialize(&mut reader, ignored.recorder()), reader.end()) {
+        (Ok(value), Ok(())) => Ok(value),
+        (Err(why), _) | (_, Err(why)) => Err(why.to_string()),
     }
 }
 
-/// Encodes a state, with the fields that this program does not know.
-pub(crate) fn encode_state<A: Durable>(actor: &A, unknown: &Unknown) -> Result<State, String> {
-    let mut json = encode("state", actor)?;
-    if !unknown.0.is_empty() {
+impl Ignored {
+    /// Returns the decoder's callback. It has one type, so all actors share the decoders of their fields.
+    fn recorder(&mut self) -> impl FnMut(Path<'_>) {
+        |path| match path {
+            Path::Map { parent, key } if is_root(parent) => drop(self.top.insert(key)),
+            path => self.deep = Some(path.to_string()),
+        }
+    }
+
+    fn deny(mut self) -> Result<(), String> {
+        self.deep
+            .or(self.top.pop_first())
+            .map_or(Ok(()), |path| Err(format!("unknown field `{path}`")))
+    }
+
+    /// Returns the values of the fields, if all of them can be written back.
+    fn keep(mut self, json: &str) -> Result<Unknown, String> {
+        let mut unknown = Unknown::default();
+        if !self.top.is_empty() {
+            unknown.0 = serde_json::from_str(json).unwrap_or_default();
+            unknown.0.retain(|name, _| self.top.remove(name));
+        }
+        match self.deep.or(self.top.pop_first()) {
+            Some(path) => Err(format!("this program would lose its field `{path}`")),
+            None => Ok(unknown),
+        }
+    }
+}
+
+impl Unknown {
+    /// Adds the fields to an encoded state.
+    pub(crate) fn add_to(&self, json: Arc<str>) -> Result<Arc<str>, String> {
+        if self.0.is_empty() {
+            return Ok(json);
+        }
         let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(&json).map_err(
             |_| "the state is no object, and so would lose the fields of a later version",
         )?;
-        for (name, value) in &unknown.0 {
+        for (name, value) in &self.0 {
             fields.entry(name.clone()).or_insert(value);
         }
-        json = storable("state", &serde_json::to_string(&fields).map_err(|why| why.to_string())?)?;
+        storable("state", serde_json::to_string(&fields))
     }
-    Ok(State { format: A::FORMAT, json })
-}
-
-fn decode<T: DeserializeOwned>(json: &str, ignored: impl FnMut(Path<'_>)) -> Result<T, String> {
-    let mut reader = serde_json::Deserializer::from_str(json);
-    let value = serde_ignored::deserialize(&mut reader, ignored);
-    value.and_then(|value| reader.end().map(|()| value)).map_err(|why| why.to_string())
 }
 
 fn is_root(path: &Path<'_>) -> bool {

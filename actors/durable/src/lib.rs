@@ -41,20 +41,20 @@ mod durables;
 mod engine;
 mod events;
 mod health;
+mod home;
 mod host;
 mod inbox;
 mod json;
-mod letter;
 mod limits;
-mod methods;
 mod options;
 mod probe;
 mod request;
+mod rows;
 mod runner;
 mod shared;
 pub mod store;
+mod survey;
 mod tells;
-mod turn;
 mod when;
 mod worker;
 
@@ -64,30 +64,31 @@ pub use umbel_actors::methods::DurableError;
 pub use self::actors::Actors;
 pub use self::check::Checked;
 pub use self::dead::DeadLetter;
+#[doc(hidden)]
+pub use self::durable::answer::answer_by;
+pub use self::durable::answer::{Answerer, Json, answer};
+pub use self::durable::letter::Letter;
+pub use self::durable::methods::DurableMethods;
+pub use self::durable::turn::Turn;
 pub use self::durable::{Durable, Failure};
-pub use self::durables::{Durables, Home, StartError};
+pub use self::durables::Durables;
 pub use self::events::{Cursor, Event, EventsError, Page};
-pub use self::json::Json;
-pub use self::letter::Letter;
+pub use self::home::{Home, StartError};
 pub use self::limits::{
     KEY_BYTES_MAX, REQUEST_DEADLINE, TURN_BYTES_MAX, TURN_ITEMS_MAX, VALUE_BYTES_MAX,
 };
-#[doc(hidden)]
-pub use self::methods::answer_by;
-pub use self::methods::{Answerer, DurableMethods, answer};
 pub use self::options::Options;
 #[doc(no_inline)]
 pub use self::store::{MemoryStore, Store, StoreError, Which};
-pub use self::turn::Turn;
 pub use self::when::When;
 
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::home::Cluster;
     pub use crate::inbox::{Inbox, Tenure};
     pub use crate::limits::reason;
     pub use crate::probe::{Cause, Probe, Safeguard, Step};
     pub use crate::request::{Caller, Outcome, Request};
-    pub use crate::shared::Cluster;
     pub use crate::tells::Sender;
 }

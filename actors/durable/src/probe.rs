@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::DurableError;
 use crate::request::Request;
-use crate::store::{Mail, Posted, State};
+use crate::rows::{Mail, Posted, State};
 
 /// An observer of the durable actors of one process.
 pub trait Probe: Send + Sync {

@@ -1,82 +1,94 @@
-//! One turn, from the stored state and message to the effects. This is all that depends on the actor's type.
+//! One turn, from the stored state and message to the effects. Only [`attempt`] depends on the actor's type.
 
+use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
-use crate::DurableError::{self, Failed, Undecodable, Unreadable};
+use crate::DurableError::{Failed, Undecodable, Unreadable};
 use crate::durable::Durable;
+use crate::durable::state::{AnyState, change, decode_state};
+use crate::durable::turn::{Record, Setting, Turn};
 use crate::engine::{Change, Ending, Start};
 use crate::json::{self, Unknown};
 use crate::limits::reason;
-use crate::store::State;
-use crate::turn::{Setting, Turn};
 
-/// A function that runs a turn.
-pub(crate) type Runner = fn(Arc<Setting>, Start) -> BoxFuture<'static, Ending>;
+/// A function that creates a turn.
+pub(crate) type Runner = fn(Arc<Setting>, Start) -> Attempt;
 
-/// Runs a turn of `A` within its deadline, and catches a panic.
-pub(crate) fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> BoxFuture<'static, Ending> {
-    Box::pin(async move {
-        let within = setting.options.turn_within;
+/// A turn that has not ended.
+pub(crate) struct Attempt(BoxFuture<'static, Ending>);
+
+/// Creates a turn of `A`.
+pub(crate) fn attempt<A: Durable>(setting: Arc<Setting>, start: Start) -> Attempt {
+    Attempt(Box::pin(async move {
+        let message = match json::decode_message(&start.message) {
+            Ok(message) => message,
+            Err(why) => return Ending::Failed(Undecodable(reason(&why))),
+        };
+        let (mut actor, unknown) = match start.state.as_ref().map(decode_state::<A>) {
+            Some(Ok(decoded)) => decoded,
+            Some(Err(why)) => return Ending::Failed(Unreadable(reason(&why))),
+            None => (A::default(), Unknown::default()),
+        };
+        let only_reads = A::only_reads(&message);
+        let mut turn = Turn::new(setting, start);
+        let answer = match actor.handle(message, &mut turn).await {
+            Ok(answer) => json::encode("answer", &answer),
+            Err(why) => Err(why.to_string()),
+        };
+        conclude(turn.record, answer, (!only_reads).then_some(&actor as _), &unknown)
+    }))
+}
+
+impl Attempt {
+    /// Runs the turn as far as it needs no waiting, and catches a panic.
+    pub(crate) fn try_finish(&mut self) -> Option<Ending> {
+        Some(AssertUnwindSafe(&mut self.0).catch_unwind().now_or_never()?.unwrap_or_else(panicked))
+    }
+
+    /// Runs the turn within a deadline, and catches a panic.
+    pub(crate) async fn finish(self, within: Duration) -> Ending {
+        let late = |_| failed(&format!("the handler has not finished within {within:?}"));
         // A handler that misses its deadline is dropped in this block, which may panic, too.
-        let turn = async { timeout(within, attempt::<A>(setting, start)).await };
-        Ending::Failed(match AssertUnwindSafe(turn).catch_unwind().await {
-            Ok(Ok(Ok(ending))) => return ending,
-            Ok(Ok(Err(why))) => why,
-            Err(panic) => {
-                let text = panic.downcast_ref::<String>().map(String::as_str);
-                let text = text.or(panic.downcast_ref().copied()).unwrap_or("without a text");
-                failed(&format!("the handler has panicked: {text}"))
-            }
-            Ok(Err(_)) => failed(&format!("the handler has not finished within {within:?}")),
-        })
-    })
+        let turn = async { timeout(within, self.0).await.unwrap_or_else(late) };
+        AssertUnwindSafe(turn).catch_unwind().await.unwrap_or_else(panicked)
+    }
 }
 
-async fn attempt<A: Durable>(setting: Arc<Setting>, start: Start) -> Result<Ending, DurableError> {
-    let message = json::decode_message(&start.message).map_err(|why| Undecodable(reason(&why)))?;
-    let before = start.state.clone();
-    let (mut actor, unknown) = match &before {
-        Some(state) => json::decode_state::<A>(state).map_err(|why| Unreadable(reason(&why)))?,
-        None => Default::default(),
-    };
-    let (only_reads, mut turn) = (A::only_reads(&message), Turn::new(setting, start));
-    let answer = actor.handle(message, &mut turn).await.map_err(|why| failed(&why.to_string()))?;
-    let answer = json::encode("answer", &answer).map_err(|why| failed(&why))?;
-    if let Some(why) = turn.refusal {
-        return Ok(Ending::Refused { answer, why: reason(&why) });
-    }
-    if let Some(why) = turn.mistake {
-        return Err(failed(&why));
-    }
-    let change = match (turn.is_deleted, only_reads) {
-        (true, _) => Change::Deleted,
-        (false, true) => Change::None,
-        (false, false) => change(&actor, &unknown, before).map_err(|why| failed(&why))?,
-    };
-    Ok(Ending::Done { answer, change, effects: turn.effects })
-}
-
-/// Returns the change from `before` to `actor`. A new state must decode, or its row would be unreadable.
-fn change<A: Durable>(
-    actor: &A,
+/// Returns the ending of a turn whose handler has returned. It has no `actor` if it only reads.
+fn conclude(
+    record: Record,
+    answer: Result<Arc<str>, String>,
+    actor: Option<&dyn AnyState>,
     unknown: &Unknown,
-    before: Option<State>,
-) -> Result<Change, String> {
-    let state = json::encode_state(actor, unknown)?;
-    let before = before.or_else(|| json::encode_state(&A::default(), unknown).ok());
-    if before.as_ref() == Some(&state) {
-        return Ok(Change::None);
+) -> Ending {
+    let answer = match (answer, record.refusal, record.mistake) {
+        (Ok(answer), Some(why), _) => return Ending::Refused { answer, why: reason(&why) },
+        (Err(why), ..) | (.., Some(why)) => return failed(&why),
+        (Ok(answer), None, None) => answer,
+    };
+    let change = match actor {
+        _ if record.is_deleted => Ok(Change::Deleted),
+        None => Ok(Change::None),
+        Some(actor) => change(actor, unknown, record.start.state),
+    };
+    match change {
+        Ok(change) => Ending::Done { answer, change, effects: record.effects },
+        Err(why) => failed(&why),
     }
-    json::decode_state::<A>(&state)
-        .map_err(|why| format!("the new state would be unreadable: {why}"))?;
-    Ok(Change::Set(state))
 }
 
-fn failed(why: &str) -> DurableError {
-    Failed(reason(why))
+fn panicked(panic: Box<dyn Any + Send>) -> Ending {
+    let text = panic.downcast_ref::<String>().map(String::as_str);
+    let text = text.or(panic.downcast_ref().copied()).unwrap_or("without a text");
+    failed(&format!("the handler has panicked: {text}"))
+}
+
+fn failed(why: &str) -> Ending {
+    Ending::Failed(Failed(reason(why)))
 }

@@ -12,29 +12,24 @@ mod commit;
 mod lookup;
 mod memory;
 mod read;
-mod rows;
 
 use std::fmt;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use thiserror::Error;
-use umbel_actors::__private::rendezvous;
 use umbel_derive::DebugAsDisplay;
 
-pub use self::commit::{Commit, Committed, Fence, Forgotten, NewReceipt, Posted};
+pub use self::commit::{Commit, Committed, Fence, Forgotten, NewReceipt};
 #[doc(hidden)]
 pub use self::lookup::Lookup;
 pub use self::memory::{MemoryStore, Tables};
 pub use self::read::{Mailbox, Read, Snapshot};
-pub use self::rows::{
-    Backlog, Claimed, EventRow, EventRows, Followed, Listing, Mail, NEVER, Place, Receipt, State,
-    Sweep, Waiting, Which,
-};
 use crate::probe::Probe;
-
-/// The number of shards of each kind. It never changes.
-pub const SHARDS: usize = 64;
+pub use crate::rows::{
+    Backlog, Claimed, EventRow, EventRows, Followed, Listing, Mail, NEVER, Place, Posted, Receipt,
+    SHARDS, State, Sweep, Waiting, Which, shard_of, shards,
+};
 
 /// The length of the values after which a [`Store`] adds no further row to a list that it returns: 16 MiB.
 pub const LIST_BYTES: usize = 16 << 20;
@@ -152,15 +147,4 @@ pub enum StoreError {
         "the database has returned a malformed result ({0}): undo edits of its tables and functions, or upgrade Umbel"
     )]
     Malformed(String),
-}
-
-/// Returns the shard of a key. This never changes, because the database has mail and events by shard.
-#[must_use]
-pub fn shard_of(key: &str) -> u8 {
-    (rendezvous::mixed(rendezvous::place(key.as_bytes())) >> (u64::BITS - SHARDS.ilog2())) as u8
-}
-
-/// Returns all shards, in ascending order.
-pub fn shards() -> impl Iterator<Item = u8> + Clone {
-    0..SHARDS as u8
 }

@@ -6,12 +6,12 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use tokio::task::coop::consume_budget;
 use tokio::task::{AbortHandle, JoinSet, yield_now};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::durable::turn::Setting;
 use crate::engine::{Call, Ending, Engine, Now, Output, Profile, Reply, Start};
 use crate::health::Reporter;
 use crate::inbox::{Inbox, Input};
@@ -19,7 +19,6 @@ use crate::limits::millis;
 use crate::runner::Runner;
 use crate::shared::Shared;
 use crate::store::{Store, StoreError, Stored, shards};
-use crate::turn::Setting;
 
 /// Time after which a call of the store counts as unanswered. A store should give up earlier by itself.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -55,7 +54,7 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
     let setting =
         Arc::new(Setting { system: shared.system.clone(), options: profile.options.clone() });
     let engine = Engine::new(profile.clone(), now(shared), shared.random());
-    let reporter = Reporter::new(shared, profile.kind);
+    let reporter = Reporter::new(shared.health.clone(), profile.kind);
     let mut worker = Worker {
         parts,
         setting,
@@ -154,14 +153,15 @@ impl Worker {
             start.is_mail && !is_pure && self.setting.system.buggify("durable.turn.twice");
         let lost = repeats.then(|| run(start.clone()));
         let mut running = run(start);
-        if is_pure && let Some(ending) = (&mut running).now_or_never() {
+        if is_pure && let Some(ending) = running.try_finish() {
             return self.engine.ended(&key, turn, ending);
         }
+        let within = self.setting.options.turn_within;
         let task = self.turns.spawn(async move {
             if let Some(lost) = lost {
-                lost.await;
+                lost.finish(within).await;
             }
-            (key, turn, running.await)
+            (key, turn, running.finish(within).await)
         });
         self.running.insert(turn, task);
     }

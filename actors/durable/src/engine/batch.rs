@@ -8,7 +8,7 @@ use super::actor::Job;
 use super::ending::{Change, Effects};
 use crate::limits::millis;
 use crate::request::Outcome;
-use crate::store::{Commit, EventRow, Forgotten, Mail, NewReceipt, Posted, Receipt};
+use crate::store::{Commit, EventRow, Forgotten, Mail, NewReceipt, Posted, Receipt, shard_of};
 
 /// Maximum number of turns in a call of the store.
 pub(super) const BATCH_TURNS_MAX: usize = 1000;
@@ -37,22 +37,20 @@ pub(super) struct Done {
 }
 
 impl Done {
-    pub(super) fn new(turn: u64, job: Job, (shard, tenure): (u8, u64), at: i64) -> Self {
-        let (change, effects, receipt, failure, blocks) = Default::default();
-        let (outcome, is_handled) = (Outcome::Later(String::new()), true);
+    pub(super) fn new(turn: u64, job: Job, tenure: u64, at: i64) -> Self {
         Self {
             turn,
+            shard: shard_of(job.key()),
             job,
-            shard,
             tenure,
             at,
-            outcome,
-            change,
-            effects,
-            receipt,
-            is_handled,
-            failure,
-            blocks,
+            outcome: Outcome::Later(String::new()),
+            change: Change::None,
+            effects: Effects::default(),
+            receipt: None,
+            is_handled: true,
+            failure: None,
+            blocks: false,
         }
     }
 
@@ -118,8 +116,9 @@ impl Engine {
             stamp: self.draw().cast_signed(),
             ..Commit::default()
         };
-        let (mut fences, mut states, mut mail) =
-            (BTreeMap::new(), BTreeMap::new(), NetMail::default());
+        let mut fences = BTreeMap::new();
+        let mut states = BTreeMap::new();
+        let mut mail = NetMail::default();
         for done in batch {
             let key = done.job.key();
             let fence = fences.entry(done.shard).or_insert_with(|| {

@@ -40,6 +40,7 @@ pub(crate) enum Reply {
 }
 
 /// The state of the calls.
+#[derive(Default)]
 pub(super) struct Flight {
     /// The call in progress, or the commit that is sent again after a pause.
     call: Option<Call>,
@@ -58,22 +59,9 @@ pub(super) struct Flight {
     has_committed: bool,
 }
 
-impl Default for Flight {
-    fn default() -> Self {
-        let (call, is_sent, batch, is_in_doubt, outage, failures, retry_at, has_committed) =
-            Default::default();
-        let turns_max = BATCH_TURNS_MAX;
-        Self {
-            call,
-            is_sent,
-            batch,
-            is_in_doubt,
-            outage,
-            failures,
-            retry_at,
-            turns_max,
-            has_committed,
-        }
+impl Flight {
+    pub(super) fn new() -> Self {
+        Self { turns_max: BATCH_TURNS_MAX, ..Self::default() }
     }
 }
 

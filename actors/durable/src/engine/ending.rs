@@ -6,7 +6,6 @@ use super::Engine;
 use super::actor::Job;
 use super::batch::Done;
 use crate::DurableError::{self, IdReused};
-use crate::letter::plain;
 use crate::limits::millis;
 use crate::probe::{Safeguard, Step};
 use crate::request::{Outcome, Position, Request};
@@ -98,12 +97,12 @@ impl Engine {
             }
             (Ending::Refused { why, .. }, Job::Mail(it)) => {
                 let mail = it.mail.clone();
-                self.fail(&mut done, mail, (&why, true));
+                self.fail(&mut done, mail, &why, 1);
             }
             (Ending::Failed(why), Job::Mail(it)) => {
                 let why = if let DurableError::Failed(why) = why { why } else { why.to_string() };
                 let mail = it.mail.clone();
-                self.fail(&mut done, mail, (&why, false));
+                self.fail(&mut done, mail, &why, self.profile.options.attempts);
             }
         }
         done.blocks = done.writes();
@@ -127,7 +126,7 @@ impl Engine {
             }
             None => {
                 let (id, sent) = (self.draw().cast_signed(), self.now.wall);
-                let mail = Mail { id, sent, ..plain(key.clone(), message.clone()) };
+                let mail = Mail { id, sent, ..Mail::plain(key.clone(), message.clone()) };
                 done.effects.mail.push(Posted { kind: self.profile.kind, mail });
                 self.told += 1;
                 let version = self.shards[usize::from(done.shard)].version;
@@ -139,13 +138,13 @@ impl Engine {
     }
 
     /// Replaces mail whose attempt has failed by its next attempt, its next tick, or a dead letter.
-    fn fail(&mut self, done: &mut Done, mail: Mail, (why, is_final): (&str, bool)) {
+    fn fail(&mut self, done: &mut Done, mail: Mail, why: &str, attempts_max: u32) {
         let (attempts, error) = (mail.attempts.saturating_add(1), Some(Arc::from(why)));
         let tick = self.following_tick(&mail, error.clone());
         let options = &self.profile.options;
         let due = match &tick {
             Some(tick) => tick.mail.due,
-            None if is_final || mail.repeat.is_some() || attempts >= options.attempts => NEVER,
+            None if mail.repeat.is_some() || attempts >= attempts_max => NEVER,
             None => {
                 let pause = millis(options.pauses.ceiling(attempts));
                 let jitter = (self.draw() % (pause.unsigned_abs() / 4 + 1)).cast_signed();
@@ -173,7 +172,7 @@ impl Engine {
 
     fn done(&self, turn: u64, job: Job) -> Done {
         let shard = shard_of(job.key());
-        Done::new(turn, job, (shard, self.shards[usize::from(shard)].tenure), self.now.wall)
+        Done::new(turn, job, self.shards[usize::from(shard)].tenure, self.now.wall)
     }
 
     /// Lets the next turns of the actor see an ended turn, and adds that to the next commit.

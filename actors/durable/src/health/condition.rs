@@ -30,7 +30,7 @@ const KINDS_MAX: usize = 1000;
 pub(super) type Survey = (Vec<Backlog>, Vec<(String, Lag)>);
 
 #[derive(Default)]
-pub(super) struct Conditions {
+pub(crate) struct Conditions {
     /// The kinds that were started on this node.
     pub(super) kinds: BTreeMap<&'static str, Kind>,
     /// The time and the result of the last survey that has succeeded.
@@ -89,7 +89,7 @@ impl Kind {
 
 impl Conditions {
     /// Records the result of a survey that began at an instant, and at that time of the wall clock.
-    pub(super) fn surveyed(&mut self, began: Instant, wall: i64, result: Result<Survey, String>) {
+    pub(crate) fn surveyed(&mut self, began: Instant, wall: i64, result: Result<Survey, String>) {
         let mail = |Backlog { kind, dead, due_since }| {
             let late_ms = due_since.map_or(0, |since| wall.saturating_sub(since).max(0));
             (kind, Surveyed { dead, late_ms: late_ms.unsigned_abs(), projections: Vec::new() })
@@ -114,7 +114,7 @@ impl Conditions {
     }
 
     /// Returns the reading at `now`. `shards` returns how many shards of a kind this node should hold.
-    pub(super) fn read(&self, now: Instant, shards: impl Fn(&'static str) -> u64) -> Reading {
+    pub(crate) fn read(&self, now: Instant, shards: impl Fn(&'static str) -> u64) -> Reading {
         let ago = |at: Instant| millis(now - at).unsigned_abs();
         let mut kinds = BTreeMap::<&str, KindReading>::new();
         let mut outages = Vec::from_iter(&self.outage);

@@ -1,7 +1,10 @@
+use serde::Deserialize;
 use serde_json::json;
 
 use super::*;
-use crate::Turn;
+use crate::durable::state::{AnyState, decode_state};
+use crate::store::State;
+use crate::{Durable, Failure, Turn};
 
 /// A durable actor around any state.
 #[derive(Default, Serialize, Deserialize)]
@@ -42,7 +45,7 @@ where
     Holder<T>: Durable,
 {
     let (actor, unknown) = decode_state::<Holder<T>>(&State { format: 1, json: json.into() })?;
-    Ok(encode_state(&actor, &unknown)?.json.to_string())
+    Ok(actor.encode(&unknown)?.json.to_string())
 }
 
 #[test]

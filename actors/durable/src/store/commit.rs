@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{EventRow, Mail, Place, Receipt, State};
+use super::{EventRow, Place, Posted, Receipt, State};
 
 /// The argument of [`Store::commit`](super::Store::commit). A store applies the lists in this order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,15 +50,6 @@ pub struct Forgotten {
     pub key: Arc<str>,
     /// The name of the reminder, or `None` for the state and all reminders.
     pub name: Option<Arc<str>>,
-}
-
-/// Mail for an actor of any kind. It belongs to the [shard](super::shard_of) of its key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Posted {
-    /// The kind of the receiver.
-    pub kind: &'static str,
-    /// The mail.
-    pub mail: Mail,
 }
 
 /// A receipt in a commit.

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use umbel::durable::{DurableError, Durables, Failure, MemoryStore, Turn, When};
-use umbel::methods::Error;
+use umbel::durable::{
+    Durable, DurableError, Durables, Failure, Json, MemoryStore, Turn, When, answer,
+};
+use umbel::methods::{Error, Fallible, Value};
 use umbel::{Reply, System};
 
 use crate::bench::{Bench, until};
@@ -141,4 +143,34 @@ async fn an_endless_chain_of_messages_leaves_the_thread_to_other_tasks() {
     let ada = durables.run::<Account>().await.unwrap().get("ada");
     ada.grow().await.unwrap();
     while ada.balance().await.unwrap() < 100 {}
+}
+
+/// An actor that converts its answers by hand.
+#[derive(Default, Serialize, Deserialize)]
+struct Manual(u8);
+
+impl Durable for Manual {
+    const KIND: &str = "manual";
+    type Message = String;
+    type Answer = Json;
+
+    async fn handle(&mut self, way: String, turn: &mut Turn<Self>) -> Result<Json, Failure> {
+        self.0 += 1;
+        match &*way {
+            "refuse" => answer::<Fallible<Result<u8, String>>, _>(Err(way), turn),
+            "fail" => answer::<Fallible<Result<u8, Failure>>, _>(Err(way.into()), turn),
+            _ => answer::<Value<u8>, _>(self.0, turn),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_function_answer_commits_a_value_and_undoes_a_refusal_and_a_failure() {
+    let (_system, durables) = Bench::new().start().await;
+    let actors = durables.run::<Manual>().await.unwrap();
+    let ask = |way: &str| actors.ask("a", way.into());
+    assert_eq!(ask("count").await.unwrap().get(), r#"{"Ok":1}"#);
+    assert_eq!(ask("refuse").await.unwrap().get(), r#"{"Err":"refuse"}"#);
+    assert_eq!(ask("fail").await.unwrap_err(), DurableError::Failed("fail".into()));
+    assert_eq!(ask("count").await.unwrap().get(), r#"{"Ok":2}"#);
 }

@@ -8,8 +8,14 @@ use crate::modules::{Modules, crate_of, leaves, segments};
 use crate::none;
 
 /// The rule holds for the crates in and below these folders.
-const FOLDERS: &[&str] =
-    &["actors/agents", "actors/modules", "actors/support/config", "cluster/bridges/agents"];
+const FOLDERS: &[&str] = &[
+    "actors/agents",
+    "actors/durable",
+    "actors/modules",
+    "actors/support/config",
+    "cluster/bridges/agents",
+    "cluster/bridges/durable",
+];
 
 /// The top-level modules that each top-level module imports.
 type Imports = BTreeMap<String, BTreeSet<String>>;

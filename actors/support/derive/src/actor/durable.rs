@@ -6,6 +6,7 @@ use syn::spanned::Spanned;
 
 use super::advice::{self, need_feature};
 use super::block::Block;
+use super::method::error_in_answer;
 use super::quiet;
 use super::spans::at;
 
@@ -27,9 +28,9 @@ pub(super) fn generate(block: &Block, option: Span) -> TokenStream {
         let (span, is_reader) = (method.answer.span(), !method.is_mutable);
         let pattern = at(span, quote!(#stored::#variant(arguments)));
         let answer = at(span, quote!(#durable::answer_by::<#returns, Self>));
-        let error_in = at(span, quote!(<#arguments as ::umbel::methods::Method<Self>>::error_in));
+        let error = at(span, error_in_answer());
         runs.extend(
-            quote_spanned!(span=> #pattern => { let answer = #call; #answer(answer, context, #error_in) }),
+            quote_spanned!(span=> #pattern => { let answer = #call; #answer(#error, answer, context) }),
         );
         reads.extend(quote!(#stored::#variant(_) => #is_reader,));
         splits.extend(at(span, quote! {

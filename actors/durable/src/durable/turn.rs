@@ -9,12 +9,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::Serialize;
 use umbel_actors::System;
 
+use crate::durable::letter::Letter;
+use crate::durable::methods::{DurableMethods, Reference};
 use crate::durable::{Durable, Failure};
 use crate::engine::{Effects, Start};
 use crate::json;
-use crate::letter::Letter;
 use crate::limits::{self, TURN_BYTES_MAX, TURN_ITEMS_MAX};
-use crate::methods::{self, DurableMethods};
 use crate::options::Options;
 use crate::store::Posted;
 use crate::when::When;
@@ -26,8 +26,14 @@ use crate::when::When;
 ///
 /// If a value cannot be stored or a limit is exceeded, the turn fails when its handler has returned.
 pub struct Turn<A> {
-    setting: Arc<Setting>,
-    start: Start,
+    pub(crate) record: Record,
+    actor: PhantomData<fn(A)>,
+}
+
+/// A turn of any type: its cause, and all that its handler has done through it.
+pub(crate) struct Record {
+    pub(crate) setting: Arc<Setting>,
+    pub(crate) start: Start,
     now: Duration,
     pub(crate) effects: Effects,
     pub(crate) is_deleted: bool,
@@ -35,7 +41,6 @@ pub struct Turn<A> {
     pub(crate) mistake: Option<String>,
     /// The number and the length of the effects so far.
     used: (usize, usize),
-    actor: PhantomData<fn(A)>,
 }
 
 /// The surroundings of all turns of a kind on a node.
@@ -46,15 +51,13 @@ pub(crate) struct Setting {
 
 impl<A: Durable> Turn<A> {
     pub(crate) fn new(setting: Arc<Setting>, start: Start) -> Self {
-        let (effects, is_deleted, refusal, mistake, used, actor) = Default::default();
-        let now = setting.system.clock().now();
-        Self { setting, start, now, effects, is_deleted, refusal, mistake, used, actor }
+        Self { record: Record::new(setting, start), actor: PhantomData }
     }
 
     /// Returns the key of the actor.
     #[must_use]
     pub fn key(&self) -> &str {
-        &self.start.key
+        &self.record.start.key
     }
 
     /// Returns an id of the message, which is the same in all of its attempts. Pass it to another system
@@ -62,30 +65,30 @@ impl<A: Durable> Turn<A> {
     #[must_use]
     pub fn id(&self) -> String {
         let escaped = |text: &str| text.replace('%', "%25").replace('/', "%2F");
-        match &self.start.id {
+        match &self.record.start.id {
             // The caller's id is unique only for this actor.
             Some(id) => format!("{}/{}/{id}", escaped(A::KIND), escaped(self.key())),
-            None => format!("{:016x}", self.start.token),
+            None => format!("{:016x}", self.record.start.token),
         }
     }
 
     /// Returns the time at which the turn began, by the system's clock.
     #[must_use]
     pub fn now(&self) -> SystemTime {
-        UNIX_EPOCH + self.now
+        UNIX_EPOCH + self.record.now
     }
 
     /// Returns whether the message is not tried again if this turn fails. That is always so for a request
     /// whose caller waits, and for the tick of a periodic reminder.
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
-        self.start.is_last_attempt
+        self.record.start.is_last_attempt
     }
 
     /// Returns the system of the actor's node.
     #[must_use]
     pub fn system(&self) -> &System {
-        &self.setting.system
+        &self.record.setting.system
     }
 
     /// Returns the value of this type that was passed to [`Options::resource`].
@@ -93,7 +96,7 @@ impl<A: Durable> Turn<A> {
     /// # Errors
     /// Fails if there is none.
     pub fn resource<T: Send + Sync + 'static>(&self) -> Result<Arc<T>, Failure> {
-        let found = self.setting.options.resources.get(&TypeId::of::<T>());
+        let found = self.record.setting.options.resources.get(&TypeId::of::<T>());
         found.and_then(|it| it.clone().downcast().ok()).ok_or_else(|| {
             let (kind, of) = (A::KIND, type_name::<T>());
             Failure::new(format!(
@@ -105,7 +108,7 @@ impl<A: Durable> Turn<A> {
     /// Returns the handle of a durable actor, whose calls you pass to [`Turn::send`].
     #[must_use]
     pub fn to<B: DurableMethods>(&self, key: impl AsRef<str>) -> B::Handle {
-        methods::addressee::<B>(self.system(), key.as_ref())
+        Reference::in_turn(self.system(), B::KIND, key.as_ref()).handle::<B>()
     }
 
     /// Returns the handle of this actor, whose calls you pass to [`Turn::remind`] or [`Turn::send`].
@@ -120,36 +123,38 @@ impl<A: Durable> Turn<A> {
     /// Sends a message. It takes effect exactly once, or becomes a dead letter. The messages of one actor to
     /// another keep their order, except those that fail.
     pub fn send(&mut self, letter: impl Into<Letter>) {
-        let posted = self.accept(letter.into().0, |it| it.mail.message.len());
-        self.effects.mail.extend(posted);
+        let posted = self.record.accept(letter.into().0, |it| it.mail.message.len());
+        self.record.effects.mail.extend(posted);
     }
 
     /// Sends a message to this actor at a later time. Replaces its reminder of the same name.
     pub fn remind(&mut self, name: &str, when: When, letter: impl Into<Letter>) {
-        let posted = self.reminder(name, &when, letter.into());
-        if let Some(posted) = self.accept(posted, |it| it.mail.message.len()) {
-            self.drop_reminder(posted.mail.name.clone());
-            self.effects.mail.push(posted);
+        let posted = self.record.reminder(A::KIND, name, &when, letter.into());
+        if let Some(posted) = self.record.accept(posted, |it| it.mail.message.len()) {
+            self.record.drop_reminder(posted.mail.name.clone());
+            self.record.effects.mail.push(posted);
         }
     }
 
     /// Removes the reminder of this name, if there is one. It does not fire, even if it is already due.
     pub fn forget(&mut self, name: &str) {
-        if let Some(name) = self.accept(limits::name("name of the reminder", name), |it| it.len()) {
-            self.drop_reminder(Some(name));
+        if let Some(name) =
+            self.record.accept(limits::name("name of the reminder", name), |it| it.len())
+        {
+            self.record.drop_reminder(Some(name));
         }
     }
 
     /// Records an event, for [`Actors::events`](crate::Actors::events) and for projections.
     pub fn record(&mut self, event: &impl Serialize) {
-        let event = self.accept(json::encode("event", event), |it| it.len());
-        self.effects.events.extend(event);
+        let event = self.record.accept(json::encode("event", event), |it| it.len());
+        self.record.effects.events.extend(event);
     }
 
     /// Deletes the state and the reminders. The next message finds the actor as its `Default`.
     pub fn delete(&mut self) {
-        self.is_deleted = true;
-        self.drop_reminder(None);
+        self.record.is_deleted = true;
+        self.record.drop_reminder(None);
     }
 
     /// Undoes the turn, but still gives the handler's answer to the caller. A stored message has no
@@ -158,12 +163,34 @@ impl<A: Durable> Turn<A> {
     /// A method of `#[umbel::actor(durable)]` does this when it returns an `Err` that is final. A
     /// [`Failure`] is not, nor is a transient or unexpected failure of a service.
     pub fn refuse(&mut self, why: impl fmt::Display) {
-        self.refusal = Some(why.to_string());
+        self.record.refusal = Some(why.to_string());
+    }
+}
+
+impl Record {
+    fn new(setting: Arc<Setting>, start: Start) -> Self {
+        let now = setting.system.clock().now();
+        Self {
+            setting,
+            start,
+            now,
+            effects: Effects::default(),
+            is_deleted: false,
+            refusal: None,
+            mistake: None,
+            used: (0, 0),
+        }
     }
 
-    fn reminder(&self, name: &str, when: &When, letter: Letter) -> Result<Posted, String> {
+    fn reminder(
+        &self,
+        kind: &str,
+        name: &str,
+        when: &When,
+        letter: Letter,
+    ) -> Result<Posted, String> {
         let mut posted = letter.0?;
-        if (posted.kind, &*posted.mail.key) != (A::KIND, self.key()) {
+        if (posted.kind, &*posted.mail.key) != (kind, &*self.start.key) {
             return Err(format!("the reminder `{name}` is for another actor: use `turn.me()`"));
         }
         posted.mail.name = Some(limits::name("name of the reminder", name)?);

@@ -1,8 +1,11 @@
-//! The rows of a store.
+//! The rows of a store, and their shards.
 
 use std::sync::Arc;
 
-use super::{SHARDS, shard_of};
+use umbel_actors::__private::rendezvous;
+
+/// The number of shards of each kind. It never changes.
+pub const SHARDS: usize = 64;
 
 /// The `due` of a dead letter.
 pub const NEVER: i64 = i64::MAX;
@@ -46,6 +49,15 @@ pub struct Mail {
     pub attempts: u32,
     /// The reason of the last failure.
     pub error: Option<Arc<str>>,
+}
+
+/// Mail for an actor of any kind. It belongs to the [shard](shard_of) of its key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Posted {
+    /// The kind of the receiver.
+    pub kind: &'static str,
+    /// The mail.
+    pub mail: Mail,
 }
 
 /// Mail in a store.
@@ -94,7 +106,7 @@ pub struct EventRow {
     pub json: Arc<str>,
 }
 
-/// The result of [`Store::events`](super::Store::events).
+/// The result of [`Store::events`](crate::Store::events).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EventRows {
     /// The number of the last event of each shard.
@@ -149,6 +161,23 @@ pub struct Backlog {
     pub due_since: Option<i64>,
 }
 
+impl Mail {
+    /// Returns mail that is due at once, and has no id or time yet.
+    pub(crate) fn plain(key: Arc<str>, message: Arc<str>) -> Self {
+        Self {
+            id: 0,
+            key,
+            message,
+            name: None,
+            repeat: None,
+            sent: 0,
+            due: 0,
+            attempts: 0,
+            error: None,
+        }
+    }
+}
+
 impl Backlog {
     /// The number of dead letters at which a store stops counting.
     pub const DEAD_MAX: u64 = 10_000;
@@ -173,4 +202,15 @@ pub struct Followed {
     pub cursor: String,
     /// The reason why a follower has stopped at that cursor.
     pub error: Option<String>,
+}
+
+/// Returns the shard of a key. This never changes, because the database has mail and events by shard.
+#[must_use]
+pub fn shard_of(key: &str) -> u8 {
+    (rendezvous::mixed(rendezvous::place(key.as_bytes())) >> (u64::BITS - SHARDS.ilog2())) as u8
+}
+
+/// Returns all shards, in ascending order.
+pub fn shards() -> impl Iterator<Item = u8> + Clone {
+    0..SHARDS as u8
 }

@@ -1,7 +1,5 @@
 //! A message with its receiver, before it is stored.
 
-use std::sync::Arc;
-
 use crate::durable::Durable;
 use crate::store::{Mail, Posted};
 use crate::{DurableError, json, limits};
@@ -17,7 +15,7 @@ impl Letter {
     /// Creates a letter for an actor that implements [`Durable`] by hand.
     pub fn to<A: Durable>(key: &str, message: &A::Message) -> Self {
         Self(limits::name("key", key).and_then(|key| {
-            Ok(Posted { kind: A::KIND, mail: plain(key, json::encode("message", message)?) })
+            Ok(Posted { kind: A::KIND, mail: Mail::plain(key, json::encode("message", message)?) })
         }))
     }
 
@@ -28,20 +26,5 @@ impl Letter {
     pub fn into_posted(self, id: i64, sent: i64) -> Result<Posted, DurableError> {
         let Posted { kind, mail } = self.0.map_err(DurableError::Invalid)?;
         Ok(Posted { kind, mail: Mail { id, sent, ..mail } })
-    }
-}
-
-/// Returns mail that is due at once, and has no id or time yet.
-pub(crate) fn plain(key: Arc<str>, message: Arc<str>) -> Mail {
-    Mail {
-        id: 0,
-        key,
-        message,
-        name: None,
-        repeat: None,
-        sent: 0,
-        due: 0,
-        attempts: 0,
-        error: None,
     }
 }

@@ -1,5 +1,8 @@
 //! The periodic survey of the store, and the gauges that follow from it.
 
+mod lag;
+mod view;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use umbel_actors::__private::inspect::durable::Reading;
 use umbel_actors::System;
 
-use super::{Health, lag};
+use crate::health::Health;
 use crate::limits::millis;
 use crate::shared::Shared;
 use crate::store::{StoreError, Stored, shards};
@@ -18,15 +21,22 @@ const FIRST_AFTER: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The time after which a survey or a listing counts as unanswered.
-pub(super) const READ_WITHIN: Duration = Duration::from_secs(10);
+const READ_WITHIN: Duration = Duration::from_secs(10);
 
 /// The value of each gauge, by its name and its labels.
 type Gauges = BTreeMap<(&'static str, Vec<(&'static str, String)>), f64>;
 
+/// Shows the durable actors to the observer of their node, and starts the surveys of their store.
+pub(crate) fn start(shared: &Arc<Shared>) {
+    let weak = Arc::downgrade(shared);
+    shared.system.publish_view("durable", weak.clone());
+    tokio::spawn(run(shared.system.clone(), shared.health.clone(), weak));
+}
+
 /// Surveys the store until the system has stopped, or until nothing else uses the store.
 ///
 /// The task holds the store only during a call, because a store can have a lock that the next one needs.
-pub(super) async fn run(system: System, health: Arc<Health>, shared: Weak<Shared>) {
+async fn run(system: System, health: Arc<Health>, shared: Weak<Shared>) {
     let surveys = async {
         let (mut pause, mut exported) = (FIRST_AFTER, Gauges::new());
         loop {
@@ -49,12 +59,12 @@ pub(super) async fn run(system: System, health: Arc<Health>, shared: Weak<Shared
 }
 
 /// Awaits a call of the store for a limited time.
-pub(super) async fn bounded<T>(within: Duration, call: Stored<'_, T>) -> Result<T, StoreError> {
+async fn bounded<T>(within: Duration, call: Stored<'_, T>) -> Result<T, StoreError> {
     let late = |_| Err(StoreError::Unknown(format!("no answer within {within:?}")));
     timeout(within, call).await.unwrap_or_else(late)
 }
 
-pub(super) fn read(shared: &Shared) -> Reading {
+fn read(shared: &Shared) -> Reading {
     shared.health.conditions.lock().read(Instant::now(), |kind| {
         let inbox = shared.inbox(kind);
         shards().filter(|shard| inbox.holds(*shard)).count() as u64

@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use umbel_actors::__private::inspect::durable::{DurableView, Letter, Page, Reading};
 use umbel_actors::__private::inspect::{View, ViewRow};
 
-use super::survey::{READ_WITHIN, bounded, read};
+use super::{READ_WITHIN, bounded, read};
 use crate::limits::millis;
 use crate::shared::Shared;
 use crate::store::{Listing, NEVER, Place, SHARDS, StoreError, Stored, Waiting, Which};

@@ -1,0 +1,80 @@
+//! The place in which durable actors run: one system, or the nodes of a cluster.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use thiserror::Error;
+use umbel_actors::System;
+use umbel_derive::DebugAsDisplay;
+
+use crate::inbox::Inbox;
+use crate::request::{Outcome, Request};
+use crate::store::{Deployment, Store};
+
+/// The place in which durable actors run: a [`System`] for one process, or the `Ownership` of a node for a
+/// cluster. The compiler infers `Form`.
+#[diagnostic::on_unimplemented(
+    message = "durable actors cannot run on a `{Self}`",
+    note = "pass a `&System`, or an `&Ownership` for a cluster"
+)]
+pub trait Home<Form> {
+    /// Returns the system, the deployment, and the way to other nodes.
+    #[doc(hidden)]
+    fn parts(&self) -> (System, Deployment, Option<Arc<dyn Cluster>>);
+}
+
+impl Home<()> for System {
+    fn parts(&self) -> (System, Deployment, Option<Arc<dyn Cluster>>) {
+        (self.clone(), Deployment::Alone, None)
+    }
+}
+
+/// The nodes that share the shards. A cluster only says which node should claim a shard, and the store
+/// decides which one holds it.
+pub trait Cluster: Send + Sync + 'static {
+    /// Lets the cluster [grant](Inbox::grant) shards of a kind to this node, if the other holders have the
+    /// same store.
+    fn host(
+        &self,
+        kind: &'static str,
+        inbox: Arc<Inbox>,
+        store: Arc<dyn Store>,
+    ) -> BoxFuture<'_, Result<(), StartError>>;
+
+    /// Sends a request to the holder of its key, once.
+    fn send(
+        &self,
+        kind: &'static str,
+        request: Request,
+        within: Duration,
+    ) -> BoxFuture<'_, Outcome>;
+
+    /// Notifies the holder of a shard that it has new mail. The hint may be lost.
+    fn hint(&self, kind: &'static str, shard: u8);
+}
+
+/// The reason why durable actors were not started.
+#[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum StartError {
+    /// The store cannot serve this deployment, or other nodes run the kind with another database.
+    #[error("{0}")]
+    Store(String),
+    /// The name, the format or an option of a kind is wrong.
+    #[error("cannot run the durable actors `{kind}`: {why}")]
+    Invalid {
+        /// The kind.
+        kind: &'static str,
+        /// The mistake.
+        why: &'static str,
+    },
+    /// The system or the cluster has not accepted the kind. Call again, unless the system stops.
+    #[error("the durable actors `{kind}` were not started: {why}")]
+    NotStarted {
+        /// The kind.
+        kind: &'static str,
+        /// The cause.
+        why: String,
+    },
+}
