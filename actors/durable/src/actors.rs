@@ -5,10 +5,13 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+use umbel_actors::methods::Interface;
+
 use crate::client::{Client, Draft};
 use crate::durable::Durable;
 use crate::durable::answer::decode_answer;
-use crate::durable::methods::{DurableMethods, Reference};
+use crate::durable::methods::Implements;
+use crate::durable::reference::Reference;
 use crate::limits::REQUEST_DEADLINE;
 use crate::{DurableError, json};
 
@@ -30,11 +33,11 @@ impl<A: Durable> Actors<A> {
     /// Returns the handle of the actor with this key, of 1 to 256 bytes. Each key has an actor, which
     /// begins as its `Default`.
     #[must_use]
-    pub fn get(&self, key: impl AsRef<str>) -> A::Handle
+    pub fn get(&self, key: impl AsRef<str>) -> <A::Interface as Interface>::Handle
     where
-        A: DurableMethods,
+        A: Implements,
     {
-        Reference::new(&self.client, key.as_ref(), self.within).handle::<A>()
+        Reference::new(&self.client, key.as_ref(), self.within).handle::<A::Interface>()
     }
 
     /// Returns the same actors with another deadline for requests. Default: [`REQUEST_DEADLINE`].

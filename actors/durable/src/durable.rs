@@ -3,6 +3,7 @@
 pub(crate) mod answer;
 pub(crate) mod letter;
 pub(crate) mod methods;
+pub(crate) mod reference;
 pub(crate) mod state;
 pub(crate) mod turn;
 

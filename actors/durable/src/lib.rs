@@ -68,7 +68,9 @@ pub use self::dead::DeadLetter;
 pub use self::durable::answer::answer_by;
 pub use self::durable::answer::{Answerer, Json, answer};
 pub use self::durable::letter::Letter;
-pub use self::durable::methods::DurableMethods;
+#[doc(hidden)]
+pub use self::durable::methods::DurableDispatch;
+pub use self::durable::methods::{DurableInterface, DurableMethods, Implements};
 pub use self::durable::turn::Turn;
 pub use self::durable::{Durable, Failure};
 pub use self::durables::Durables;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use super::receiver::{Receiver, not_routed};
 use super::responder::Caller;
 use super::returns::{AnswerOf, ErrOf, OkOf, name};
-use super::route::{EntityPath, Route};
+use super::route::Route;
 use super::routed_ask::RoutedAsk;
 use super::{Error, Interface, Invocation, Method, Responder, Returns, Target};
 use crate::address::{Ask, Compose};
@@ -131,13 +131,12 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
         Request(self.arguments, PhantomData).compose(reply)
     }
 
-    /// Returns the path of the receiver, for a call that is stored instead of sent.
+    /// Returns the kind and the key of the receiver, for a call that is stored instead of sent.
     #[doc(hidden)]
-    pub fn path(&self) -> Result<EntityPath, String> {
-        match self.target.0.address() {
-            Ok(address) => Err(format!("{address} has no key")),
-            Err(route) => route.path(),
-        }
+    pub fn durable_receiver(&self) -> Result<(&'static str, String), String> {
+        let found = self.target.0.address().err().and_then(Route::durable_receiver);
+        let (kind, key) = found.ok_or_else(|| format!("{} is no durable actor", self.target))?;
+        Ok((kind, key.to_owned()))
     }
 }
 

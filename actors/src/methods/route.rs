@@ -60,6 +60,11 @@ pub trait Route<M>: fmt::Display + Send + Sync + 'static {
 
     /// Returns the path by which other nodes reach the same entity.
     fn path(&self) -> Result<EntityPath, String>;
+
+    /// Returns the kind and the key of the receiver, if it is a durable actor.
+    fn durable_receiver(&self) -> Option<(&'static str, &str)> {
+        None
+    }
 }
 
 /// An ask with an answer of any type.

@@ -1,5 +1,7 @@
 //! A message with its receiver, before it is stored.
 
+use std::sync::Arc;
+
 use crate::durable::Durable;
 use crate::store::{Mail, Posted};
 use crate::{DurableError, json, limits};
@@ -14,9 +16,14 @@ pub struct Letter(pub(crate) Result<Posted, String>);
 impl Letter {
     /// Creates a letter for an actor that implements [`Durable`] by hand.
     pub fn to<A: Durable>(key: &str, message: &A::Message) -> Self {
-        Self(limits::name("key", key).and_then(|key| {
-            Ok(Posted { kind: A::KIND, mail: Mail::plain(key, json::encode("message", message)?) })
-        }))
+        Self::new(A::KIND, key, json::encode("message", message))
+    }
+
+    pub(super) fn new(kind: &'static str, key: &str, message: Result<Arc<str>, String>) -> Self {
+        Self(
+            limits::name("key", key)
+                .and_then(|key| Ok(Posted { kind, mail: Mail::plain(key, message?) })),
+        )
     }
 
     /// Returns the row of the letter, for a store that inserts it outside a turn.

@@ -8,9 +8,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
 use umbel_actors::System;
+use umbel_actors::methods::Interface;
 
 use crate::durable::letter::Letter;
-use crate::durable::methods::{DurableMethods, Reference};
+use crate::durable::methods::Implements;
+use crate::durable::reference::Reference;
 use crate::durable::{Durable, Failure};
 use crate::engine::{Effects, Start};
 use crate::json;
@@ -107,15 +109,15 @@ impl<A: Durable> Turn<A> {
 
     /// Returns the handle of a durable actor, whose calls you pass to [`Turn::send`].
     #[must_use]
-    pub fn to<B: DurableMethods>(&self, key: impl AsRef<str>) -> B::Handle {
-        Reference::in_turn(self.system(), B::KIND, key.as_ref()).handle::<B>()
+    pub fn to<B: Implements>(&self, key: impl AsRef<str>) -> <B::Interface as Interface>::Handle {
+        Reference::in_turn(self.system(), B::KIND, key.as_ref()).handle::<B::Interface>()
     }
 
     /// Returns the handle of this actor, whose calls you pass to [`Turn::remind`] or [`Turn::send`].
     #[must_use]
-    pub fn me(&self) -> A::Handle
+    pub fn me(&self) -> <A::Interface as Interface>::Handle
     where
-        A: DurableMethods,
+        A: Implements,
     {
         self.to::<A>(self.key())
     }

@@ -3,6 +3,7 @@
 mod bench;
 mod bounds;
 mod failures;
+mod interfaces;
 mod mail;
 mod methods;
 mod order;

@@ -24,9 +24,26 @@ impl Order {
     pub fn pay(&mut self, reply: Reply<u8>) {} //~ return the answer
 }
 
-#[umbel::actor(durable)] //~ above a plain `impl`
-trait Stock {
+#[umbel::actor(durable)] //~ without parameters
+trait Stock<T> {
     fn get(&self);
+}
+
+#[umbel::actor(durable, name = "till")] //~ write `name` there
+trait Till {
+    fn get(&self);
+}
+
+#[umbel::actor]
+trait Volatile {
+    fn get(&self);
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Shelf;
+#[umbel::actor(durable)]
+impl Volatile for Shelf { //~ and above the trait
+    fn get(&self) {}
 }
 
 #[derive(Default)]

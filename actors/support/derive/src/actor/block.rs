@@ -292,6 +292,7 @@ fn restrict(function: &mut TraitItemFn) {
     let bound = match typed(signature).find_map(|it| spelling::context(&it.ty).ok()?) {
         Some(Host::Actor) => Some(quote!(::umbel::Actor)),
         Some(Host::Entity) => Some(quote!(::umbel::ownership::entities::AsyncEntity)),
+        Some(Host::Durable) => Some(quote!(::umbel::durable::Durable)),
         _ if signature.asyncness.is_some() || !borrows_self(signature) => {
             Some(quote!(::core::marker::Sized))
         }

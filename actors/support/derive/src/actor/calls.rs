@@ -50,7 +50,7 @@ pub(super) fn generate(block: &Block) -> TokenStream {
         )
     });
     let is_always_routed = block.options.durable.is_some() && matches!(block.form, Form::Inherent);
-    let timed = (!matches!(block.host, Some(Host::Entity | Host::Durable)))
+    let timed = (block.host != Some(Host::Entity) && block.options.durable.is_none())
         .then(|| quote!(#quiet impl #of ::umbel::methods::Timed for #subject #such {}));
     let declares = matches!(block.form, Form::Trait).then(|| {
         let ident = &block.ident;

@@ -2,84 +2,183 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{quote, quote_spanned};
+use syn::Type;
 use syn::spanned::Spanned;
 
 use super::advice::{self, need_feature};
-use super::block::Block;
+use super::block::{Block, Form};
 use super::method::error_in_answer;
-use super::quiet;
 use super::spans::at;
+use super::{hosts, quiet};
+
+/// The parts of `impl Durable` that follow from the methods.
+struct Dispatch {
+    message: TokenStream,
+    is_pure: TokenStream,
+    /// The result of a turn, in a scope with `actor`, `message` and `context`.
+    run: TokenStream,
+    /// Whether `message` only reads.
+    is_reader: TokenStream,
+}
 
 pub(super) fn generate(block: &Block, option: Span) -> TokenStream {
-    let Block { subject, visibility, methods, of_format, .. } = block;
-    let (stored, calls, name, quiet) =
-        (block.named("Stored"), block.named("Calls"), block.name(), quiet());
+    let items = match &block.form {
+        Form::Inherent => {
+            let dispatch = dispatch(block, &quote!(Self));
+            [as_durable(block, &block.subject, dispatch), stored(block)].into_iter().collect()
+        }
+        // A trait whose methods take no turn also serves plain actors, such as mocks.
+        Form::Trait => {
+            [stored(block), of_trait(block), hosts::generate(block)].into_iter().collect()
+        }
+        Form::Implementation { actor, .. } => of_implementation(block, actor),
+    };
+    need_feature("durable", option, &items)
+}
+
+/// Returns the enum of the stored messages, and the way from a call to it.
+fn stored(block: &Block) -> TokenStream {
+    let Block { subject, visibility, methods, .. } = block;
+    let (stored, calls, quiet) = (block.named("Stored"), block.named("Calls"), quiet());
     let (durable, serde) = (quote!(::umbel::durable), quote!(::umbel::methods::serde));
-    let [mut variants, mut runs, mut reads, mut splits] = [(); 4].map(|()| TokenStream::new());
-    for method in methods {
+    let variants = methods.iter().map(|method| {
         let (variant, arguments, name) = (method.variant(), block.arguments(method), &method.name);
         let about = format!("A call of `{}`.", method.ident);
-        variants.extend(quote!(#[doc = #about] #[serde(rename = #name)] #variant(#arguments),));
-        let actor = match method.is_async && !method.is_mutable {
-            true => quote!(::umbel::__private::shared(actor)),
-            false => quote!(actor),
-        };
-        let (call, returns) = (method.call(&quote!(Self), &actor), method.returns());
-        let (span, is_reader) = (method.answer.span(), !method.is_mutable);
-        let pattern = at(span, quote!(#stored::#variant(arguments)));
-        let answer = at(span, quote!(#durable::answer_by::<#returns, Self>));
-        let error = at(span, error_in_answer());
-        runs.extend(
-            quote_spanned!(span=> #pattern => { let answer = #call; #answer(#error, answer, context) }),
-        );
-        reads.extend(quote!(#stored::#variant(_) => #is_reader,));
-        splits.extend(at(span, quote! {
-            #calls::#variant(it, responder) => (#stored::#variant(it), #durable::Answerer::new(responder)),
-        }));
-    }
-    let is_pure = methods.iter().all(|method| !method.is_async);
+        quote!(#[doc = #about] #[serde(rename = #name)] #variant(#arguments))
+    });
+    let splits = methods.iter().map(|method| {
+        let variant = method.variant();
+        at(method.answer.span(), quote! {
+            #calls::#variant(it, responder) => (#stored::#variant(it), #durable::Answerer::new(responder))
+        })
+    });
+    let split =
+        quote!((call: #calls) -> (#stored, #durable::Answerer) { match call { #(#splits,)* } });
+    let (name, items) = match block.form {
+        Form::Trait => {
+            (quote!(DurableInterface), quote!(type Stored = #stored; fn split_call #split))
+        }
+        _ => (quote!(DurableMethods), quote!(fn split #split)),
+    };
     let about = format!("The calls of `{}`, as the database stores them.", block.ident);
-    let state = advice::state(block, subject);
-    let items = quote_spanned! {block.ident.span()=>
-        #state
-
+    quote_spanned! {block.ident.span()=>
         #[doc = #about]
         #quiet
         #[derive(#serde::Serialize, #serde::Deserialize)]
         #[serde(crate = "::umbel::methods::serde")]
-        #visibility enum #stored { #variants }
+        #visibility enum #stored { #(#variants,)* }
 
         #quiet
-        impl #durable::Durable for #subject {
+        impl #durable::#name for #subject { #items }
+
+        #quiet
+        impl ::umbel::methods::Deduplicates for #subject {}
+    }
+}
+
+/// Returns the dispatch to the methods of `owner`.
+fn dispatch(block: &Block, owner: &TokenStream) -> Dispatch {
+    let stored = block.named("Stored");
+    let runs = block.methods.iter().map(|method| {
+        let actor =
+            match method.is_async && !method.is_mutable && matches!(block.form, Form::Inherent) {
+                true => quote!(::umbel::__private::shared(actor)),
+                false => quote!(actor),
+            };
+        let (variant, returns, span) = (method.variant(), method.returns(), method.answer.span());
+        let call = method.call(owner, &actor);
+        let pattern = at(span, quote!(#stored::#variant(arguments)));
+        let answer = at(span, quote!(::umbel::durable::answer_by::<#returns, _>));
+        let error = at(span, error_in_answer());
+        quote_spanned!(span=> #pattern => { let answer = #call; #answer(#error, answer, context) })
+    });
+    let readers = block.methods.iter().map(|method| {
+        let (variant, is_reader) = (method.variant(), !method.is_mutable);
+        quote!(#stored::#variant(_) => #is_reader,)
+    });
+    let is_pure = block.methods.iter().all(|method| !method.is_async);
+    Dispatch {
+        message: quote!(#stored),
+        is_pure: quote!(#is_pure),
+        run: quote!(match message { #(#runs)* }),
+        is_reader: quote!(match *message { #(#readers)* }),
+    }
+}
+
+/// Returns the dispatch of a trait. An `impl` of it does not know the marks, or the methods with defaults.
+fn of_trait(block: &Block) -> TokenStream {
+    let Block { subject, ident, .. } = block;
+    let Dispatch { message, is_pure, run, is_reader } = dispatch(block, &quote!(<__T as #ident>));
+    let (durable, quiet) = (quote!(::umbel::durable), quiet());
+    quote_spanned! {ident.span()=>
+        #quiet
+        impl<__T: #ident + #durable::Durable> #durable::DurableDispatch<__T> for #subject {
+            const IS_PURE: bool = #is_pure;
+
+            async fn run_stored(
+                actor: &mut __T,
+                message: #message,
+                context: &mut #durable::Turn<__T>,
+            ) -> ::core::result::Result<#durable::Json, #durable::Failure> {
+                #run
+            }
+
+            fn is_reader(message: &#message) -> bool {
+                #is_reader
+            }
+        }
+    }
+}
+
+fn of_implementation(block: &Block, actor: &Type) -> TokenStream {
+    let (span, quiet) = (block.ident.span(), quiet());
+    let subject = at(span, &block.subject);
+    let of_trait = quote_spanned!(span=> <#subject as ::umbel::durable::DurableDispatch<Self>>);
+    let dispatch = Dispatch {
+        message: quote_spanned!(span=> <#subject as ::umbel::durable::DurableInterface>::Stored),
+        is_pure: quote_spanned!(span=> #of_trait::IS_PURE),
+        run: quote_spanned!(span=> #of_trait::run_stored(actor, message, context).await),
+        is_reader: quote_spanned!(span=> #of_trait::is_reader(message)),
+    };
+    let as_durable = as_durable(block, actor, dispatch);
+    quote_spanned! {span=>
+        #as_durable
+
+        #quiet
+        impl ::umbel::durable::Implements for #actor {
+            type Interface = #subject;
+        }
+    }
+}
+
+fn as_durable(block: &Block, actor: &Type, dispatch: Dispatch) -> TokenStream {
+    let Dispatch { message, is_pure, run, is_reader } = dispatch;
+    let (name, of_format) = (block.name(), &block.of_format);
+    let (durable, quiet) = (quote!(::umbel::durable), quiet());
+    let state = advice::state(block, actor);
+    quote_spanned! {block.ident.span()=>
+        #state
+
+        #quiet
+        impl #durable::Durable for #actor {
             const KIND: &'static str = #name;
             const PURE: bool = #is_pure;
-            type Message = #stored;
+            type Message = #message;
             type Answer = #durable::Json;
             #(#of_format)*
 
             async fn handle(
                 &mut self,
-                message: #stored,
+                message: #message,
                 context: &mut #durable::Turn<Self>,
             ) -> ::core::result::Result<#durable::Json, #durable::Failure> {
                 let actor = self;
-                match message { #runs }
+                #run
             }
 
-            fn only_reads(message: &#stored) -> bool {
-                match *message { #reads }
-            }
-        }
-
-        #quiet
-        impl #durable::DurableMethods for #subject {
-            fn split(call: #calls) -> (#stored, #durable::Answerer) {
-                match call { #splits }
+            fn only_reads(message: &<Self as #durable::Durable>::Message) -> bool {
+                #is_reader
             }
         }
-
-        #quiet
-        impl ::umbel::methods::Deduplicates for #subject {}
-    };
-    need_feature("durable", option, &items)
+    }
 }

@@ -91,10 +91,15 @@ impl Block {
             let Options { is_remote, entity, service, tools, .. } = &mut self.options;
             (*is_remote, *entity, *service, *tools) = (false, None, None, None);
         }
-        if !matches!(self.form, Form::Inherent) || !self.generics.params.is_empty() {
-            add(option, "write `durable` above a plain `impl` of a type without parameters");
+        // The `impl` of a trait has `durable` too, and its `name` is the kind.
+        self.options.of_interface = None;
+        if !self.generics.params.is_empty() {
+            add(option, "write `durable` only for a type or a trait without parameters");
             (self.options.durable, self.host) = (None, None);
             return;
+        }
+        if let (Form::Trait, Some(name)) = (&self.form, &self.options.name) {
+            add(name.span(), "each `impl` of this trait is a kind of its own: write `name` there");
         }
         if let Some(constant) = &self.constant {
             add(constant.span(), "a durable actor has no address: remove this");
@@ -102,7 +107,9 @@ impl Block {
         for method in self.methods.extract_if(.., |it| it.takes_reply()) {
             add(method.ident.span(), "a durable actor answers after its commit: return the answer");
         }
-        self.host = Some(Host::Durable);
+        if !matches!(self.form, Form::Trait) {
+            self.host = Some(Host::Durable);
+        }
     }
 
     /// Removes the methods whose names are ambiguous.

@@ -1,0 +1,136 @@
+//! The way from a handle to its durable actor.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use umbel_actors::__private::methods::{Asking, EntityPath, Route};
+use umbel_actors::System;
+use umbel_actors::methods::{Call, Error, Invocation, Method, Target};
+
+use super::answer::Answerer;
+use super::letter::Letter;
+use super::methods::DurableInterface;
+use crate::client::{Client, Draft};
+use crate::limits::REQUEST_DEADLINE;
+use crate::{DurableError, json};
+
+/// The route to one durable actor. In a turn it has no client, and only addresses letters.
+pub(crate) struct Reference {
+    client: Option<Client>,
+    system: System,
+    kind: &'static str,
+    key: Box<str>,
+    within: Duration,
+}
+
+/// A call of any type.
+struct Encoded {
+    message: Result<Arc<str>, String>,
+    answerer: Answerer,
+}
+
+impl Encoded {
+    fn new<A: DurableInterface>(call: Invocation<A>) -> Self {
+        let (message, answerer) = A::split_call(call.0);
+        Self { message: json::encode("message", &message), answerer }
+    }
+}
+
+impl<A: DurableInterface, M: Method<A>> From<Call<'_, A, M>> for Letter {
+    fn from(call: Call<'_, A, M>) -> Self {
+        match call.durable_receiver() {
+            Ok((kind, key)) => Self::new(kind, &key, Encoded::new(call.message()).message),
+            Err(why) => Self(Err(why)),
+        }
+    }
+}
+
+impl Reference {
+    pub(crate) fn new(client: &Client, key: &str, within: Duration) -> Self {
+        let addressee = Self::in_turn(&client.shared.system, client.kind, key);
+        Self { client: Some(client.clone()), within, ..addressee }
+    }
+
+    pub(super) fn in_turn(system: &System, kind: &'static str, key: &str) -> Self {
+        Self {
+            client: None,
+            system: system.clone(),
+            kind,
+            key: key.into(),
+            within: REQUEST_DEADLINE,
+        }
+    }
+
+    pub(crate) fn handle<A: DurableInterface>(self) -> A::Handle {
+        Target::<A>::routed(Arc::new(self)).into()
+    }
+
+    fn request<'a>(
+        &'a self,
+        id: Option<&'a str>,
+        Encoded { message, answerer: Answerer(deliver) }: Encoded,
+        within: Option<Duration>,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        let draft = Draft { key: &self.key, id, message, is_tell: deliver.is_none() };
+        Box::pin(async move {
+            let client = self.client.as_ref().ok_or_else(|| {
+                DurableError::Invalid(format!(
+                    "a turn cannot wait for {self}: pass the call to `turn.send`"
+                ))
+            })?;
+            let answer = client.call(draft, within.unwrap_or(self.within)).await?;
+            Ok(deliver.map_or(Ok(()), |deliver| deliver(&answer))?)
+        })
+    }
+}
+
+impl<A: DurableInterface> Route<Invocation<A>> for Reference {
+    fn send(
+        &self,
+        call: Invocation<A>,
+        _: Option<Asking>,
+        within: Option<Duration>,
+    ) -> BoxFuture<'_, Result<(), Error>> {
+        self.request(None, Encoded::new(call), within)
+    }
+
+    fn send_once<'a>(
+        &'a self,
+        id: &'a str,
+        call: Invocation<A>,
+        _: Option<Asking>,
+        within: Option<Duration>,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        self.request(Some(id), Encoded::new(call), within)
+    }
+
+    fn deadline(&self) -> Duration {
+        self.within
+    }
+
+    fn try_send(&self, _: Invocation<A>) -> Result<(), Error> {
+        Err(Error::Unsupported(format!(
+            "a call to the durable actor {self} is stored, which needs `tell`"
+        )))
+    }
+
+    fn system(&self) -> &System {
+        &self.system
+    }
+
+    fn durable_receiver(&self) -> Option<(&'static str, &str)> {
+        Some((self.kind, &self.key))
+    }
+
+    fn path(&self) -> Result<EntityPath, String> {
+        Ok(EntityPath { name: self.kind.into(), key: self.key.as_bytes().into() })
+    }
+}
+
+impl fmt::Display for Reference {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.kind, self.key)
+    }
+}
