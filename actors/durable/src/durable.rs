@@ -88,7 +88,7 @@ pub trait Durable: Default + Serialize + DeserializeOwned + Send + 'static {
         Ok(())
     }
 
-    /// Returns whether a message leaves the state as it is. The state is then not encoded or compared.
+    /// Returns whether a message leaves the state as it is. The state is then not stored.
     fn only_reads(message: &Self::Message) -> bool {
         let _ = message;
         false

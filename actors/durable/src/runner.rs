@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -16,6 +17,10 @@ use crate::durable::turn::{Record, Setting, Turn};
 use crate::engine::{Change, Ending, Start};
 use crate::json::{self, Unknown};
 use crate::limits::reason;
+
+/// The share of the reading turns whose state is compared, which takes two encodings. No type shows whether
+/// a shared reference can change it.
+const WATCH_ONE_IN: u64 = if cfg!(debug_assertions) { 1 } else { 256 };
 
 /// A function that creates a turn.
 pub(crate) type Runner = fn(Arc<Setting>, Start) -> Attempt;
@@ -36,11 +41,16 @@ pub(crate) fn attempt<A: Durable>(setting: Arc<Setting>, start: Start) -> Attemp
             None => (A::default(), Unknown::default()),
         };
         let only_reads = A::only_reads(&message);
+        let is_watched = only_reads && start.turn.is_multiple_of(WATCH_ONE_IN);
+        let seen = if is_watched { actor.encode(&unknown).ok() } else { None };
         let mut turn = Turn::new(setting, start);
         let answer = match actor.handle(message, &mut turn).await {
             Ok(answer) => json::encode("answer", &answer),
             Err(why) => Err(why.to_string()),
         };
+        if seen.is_some() && seen != actor.encode(&unknown).ok() {
+            warn_of_lost_change(&turn.record.setting, A::KIND);
+        }
         conclude(turn.record, answer, (!only_reads).then_some(&actor as _), &unknown)
     }))
 }
@@ -80,6 +90,16 @@ fn conclude(
     match change {
         Ok(change) => Ending::Done { answer, change, effects: record.effects },
         Err(why) => failed(&why),
+    }
+}
+
+fn warn_of_lost_change(setting: &Setting, kind: &str) {
+    if !setting.has_warned.swap(true, Ordering::Relaxed) {
+        tracing::warn!(
+            target: "umbel", kind,
+            "a method with `&self` has changed the state of a durable actor, for example in a `Mutex`, and \
+             that change is not stored: take `&mut self`"
+        );
     }
 }
 

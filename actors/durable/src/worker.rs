@@ -51,8 +51,11 @@ struct Worker {
 /// Runs the worker of a kind until the future is dropped.
 pub(crate) async fn work(parts: Parts) -> Infallible {
     let Parts { shared, profile, .. } = &parts;
-    let setting =
-        Arc::new(Setting { system: shared.system.clone(), options: profile.options.clone() });
+    let setting = Arc::new(Setting {
+        system: shared.system.clone(),
+        options: profile.options.clone(),
+        has_warned: false.into(),
+    });
     let engine = Engine::new(profile.clone(), now(shared), shared.random());
     let reporter = Reporter::new(shared.health.clone(), profile.kind);
     let mut worker = Worker {

@@ -2,12 +2,15 @@
 //!
 //! Most of them are a known bound under a name of its own, so that the compiler can explain it.
 
+mod stored;
+
 use std::marker::PhantomData;
 
 pub use umbel_actors::__private::methods::{
     Answered, Declared, ErrorReport, HasNoCarrier, Inspect, Portable, Survey,
 };
 
+pub use self::stored::{IsHandle, IsNoHandle, Stored};
 use crate::methods::serde::Serialize;
 use crate::methods::serde::de::DeserializeOwned;
 

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use tokio::time::sleep;
 use umbel::System;
+use umbel::durable::{Durables, MemoryStore};
 
 use crate::nodes::{SECOND, nodes};
 
@@ -130,4 +131,28 @@ async fn an_error_that_no_caller_gets_is_logged_in_the_span_of_that_method() {
         line.contains("Door::open}") && line.ends_with(r#"method="Door::open" why=it is locked"#),
         "{line}"
     );
+}
+
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Turnstile(Mutex<u32>);
+
+#[umbel::actor(durable)]
+impl Turnstile {
+    pub fn pass(&self, people: u32) {
+        *self.0.lock().unwrap() += people;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_durable_method_that_changes_its_state_through_a_shared_reference_is_logged_once() {
+    let (log, _logging) = Log::start();
+    let durables = Durables::start(&System::new("test"), MemoryStore::new()).await.unwrap();
+    let turnstile = durables.run::<Turnstile>().await.unwrap().get("north");
+    for people in [0, 1] {
+        for _ in 0..if cfg!(debug_assertions) { 2 } else { 10_000 } {
+            turnstile.pass(people).await.unwrap();
+        }
+        assert_eq!(log.warnings().len(), people as usize);
+    }
+    assert!(log.warnings()[0].contains("take `&mut self`"));
 }

@@ -4,6 +4,7 @@ use std::any::{TypeId, type_name};
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
@@ -49,6 +50,8 @@ pub(crate) struct Record {
 pub(crate) struct Setting {
     pub(crate) system: System,
     pub(crate) options: Options,
+    /// True once the change of a reading turn was logged.
+    pub(crate) has_warned: AtomicBool,
 }
 
 impl<A: Durable> Turn<A> {

@@ -61,7 +61,10 @@ fn stored(block: &Block) -> TokenStream {
         _ => (quote!(DurableMethods), quote!(fn split #split)),
     };
     let about = format!("The calls of `{}`, as the database stores them.", block.ident);
+    let warnings = warnings(block);
     quote_spanned! {block.ident.span()=>
+        #warnings
+
         #[doc = #about]
         #quiet
         #[derive(#serde::Serialize, #serde::Deserialize)]
@@ -74,6 +77,18 @@ fn stored(block: &Block) -> TokenStream {
         #quiet
         impl ::umbel::methods::Deduplicates for #subject {}
     }
+}
+
+/// Returns code that causes a warning at each handle among the arguments and answers.
+fn warnings(block: &Block) -> TokenStream {
+    let types = block.methods.iter().flat_map(|method| {
+        // An attribute may give the argument another encoding.
+        let plain = method.arguments().filter(|it| it.serde.is_empty());
+        plain.map(|it| &it.of).chain([&method.output])
+    });
+    let checks =
+        types.map(|of| at(of.span(), quote!(<::umbel::__private::Stored<#of>>::umbel_store();)));
+    quote!(const _: fn() = || { use ::umbel::__private::IsNoHandle as _; #(#checks)* };)
 }
 
 /// Returns the dispatch to the methods of `owner`.

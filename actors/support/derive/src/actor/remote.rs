@@ -50,6 +50,9 @@ pub(super) fn generate(block: &Block) -> TokenStream {
         #methods
 
         #quiet
+        impl ::umbel::__private::IsHandle for #handle {}
+
+        #quiet
         impl ::umbel::methods::Remote for #subject {
             #[inline]
             fn write<__S: #serde::Serializer>(call: &#calls, to: __S) -> #option<#result<__S::Ok, __S::Error>> {
