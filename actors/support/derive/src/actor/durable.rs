@@ -86,8 +86,12 @@ fn warnings(block: &Block) -> TokenStream {
         let plain = method.arguments().filter(|it| it.serde.is_empty());
         plain.map(|it| &it.of).chain([&method.output])
     });
-    let checks =
-        types.map(|of| at(of.span(), quote!(<::umbel::__private::Stored<#of>>::umbel_store();)));
+    let checks = types.map(|of| {
+        // The alias keeps a deprecated type from causing a warning of its own.
+        let quiet = quiet();
+        let check = at(of.span(), quote!(<::umbel::__private::Stored<__Value>>::umbel_store()));
+        quote!({ #quiet type __Value = #of; #check; })
+    });
     quote!(const _: fn() = || { use ::umbel::__private::IsNoHandle as _; #(#checks)* };)
 }
 
