@@ -47,22 +47,17 @@ impl Client {
     ) -> Result<Arc<str>, DurableError> {
         let mut request = self.request(draft).map_err(Invalid)?;
         let last_tells = &self.inbox.last_tells;
-        let flow = last_tells.flow(&request.key);
+        let flow = last_tells.flow(&request);
         if !request.is_tell && !self.omits(Safeguard::FollowsTells) {
-            request.after = last_tells.get(flow);
+            request.after = flow.and_then(|it| it.last).map(|it| it.id);
         }
         self.observe(Step::Called(&request));
         let result = self.retry(&request, within.min(FAR_OFF)).await;
         self.observe(Step::Returned(&request, &result));
-        let answer = result?;
-        if let Some(id) = request.after {
-            last_tells.remove(flow, id);
-        } else if request.is_tell
-            && let Ok(position) = serde_json::from_str(&answer)
-        {
-            last_tells.insert(flow, position);
+        if let (Some(flow), Ok(answer)) = (flow, &result) {
+            last_tells.answered(flow, &request, answer);
         }
-        Ok(answer)
+        result
     }
 
     fn request(&self, Draft { key, id, message, is_tell }: Draft<'_>) -> Result<Request, String> {

@@ -31,6 +31,7 @@ use self::shard::Shard;
 pub(crate) use self::turns::Start;
 use crate::options::Options;
 use crate::probe::{Probe, Safeguard, Step};
+use crate::recent::Recent;
 use crate::request::{Caller, Outcome};
 use crate::store::{Mail, SHARDS, shard_of, shards};
 
@@ -95,6 +96,8 @@ pub(crate) struct Engine {
     unread: VecDeque<Arc<str>>,
     /// The keys and ids of the mail in the lookup that is in progress.
     sought: Vec<(Arc<str>, i64)>,
+    /// The tenures and ids of the mail whose turn this holder has committed. It spares most lookups.
+    taken: Recent<(u64, i64), ()>,
     /// The number of tells that this holder has stored.
     told: u64,
     running: usize,
@@ -129,6 +132,7 @@ impl Engine {
             ready: VecDeque::new(),
             unread: VecDeque::new(),
             sought: Vec::new(),
+            taken: Recent::default(),
             told: 0,
             running: 0,
             pending: VecDeque::new(),

@@ -48,6 +48,7 @@ mod json;
 mod limits;
 mod options;
 mod probe;
+mod recent;
 mod request;
 mod rows;
 mod runner;

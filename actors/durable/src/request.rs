@@ -36,6 +36,8 @@ pub(crate) struct Position {
     pub(crate) number: u64,
     /// The id of the mail.
     pub(crate) id: i64,
+    /// The token of the request that has stored it. A later call with the same id has another one.
+    pub(crate) token: u64,
 }
 
 /// The way back to the caller of a request. If it is dropped without an answer, the outcome is unknown.

@@ -2,32 +2,32 @@
 //!
 //! The caller's node remembers it, so the order outlasts any holder.
 
-use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
-use std::mem::take;
+use std::sync::OnceLock;
 use std::thread::{self, ThreadId};
 
 use parking_lot::Mutex;
 use umbel_actors::__private::owned::Guests;
 
-use crate::request::Position;
+use crate::recent::Recent;
+use crate::request::{Position, Request};
 
-/// The number of tells in one generation, which then takes about 4 MiB.
-const GENERATION_MAX: usize = 100_000;
-
-/// The last tells of this node's callers to the actors of one kind.
-///
-/// A caller ends without notice, so there are two generations. When the young one is full, the old one is
-/// dropped. They are never iterated.
+/// The last tells of this node's callers to the actors of one kind. A caller ends without notice, so only
+/// the recent ones are kept, in at most about 10 MiB.
 #[derive(Default)]
 pub(crate) struct LastTells {
-    hasher: RandomState,
-    generations: Mutex<[HashMap<Flow, Position>; 2]>,
+    /// Set by the first tell, so that the asks of a kind without tells take no lock.
+    hasher: OnceLock<RandomState>,
+    positions: Mutex<Recent<u64, Position>>,
 }
 
-/// The hash of a sender and of an actor's key.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) struct Flow(u64);
+/// The calls from one sender to one actor, at the start of a request.
+#[derive(Clone, Copy)]
+pub(crate) struct Flow {
+    hash: u64,
+    /// The last tell, unless an ask has followed it.
+    pub(crate) last: Option<Position>,
+}
 
 /// The code whose calls keep their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -53,48 +53,35 @@ impl Sender {
 }
 
 impl LastTells {
-    /// Returns the flow from the current sender to an actor.
-    pub(crate) fn flow(&self, key: &str) -> Flow {
-        Flow(self.hasher.hash_one((Sender::current(), key)))
+    /// Returns the flow of a request of the current sender.
+    pub(crate) fn flow(&self, request: &Request) -> Option<Flow> {
+        let hasher = if request.is_tell {
+            self.hasher.get_or_init(RandomState::new)
+        } else {
+            self.hasher.get()?
+        };
+        let hash = hasher.hash_one((Sender::current(), &request.key));
+        Some(Flow { hash, last: self.positions.lock().get(&hash).copied() })
     }
 
-    /// Returns the id of the last mail in a flow, unless an ask has followed it.
-    pub(crate) fn get(&self, flow: Flow) -> Option<i64> {
-        self.generations.lock().iter().find_map(|it| Some(it.get(&flow)?.id))
-    }
-
-    /// Notes a stored tell. It need not be the last one: tells can run side by side, or repeat an old id.
-    pub(crate) fn insert(&self, flow: Flow, position: Position) {
-        let [young, old] = &mut *self.generations.lock();
-        let known = young.remove(&flow).or_else(|| old.remove(&flow));
-        if young.len() >= GENERATION_MAX {
-            *old = take(young);
+    /// Takes the answer to a request.
+    pub(crate) fn answered(&self, flow: Flow, request: &Request, answer: &str) {
+        let told: Option<Position> =
+            request.is_tell.then(|| serde_json::from_str(answer).ok()).flatten();
+        if told.is_none() && flow.last.is_none() {
+            return;
         }
-        young.insert(flow, known.map_or(position, |it| it.max(position)));
-    }
-
-    /// Forgets mail that has had its turn, unless the flow has later mail.
-    pub(crate) fn remove(&self, flow: Flow, id: i64) {
-        for generation in &mut *self.generations.lock() {
-            if generation.get(&flow).is_some_and(|it| it.id == id) {
-                generation.remove(&flow);
-            }
+        // A request follows the tells before its start, unless it repeats an old tell. That also holds after
+        // a restore, which lowers the positions. Those only order the tells that run side by side.
+        let is_repeated = request.is_tell
+            && request.once.is_some()
+            && told.is_none_or(|it| it.token != request.token);
+        let mut positions = self.positions.lock();
+        let known =
+            positions.get(&flow.hash).copied().filter(|it| is_repeated || Some(*it) != flow.last);
+        match known.max(told) {
+            Some(last) => positions.insert(flow.hash, last),
+            None => positions.remove(&flow.hash),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_latest_tells_are_kept_up_to_the_bound_and_older_ones_are_dropped() {
-        let tells = LastTells::default();
-        let max = GENERATION_MAX as u64;
-        for number in 0..=2 * max {
-            tells.insert(Flow(number), Position { version: 1, number, id: 7 });
-        }
-        let found = [max - 1, max, 2 * max].map(|it| tells.get(Flow(it)));
-        assert_eq!(found, [None, Some(7), Some(7)]);
     }
 }

@@ -137,9 +137,7 @@ impl Ledger {
             }
             Step::Returned(request, result) => {
                 self.returned(kind, request, result);
-                if result.is_ok() {
-                    self.order.succeeded(place, kind, request);
-                }
+                self.order.returned(kind, request, result.is_ok());
             }
             _ => {}
         }
@@ -171,7 +169,7 @@ impl Ledger {
     pub(crate) fn restore(&mut self, content: Content, tables: &Tables) {
         (self.content, self.has_changed) = (content, true);
         self.histories.restore(tables);
-        self.order.was_restored = true;
+        self.order.restore();
     }
 
     /// Returns the violations since the last call, each with the name of its invariant.

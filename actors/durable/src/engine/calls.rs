@@ -215,6 +215,12 @@ impl Engine {
         if !self.is_current(&done) {
             return self.finish(done.job, done.outcome);
         }
+        if let Job::Mail(it) = &done.job
+            && it.mail.due == 0
+            && self.told > 0
+        {
+            self.taken.insert((done.tenure, it.mail.id), ());
+        }
         let key = done.job.key().clone();
         self.activate(&key).uncommitted -= usize::from(done.blocks);
         self.settle(done.job, done.outcome);

@@ -130,7 +130,8 @@ impl Engine {
                 done.effects.mail.push(Posted { kind: self.profile.kind, mail });
                 self.told += 1;
                 let version = self.shards[usize::from(done.shard)].version;
-                let position = Position { version, number: self.told, id };
+                let position =
+                    Position { version, number: self.told, id, token: asked.request.token };
                 done.answer(serde_json::to_string(&position).expect("numbers are JSON").into());
             }
         }

@@ -1,7 +1,7 @@
 //! The asks that wait for an earlier tell of their caller.
 //!
 //! Such an ask names the mail of that tell. It is deferred until the mail is in the actor's queue, or has had
-//! its turn. That turn may be long past, or have run on another holder, so a lookup asks the store.
+//! its turn. The holder remembers its recent turns. For any other mail, a lookup asks the store.
 //!
 //! Mail that the store lacks has had its turn for good. So a lookup needs no stamp, and runs beside the
 //! other calls: it may have to pass a long backlog.

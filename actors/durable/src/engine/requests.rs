@@ -25,7 +25,9 @@ const EXPIRY_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Engine {
     /// Takes a request. Unless its turn has begun by `until`, its caller then learns that it is not handled.
-    pub(crate) fn request(&mut self, request: Request, until: Instant, caller: Caller) {
+    pub(crate) fn request(&mut self, mut request: Request, until: Instant, caller: Caller) {
+        let tenure = self.shards[usize::from(shard_of(&request.key))].tenure;
+        request.after = request.after.filter(|id| self.taken.get(&(tenure, *id)).is_none());
         if let Some(why) = self.refusal(&request) {
             return self.outputs.push(Output::Answer(caller, Outcome::Later(why.into())));
         }

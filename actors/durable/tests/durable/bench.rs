@@ -39,6 +39,8 @@ pub(crate) struct Faults {
     pub(crate) poison: Option<&'static str>,
     /// The number of turns in each successful commit.
     pub(crate) commits: Vec<usize>,
+    /// The number of the listings of mail.
+    pub(crate) listings: usize,
 }
 
 impl Bench {
@@ -155,6 +157,7 @@ impl Store for Bench {
     }
 
     fn mail<'a>(&'a self, listing: &'a Listing) -> Stored<'a, Vec<Waiting>> {
+        self.faults.lock().listings += 1;
         self.call(|| self.memory.mail(listing))
     }
 

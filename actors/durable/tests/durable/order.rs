@@ -3,16 +3,23 @@
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use umbel::durable::Options;
+use umbel::durable::store::shard_of;
 
 use crate::bench::{Bench, until};
 use crate::script::Step::{Fail, Sleep};
-use crate::script::{SECOND, Stage, push, send};
+use crate::script::{KIND, SECOND, Stage, push, send};
 
 /// Tells jobs of a second each.
 async fn tell_jobs(stage: &Stage, jobs: usize) {
     for job in 0..jobs {
         stage.actors.tell("a", vec![Sleep(SECOND), push(job)]).await.unwrap();
     }
+}
+
+/// Lets the holder lose its shard and claim it again.
+async fn change_holder(stage: &Stage) {
+    stage.bench.memory.tables().claim(KIND, &[shard_of("a")], 1);
+    sleep(5 * SECOND).await;
 }
 
 /// Returns the number of finished jobs, as another caller sees it.
@@ -57,7 +64,7 @@ async fn an_ask_follows_a_repeated_tell_that_another_process_has_stored() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_backlog_holds_up_only_the_asks_of_the_caller_that_has_told_it() {
+async fn the_ask_of_a_caller_without_tells_passes_a_backlog_and_the_asks_that_wait_for_it() {
     let stage = Stage::new().await;
     tell_jobs(&stage, 100).await;
     // These asks alone would take all the room of the actor.
@@ -75,12 +82,31 @@ async fn a_backlog_holds_up_only_the_asks_of_the_caller_that_has_told_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_ask_whose_tell_has_run_does_not_wait_for_a_later_backlog() {
+async fn an_ask_whose_tell_has_run_passes_a_later_backlog_and_only_a_new_holder_searches_that() {
+    for is_new in [false, true] {
+        let stage = Stage::new().await;
+        tell_jobs(&stage, 1).await;
+        stage.drained().await;
+        if is_new {
+            change_holder(&stage).await;
+        }
+        stage.play("b", vec![send("a", [Sleep(SECOND), push("job")]); 500]).await;
+        assert!(stage.play("a", []).await.len() < 20);
+        assert_eq!(stage.bench.faults.lock().listings > 0, is_new);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ask_follows_a_tell_although_a_restore_has_lowered_the_version_of_its_shard() {
     let stage = Stage::new().await;
-    tell_jobs(&stage, 1).await;
-    stage.drained().await;
-    stage.play("b", vec![send("a", [Sleep(SECOND), push("job")]); 500]).await;
-    assert!(stage.play("a", []).await.len() < 20);
+    let backup = stage.bench.memory.tables().clone();
+    tell_jobs(&stage, 50).await;
+    *stage.bench.memory.tables() = backup;
+    sleep(5 * SECOND).await;
+    for id in ["1", "2", "3"] {
+        stage.actors.tell_once("a", id, vec![Sleep(SECOND), push(id)]).await.unwrap();
+    }
+    assert_eq!(stage.play("a", []).await, ["1", "2", "3"]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -102,7 +128,7 @@ async fn an_ask_after_a_tell_outlasts_an_outage() {
     let stage = Stage::new().await;
     tell_jobs(&stage, 1).await;
     stage.drained().await;
-    sleep(SECOND).await;
+    change_holder(&stage).await;
     stage.bench.faults.lock().is_down = true;
     let repair = async {
         sleep(5 * SECOND).await;

@@ -197,8 +197,11 @@ impl AsyncEntity for OlderShard {
 
     async fn handle(&mut self, message: ToShard, _: &mut EntityContext<'_, Self>) -> ActorResult {
         if let ToShard::Request((_, _, is_tell, ..), _, reply) = message {
-            let answer =
-                if is_tell { r#"{"version":1,"number":1,"id":7}"# } else { r#"{"Ok":null}"# };
+            let answer = if is_tell {
+                r#"{"version":1,"number":1,"id":7,"token":1}"#
+            } else {
+                r#"{"Ok":null}"#
+            };
             reply.send(Outcome::Answered(answer.into()));
         }
         Ok(())
