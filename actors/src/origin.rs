@@ -12,15 +12,16 @@ tokio::task_local! {
 
 /// The sender of a message. Actors and entities change their tasks: `started` runs on the task that starts
 /// the actor, and a turn begins on its worker's task.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Origin {
     caller: Caller,
     /// The id of the actor whose hook sends.
     actor: Option<u64>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Caller {
+    Actor(u64),
     Entity(u64),
     Task(tokio::task::Id),
     Thread(ThreadId),
@@ -37,6 +38,12 @@ impl Origin {
                 .unwrap_or_else(|| Caller::Thread(thread::current().id()));
             Self { caller, actor: hooks::with(|hook| hook.slot.head().id) }
         })
+    }
+
+    /// Returns a value that is the same for all messages of this sender, as the key of a map.
+    #[must_use]
+    pub fn identity(self) -> Self {
+        Self { caller: self.actor.map_or(self.caller, Caller::Actor), ..self }
     }
 
     /// Returns whether the messages of both must arrive in the order in which they were sent.

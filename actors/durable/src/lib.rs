@@ -93,5 +93,4 @@ pub mod __private {
     pub use crate::limits::reason;
     pub use crate::probe::{Cause, Probe, Safeguard, Step};
     pub use crate::request::{Caller, Outcome, Request};
-    pub use crate::tells::Sender;
 }

@@ -4,10 +4,9 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::OnceLock;
-use std::thread::{self, ThreadId};
 
 use parking_lot::Mutex;
-use umbel_actors::__private::owned::Guests;
+use umbel_actors::__private::Origin;
 
 use crate::recent::Recent;
 use crate::request::{Position, Request};
@@ -29,29 +28,6 @@ pub(crate) struct Flow {
     pub(crate) last: Option<Position>,
 }
 
-/// The code whose calls keep their order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
-pub enum Sender {
-    /// An entity, whose turns run on several tasks.
-    Entity((u64, u64)),
-    /// A task, such as that of an actor.
-    Task(tokio::task::Id),
-    /// A thread outside all tasks.
-    Thread(ThreadId),
-}
-
-impl Sender {
-    /// Returns the sender that runs on this thread.
-    #[must_use]
-    pub fn current() -> Self {
-        Guests::current()
-            .map(Self::Entity)
-            .or_else(|| tokio::task::try_id().map(Self::Task))
-            .unwrap_or_else(|| Self::Thread(thread::current().id()))
-    }
-}
-
 impl LastTells {
     /// Returns the flow of a request of the current sender.
     pub(crate) fn flow(&self, request: &Request) -> Option<Flow> {
@@ -60,7 +36,7 @@ impl LastTells {
         } else {
             self.hasher.get()?
         };
-        let hash = hasher.hash_one((Sender::current(), &request.key));
+        let hash = hasher.hash_one((Origin::current().identity(), &request.key));
         Some(Flow { hash, last: self.positions.lock().get(&hash).copied() })
     }
 

@@ -2,12 +2,12 @@
 
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
-use umbel::durable::Options;
 use umbel::durable::store::shard_of;
+use umbel::durable::{Actors, Options};
 
 use crate::bench::{Bench, until};
 use crate::script::Step::{Fail, Sleep};
-use crate::script::{KIND, SECOND, Stage, push, send};
+use crate::script::{KIND, SECOND, Script, Stage, push, send};
 
 /// Tells jobs of a second each.
 async fn tell_jobs(stage: &Stage, jobs: usize) {
@@ -144,4 +144,26 @@ async fn an_ask_that_is_cancelled_in_the_queue_is_skipped_and_leaves_its_id_unus
     until(|| !stage.runs("a").is_empty()).await;
     timeout(SECOND / 2, stage.actors.ask_once("a", "id", vec![push("early")])).await.unwrap_err();
     assert_eq!(stage.actors.ask_once("a", "id", vec![push("late")]).await.unwrap(), ["0", "late"]);
+}
+
+struct Manager(Actors<Script<false>>);
+
+#[umbel::actor]
+impl Manager {
+    async fn started(&mut self) {
+        for job in 0..20 {
+            self.0.tell("a", vec![Sleep(SECOND / 10), push(job)]).await.unwrap();
+        }
+    }
+
+    pub async fn progress(&self) -> usize {
+        self.0.ask("a", vec![]).await.unwrap().len()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_ask_of_an_actor_follows_the_tells_of_its_start_which_ran_on_another_task() {
+    let stage = Stage::new().await;
+    let manager = ManagerRef::start(&stage.system, Manager(stage.actors.clone())).await.unwrap();
+    assert_eq!(manager.progress().await, Ok(20));
 }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use umbel_durable::__private::{Request, Sender};
+use umbel_actors::__private::Origin;
+use umbel_durable::__private::Request;
 
 use super::{Actor, Cause, Ledger, Turn};
 use crate::network::Place;
@@ -17,14 +18,14 @@ pub(super) struct Order {
 }
 
 struct Tell {
-    caller: (Place, Sender),
+    caller: (Place, Origin),
     mail: i64,
     /// The tokens of the caller's later asks.
     asks: Vec<u64>,
 }
 
 struct Open {
-    caller: (Place, Sender),
+    caller: (Place, Origin),
     /// The id of its mail, while that is stored.
     mail: Option<i64>,
     /// True if the store was restored during this tell, or during one of its caller that it runs beside.
@@ -33,7 +34,7 @@ struct Open {
 
 impl Order {
     pub(super) fn called(&mut self, place: Place, kind: &'static str, request: &Request) {
-        let caller = (place, Sender::current());
+        let caller = (place, Origin::current().identity());
         if request.is_tell {
             let meets_restore =
                 self.open.values().any(|it| it.caller == caller && it.meets_restore);
