@@ -1,9 +1,36 @@
 //! The meaning of a database's errors for the runtime.
 
-use umbel_database::OperationError;
 use umbel_database::sqlx::Error;
 use umbel_database::sqlx::postgres::{PgDatabaseError, PgSeverity};
+use umbel_database::{MigrateError, OpenError, OperationError};
+use umbel_derive::DebugAsDisplay;
 use umbel_durable::StoreError;
+
+/// The reason why a store was not opened. Its text never contains the password.
+#[derive(DebugAsDisplay, thiserror::Error)]
+#[non_exhaustive]
+pub enum OpenStoreError {
+    /// The database was not opened.
+    #[error(transparent)]
+    Open(#[from] OpenError),
+    /// The server has not reported its settings.
+    #[error("cannot read the server's settings: {0}")]
+    Settings(#[from] OperationError),
+    /// The database has this encoding, in which some keys and values cannot be stored.
+    #[error("the database has the encoding {0}; create it with UTF8")]
+    Encoding(String),
+    /// The tables were not created.
+    #[error(transparent)]
+    Migrate(#[from] MigrateError),
+    /// A later release has changed the tables to this version. Nothing was written.
+    #[error(
+        "the tables of durable actors have version {0}, which this program does not know; upgrade Umbel"
+    )]
+    Newer(u32),
+    /// The store cannot read the result of a trial query.
+    #[error(transparent)]
+    Malformed(StoreError),
+}
 
 /// The state with which `umbel_commit_1` refuses a former holder. The detail is the shard.
 const FENCED: &str = "UM001";

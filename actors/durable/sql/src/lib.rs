@@ -19,5 +19,6 @@ mod sqlite;
 mod statement;
 mod store;
 
+pub use self::error::OpenStoreError;
 pub use self::projection::{ProjectError, Projected};
-pub use self::store::{OpenStoreError, SqlStore};
+pub use self::store::SqlStore;

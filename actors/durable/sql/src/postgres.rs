@@ -9,9 +9,9 @@ use umbel_durable::StoreError;
 use umbel_durable::store::{Commit, Committed, Read};
 
 use self::lease::Leases;
+use crate::error::OpenStoreError;
 use crate::rows::{self, Lists, Row};
 use crate::statement::{Argument, Route};
-use crate::store::OpenStoreError;
 use crate::{arguments, error};
 
 pub(crate) const SCHEMA: &str = include_str!("postgres/1.sql");

@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use thiserror::Error;
 use umbel_database::sqlx::{self, AnyConnection, Executor};
-use umbel_database::{Database, DatabaseKind, MigrateError, Migration, OpenError, OperationError};
-use umbel_derive::DebugAsDisplay;
+use umbel_database::{Database, DatabaseKind, Migration};
 use umbel_durable::store::{Deployment, Posted, Read, shard_of};
 use umbel_durable::{Letter, Store, StoreError};
 
+use crate::error::OpenStoreError;
 use crate::lock::Lock;
 use crate::postgres::{self, Postgres};
 use crate::sqlite;
@@ -79,32 +78,6 @@ struct Inner {
     /// `None` on SQLite.
     postgres: Option<Postgres>,
     lock: Mutex<Option<Lock>>,
-}
-
-/// The reason why a store was not opened. Its text never contains the password.
-#[derive(DebugAsDisplay, Error)]
-#[non_exhaustive]
-pub enum OpenStoreError {
-    /// The database was not opened.
-    #[error(transparent)]
-    Open(#[from] OpenError),
-    /// The server has not reported its settings.
-    #[error("cannot read the server's settings: {0}")]
-    Settings(#[from] OperationError),
-    /// The database has this encoding, in which some keys and values cannot be stored.
-    #[error("the database has the encoding {0}; create it with UTF8")]
-    Encoding(String),
-    /// The tables were not created.
-    #[error(transparent)]
-    Migrate(#[from] MigrateError),
-    /// A later release has changed the tables to this version. Nothing was written.
-    #[error(
-        "the tables of durable actors have version {0}, which this program does not know; upgrade Umbel"
-    )]
-    Newer(u32),
-    /// The store cannot read the result of a trial query.
-    #[error(transparent)]
-    Malformed(StoreError),
 }
 
 impl SqlStore {
