@@ -4,8 +4,8 @@ use tokio::time::timeout;
 use umbel_grants::{BALANCING_PAUSED, Grant, Key, Name, SessionId, Setting};
 
 use crate::error::OwnershipError;
+use crate::holding::shared::Shared;
 use crate::ownership::Ownership;
-use crate::shared::Shared;
 
 /// A planned move that is in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]

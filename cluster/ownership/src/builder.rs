@@ -16,14 +16,15 @@ use umbel_protocol::NodeName;
 
 use crate::error::StartError;
 use crate::format;
-use crate::links::Links;
-use crate::ownership::Ownership;
+use crate::holding::shared::Shared;
+use crate::leader::voter::Voter;
+use crate::log::shared::SharedLog;
+use crate::ownership::{Ownership, has_dev_name};
 use crate::probe::Probe;
 use crate::root;
-use crate::roster::Outage;
-use crate::shared::Shared;
-use crate::shared_log::{Client, SharedLog};
-use crate::voter::Voter;
+use crate::table::client::Client;
+use crate::table::links::Links;
+use crate::table::roster::Outage;
 
 /// The default lease. It outlasts 4.3 s without the voters, and TCP turns a cut of 2 s into up to 4 s.
 const LEASE: Duration = Duration::from_millis(5500);
@@ -51,6 +52,24 @@ pub struct OwnershipBuilder {
     may_form: bool,
     format_max: u8,
     probe: Option<Box<dyn Probe>>,
+}
+
+impl Ownership {
+    /// Starts the ownership of a [development node](Node::dev). It joins the quorum of its peers, or
+    /// forms one after two seconds. Nothing is kept when all nodes end.
+    ///
+    /// In a simulation, the first three machines are the voters, and use their simulated disks.
+    ///
+    /// # Errors
+    /// Returns [`StartError::NoVoters`] for any other node: use [`Ownership::builder`].
+    pub async fn start(node: &Node) -> Result<Self, StartError> {
+        Self::builder(node).start().await
+    }
+
+    /// Returns a builder for the ownership of a production node.
+    pub fn builder(node: &Node) -> OwnershipBuilder {
+        OwnershipBuilder::new(node)
+    }
 }
 
 impl OwnershipBuilder {
@@ -263,10 +282,6 @@ impl OwnershipBuilder {
             _ => Ok(voters),
         }
     }
-}
-
-pub(crate) fn has_dev_name(node: &Node) -> bool {
-    node.cluster().as_str() == "dev"
 }
 
 async fn wait_for_lease(shared: &Shared, may_form: bool) {

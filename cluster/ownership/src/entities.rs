@@ -69,15 +69,9 @@ mod state;
 mod timers;
 mod turn;
 
-use std::any::Any;
-use std::sync::Arc;
-
 pub use self::by_name::AnyEntities;
-pub(crate) use self::by_name::Families;
-pub(crate) use self::census::Census;
 // In the root, a glob import of `AsyncEntity` would make the `handle` of an `Entity` ambiguous.
 pub use self::entity::AsyncEntity;
-pub(crate) use self::gates::Gates;
 pub use self::instance::{EntityError, Parting};
 pub use self::key::shard_of;
 pub(crate) use self::root::{Entities, EntityOptions};
@@ -89,6 +83,3 @@ pub(crate) mod root {
     pub use super::entity::{Entities, Entity, EntityContext, EntityOptions};
     pub use super::remembered::{KeyChanges, KeyStore, KeyStoreError};
 }
-
-/// The routes to the entities of one name by their encoded keys, for messages of any type.
-pub(crate) type AnyFamily = Arc<dyn Any + Send + Sync>;

@@ -163,3 +163,12 @@ impl OwnershipError {
         }
     }
 }
+
+/// The reason why a session does not offer a kind.
+#[derive(Debug, Error)]
+pub(crate) enum NotOffered {
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    #[error(transparent)]
+    Mismatch(#[from] OwnershipError),
+}

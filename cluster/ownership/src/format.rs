@@ -1,7 +1,7 @@
 //! The format of the table, and its raise.
 //!
 //! The checks here only keep a raise from shutting out a node that is needed. Safety rests on the
-//! [encoding](crate::quorum::format): an older node can read neither the raise nor anything after it.
+//! [encoding](crate::log::quorum::format): an older node can read neither the raise nor anything after it.
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -13,12 +13,11 @@ use umbel_derive::DebugAsDisplay;
 use umbel_grants::{CommandV2, FORMAT_MAX, Grants};
 use umbel_protocol::NodeId;
 
-use crate::links::Links;
-use crate::ownership::Ownership;
-use crate::packet::{Answer, Request};
-use crate::replicated::AnyCommand;
-use crate::requests::RETRY_INTERVAL;
-use crate::shared::Shared;
+use crate::holding::shared::Shared;
+use crate::table::links::Links;
+use crate::table::packet::{Answer, Request};
+use crate::table::replicated::AnyCommand;
+use crate::table::requests::RETRY_INTERVAL;
 
 /// Time in which the first nodes of a new cluster arrive. It is the default of `start_within`.
 const SETTLING: Duration = Duration::from_secs(60);
@@ -49,27 +48,6 @@ pub enum FormatError {
         "the raise was not confirmed, and may still take effect: repeat it, and start no older node"
     )]
     Unknown,
-}
-
-impl Ownership {
-    /// Returns the format of the cluster's table, according to this node's copy. A node that lacks it cannot join.
-    ///
-    /// A new cluster takes the newest format, 2, after its first minute, unless a node has lacked it. Any other
-    /// cluster keeps format 1 until [`raise_format`](Self::raise_format).
-    #[must_use]
-    pub fn format(&self) -> u8 {
-        self.shared.format()
-    }
-
-    /// Raises the format of the cluster's table, unless it has this one or a later one. No actor stops for that.
-    ///
-    /// **This cannot be undone.** A release that lacks the format can neither join the cluster nor open its table afterwards.
-    ///
-    /// # Errors
-    /// Returns [`FormatError::OldNodes`] or [`FormatError::Away`] unless all nodes and voters have announced the format.
-    pub async fn raise_format(&self, format: u8) -> Result<(), FormatError> {
-        raise(&self.shared, format).await
-    }
 }
 
 /// Raises the format, and returns when this node's copy of the table has it.

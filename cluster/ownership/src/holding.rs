@@ -1,6 +1,18 @@
 //! One tenure of a name or shard on this node, from the start of its actor to its hand-over.
+//!
+//! The modules below are the third layer: the state of a node, which follows its copy of the table.
 
-use std::any::TypeId;
+pub(crate) mod census;
+pub(crate) mod database;
+pub(crate) mod follower;
+pub(crate) mod inbox;
+pub(crate) mod loan;
+pub(crate) mod report;
+pub(crate) mod routes;
+pub(crate) mod set;
+pub(crate) mod shared;
+
+use std::any::{Any, TypeId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,14 +21,14 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::Lease;
-use umbel_grants::{Command, Ending, Enrolment, Key, Move, Name, Row, SessionId};
+use umbel_grants::{Command, Ending, Enrolment, Grants, Key, Move, Name, Row, SessionId};
+use umbel_protocol::NodeId;
 
+use self::census::Census;
 use crate::clean_up::on_drop;
-use crate::compat::Version;
-use crate::entities::{AnyFamily, Census};
-use crate::inbox;
+use crate::holding::shared::{Shared, State};
 use crate::probe::Safeguard;
-use crate::shared::{Shared, State};
+use crate::table::compat::Version;
 
 /// Maximum time for which a move waits for the last messages of the other nodes.
 const MARKERS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -37,6 +49,25 @@ pub(crate) struct Cargo {
     pub(crate) states: Vec<Vec<u8>>,
     pub(crate) parcels: Vec<Vec<u8>>,
 }
+
+/// The node that holds a name or a shard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Holder {
+    /// The node.
+    pub node: NodeId,
+    /// The number of its grant. Each later holder has a higher one.
+    pub epoch: u64,
+}
+
+impl Holder {
+    pub(crate) fn of(table: &Grants, key: &Key) -> Option<Self> {
+        table.holder(key).map(|(node, grant)| Self { node: node.clone(), epoch: grant.epoch })
+    }
+}
+
+/// The routes to the entities of one name by their encoded keys, for messages of any type.
+pub(crate) type AnyFamily = Arc<dyn Any + Send + Sync>;
 
 /// The end of an actor, or the reason of its failure.
 pub(crate) type Outcome = Result<Fate, String>;

@@ -10,8 +10,8 @@ use umbel_grants::{Grants, Purpose, Row};
 use umbel_observe::text::list;
 use umbel_protocol::NodeName;
 
-use crate::roster::Outage;
-use crate::shared::Shared;
+use crate::holding::shared::Shared;
+use crate::table::roster::Outage;
 
 /// Time for which a shared log that has gone back is reported.
 const SETBACK_SHOWN: Duration = Duration::from_secs(15 * 60);

@@ -3,6 +3,8 @@
 mod clients;
 mod log;
 mod seats;
+pub(crate) mod shared_log;
+pub(crate) mod voter;
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -25,13 +27,13 @@ pub(crate) use self::log::Log;
 use self::seats::Seats;
 use crate::clean_up::on_drop;
 use crate::format;
-use crate::links::{Call, Links};
-use crate::packet::{Answer, Packet, Path, Reign, Request};
+use crate::holding::shared::Shared;
+use crate::log::quorum::Undecided;
+use crate::log::quorum::format::{decode, encode};
 use crate::probe::Probe;
-use crate::quorum::Undecided;
-use crate::quorum::format::{decode, encode};
-use crate::replicated::Replicated;
-use crate::shared::Shared;
+use crate::table::links::{Call, Links};
+use crate::table::packet::{Answer, Packet, Path, Reign, Request};
+use crate::table::replicated::Replicated;
 
 /// Interval of the checks of leases and voters.
 const TICK: Duration = Duration::from_millis(100);

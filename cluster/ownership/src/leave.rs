@@ -6,11 +6,11 @@ use tokio::time::timeout;
 use umbel_grants::{Command, Grants, SessionId};
 
 use crate::clean_up::on_drop;
-use crate::packet::{Request, Status};
-use crate::quorum::patience;
-use crate::routes::Stage;
-use crate::shared::{Shared, State};
-use crate::shared_log::has_successor;
+use crate::holding::routes::Stage;
+use crate::holding::shared::{Shared, State};
+use crate::leader::shared_log::has_successor;
+use crate::log::quorum::patience;
+use crate::table::packet::{Request, Status};
 
 /// Minimum time for which a leaving node waits for the end of an election.
 const ELECTION: Duration = Duration::from_secs(2);

@@ -41,38 +41,22 @@
 mod balancing;
 mod builder;
 mod clean_up;
-mod compat;
-mod database;
 pub mod entities;
 mod error;
-mod follower;
 mod format;
 mod holding;
-mod holdings;
-mod inbox;
 mod inspect;
 mod leader;
 mod leave;
-mod links;
-mod loan;
+mod log;
 mod ownership;
-mod packet;
 mod placed;
 mod probe;
-mod quorum;
-mod replicated;
-mod report;
-mod requests;
 mod root;
-mod roster;
-mod routes;
-mod seeker;
 mod session;
-mod shared;
-mod shared_log;
 mod signature;
 mod supervised;
-mod voter;
+mod table;
 mod voters;
 
 pub use balancing::PlannedMove;
@@ -82,23 +66,25 @@ pub use entities::root::{
 };
 pub use error::{OwnershipError, StartError};
 pub use format::FormatError;
-pub use ownership::{Holder, Ownership};
+pub use holding::Holder;
+pub use log::shared::SharedLog;
+pub use ownership::Ownership;
 pub use placed::{Kind, Ownable, Placed};
-pub use shared_log::SharedLog;
 pub use voters::{RecoverError, Survivor, VoterError, VoterHealth, VoterRole, VoterState};
 
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
-    pub use crate::database::{DATABASE, Marks, require_database};
     pub use crate::entities::root::locate;
     pub use crate::entities::shard_of;
-    pub use crate::shared_log::{Found, LogError, Write};
+    pub use crate::holding::database::{DATABASE, Marks};
+    pub use crate::log::shared::{Found, LogError, Write};
+    pub use crate::ownership::require_database;
 
     pub mod probe {
         pub use crate::probe::*;
     }
     pub mod quorum {
-        pub use crate::quorum::*;
+        pub use crate::log::quorum::*;
     }
 }

@@ -14,19 +14,19 @@ use umbel_grants::{
     self as grants, ARGUMENT_BYTES_MAX, Command, GATHERING, Grants, Key, Name, Purpose, Refusal,
     SessionId, Signature,
 };
-use umbel_protocol::NodeId;
 
-use crate::builder::{OwnershipBuilder, has_dev_name};
 use crate::clean_up::on_drop;
 use crate::entities::{self, AnyEntities, AsyncEntity, Entities, EntityOptions};
-use crate::error::{OwnershipError, StartError};
-use crate::holding::Runner;
-use crate::packet::{Answer, Request};
+use crate::error::{NotOffered, OwnershipError};
+use crate::format::{self, FormatError};
+use crate::holding::database::{self, Marks};
+use crate::holding::routes::Target;
+use crate::holding::shared::{Runners, Shared};
+use crate::holding::{Holder, Runner};
+use crate::log::quorum::format::encode;
 use crate::placed::{ActorRunner, Kind, Ownable, Placed};
-use crate::quorum::format::encode;
-use crate::routes::Target;
-use crate::shared::{Runners, Shared};
-use crate::signature::{self, NotOffered};
+use crate::signature;
+use crate::table::packet::{Answer, Request};
 
 /// A node's access to the actors that its cluster owns. See the [crate](crate) for an example.
 ///
@@ -37,39 +37,7 @@ pub struct Ownership {
     pub(crate) shared: Arc<Shared>,
 }
 
-/// The node that holds a name or a shard.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Holder {
-    /// The node.
-    pub node: NodeId,
-    /// The number of its grant. Each later holder has a higher one.
-    pub epoch: u64,
-}
-
-impl Holder {
-    pub(crate) fn of(table: &Grants, key: &Key) -> Option<Self> {
-        table.holder(key).map(|(node, grant)| Self { node: node.clone(), epoch: grant.epoch })
-    }
-}
-
 impl Ownership {
-    /// Starts the ownership of a [development node](Node::dev). It joins the quorum of its peers, or
-    /// forms one after two seconds. Nothing is kept when all nodes end.
-    ///
-    /// In a simulation, the first three machines are the voters, and use their simulated disks.
-    ///
-    /// # Errors
-    /// Returns [`StartError::NoVoters`] for any other node: use [`Ownership::builder`].
-    pub async fn start(node: &Node) -> Result<Self, StartError> {
-        Self::builder(node).start().await
-    }
-
-    /// Returns a builder for the ownership of a production node.
-    pub fn builder(node: &Node) -> OwnershipBuilder {
-        OwnershipBuilder::new(node)
-    }
-
     pub(crate) fn new(shared: Arc<Shared>) -> Self {
         Self { shared }
     }
@@ -342,6 +310,25 @@ impl Ownership {
             .map_err(|_| OwnershipError::invalid("number of voters", "choose 1, 3 or 5"))
     }
 
+    /// Returns the format of the cluster's table, according to this node's copy. A node that lacks it cannot join.
+    ///
+    /// A new cluster takes the newest format, 2, after its first minute, unless a node has lacked it. Any other
+    /// cluster keeps format 1 until [`raise_format`](Self::raise_format).
+    #[must_use]
+    pub fn format(&self) -> u8 {
+        self.shared.format()
+    }
+
+    /// Raises the format of the cluster's table, unless it has this one or a later one. No actor stops for that.
+    ///
+    /// **This cannot be undone.** A release that lacks the format can neither join the cluster nor open its table afterwards.
+    ///
+    /// # Errors
+    /// Returns [`FormatError::OldNodes`] or [`FormatError::Away`] unless all nodes and voters have announced the format.
+    pub async fn raise_format(&self, format: u8) -> Result<(), FormatError> {
+        format::raise(&self.shared, format).await
+    }
+
     /// Offers a kind in this and all later sessions. Returns an index at which its rows existed.
     async fn add(
         &self,
@@ -426,6 +413,15 @@ impl Ownership {
     fn address<M: RemoteMessage>(&self, key: Key, created: u64) -> Address<M> {
         Address::owned(self.shared.route(Target { key, created: Some(created) }, created))
     }
+}
+
+/// Sets the database of the entities that this node declares next under a name.
+pub fn require_database(owned: &Ownership, name: &str, marks: Box<dyn Marks>) {
+    database::require(&owned.shared, name, marks);
+}
+
+pub(crate) fn has_dev_name(node: &Node) -> bool {
+    node.cluster().as_str() == "dev"
 }
 
 fn checked(name: &str) -> Result<Name, OwnershipError> {

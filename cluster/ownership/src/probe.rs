@@ -4,7 +4,7 @@ use std::fmt;
 
 use umbel_grants::{Command, Grants};
 
-use crate::quorum::Progress;
+use crate::log::quorum::Progress;
 
 /// A test's observer of one node. It can also plant bugs, which the invariants must then catch.
 pub trait Probe: fmt::Debug + Send + Sync + 'static {

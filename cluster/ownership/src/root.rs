@@ -5,18 +5,25 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
+use umbel_actors::__private::owned::Whereabouts;
+use umbel_actors::wire::ActorPath;
+use umbel_cluster::__private::{Account, Owner};
 use umbel_cluster::ExtensionHandle;
 use umbel_grants::Grants;
 
 use crate::clean_up::on_drop;
-use crate::packet::Status;
+use crate::holding::shared::Shared;
+use crate::holding::{database, follower, inbox, report, routes};
+use crate::leader::shared_log;
+use crate::leader::voter::Voter;
 use crate::probe::Safeguard;
-use crate::shared::Shared;
-use crate::voter::Voter;
-use crate::voters::{SECOND_QUORUM_ADVICE, SecondQuorum, second_quorum};
-use crate::{database, follower, inbox, seeker, session, shared_log, supervised};
+use crate::table::packet::Status;
+use crate::table::seeker;
+use crate::voters::{self, SECOND_QUORUM_ADVICE, SecondQuorum, second_quorum};
+use crate::{leave, session, supervised};
 
 /// Interval at which a node looks for the leader of another group.
 const RIVAL_INTERVAL: Duration = Duration::from_millis(500);
@@ -128,5 +135,31 @@ async fn outranked(shared: &Shared) {
                 "a second quorum exists, so owned actors can run twice"
             );
         }
+    }
+}
+
+impl Owner for Shared {
+    fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {
+        routes::parse(path).map(|(target, since)| self.route(target, since))
+    }
+
+    fn is_ready(&self) -> bool {
+        voters::unready(self).is_none()
+    }
+
+    fn hand_over(&self) -> BoxFuture<'_, ()> {
+        Box::pin(leave::hand_over(self))
+    }
+
+    fn account(&self) -> Account {
+        report::account(self)
+    }
+
+    fn unmoved(&self) -> Vec<String> {
+        report::unmoved(self)
+    }
+
+    fn ended(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.until(|_| self.links.handle.read().is_none().then_some(())))
     }
 }

@@ -8,14 +8,13 @@ use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until};
 use umbel_actors::__private::owned::Lease;
-use umbel_grants::{Changed, Command, Enrolment, SessionId, Tenure};
+use umbel_grants::{Changed, Command, Enrolment, Kind, SessionId, Tenure};
 use umbel_protocol::NodeId;
 
 use crate::clean_up::on_drop;
-use crate::database;
-use crate::holdings::Holdings;
-use crate::packet::{Answer, Request};
-use crate::shared::Shared;
+use crate::holding::set::Holdings;
+use crate::holding::shared::Shared;
+use crate::table::packet::{Answer, Request};
 
 /// Opens a session, and another one whenever it has lapsed, until the node leaves.
 pub(crate) async fn run(shared: &Arc<Shared>, inbox: u64) {
@@ -57,7 +56,7 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: &NodeId) {
                 tracing::warn!(target: "umbel", ?kind, %why, "this node cannot offer a kind again");
             }
         }
-        join_all(stored.iter().map(|(kind, _)| database::offer_again(shared, session, kind))).await;
+        join_all(stored.iter().map(|(kind, _)| offer_again(shared, session, kind))).await;
         pending().await
     };
     tokio::select! {
@@ -105,5 +104,19 @@ async fn renew(
                     _ = leaders.changed() => tenure.hurry(),
                     () = sleep_until(origin + tenure.wakes_at()) => {}
                 }
+    }
+}
+
+/// Offers a kind in a new session. After a refusal, it waits until the other nodes have this node's database.
+async fn offer_again(shared: &Shared, session: SessionId, kind: &Kind) {
+    let signature = || shared.state.lock().runners.signatures.get(kind).cloned();
+    let mut is_reported = false;
+    while let Some(signature) = signature()
+        && let Err(why) = shared.offer(session, kind, &signature).await
+    {
+        if !std::mem::replace(&mut is_reported, true) {
+            tracing::error!(target: "umbel", entities = %kind.name(), %why, "this node takes no shards");
+        }
+        sleep(shared.lease).await;
     }
 }

@@ -9,22 +9,13 @@ use tokio::time::timeout;
 use umbel_actors::Message;
 use umbel_grants::{Command, CommandV2, Kind, Refusal, SessionId, Signature};
 
-use crate::error::OwnershipError;
+use crate::error::{NotOffered, OwnershipError};
 use crate::format;
-use crate::replicated::AnyCommand;
-use crate::shared::{Shared, State};
+use crate::holding::shared::{Shared, State};
+use crate::table::replicated::AnyCommand;
 
 /// Time beyond a lease within which the session of a dead node expires, also after an election.
 const EXPIRY: Duration = Duration::from_secs(3);
-
-/// The reason why a session does not offer a kind.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum NotOffered {
-    #[error(transparent)]
-    Refused(#[from] Refusal),
-    #[error(transparent)]
-    Mismatch(#[from] OwnershipError),
-}
 
 /// Returns the signature of a kind with the messages `M`. `K` is its key, or its arguments.
 pub(crate) fn of<K: DeserializeOwned, M: Message>() -> Signature {
@@ -73,7 +64,11 @@ impl Shared {
         // This also keeps the node from publishing a wrong label, which cannot be withdrawn.
         self.agree(kind, own).await?;
         let offer = if format == 1 {
-            self.label(session, kind, own).await?;
+            let labelling = self.state.lock().table.labelling(session, kind, own);
+            if let Some(labelling) = labelling {
+                self.catch_up(self.links.decide(labelling).await?).await;
+                self.agree(kind, own).await?;
+            }
             AnyCommand::V1(Command::Offer { session, kind: kind.clone() })
         } else {
             AnyCommand::V2(CommandV2::Declare(session, kind.clone(), own.clone()))

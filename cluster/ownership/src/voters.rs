@@ -12,9 +12,9 @@ pub use self::commands::VoterError;
 pub(crate) use self::commands::{admit, remove, replace, transfer_lead};
 pub(crate) use self::survivor::floor_above;
 pub use self::survivor::{RecoverError, Survivor};
+use crate::holding::shared::Shared;
 use crate::ownership::Ownership;
-use crate::packet::Status;
-use crate::shared::Shared;
+use crate::table::packet::Status;
 
 /// The way out of two quorums.
 pub(crate) const SECOND_QUORUM_ADVICE: &str = "Stop the nodes of the younger quorum, empty their \

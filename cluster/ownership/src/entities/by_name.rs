@@ -4,7 +4,6 @@
 //! sends the bytes of the key as they are.
 
 use std::any::TypeId;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -20,12 +19,13 @@ use umbel_actors::methods::{Error, Keyed};
 use umbel_actors::{ASK_DEADLINE, AskError, RemoteMessage, System};
 use umbel_grants::{Kind, Name};
 
+use super::encoding;
 use super::key::{KEY_BYTES_MAX, Key};
 use super::reference::Reference;
 use super::router::Router;
 use super::sender::Sender;
-use super::{AnyFamily, encoding};
-use crate::shared::Shared;
+use crate::holding::AnyFamily;
+use crate::holding::shared::Shared;
 
 /// All entities of one name with messages of the type `M` and keys of the type `K`, whatever type runs
 /// them. [`Ownership::find_any_entities`](crate::Ownership::find_any_entities) returns them, and
@@ -35,10 +35,6 @@ pub struct AnyEntities<M, K> {
     name: Name,
     types: PhantomData<fn(M, K)>,
 }
-
-/// The [families](Family) that a node has used: by name, by the type of the messages, and by whether the
-/// node runs the entities.
-pub(crate) type Families = BTreeMap<(Name, TypeId, bool), AnyFamily>;
 
 /// A function that returns the route for an encoded key. It does not keep the node alive.
 type Family<M> =

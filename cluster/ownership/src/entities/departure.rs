@@ -1,7 +1,7 @@
 //! The departure of the entities of a shard from its holder.
 //!
 //! An entity that is between two turns goes ahead of the shard. A *late* one finishes its turn here,
-//! under a [loan](crate::loan), and follows with its queue. So no entity waits for another one.
+//! under a [loan](crate::holding::loan), and follows with its queue. So no entity waits for another one.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -28,9 +28,9 @@ use super::shard::{Activity, Migrating, Shard};
 use super::snapshot::Snapshot;
 use super::timers::{Timer, TimerChange, after};
 use super::turn::{self, Parked, Polled};
+use crate::holding::inbox;
+use crate::holding::loan::Loan;
 use crate::holding::{Holding, Successor};
-use crate::inbox;
-use crate::loan::Loan;
 use crate::probe::Safeguard;
 
 /// Maximum number of late entities of one shard that are in transfer at once.

@@ -10,13 +10,14 @@ use umbel_actors::__private::owned::{Guests, LEASE_LOST, Lease};
 use umbel_actors::wire::Unanswered;
 use umbel_actors::{DeadLetter, DeadLetterReason, System};
 
-use super::census::{Ledger, Totals};
+use super::census::Ledger;
 use super::gates::Identity;
 use super::key::AnyKey;
 use super::message::BoxedMessage;
 use super::router::Router;
 use super::settings::Settings;
 use super::snapshot::Codec;
+use crate::holding::census::Totals;
 use crate::probe::Safeguard;
 
 /// Number of hooks `stopped` that a worker runs at once. Thousands would exhaust a database's pool.

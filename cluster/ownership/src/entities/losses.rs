@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::host::Host;
 use super::key::AnyKey;
-use crate::report;
+use crate::holding::report;
 
 /// The entities of one shard whose states, timers or turns are lost. Dropping it reports them, so a
 /// move that is cancelled reports them, too.

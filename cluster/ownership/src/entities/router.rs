@@ -15,8 +15,8 @@ use super::key::{AnyKey, SharedKey, shard_by};
 use super::message::BoxedMessage;
 use super::snapshot::Snapshot;
 use super::timers::after;
-use crate::ownership::Holder;
-use crate::shared::Shared;
+use crate::holding::Holder;
+use crate::holding::shared::Shared;
 
 /// Time after which a probe is repeated, although the queue is still full.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -65,8 +65,9 @@ pub(super) trait HeldShard: Send + Sync {
 
 impl Router {
     pub(super) fn new(shared: &Arc<Shared>, name: Name, shards: u16, connect: Connect) -> Self {
-        let new_gates = || Gates::new(name.as_str(), shared.node.system().random());
+        let new_gates = || Gates::new(name.as_str(), shared.node.system().random()) as _;
         let gates = shared.state.lock().gates.entry(name.clone()).or_insert_with(new_gates).clone();
+        let gates = gates.downcast().expect("the state has only gates in this place");
         Self { shared: shared.clone(), name, gates, shards, connect }
     }
 

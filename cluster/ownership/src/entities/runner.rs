@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use umbel_actors::wire::Deliver;
 use umbel_grants::{Name, SessionId};
 
-use super::census::{Census, Ledger};
+use super::census::Ledger;
 use super::departure::Departure;
 use super::executor::Executor;
 use super::host::Parts;
@@ -26,9 +26,10 @@ use super::settings::Settings;
 use super::shard::Shard;
 use super::snapshot::Codec;
 use super::timers::after;
-use super::{AnyFamily, arrival, state};
-use crate::holding::{Cargo, Fate, Holding, Order, Outcome, Runner};
-use crate::shared::Shared;
+use super::{arrival, state};
+use crate::holding::census::Census;
+use crate::holding::shared::Shared;
+use crate::holding::{AnyFamily, Cargo, Fate, Holding, Order, Outcome, Runner};
 use crate::supervised::STOP_TIME_MIN;
 
 /// Time in which the changes of remembered entities are collected.

@@ -14,7 +14,7 @@ use super::mail::{Mail, Notice};
 use super::message::BoxedMessage;
 use super::router::{HeldShard, Router};
 use super::snapshot::Snapshot;
-use crate::shared::Shared;
+use crate::holding::shared::Shared;
 
 /// The sender to all entities of one name, whatever type runs them.
 pub(super) struct Sender<K: Key, M: RemoteMessage> {

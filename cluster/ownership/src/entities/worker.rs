@@ -15,6 +15,7 @@ use umbel_actors::{RemoteMessage, Restart};
 use umbel_grants::Name;
 
 use super::by_name::family;
+use super::encoding;
 use super::entity::{AsyncEntity, Entities, EntityOptions, Environment};
 use super::host::{Host, Parts};
 use super::idle::{IdleTable, deliver};
@@ -25,9 +26,8 @@ use super::runner::{EntityType, LocalWorker, ShardRunner};
 use super::scheduler::{Call, Scheduler, Tick};
 use super::sender::Sender;
 use super::snapshot::Codec;
-use super::{AnyFamily, encoding};
-use crate::holding::{Holding, Runner};
-use crate::shared::Shared;
+use crate::holding::shared::Shared;
+use crate::holding::{AnyFamily, Holding, Runner};
 use crate::supervised::Supervised;
 
 /// The actor that runs the entities of several shards. It never waits. Its path is a label of metrics.

@@ -10,8 +10,8 @@ use umbel_observe::__private::{
 use umbel_observe::schema::{Entities, HotKey, TableFormat, Voter};
 
 use super::Owned;
-use crate::entities::Census;
 use crate::format;
+use crate::holding::census::Census;
 use crate::voters::{self, VoterState};
 
 impl ObservedOwnership for Owned {

@@ -7,7 +7,7 @@ use tokio_util::task::AbortOnDropHandle;
 use umbel_grants::SESSIONS_MAX;
 use umbel_protocol::NodeName;
 
-use crate::packet::Path;
+use crate::table::packet::Path;
 
 /// Time without a request after which a node is forgotten: the longest lease.
 const SILENCE_MAX: Duration = Duration::from_secs(60);

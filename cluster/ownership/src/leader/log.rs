@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::links::Links;
-use crate::quorum::{Quorum, Undecided};
-use crate::replicated::Replicated;
-use crate::shared_log::Writer;
+use crate::leader::shared_log::Writer;
+use crate::log::quorum::{Quorum, Undecided};
+use crate::table::links::Links;
+use crate::table::replicated::Replicated;
 
 /// The log of a leader, with the table that it leads to. Cheap to clone.
 #[derive(Clone)]

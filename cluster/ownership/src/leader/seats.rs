@@ -9,12 +9,12 @@ use umbel_grants::{Electorate, Poll, Refusal, Settings, Step, Voters};
 use umbel_protocol::NodeName;
 
 use super::{Leader, Log};
-use crate::links::Links;
-use crate::packet::{Answer, Status};
+use crate::holding::shared::Shared;
+use crate::log::quorum::{Quorum, Voter};
 use crate::probe::Safeguard;
-use crate::quorum::{Quorum, Voter};
-use crate::replicated::Replicated;
-use crate::shared::Shared;
+use crate::table::links::Links;
+use crate::table::packet::{Answer, Status};
+use crate::table::replicated::Replicated;
 
 /// Time for a new voter to get the table. A repeated change goes on where the last one has stopped.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);

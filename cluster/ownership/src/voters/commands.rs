@@ -9,9 +9,9 @@ use umbel_grants::Setting;
 use umbel_protocol::NodeName;
 
 use super::{VoterHealth, VoterRole, VoterState, states};
+use crate::holding::shared::Shared;
 use crate::ownership::Ownership;
-use crate::packet::Request;
-use crate::shared::Shared;
+use crate::table::packet::Request;
 
 /// Time for which a caller waits for a change. A new voter must get the whole table in it.
 const PATIENCE: Duration = Duration::from_secs(30);

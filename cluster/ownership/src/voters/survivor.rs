@@ -9,10 +9,10 @@ use umbel_actors::storage::Storage;
 use umbel_derive::DebugAsDisplay;
 use umbel_grants::{CommandV2, Grants, Kind, Purpose, Setting};
 
-use crate::compat;
-use crate::quorum::{Recovery, RecoveryError};
-use crate::replicated::{AnyCommand, Replicated};
-use crate::voter::file;
+use crate::log::quorum::{Recovery, RecoveryError};
+use crate::log::voter_file;
+use crate::table::compat;
+use crate::table::replicated::{AnyCommand, Replicated};
 
 /// Number of commands that the disk is assumed to lack at most, if the wall clock is wrong.
 const MARGIN: u64 = 1 << 32;
@@ -68,7 +68,7 @@ impl Survivor {
     /// # Errors
     /// Returns [`RecoverError::NoTable`] or [`RecoverError::Storage`].
     pub async fn open(storage: Arc<dyn Storage>) -> Result<Self, RecoverError> {
-        let recovery = Recovery::open(storage, file(), Replicated::default()).await;
+        let recovery = Recovery::open(storage, voter_file(), Replicated::default()).await;
         let survivor = Self { recovery: recovery.map_err(RecoverError::of)?, epochs_above: 0 };
         survivor.table().group().map(|_| survivor).ok_or(RecoverError::NoTable)
     }

@@ -80,6 +80,13 @@ fn the_modules_of_agents_modules_and_config_form_no_circle() {
 }
 
 #[test]
+fn the_layers_of_ownership_form_no_circle() {
+    let modules = Modules::read(|folder| folder == "cluster/ownership");
+    assert!(imports(&modules)["umbel_ownership::table"].contains("umbel_ownership::log"));
+    none(&check(&modules));
+}
+
+#[test]
 fn a_circle_is_found_but_not_through_documentation_or_tests() {
     let found = |c: &str| {
         let text = format!(

@@ -11,8 +11,8 @@ use super::AsyncEntity;
 use crate::entities::gates::Wait;
 use crate::entities::mail::Mail;
 use crate::entities::sender::Sender;
-use crate::ownership::Holder;
-use crate::shared::Shared;
+use crate::holding::Holder;
+use crate::holding::shared::Shared;
 
 /// The handle to all entities of one name. Cheap to clone.
 ///

@@ -1,0 +1,218 @@
+//! The actor through which a node receives the messages of planned moves.
+//!
+//! They travel on the data lane. So a marker arrives after all messages that its node sent before.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tokio::time::sleep;
+use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::{Address, AskError, Message, Reply, SpawnError};
+use umbel_cluster::Node;
+use umbel_grants::{Changed, Enrolment, Key, SessionId};
+use umbel_protocol::NodeName;
+
+use crate::holding::set::Holdings;
+use crate::holding::shared::Shared;
+use crate::holding::{Cargo, Holding, Successor};
+
+/// Length from which a message takes no further state.
+const PART_BYTES: usize = 64 << 10;
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Encoded states. The fingerprint of [`Handoff`] covers this name, so earlier releases depend on it.
+type States = Vec<Vec<u8>>;
+
+#[derive(Message, Serialize, Deserialize)]
+#[message(remote, name = "umbel.Handoff")]
+pub(crate) enum Handoff {
+    Marker {
+        key: Key,
+        epoch: u64,
+        from: NodeName,
+    },
+    States {
+        key: Key,
+        epoch: u64,
+        states: States,
+        reply: Reply<()>,
+    },
+    #[message(since = "parcels")]
+    Parcels {
+        key: Key,
+        epoch: u64,
+        parcels: Vec<Vec<u8>>,
+        reply: Reply<()>,
+    },
+    /// Asks for a [loan](crate::holding::loan), or for its renewal. The answer is its time.
+    #[message(since = "parcels")]
+    Borrow {
+        key: Key,
+        epoch: u64,
+        lender: SessionId,
+        reply: Reply<Duration>,
+    },
+    #[message(since = "parcels")]
+    Return {
+        key: Key,
+        epoch: u64,
+    },
+    /// Announces the actor of a row that has moved. The table has it only after a sync of the voters.
+    #[message(since = "parcels")]
+    Opening {
+        key: Key,
+        opening: Opening,
+    },
+}
+
+/// The actor that the holder of a grant has started.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Opening {
+    pub(crate) session: SessionId,
+    pub(crate) epoch: u64,
+    pub(crate) actor: u64,
+}
+
+struct Inbox(Weak<Shared>);
+
+impl Actor for Inbox {
+    type Message = Handoff;
+
+    async fn handle(&mut self, message: Handoff, _: &mut Context<Self>) -> ActorResult {
+        let Some(shared) = self.0.upgrade() else { return Ok(()) };
+        shared
+            .update(|state| state.holdings.as_mut().map_or(Changed::NoRow, |it| message.apply(it)));
+        Ok(())
+    }
+}
+
+impl Handoff {
+    fn apply(self, holdings: &mut Holdings) -> Changed {
+        let (key, epoch, cargo, reply) = match self {
+            Self::States { key, epoch, states, reply } => {
+                (key, epoch, Cargo { states, ..Cargo::default() }, reply)
+            }
+            Self::Parcels { key, epoch, parcels, reply } => {
+                (key, epoch, Cargo { parcels, ..Cargo::default() }, reply)
+            }
+            Self::Marker { key, epoch, from } => {
+                holdings.add_marker(&key, epoch, from);
+                return Changed::NoRow;
+            }
+            Self::Borrow { key, epoch, lender, reply } => {
+                if lender == holdings.session
+                    && let Some(time) = holdings.lend(&key, epoch)
+                {
+                    reply.send(time);
+                }
+                return Changed::NoRow;
+            }
+            Self::Return { key, epoch } => {
+                holdings.loans.take_back(&key, epoch);
+                return Changed::NoRow;
+            }
+            Self::Opening { key, opening } => {
+                holdings.add_opening(&key, opening);
+                return Changed::Row(key);
+            }
+        };
+        if holdings.add_cargo(&key, epoch, cargo) {
+            reply.send(());
+        }
+        // Drops the cargo if it came too late.
+        Changed::Row(key)
+    }
+}
+
+pub(crate) async fn start(shared: &Arc<Shared>) -> Result<Address<Handoff>, SpawnError> {
+    shared.node.system().start(Inbox(Arc::downgrade(shared))).await
+}
+
+pub(crate) fn of(node: &Node, session: &Enrolment) -> Option<Address<Handoff>> {
+    let (path, actor) = node.import(&session.node, session.inbox);
+    Address::imported(path, actor)
+}
+
+/// Notifies a holder that this node sends nothing more to an epoch. The caller limits the time.
+pub(crate) async fn send_marker(node: &Node, holder: &Enrolment, key: Key, epoch: u64) {
+    let Some(inbox) = of(node, holder) else { return };
+    let mut marker = Handoff::Marker { key, epoch, from: node.id().name };
+    while let Err(why) = inbox.tell(marker).await {
+        marker = why.into_message();
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Lets the other nodes send to an actor that has moved here. A node that misses this waits for the table.
+pub(crate) fn send_opening(holding: &Holding, actor: u64) {
+    let Holding { shared, key, session, epoch, .. } = holding;
+    let opening = Opening { session: *session, epoch: *epoch, actor };
+    let inboxes: Vec<_> = (shared.state.lock().table.sessions().values())
+        .filter(|it| shared.links.has(&it.enrolment.node))
+        .filter(|it| shared.links.is_current(&it.enrolment.node.name))
+        .filter_map(|it| of(&shared.node, &it.enrolment))
+        .collect();
+    for inbox in inboxes {
+        let _ = inbox.try_tell(Handoff::Opening { key: key.clone(), opening });
+    }
+}
+
+/// Sends the states of a shard to a next holder of an older release.
+pub(crate) async fn send_states(
+    holding: &Holding,
+    next: &Successor,
+    states: Vec<Vec<u8>>,
+) -> Result<(), AskError> {
+    let part = |key, epoch, states, reply| Handoff::States { key, epoch, states, reply };
+    send_in_parts(holding, next, states, part).await
+}
+
+/// Sends the parcels of a shard to its next holder.
+pub(crate) async fn send_parcels(
+    holding: &Holding,
+    next: &Successor,
+    parcels: Vec<Vec<u8>>,
+) -> Result<(), AskError> {
+    let part = |key, epoch, parcels, reply| Handoff::Parcels { key, epoch, parcels, reply };
+    send_in_parts(holding, next, parcels, part).await
+}
+
+async fn send_in_parts(
+    holding: &Holding,
+    next: &Successor,
+    items: Vec<Vec<u8>>,
+    part: fn(Key, u64, Vec<Vec<u8>>, Reply<()>) -> Handoff,
+) -> Result<(), AskError> {
+    let inbox = of(&holding.shared.node, &next.enrolment).ok_or(AskError::NoSuchActor)?;
+    let mut rest = items.into_iter().peekable();
+    while rest.peek().is_some() {
+        let (mut items, mut bytes) = (Vec::new(), 0);
+        while let Some(item) = rest.next_if(|_| bytes < PART_BYTES) {
+            bytes += item.len() + 1;
+            items.push(item);
+        }
+        let (key, epoch) = (holding.key.clone(), holding.epoch);
+        inbox.ask(|reply| part(key, epoch, items, reply)).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The definition at commit 9655c8e. It never changes.
+    #[derive(Message, Serialize, Deserialize)]
+    #[message(remote, name = "umbel.Handoff")]
+    enum Released {
+        Marker { key: Key, epoch: u64, from: NodeName },
+        States { key: Key, epoch: u64, states: States, reply: Reply<()> },
+    }
+
+    #[test]
+    fn a_handoff_has_the_fingerprint_that_earlier_releases_expect() {
+        assert_eq!(Handoff::FINGERPRINT, Released::FINGERPRINT);
+    }
+}

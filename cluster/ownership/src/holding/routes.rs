@@ -1,0 +1,140 @@
+//! The locations of the owned actors to which this node has addresses.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use umbel_actors::__private::owned::{Location, Residence, Whereabouts};
+use umbel_actors::wire::ActorPath;
+use umbel_grants::{Grants, Key, Name};
+
+use crate::holding::set::Holdings;
+use crate::holding::shared::Shared;
+
+/// The whereabouts that addresses on this node refer to.
+#[derive(Default)]
+pub(crate) struct Routes {
+    routes: BTreeMap<Target, Arc<Whereabouts>>,
+    /// Number of routes at which those without an address are removed.
+    sweep_at: usize,
+    pub(crate) stage: Stage,
+}
+
+/// The steps by which a node that leaves stops sending, so that it accepts no message that it would lose.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Stage {
+    #[default]
+    Open,
+    /// Tells wait for a move, and are not held back.
+    Closing,
+    /// Nothing is sent. Once the session is closed, no move waits for this node's messages.
+    Closed,
+}
+
+/// The row to which an address leads.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Target {
+    pub(crate) key: Key,
+    /// The index that created the row of a claimed or spawned actor. `None` stands for any row with the
+    /// key: for singletons and shards, and in the addresses that nodes of earlier releases send.
+    pub(crate) created: Option<u64>,
+}
+
+/// The facts from which locations follow.
+pub(crate) struct View<'a> {
+    pub(crate) shared: &'a Shared,
+    pub(crate) table: &'a Grants,
+    /// Present while this node has a lease.
+    pub(crate) holdings: Option<&'a Holdings>,
+}
+
+/// Returns the target and the index in the path of an owned actor. No name of a node contains `=`.
+pub(crate) fn parse(path: &ActorPath) -> Option<(Target, u64)> {
+    let key = Name::new(path.node.strip_prefix('=')?).ok()?.into();
+    Some((Target { key, created: (path.actor != 0).then_some(path.actor) }, path.incarnation))
+}
+
+impl Routes {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
+        self.routes.keys().map(|target| &target.key)
+    }
+
+    /// Returns whether accepted messages still wait for the end of a move.
+    pub(crate) fn hold_back(&self) -> bool {
+        self.routes.values().any(|route| route.holds_back())
+    }
+
+    pub(crate) fn get(&mut self, view: &View<'_>, target: Target, since: u64) -> Arc<Whereabouts> {
+        if self.routes.len() >= self.sweep_at.max(64) {
+            self.routes.retain(|_, route| Arc::strong_count(route) > 1);
+            self.sweep_at = 2 * self.routes.len();
+        }
+        let Target { key, created } = target.clone();
+        let route = self.routes.entry(target).or_insert_with(|| {
+            let Shared { node, runtime, .. } = view.shared;
+            Whereabouts::new(
+                (format!("={key}").into(), created.unwrap_or(0)),
+                node.system().clone(),
+                view.shared.patience(),
+                runtime.clone(),
+            )
+        });
+        route.existed_at(since);
+        let whereabouts = route.clone();
+        self.follow(view, &key);
+        whereabouts
+    }
+
+    /// Makes the routes to a key agree with the table. Returns the residence that they have left.
+    pub(crate) fn follow(&self, view: &View<'_>, key: &Key) -> Option<Arc<Residence>> {
+        let first = Target { key: key.clone(), created: None };
+        let routes = self.routes.range(first..).take_while(|(target, _)| target.key == *key);
+        // All routes to one row share its residence, so that a move waits for all their senders.
+        let known = routes.clone().find_map(|(_, route)| match route.get() {
+            Location::At(residence) => Some(residence),
+            _ => None,
+        });
+        routes.clone().next()?;
+        let row = view.table.rows().get(key);
+        let location = match (view.locate(key, known.as_ref()), self.stage) {
+            (Location::Moving, Stage::Closing) => Location::Pending,
+            (_, Stage::Closed) => Location::NoOwner,
+            (location, _) => location,
+        };
+        let stays = |known: &_| matches!(&location, Location::At(it) if Arc::ptr_eq(it, known));
+        for (target, route) in routes {
+            let exists = row.is_some_and(|row| target.created.is_none_or(|it| it == row.created));
+            let location = match route.get() {
+                Location::Gone if target.created.is_some() => continue,
+                Location::At(residence) if exists && stays(&residence) => continue,
+                _ if exists || view.holdings.is_none() => location.clone(),
+                _ if view.table.index() >= route.since() => Location::Gone,
+                _ => Location::Pending,
+            };
+            route.replace(location);
+        }
+        known.filter(|known| !stays(known))
+    }
+}
+
+impl View<'_> {
+    /// Returns the location of the row that has a key now. `known` is kept if it has the row's epoch.
+    fn locate(&self, key: &Key, known: Option<&Arc<Residence>>) -> Location {
+        let Self { shared, table, holdings } = self;
+        let Some(holdings) = holdings else { return Location::NoOwner };
+        let Some((node, grant)) = table.holder(key) else {
+            let is_orphan = table.rows().get(key).is_some_and(|row| !table.is_offered(row));
+            return if is_orphan { Location::NoOwner } else { Location::Pending };
+        };
+        match holdings.actor(key, grant) {
+            _ if grant.moving.is_some() => Location::Moving,
+            Some(actor) => {
+                let known = known.filter(|it| it.epoch() == grant.epoch).cloned();
+                Location::At(known.unwrap_or_else(|| {
+                    let (path, actor) = shared.node.import(node, actor);
+                    Residence::new(grant.epoch, path, actor)
+                }))
+            }
+            None => Location::Pending,
+        }
+    }
+}

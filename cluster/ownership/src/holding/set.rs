@@ -1,0 +1,220 @@
+//! The names and shards that this node holds under its session.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+use umbel_actors::__private::owned::{Lease, Residence};
+use umbel_grants::{Grant, Grants, Key, Purpose, SessionId};
+use umbel_protocol::NodeName;
+
+use crate::holding::inbox::{self, Opening};
+use crate::holding::loan::Loans;
+use crate::holding::shared::{Runners, Shared};
+use crate::holding::{Cargo, Holding, Order};
+
+/// Maximum length of the states that wait for their shards to open.
+const ARRIVED_BYTES_MAX: usize = 1 << 30;
+
+/// Everything that runs under one session. Dropping it kills the actors.
+pub(crate) struct Holdings {
+    pub(crate) session: SessionId,
+    lease: Arc<Lease>,
+    held: BTreeMap<Key, Held>,
+    /// The markers that this node sends for the moves in progress, with the epochs that they end.
+    markers: BTreeMap<Key, (u64, AbortOnDropHandle<()>)>,
+    arrived: BTreeMap<Key, Arrived>,
+    /// The actors that their holders have announced, until the table has them.
+    openings: BTreeMap<Key, Opening>,
+    pub(crate) loans: Loans,
+    /// The shards that have moved on, and whose late entities still run here.
+    lingering: Vec<(Key, AbortOnDropHandle<()>)>,
+    is_closing: bool,
+}
+
+struct Held {
+    epoch: u64,
+    order: watch::Sender<Order>,
+    /// The nodes that have sent their last message to this epoch.
+    marked_by: BTreeSet<NodeName>,
+    _task: AbortOnDropHandle<()>,
+}
+
+/// The entities that the holder of an epoch has sent ahead.
+#[derive(Default)]
+struct Arrived {
+    epoch: u64,
+    cargo: Cargo,
+    bytes: usize,
+}
+
+impl Holdings {
+    pub(crate) fn new(session: SessionId, lease: Arc<Lease>) -> Self {
+        let (held, markers, arrived, openings, loans, lingering, is_closing) = Default::default();
+        Self { session, lease, held, markers, arrived, openings, loans, lingering, is_closing }
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
+        let moving = self.markers.keys().chain(self.arrived.keys()).chain(self.openings.keys());
+        self.held.keys().chain(moving)
+    }
+
+    /// Starts, instructs or kills the actor of a row, so that it agrees with the table.
+    pub(crate) fn follow(
+        &mut self,
+        shared: &Arc<Shared>,
+        table: &Grants,
+        key: &Key,
+        runners: &Runners,
+    ) {
+        let row = table.rows().get(key);
+        let grant = row.and_then(|row| row.grant);
+        let has_ended = |epoch| table.index() > epoch && grant.is_none_or(|it| it.epoch != epoch);
+        if self.held.get(key).is_some_and(|held| has_ended(held.epoch)) {
+            self.held.remove(key);
+        }
+        let is_open = |epoch| grant.is_some_and(|it| it.epoch == epoch && it.actor.is_some());
+        if self.openings.get(key).is_some_and(|it| has_ended(it.epoch) || is_open(it.epoch)) {
+            self.openings.remove(key);
+        }
+        let is_complete = self.arrived.get(key).is_some_and(|it| has_ended(it.epoch));
+        let arrived = is_complete.then(|| self.arrived.remove(key)).flatten();
+        let own = grant.filter(|grant| grant.session == self.session && !self.is_closing);
+        let Some((row, grant)) = row.zip(own) else { return };
+        let held = self.held.entry(key.clone()).or_insert_with(|| {
+            let runner = match &row.purpose {
+                Purpose::Claimed { token } => runners.claimed.get(token),
+                Purpose::Placed { kind, .. } => runners.offered.get(kind),
+            };
+            let cargo =
+                arrived.filter(|it| grant.follows == Some(it.epoch)).unwrap_or_default().cargo;
+            let (order, orders) = watch::channel(Order::Run);
+            let holding = Holding {
+                shared: shared.clone(),
+                key: key.clone(),
+                row: row.clone(),
+                session: self.session,
+                epoch: grant.epoch,
+                lease: self.lease.clone(),
+                orders,
+            };
+            let task = AbortOnDropHandle::new(tokio::spawn(holding.run(runner.cloned(), cargo)));
+            Held { epoch: grant.epoch, order, marked_by: BTreeSet::new(), _task: task }
+        });
+        if let Some(moving) = grant.moving {
+            held.order.send_replace(Order::Move(moving));
+        } else if row.is_stopping {
+            held.order.send_replace(Order::Stop);
+        }
+    }
+
+    /// Sends this node's marker to the holder of a row that has begun to move. `left` is the
+    /// residence that senders on this node may still be using.
+    pub(crate) fn mark(
+        &mut self,
+        shared: &Shared,
+        table: &Grants,
+        key: &Key,
+        left: Option<Arc<Residence>>,
+    ) {
+        let Some((_, Grant { session, epoch, actor: Some(actor), moving: Some(_), .. })) =
+            table.holder(key)
+        else {
+            self.markers.remove(key);
+            return;
+        };
+        if self.markers.get(key).is_some_and(|(marked, _)| *marked == epoch) {
+            return;
+        }
+        let holder = table.sessions()[&session].enrolment.clone();
+        let (node, marked) = (shared.node.clone(), key.clone());
+        let task = AbortOnDropHandle::new(tokio::spawn(async move {
+            if let Some(left) = left {
+                left.vacated().await;
+            }
+            node.flush_large_messages(&holder.node, actor).await;
+            inbox::send_marker(&node, &holder, marked, epoch).await;
+        }));
+        self.markers.insert(key.clone(), (epoch, task));
+    }
+
+    pub(crate) fn add_marker(&mut self, key: &Key, epoch: u64, from: NodeName) {
+        if let Some(held) = self.held.get_mut(key).filter(|held| held.epoch == epoch) {
+            held.marked_by.insert(from);
+        }
+    }
+
+    pub(crate) fn is_marked_by(&self, key: &Key, node: &NodeName) -> bool {
+        self.held.get(key).is_some_and(|held| held.marked_by.contains(node))
+    }
+
+    pub(crate) fn add_opening(&mut self, key: &Key, opening: Opening) {
+        if self.openings.get(key).is_none_or(|known| known.epoch < opening.epoch) {
+            self.openings.insert(key.clone(), opening);
+        }
+    }
+
+    /// Returns the actor of a grant, as soon as the table or its holder has named it.
+    pub(crate) fn actor(&self, key: &Key, grant: Grant) -> Option<u64> {
+        let is_it = |it: &&Opening| (it.session, it.epoch) == (grant.session, grant.epoch);
+        grant.actor.or_else(|| Some(self.openings.get(key).filter(is_it)?.actor))
+    }
+
+    /// Keeps entities until their shard opens here. Returns `false` if they are refused.
+    pub(crate) fn add_cargo(&mut self, key: &Key, epoch: u64, cargo: Cargo) -> bool {
+        if self.arrived.values().map(|it| it.bytes).sum::<usize>() > ARRIVED_BYTES_MAX {
+            return false;
+        }
+        let arrived = self.arrived.entry(key.clone()).or_default();
+        if arrived.epoch < epoch {
+            *arrived = Arrived { epoch, ..Arrived::default() };
+        }
+        if arrived.epoch == epoch {
+            let items = cargo.states.iter().chain(&cargo.parcels);
+            arrived.bytes += items.map(|it| it.len() + size_of_val(it)).sum::<usize>();
+            arrived.cargo.states.extend(cargo.states);
+            arrived.cargo.parcels.extend(cargo.parcels);
+        }
+        arrived.epoch == epoch
+    }
+
+    /// Gives or renews a loan to the holder of an epoch. A new one needs a shard that has not opened here.
+    pub(crate) fn lend(&mut self, key: &Key, epoch: u64) -> Option<Duration> {
+        let may_begin =
+            !self.is_closing && self.arrived.get(key).is_some_and(|it| it.epoch == epoch);
+        self.loans.lend(key, epoch, &self.lease, may_begin)
+    }
+
+    pub(crate) fn linger(&mut self, key: Key, task: AbortOnDropHandle<()>) {
+        self.lingering.retain(|(_, task)| !task.is_finished());
+        self.lingering.push((key, task));
+    }
+
+    /// Returns the names and shards of which something still runs here.
+    pub(crate) fn unfinished(&self) -> impl Iterator<Item = &Key> {
+        let held = self.held.iter().filter(|(_, held)| !held.order.is_closed());
+        let lingering = self.lingering.iter().filter(|(_, task)| !task.is_finished());
+        held.map(|(key, _)| key).chain(lingering.map(|(key, _)| key))
+    }
+
+    /// Asks all actors to stop, and starts no more.
+    pub(crate) fn close(&mut self) {
+        self.is_closing = true;
+        for held in self.held.values() {
+            held.order.send_replace(Order::Close);
+        }
+    }
+
+    /// Returns whether all actors have stopped, also those under a loan of this node.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.unfinished().next().is_none() && self.loans.have_ended()
+    }
+}
+
+impl Drop for Holdings {
+    fn drop(&mut self) {
+        self.lease.set_end(Duration::ZERO);
+    }
+}

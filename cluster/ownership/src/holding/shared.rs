@@ -1,0 +1,221 @@
+//! The state that all parts of a node's ownership share.
+
+use std::any::{Any, TypeId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use umbel_actors::__private::owned::Whereabouts;
+use umbel_cluster::Node;
+use umbel_grants::{
+    Changed, CommandV2, Grants, Key, Kind, Name, Refusal, SessionId, Setting, Signature,
+};
+use umbel_protocol::NodeName;
+
+use crate::holding::database::Database;
+use crate::holding::routes::{Routes, Stage, Target, View};
+use crate::holding::set::Holdings;
+use crate::holding::{AnyFamily, Runner};
+use crate::probe::{Probe, Safeguard};
+use crate::table::client::Client;
+use crate::table::links::Links;
+use crate::table::packet::Request;
+use crate::table::roster::Outage;
+
+/// The state that all parts of a node's ownership share.
+pub(crate) struct Shared {
+    pub(crate) node: Node,
+    pub(crate) lease: Duration,
+    /// The time for which an actor or a shard that moves may keep its senders waiting.
+    pub(crate) move_within: Duration,
+    /// The nodes that form the quorum. Empty on a development node, and with a shared log.
+    pub(crate) first_voters: BTreeSet<NodeName>,
+    /// The database that takes the place of voters.
+    pub(crate) log: Option<Client>,
+    pub(crate) runtime: Handle,
+    pub(crate) links: Arc<Links>,
+    pub(crate) state: Mutex<State>,
+    /// The same channel as [`Links::changed`].
+    pub(crate) changed: watch::Sender<()>,
+    pub(crate) probe: Option<Box<dyn Probe>>,
+}
+
+/// The copy of the table, and everything that follows it.
+#[derive(Default)]
+pub(crate) struct State {
+    pub(crate) table: Grants,
+    /// Present while this node has a lease.
+    pub(crate) holdings: Option<Holdings>,
+    pub(crate) routes: Routes,
+    pub(crate) runners: Runners,
+    /// The back-pressure of each type of entities, which all its handles share. Only entities know its type.
+    pub(crate) gates: BTreeMap<Name, Arc<dyn Any + Send + Sync>>,
+    pub(crate) families: Families,
+    /// The actors that a move has killed, for the report of a leave.
+    pub(crate) overdue: Vec<String>,
+    /// Cancelled when a leave has no more time for its hand-over.
+    pub(crate) out_of_time: CancellationToken,
+}
+
+/// The families that a node has used: by name, by the type of the messages, and by whether the
+/// node runs the entities.
+pub(crate) type Families = BTreeMap<(Name, TypeId, bool), AnyFamily>;
+
+/// The actors that this node can run.
+#[derive(Default)]
+pub(crate) struct Runners {
+    pub(crate) offered: BTreeMap<Kind, Arc<dyn Runner>>,
+    /// The types of the offered kinds.
+    pub(crate) signatures: BTreeMap<Kind, Signature>,
+    /// The databases that all nodes with a kind must share, by the name of the kind.
+    pub(crate) databases: BTreeMap<String, Arc<Database>>,
+    /// The actors of the claims in progress, by their tokens.
+    pub(crate) claimed: BTreeMap<u64, Arc<dyn Runner>>,
+}
+
+impl State {
+    pub(crate) fn session(&self) -> Option<SessionId> {
+        self.holdings.as_ref().map(|holdings| holdings.session)
+    }
+}
+
+impl Shared {
+    /// Returns whether the voters are temporary.
+    pub(crate) fn is_dev(&self) -> bool {
+        self.first_voters.is_empty() && self.log.is_none()
+    }
+
+    /// Returns the reason why this node reaches no leader, or `None` if it reaches one.
+    pub(crate) fn outage(&self) -> Option<Outage> {
+        if let Some(why) = self.log.as_ref().and_then(Client::refusal) {
+            return Some(Outage::OtherLog(why));
+        }
+        let outage = self.links.outage(&self.first_voters)?;
+        Some(self.log.as_ref().map_or(outage, Client::outage))
+    }
+
+    /// Returns the time for which a caller waits. It is enough for an election and an expiry.
+    pub(crate) fn patience(&self) -> Duration {
+        self.lease + Duration::from_secs(6)
+    }
+
+    /// Returns whether a simulation has planted the lack of a safeguard.
+    pub(crate) fn omits(&self, safeguard: Safeguard) -> bool {
+        self.probe.as_ref().is_some_and(|probe| probe.omits(safeguard))
+    }
+
+    /// Shows the state of this node's voter to the probe, if there are both.
+    pub(crate) fn probe_voter(&self) {
+        if let Some(probe) = &self.probe
+            && let Some(voter) = self.links.receivers.read().voter.upgrade()
+        {
+            probe.voter(voter.progress());
+        }
+    }
+
+    pub(crate) fn index(&self) -> u64 {
+        self.state.lock().table.index()
+    }
+
+    /// Returns the format of this node's copy of the table.
+    pub(crate) fn format(&self) -> u8 {
+        self.state.lock().table.format()
+    }
+
+    /// Changes the state, and makes routes and actors agree with the affected rows.
+    pub(crate) fn update(self: &Arc<Self>, change: impl FnOnce(&mut State) -> Changed) {
+        let mut state = self.state.lock();
+        let changed = change(&mut state);
+        let State { table, holdings, routes, runners, .. } = &mut *state;
+        let mut keys = BTreeSet::new();
+        match changed {
+            Changed::NoRow => {}
+            Changed::Row(key) => keys.extend([key]),
+            Changed::AnyRow => {
+                holdings.take_if(|it| !table.sessions().contains_key(&it.session));
+                let held = holdings.iter().flat_map(Holdings::keys);
+                keys.extend(table.rows().keys().chain(routes.keys()).chain(held).cloned());
+            }
+        }
+        for key in keys {
+            let view = View { shared: self, table, holdings: holdings.as_ref() };
+            let left = routes.follow(&view, &key);
+            if let Some(holdings) = holdings {
+                holdings.mark(self, table, &key, left);
+                holdings.follow(self, table, &key, runners);
+            }
+        }
+        drop(state);
+        self.changed.send_replace(());
+    }
+
+    /// Takes the next step by which a node that leaves stops sending.
+    pub(crate) fn close_routes(&self, stage: Stage) {
+        let State { table, holdings, routes, .. } = &mut *self.state.lock();
+        routes.stage = stage;
+        let view = View { shared: self, table, holdings: holdings.as_ref() };
+        routes.keys().for_each(|key| drop(routes.follow(&view, key)));
+    }
+
+    /// Waits until `check` returns a value. It runs after each change of the table, the session, the links or a status.
+    ///
+    /// The source of any other change that it depends on must notify `changed`.
+    pub(crate) async fn until<R>(&self, mut check: impl FnMut(&State) -> Option<R>) -> R {
+        let mut changed = self.changed.subscribe();
+        loop {
+            if let Some(value) = check(&self.state.lock()) {
+                return value;
+            }
+            // This holds a sender, so the wait cannot fail.
+            let _ = changed.changed().await;
+        }
+    }
+
+    /// Waits until the copy of the table has the command with this index.
+    pub(crate) async fn catch_up(&self, index: u64) {
+        self.until(|state| (state.table.index() >= index).then_some(())).await;
+    }
+
+    /// Waits until the copy of the table has all commands that were committed before this call.
+    pub(crate) async fn refresh(&self) -> Result<(), Refusal> {
+        self.catch_up(self.links.insist(|| Request::Index).await?).await;
+        Ok(())
+    }
+
+    /// Changes a setting, and returns when the copy of the table has it. The caller limits the time.
+    pub(crate) async fn set(&self, setting: Setting) -> Result<(), Refusal> {
+        loop {
+            self.refresh().await?;
+            if self.state.lock().table.settings().has(&setting) {
+                return Ok(());
+            }
+            let changed = match (self.format(), setting.note()) {
+                (1, (name, Some(value))) => self.links.write_note(&name, &value).await,
+                (1, (name, None)) => {
+                    let Some(erasure) = self.state.lock().table.erasure(&name) else { continue };
+                    self.links.decide(erasure).await.map(drop)
+                }
+                _ => self.links.decide(CommandV2::Set(setting.clone())).await.map(drop),
+            };
+            // The other refusals mean that another writer or a raise was faster.
+            if let Err(why @ (Refusal::Full | Refusal::Invalid)) = changed {
+                return Err(why);
+            }
+        }
+    }
+
+    /// Returns the whereabouts of any row with this key. One existed at the index `since`.
+    pub(crate) fn whereabouts(&self, key: Key, since: u64) -> Arc<Whereabouts> {
+        self.route(Target { key, created: None }, since)
+    }
+
+    /// Returns the whereabouts of a target that existed at the index `since`.
+    pub(crate) fn route(&self, target: Target, since: u64) -> Arc<Whereabouts> {
+        let State { table, holdings, routes, .. } = &mut *self.state.lock();
+        routes.get(&View { shared: self, table, holdings: holdings.as_ref() }, target, since)
+    }
+}

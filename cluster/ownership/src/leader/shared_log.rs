@@ -1,0 +1,132 @@
+//! The table of grants in a database that all nodes share, instead of on the disks of voters.
+//!
+//! The log has a random *stamp*. A node takes the lead by replacing it, and each of the leader's writes
+//! replaces it again by compare-and-set. So a write that succeeds proves the reign, as a majority of
+//! voters would. The other nodes watch the stamp, and claim it when it stands still.
+
+mod comparison;
+mod records;
+mod recovery;
+mod watch;
+mod writer;
+
+use std::fmt;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+pub(crate) use self::comparison::refused;
+use self::records::{Head, Pen};
+use self::watch::{Candidate, Watch};
+pub(crate) use self::writer::Writer;
+use crate::holding::shared::Shared;
+use crate::leader::{self, Log};
+use crate::log::shared::LogError;
+use crate::table::client::Client;
+
+/// The longest time between two writes of the leader. The other nodes read as often.
+const HEARTBEAT: Duration = Duration::from_millis(250);
+
+/// Pause of a node that cannot lead, so that the others get their chance.
+const ABSTENTION: Duration = Duration::from_secs(5);
+
+/// Watches the leader, and leads when it is this node's turn, for ever.
+pub(crate) async fn run(shared: &Shared, client: &Client) {
+    // A node that leaves gives the lead away once. It keeps the lead if no other node takes it.
+    let mut has_resigned = false;
+    loop {
+        wait_for_turn(shared, client).await;
+        match lead(shared, client, &mut has_resigned).await {
+            Ok(()) | Err(LogError::Fenced) => {}
+            Err(LogError::Failed(why) | LogError::Malformed(why)) => {
+                client.fails(why);
+                sleep(ABSTENTION).await;
+            }
+        }
+    }
+}
+
+/// Returns the time for which the stamp may stand still. The other nodes keep their leases after it.
+fn patience(shared: &Shared) -> Duration {
+    (shared.lease / 3).max(3 * HEARTBEAT)
+}
+
+async fn wait_for_turn(shared: &Shared, client: &Client) {
+    let (mut watch, mut pause) = (Watch::new(patience(shared)), Duration::ZERO);
+    let mut leaders = shared.links.leader.subscribe();
+    loop {
+        // The index comes first, so that a log that has not gone back is at least as long.
+        let index = shared.index();
+        let newest = comparison::newest_peer(shared, client);
+        match Head::read(shared, client).await {
+            Ok((stamp, head)) => {
+                if watch.has_moved(stamp) {
+                    client.works();
+                }
+                let mut candidate = candidate(shared, index, head.as_ref());
+                if newest.is_some() {
+                    // A running node leads first, so that this one can compare its log.
+                    candidate.rank = usize::MAX;
+                }
+                let is_due = watch.observe(pause, stamp, head.as_ref(), &candidate);
+                if comparison::is_pending(shared, client, stamp) {
+                    watch.postpone();
+                } else if is_due
+                    && comparison::covers(client, head.map_or(0, |it| it.index), newest)
+                {
+                    let Some(voter) = voter(shared) else { return };
+                    client.fails(format!("node {voter} uses voters, so no node leads by the log"));
+                }
+            }
+            Err(why) => {
+                client.fails(why);
+                // The leader needs its chance when the database returns.
+                watch = Watch::new(patience(shared));
+            }
+        }
+        let since = Instant::now();
+        let _ = timeout(HEARTBEAT, leaders.changed()).await;
+        pause = since.elapsed();
+    }
+}
+
+fn candidate(shared: &Shared, index: u64, head: Option<&Head>) -> Candidate {
+    let (links, present) = (&shared.links, shared.links.present());
+    let has_leader = links.leader.borrow().is_some();
+    let precedes = present.range(..&links.me).filter(|(node, status)| {
+        !status.leaves() && head.is_none_or(|head| head.leader != node.as_str())
+    });
+    let rank = if links.own().leaves() { usize::MAX } else { precedes.count() };
+    Candidate { index, reach: present.len(), has_leader, rank }
+}
+
+/// Returns a node that was started with voters. Two leaders would grant the same names.
+fn voter(shared: &Shared) -> Option<impl fmt::Display> {
+    let mut present = shared.links.present().into_iter();
+    present.find(|(_, status)| status.disk.is_some() || status.has_log).map(|(node, _)| node)
+}
+
+/// Claims the log, and leads until this node resigns or another one claims it.
+async fn lead(shared: &Shared, client: &Client, has_resigned: &mut bool) -> Result<(), LogError> {
+    let (mut pen, mut table) = Pen::claim(shared, client).await?;
+    if !comparison::covers(client, pen.head.index, comparison::newest_peer(shared, client)) {
+        return Ok(());
+    }
+    recovery::run(shared, &mut pen, &mut table).await?;
+    let (writer, jobs) = Writer::new(table, patience(shared));
+    let resigns = || {
+        let is_due = shared.links.own().leaves() && has_successor(shared);
+        is_due && !std::mem::replace(has_resigned, true)
+    };
+    let log = Log::Shared(writer.clone());
+    tokio::select! {
+        biased;
+        ended = writer.run(pen, jobs, resigns) => ended,
+        () = leader::run(shared, &log) => Ok(()),
+    }
+}
+
+/// Returns whether a node is present that stays.
+pub(crate) fn has_successor(shared: &Shared) -> bool {
+    shared.links.present().values().any(|status| !status.leaves())
+}

@@ -1,0 +1,239 @@
+//! The part of a node that has a disk: it forms the quorum, votes, and leads when it is elected.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tempfile::TempDir;
+use tokio::time::{Instant, sleep};
+use umbel_actors::storage::{DirStorage, JournalError, Storage, StorageError};
+use umbel_protocol::NodeName;
+
+use crate::error::StartError;
+use crate::holding::shared::Shared;
+use crate::leader::{self, Log};
+use crate::log::quorum::{self, Quorum, VoterOptions};
+use crate::log::voter_file;
+use crate::probe::Safeguard;
+use crate::table::packet::Reign;
+use crate::table::replicated::Replicated;
+use crate::voters::is_caught_up;
+
+const SURVEY_INTERVAL: Duration = Duration::from_millis(250);
+const FORM_INTERVAL: Duration = Duration::from_millis(50);
+const RESTART_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A node's member of the quorum. It stands by until the leader makes it a voter.
+pub(crate) struct Voter {
+    quorum: Arc<Quorum<Replicated>>,
+    storage: Arc<dyn Storage>,
+    /// The time for which an empty disk listens before it may form a group. `None` for never.
+    pub(crate) forms_after: Option<Duration>,
+    _directory: Option<TempDir>,
+}
+
+impl Voter {
+    pub(crate) async fn start(
+        shared: &Shared,
+        storage: Arc<dyn Storage>,
+        forms_after: Option<Duration>,
+    ) -> Result<Self, StartError> {
+        Ok(Self { quorum: open(shared, &storage).await?, storage, forms_after, _directory: None })
+    }
+
+    /// Starts a voter whose disk ends with it.
+    pub(crate) async fn temporary(
+        shared: &Shared,
+        forms_after: Option<Duration>,
+    ) -> Result<Self, StartError> {
+        let directory = TempDir::with_prefix("umbel-ownership-").map_err(StartError::storage)?;
+        let storage = DirStorage::open(directory.path()).await.map_err(StartError::storage)?;
+        let voter = Self::start(shared, Arc::new(storage), forms_after).await?;
+        Ok(Self { _directory: Some(directory), ..voter })
+    }
+
+    /// Serves for ever. After a fault of the disk, tries it again once a second.
+    pub(crate) async fn run(&mut self, shared: &Shared) {
+        loop {
+            let mut leadership = self.quorum.leadership();
+            let fault = async {
+                leadership
+                    .wait_for(|it| it.fault.is_some())
+                    .await
+                    .ok()
+                    .and_then(|it| it.fault.clone())
+            };
+            let is_outdated = tokio::select! {
+                biased;
+                fault = fault => {
+                    tracing::error!(target: "umbel", fault, "this node stops voting until its disk works again");
+                    false
+                }
+                () = self.survey(shared) => true,
+                () = self.serve(shared) => false,
+            };
+            shared.links.update(|status| status.disk = None);
+            self.stop().await;
+            if is_outdated && let Err(why) = self.set_file_aside().await {
+                tracing::error!(target: "umbel", %why, "cannot set the outdated `ownership.journal` aside");
+            }
+            self.quorum = loop {
+                sleep(RESTART_INTERVAL).await;
+                match open(shared, &self.storage).await {
+                    Ok(quorum) => break quorum,
+                    Err(why) => tracing::debug!(target: "umbel", %why, "the voter did not start"),
+                }
+            };
+        }
+    }
+
+    pub(crate) async fn stop(&self) {
+        self.quorum.stop().await;
+    }
+
+    /// Announces the state of the disk. Returns if the group was recovered from another disk since this
+    /// one was written: its log may then conflict with the group's, and it could revive the old group.
+    async fn survey(&self, shared: &Shared) {
+        loop {
+            let voters = self.quorum.voters().into_iter().filter_map(|it| it.node.parse().ok());
+            let voters: Vec<NodeName> = voters.collect::<BTreeSet<_>>().into_iter().collect();
+            let (floor, group) = {
+                let table = &shared.state.lock().table;
+                (table.settings().floor, table.group())
+            };
+            let predates = |disk: &Replicated| {
+                disk.grants.settings().floor < floor
+                    && disk.grants.group().is_none_or(|own| Some(own) == group)
+            };
+            // The leader sends nothing to a disk before this check, so it is made only once.
+            let is_checked = shared.links.own().floor == floor;
+            if !is_checked && !voters.is_empty() && self.quorum.read(predates) {
+                return;
+            }
+            let (is_caught_up, last) = (is_caught_up(shared), self.quorum.progress().last);
+            let recovery = self.quorum.read(|disk| {
+                let number = Some(disk.grants.settings().floor).filter(|floor| *floor > 0)?;
+                Some(Reign { group: disk.grants.group()?, number })
+            });
+            shared.links.update(|status| {
+                status.recovery = recovery;
+                status.has_log = !voters.is_empty();
+                (status.is_caught_up, status.floor) = (is_caught_up, floor);
+                if status.voters_on_disk.1 != voters {
+                    self.advise(shared, &voters);
+                    status.voters_on_disk = (last.unwrap_or(0), voters);
+                }
+            });
+            sleep(SURVEY_INTERVAL).await;
+        }
+    }
+
+    /// Warns a sole first voter whose group can now go on without its disk.
+    fn advise(&self, shared: &Shared, voters: &[NodeName]) {
+        let me = &shared.links.me;
+        let founds_alone = shared.first_voters.iter().eq([me]) && self.forms_after.is_some();
+        if founds_alone && voters.iter().any(|voter| voter != me) {
+            tracing::warn!(
+                target: "umbel",
+                "the quorum has outgrown its only named voter, which could form a second one with an \
+                 empty disk: name three voters, or use `join_only`"
+            );
+        }
+    }
+
+    async fn set_file_aside(&self) -> Result<(), StorageError> {
+        let aside = voter_file().with_suffix(".outdated").expect("the name of the file is valid");
+        self.storage.rename(&voter_file(), &aside).await?;
+        tracing::warn!(
+            target: "umbel", %aside,
+            "the quorum was recovered from another disk: this node sets its file aside, and joins anew"
+        );
+        self.storage.sync_directory(&aside.parent()).await
+    }
+
+    async fn serve(&self, shared: &Shared) {
+        self.form(shared).await;
+        let (mut leadership, log) = (self.quorum.leadership(), Log::Voters(self.quorum.clone()));
+        while let Ok(term) = leadership.wait_for(|it| it.is_here).await.map(|it| it.term) {
+            shared.probe_voter();
+            tokio::select! {
+                biased;
+                _ = leadership.wait_for(|it| !it.is_here || it.term != term) => {}
+                () = leader::run(shared, &log) => {}
+            }
+            sleep(FORM_INTERVAL).await;
+        }
+    }
+
+    /// Returns when this node belongs to a group. Forms one if that is its task.
+    async fn form(&self, shared: &Shared) {
+        let since = Instant::now();
+        while self.quorum.voters().is_empty() {
+            if shared.links.own().group.is_some() {
+                return;
+            }
+            let founders = || if shared.is_dev() { alone(shared) } else { all_named(shared) };
+            if self
+                .forms_after
+                .is_some_and(|it| since.elapsed() >= it || shared.omits(Safeguard::Listening))
+                && let Some(founders) = founders()
+            {
+                // The loop sees the outcome.
+                let _ = self.quorum.form(founders).await;
+            }
+            sleep(FORM_INTERVAL).await;
+        }
+        shared.links.update(|status| status.has_log = true);
+    }
+}
+
+async fn open(
+    shared: &Shared,
+    storage: &Arc<dyn Storage>,
+) -> Result<Arc<Quorum<Replicated>>, StartError> {
+    let Shared { node, links, .. } = shared;
+    let is_short = node.system().buggify("ownership.voter.short-log");
+    let (log_bytes_max, entries_kept) = if is_short { (1 << 10, 2) } else { (8 << 20, 1000) };
+    let options = VoterOptions {
+        storage: storage.clone(),
+        path: voter_file(),
+        cluster: node.cluster().to_string(),
+        node: links.me.to_string(),
+        lease: shared.lease,
+        log_bytes_max,
+        entries_kept,
+    };
+    let quorum = Quorum::start(node.system(), options, Replicated::default(), links.clone());
+    let quorum = Arc::new(quorum.await.map_err(|why| match why {
+        // The journal's own text advises a backup, with which a voter would forget its promises.
+        quorum::StartError::Journal(JournalError::Damaged { at_bytes, .. }) => {
+            StartError::Damaged { at_bytes }
+        }
+        why => StartError::storage(why),
+    })?);
+    links.receivers.write().voter = Arc::downgrade(&quorum);
+    shared.probe_voter();
+    let (disk, has_log) = (Some(quorum.id()), !quorum.voters().is_empty());
+    links.update(|status| (status.disk, status.has_log) = (disk, has_log));
+    Ok(quorum)
+}
+
+/// Returns the first voters if this node is the first of them, all are present, and no node knows a
+/// group.
+fn all_named(shared: &Shared) -> Option<BTreeSet<quorum::Voter>> {
+    let is_due = shared.first_voters.first() == Some(&shared.links.me)
+        && shared.links.present().values().all(|it| !it.has_log && it.group.is_none());
+    is_due.then(|| shared.first_voters.iter().map(|node| founder(shared, node)).collect())?
+}
+
+/// Returns this node alone if it has found no leader, and is the first of the nodes without a group.
+fn alone(shared: &Shared) -> Option<BTreeSet<quorum::Voter>> {
+    let links = &shared.links;
+    let (first, _) = links.present().into_iter().find(|(_, status)| status.group.is_none())?;
+    let is_due = first == links.me && links.leader.borrow().is_none();
+    founder(shared, &first).filter(|_| is_due).map(|me| [me].into())
+}
+
+fn founder(shared: &Shared, node: &NodeName) -> Option<quorum::Voter> {
+    Some(quorum::Voter { id: shared.links.status(node)?.disk?, node: node.to_string() })
+}

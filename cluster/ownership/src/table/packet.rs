@@ -1,0 +1,207 @@
+//! The packets that the nodes of an ownership exchange.
+
+use serde::{Deserialize, Serialize};
+use umbel_grants::{Kind, Name, Refusal, SessionId};
+use umbel_protocol::NodeName;
+
+use crate::log::quorum::format::version_of;
+use crate::table::compat::{StatusV1, StatusV2};
+
+/// A packet from one node to another, or to itself.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Packet {
+    /// The status of a node of commit 9655c8e.
+    StatusV1(StatusV1),
+    Request {
+        group: u64,
+        id: u64,
+        request: Request,
+    },
+    Answer {
+        id: u64,
+        answer: Answer,
+    },
+    Update {
+        group: u64,
+        update: Update,
+    },
+    /// Asks the leader for an answer. Any other node relays it to its leader. Older nodes drop it.
+    Seek {
+        round: u64,
+    },
+    /// The leader's answer to a seek.
+    Found {
+        round: u64,
+        status: StatusV1,
+    },
+    /// The status of a node of commit 0ac809c.
+    StatusV2(StatusV2),
+    /// The number of states of entities that a leaving node has lost. Older nodes drop it.
+    Lost {
+        entities: Name,
+        states: u64,
+    },
+    /// Asks a node to look for a mark in its database. Older nodes are not asked.
+    Lookup(Lookup),
+    /// The answer to a lookup.
+    Report {
+        id: u64,
+        report: Report,
+    },
+    /// The status of a node that announces its formats. Older nodes drop it.
+    Status(Status),
+}
+
+impl Packet {
+    /// Returns the format that the receiver and a relay must have.
+    pub(crate) fn format(&self) -> u8 {
+        match self {
+            Self::Request { request: Request::Propose(command), .. } => version_of([command]),
+            Self::Update { update: Update::Commands { commands, .. }, .. } => version_of(commands),
+            Self::Update { update: Update::Snapshot { offset: 0, part, .. }, .. } => {
+                version_of([part])
+            }
+            _ => 1,
+        }
+    }
+}
+
+/// A packet on its way through a relay. Older nodes drop it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Relayed {
+    /// Goes from the sender to the relay.
+    To(NodeName, Packet),
+    /// Goes from the relay to the receiver.
+    From(NodeName, Packet),
+}
+
+/// A node, and the way in which packets are exchanged with it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Path {
+    pub(crate) node: NodeName,
+    /// The relay, if the packets do not use the link with the node.
+    pub(crate) via: Option<NodeName>,
+}
+
+impl Path {
+    pub(crate) fn direct(node: NodeName) -> Self {
+        Self { node, via: None }
+    }
+}
+
+/// The state of a node, which it announces after each change and once a second.
+///
+/// The fields after `is_leaving` have their defaults if the node is too old for them, and through a relay.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Status {
+    /// The id of the node's disk, if it has one that works.
+    pub(crate) disk: Option<u64>,
+    /// True if the disk has the log of a group.
+    pub(crate) has_log: bool,
+    /// The group whose table the node follows.
+    pub(crate) group: Option<u64>,
+    /// The index of the node's copy of the table.
+    pub(crate) index: u64,
+    pub(crate) leads: Option<Reign>,
+    /// The voters, if the node leads them.
+    pub(crate) voters: Vec<NodeName>,
+    pub(crate) is_leaving: bool,
+    /// True from the start of a leave. The node then wants to give up its vote and the lead.
+    pub(crate) is_resigning: bool,
+    /// True if the node's disk votes, and has caught up since the node's start.
+    pub(crate) is_caught_up: bool,
+    /// The floor of the last recovery, if the node has checked that its disk is not outdated by it.
+    pub(crate) floor: u64,
+    /// The group and the floor of the last recovery that the node's disk knows. No earlier reign counts.
+    pub(crate) recovery: Option<Reign>,
+    /// The voters according to the node's disk, after the length that its log had when it found them.
+    pub(crate) voters_on_disk: (u64, Vec<NodeName>),
+    /// The time for which voters have been away, if the node leads them.
+    pub(crate) away_seconds: Vec<(NodeName, u64)>,
+    /// The epochs of the node's shards that have given a [loan](crate::holding::loan). The leader moves none of them.
+    pub(crate) lending: Vec<u64>,
+    /// The newest format of the table that the node has.
+    pub(crate) format_max: u8,
+    /// The format of the node's copy of the table.
+    pub(crate) format: u8,
+    /// True if the cluster has had no node with an older format since it was formed. Nodes copy it from their leader.
+    pub(crate) is_new: bool,
+}
+
+impl Status {
+    /// Returns whether the node has begun to leave. An older node shows that only at the end.
+    pub(crate) fn leaves(&self) -> bool {
+        self.is_leaving || self.is_resigning
+    }
+}
+
+/// The time in which one node leads a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Reign {
+    /// The id of the group: the time at which it was formed, in microseconds.
+    pub(crate) group: u64,
+    pub(crate) number: u64,
+}
+
+/// A request to the leader.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// Executes an encoded command.
+    Propose(Vec<u8>),
+    Renew(SessionId),
+    /// Asks for an index that includes every command that is committed now.
+    Index,
+    /// Asks for all updates of the table after this index. It has no answer.
+    Follow(u64),
+    /// Asks whether the sender, which leaves, may go. Older leaders drop it.
+    Dismiss,
+    /// Asks the leader to hand the lead to this voter, or to any. Older leaders drop it.
+    Abdicate(Option<NodeName>),
+}
+
+/// An answer of the leader.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Answer {
+    /// The request has succeeded at this index of the table.
+    Done(u64),
+    Refused(Refusal),
+    /// The node does not lead, or is busy. The request was and will not be executed.
+    NotExecuted,
+    /// The request may have been executed, or may be later.
+    Unknown,
+}
+
+/// A part of the table, from the leader.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Update {
+    Commands { after: u64, commands: Vec<Vec<u8>> },
+    Snapshot { index: u64, offset: u64, part: Vec<u8>, is_last: bool },
+}
+
+/// A request to look for a mark in the database of a kind.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Lookup {
+    pub(crate) id: u64,
+    pub(crate) kind: Kind,
+    pub(crate) mark: i64,
+}
+
+/// A node's answer to a lookup. The default is that of a node without the kind.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) stage: Stage,
+    /// True if the node was admitted in any session, and not refused since.
+    pub(crate) has_run: bool,
+    /// `None` if the node has not read its database.
+    pub(crate) has_mark: Option<bool>,
+}
+
+/// The progress of a node's check in its current session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    /// The node will ask all others before it takes a shard.
+    #[default]
+    Idle,
+    Checking,
+    Admitted,
+}

@@ -1,0 +1,155 @@
+//! The stored format of the table.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use umbel_actors::System;
+use umbel_actors::storage::DirStorage;
+use umbel_grants::{
+    Command, Ending, Enrolment, Key, Kind, Name, Policy, Restart, SessionId, Setting, Signature,
+};
+use umbel_protocol::{Incarnation, NodeId, Profile, Role};
+
+use super::*;
+use crate::log::quorum::{Quorum, VoterOptions, Wire};
+use crate::table::packet::Packet;
+
+struct Alone;
+
+impl Wire for Alone {
+    fn send(&self, _: &str, _: Vec<u8>) -> bool {
+        false
+    }
+}
+
+/// Returns commands of every kind, which leave a table with every kind of row.
+fn commands() -> Vec<Command> {
+    let name = |text: &str| Name::new(text).unwrap();
+    let (key, time) = (|text| Key::from(name(text)), Duration::from_secs(4));
+    let node = NodeId { name: "a".parse().unwrap(), incarnation: Incarnation(7) };
+    let profile = Profile::default().version("1.2").unwrap().role("r").unwrap();
+    let enrol = || {
+        Command::Enrol(Enrolment {
+            node: node.clone(),
+            profile: profile.clone(),
+            lease: time,
+            inbox: 9,
+        })
+    };
+    let (session, role) = (SessionId(2), Role::new("r").ok());
+    let policy = Policy { restart: Restart::Transient, intensity: Some((3, time)), role };
+    vec![
+        Command::Lead { group: 42 },
+        enrol(),
+        enrol(),
+        enrol(),
+        Command::Offer { session, kind: Kind::Actor(name("k")) },
+        Command::Offer { session, kind: Kind::Singleton(name("one")) },
+        Command::Offer { session, kind: Kind::Entities(name("e"), 2) },
+        Command::Claim { name: name("lock"), session, token: 5 },
+        Command::Stop { name: name("lock"), created: 8 },
+        Command::Spawn { name: name("job"), kind: name("k"), arguments: vec![1, 2], policy },
+        Command::Assign { key: key("job"), session },
+        Command::Ended { key: key("job"), epoch: 11, ending: Ending::Failed { at: time } },
+        Command::Assign { key: key("one"), session },
+        Command::Opened { key: key("one"), epoch: 13, actor: 1 },
+        Command::Move { key: key("one"), epoch: 13, to: session },
+        Command::Yield { key: key("one"), epoch: 13 },
+        Command::Opened { key: key("one"), epoch: 16, actor: 2 },
+        Command::Move { key: key("one"), epoch: 16, to: session },
+        Command::Close { session: SessionId(3) },
+        Command::Expire { session: SessionId(4), reign: 1 },
+        Command::Drain { session },
+        Command::Voters { count: 5 },
+    ]
+}
+
+/// Starts the only voter of a group from the content of its file.
+async fn open(file: &[u8]) -> (Quorum<Replicated>, tempfile::TempDir) {
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::write(directory.path().join("log"), file).unwrap();
+    let options = VoterOptions {
+        storage: Arc::new(DirStorage::open(directory.path()).await.unwrap()),
+        path: "log".parse().unwrap(),
+        cluster: "test".to_owned(),
+        node: "a".to_owned(),
+        lease: Duration::from_secs(5),
+        log_bytes_max: u64::MAX,
+        entries_kept: 0,
+    };
+    let voter =
+        Quorum::start(&System::new("a"), options, Replicated::default(), Alone).await.unwrap();
+    voter.leadership().wait_for(|it| it.is_here).await.unwrap();
+    (voter, directory)
+}
+
+/// The file has a snapshot of the table after the commands, and then the same commands as entries.
+#[tokio::test(start_paused = true)]
+async fn a_file_in_format_1_with_a_snapshot_and_every_command_opens_whole() {
+    let (voter, _directory) = open(include_bytes!("format-1.journal")).await;
+    let last = Command::Voters { count: 1 };
+    voter.propose(encode(&last)).await.unwrap();
+    let (entries, mut expected) = ([commands(), vec![last]].concat(), Grants::default());
+    for command in commands() {
+        expected.apply(expected.index() + 1, command).unwrap();
+    }
+    for command in entries.clone() {
+        // Most commands are refused the second time.
+        let _ = expected.apply(expected.index() + 1, command);
+    }
+    voter.read(|table| {
+        assert_eq!(table.grants, expected);
+        assert_eq!(table.recent, entries.iter().map(encode).collect::<Vec<_>>());
+    });
+}
+
+/// Returns commands of every kind that format 2 has added, for the table that [`commands`] leave.
+fn commands_v2() -> Vec<Vec<u8>> {
+    let signature =
+        Signature { message: "Pay".to_owned(), fingerprint: 42, shape: "u64".to_owned() };
+    let commands = [
+        CommandV2::Raise,
+        CommandV2::Set(Setting::BalancingPaused(true)),
+        CommandV2::Set(Setting::Removed("b".parse().unwrap(), true)),
+        CommandV2::Set(Setting::Preferred("c".parse().unwrap(), true)),
+        CommandV2::Set(Setting::Floor(1 << 51)),
+        CommandV2::Declare(SessionId(2), Kind::Actor(Name::cut("k")), signature),
+        CommandV2::CheckDatabases(SessionId(2)),
+    ];
+    commands.map(|it| AnyCommand::V2(it).encode()).into()
+}
+
+fn table_after(later: &[Vec<u8>]) -> Replicated {
+    let mut table = Replicated::default();
+    for command in commands().iter().map(encode).chain(later.iter().cloned()) {
+        assert_eq!(table.apply(table.grants.index() + 1, &command), encode(&None::<Refusal>));
+    }
+    table
+}
+
+/// The file has a snapshot after the commands of both formats, and then those of format 2 as entries.
+#[tokio::test(start_paused = true)]
+async fn a_file_in_format_2_with_a_snapshot_and_every_command_opens_whole() {
+    let (voter, _directory) = open(include_bytes!("format-2.journal")).await;
+    voter.confirm().await.unwrap();
+    let expected = table_after(&[commands_v2(), commands_v2()].concat());
+    voter.read(|table| {
+        assert_eq!(table.grants, expected.grants);
+        assert_eq!(table.recent, commands_v2());
+    });
+}
+
+#[test]
+fn only_a_raise_brings_a_later_version_into_the_log_and_the_updates() {
+    let format = |table: &Replicated| {
+        Packet::Update { group: 0, update: table.updates(0).0.remove(0) }.format()
+    };
+    let commands = commands_v2();
+    for (later, expected, admitted) in [(0, 1, 1), (1, 2, commands.len())] {
+        let mut table = table_after(&commands[..later]);
+        assert_eq!(commands.iter().filter(|it| table.admits(it)).count(), admitted);
+        assert_eq!(format(&table), expected);
+        table.restore(&table.snapshot()).unwrap();
+        assert_eq!((format(&table), table.grants.format()), (expected, expected));
+    }
+}

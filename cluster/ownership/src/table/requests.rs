@@ -1,0 +1,131 @@
+//! The requests of a node to the leader.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, sleep};
+use umbel_grants::{Command, Refusal};
+
+use crate::clean_up::on_drop;
+use crate::log::quorum::format::encode;
+use crate::table::links::Links;
+use crate::table::packet::{Answer, Packet, Path, Request};
+use crate::table::replicated::AnyCommand;
+use crate::table::seeker::ROUND;
+
+/// Time after which an answer counts as lost. The leader gives up earlier.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The requests that wait for an answer.
+pub(crate) struct Requests<A = Answer> {
+    next: AtomicU64,
+    waiting: Mutex<BTreeMap<u64, oneshot::Sender<A>>>,
+    /// Notified while a request is overdue.
+    pub(crate) doubts: Notify,
+}
+
+impl<A> Requests<A> {
+    /// Creates the list. `first` is random, so that no answer to an earlier process fits.
+    pub(crate) fn new(first: u64) -> Self {
+        Self { next: AtomicU64::new(first), waiting: Mutex::default(), doubts: Notify::new() }
+    }
+
+    /// Returns the id for a new request.
+    pub(crate) fn next_id(&self) -> u64 {
+        self.next.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Raises a doubt after each round, until an answer counts as lost.
+    async fn time_out(&self) {
+        let since = Instant::now();
+        while since.elapsed() < ANSWER_TIMEOUT {
+            sleep(ROUND).await;
+            self.doubts.notify_one();
+        }
+    }
+
+    /// Sends a request under a new id, and waits for its answer. Returns `None` if `send` returns `false`.
+    /// The caller limits the time.
+    pub(crate) async fn call(&self, send: impl FnOnce(u64) -> bool) -> Option<A> {
+        let id = self.next_id();
+        let (caller, answer) = oneshot::channel();
+        self.waiting.lock().insert(id, caller);
+        let _waiting = on_drop(|| drop(self.waiting.lock().remove(&id)));
+        if send(id) { answer.await.ok() } else { None }
+    }
+
+    pub(crate) fn complete(&self, id: u64, answer: A) {
+        if let Some(caller) = self.waiting.lock().remove(&id) {
+            let _ = caller.send(answer);
+        }
+    }
+}
+
+impl Links {
+    /// Sends one request to the current leader. A change of the path does not end the wait.
+    pub(crate) async fn ask(&self, request: Request) -> Answer {
+        let mut leaders = self.leader.subscribe();
+        let Some((leader, reign)) = leaders.borrow_and_update().clone() else {
+            return Answer::NotExecuted;
+        };
+        tokio::select! {
+            biased;
+            answer = self.ask_leader(&leader, reign.group, request) => answer,
+            _ = leaders.wait_for(|it| it.as_ref().is_none_or(|it| it.1 != reign)) => Answer::Unknown,
+        }
+    }
+
+    /// Sends one request to the leader of any group.
+    pub(crate) async fn ask_leader(&self, leader: &Path, group: u64, request: Request) -> Answer {
+        let send = |id| self.send(leader, Packet::Request { group, id, request }).is_ok();
+        tokio::select! {
+            biased;
+            answer = self.requests.call(send) => answer.unwrap_or(Answer::NotExecuted),
+            () = self.requests.time_out() => Answer::Unknown,
+        }
+    }
+
+    /// Repeats a request until a leader decides it. Returns the index. The caller limits the time.
+    pub(crate) async fn insist(&self, request: impl Fn() -> Request) -> Result<u64, Refusal> {
+        loop {
+            let mut leaders = self.leader.subscribe();
+            let _ = leaders.wait_for(Option::is_some).await;
+            // A relay that is no longer needed still answers in time, and a dead path does not.
+            let path_is_left = async {
+                let _ = leaders.changed().await;
+                sleep(ROUND).await;
+            };
+            let answer = tokio::select! {
+                biased;
+                answer = self.ask(request()) => answer,
+                () = path_is_left => continue,
+            };
+            match answer {
+                Answer::Done(index) => return Ok(index),
+                Answer::Refused(why) => return Err(why),
+                Answer::NotExecuted | Answer::Unknown => sleep(RETRY_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Repeats a command until a leader decides it.
+    pub(crate) async fn decide(&self, command: impl Into<AnyCommand>) -> Result<u64, Refusal> {
+        let command = command.into();
+        self.insist(|| Request::Propose(command.encode())).await
+    }
+
+    /// Proposes a command that must not be executed twice. Begins no attempt after `until`.
+    pub(crate) async fn decide_once(&self, command: Command, until: Instant) -> Answer {
+        loop {
+            match self.ask(Request::Propose(encode(&command))).await {
+                Answer::NotExecuted if Instant::now() < until => sleep(RETRY_INTERVAL).await,
+                answer => return answer,
+            }
+        }
+    }
+}
