@@ -67,7 +67,7 @@ impl Shared {
     /// Pauses or resumes balancing, and returns when this node's copy of the table shows it.
     pub(crate) async fn set_balancing_paused(&self, is_paused: bool) -> Result<(), OwnershipError> {
         let change = self.set(Setting::BalancingPaused(is_paused));
-        let changed = timeout(self.patience(), change).await;
+        let changed = timeout(self.request_timeout(), change).await;
         let refused = |why| OwnershipError::refused(&Name::cut(BALANCING_PAUSED), why);
         changed.map_err(|_| OwnershipError::Unknown)?.map_err(refused)
     }

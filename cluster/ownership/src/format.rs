@@ -75,7 +75,8 @@ pub(crate) async fn raise(shared: &Shared, format: u8) -> Result<(), FormatError
             }
         }
     };
-    let raised = timeout(shared.patience(), attempts).await.unwrap_or(Err(FormatError::NoQuorum));
+    let raised =
+        timeout(shared.request_timeout(), attempts).await.unwrap_or(Err(FormatError::NoQuorum));
     raised.map_err(|why| if is_proposed { FormatError::Unknown } else { why })
 }
 

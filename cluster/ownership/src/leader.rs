@@ -32,7 +32,7 @@ use crate::log::quorum::Undecided;
 use crate::log::quorum::format::{decode, encode};
 use crate::probe::Probe;
 use crate::table::links::{Call, Links};
-use crate::table::packet::{Answer, Packet, Path, Reign, Request};
+use crate::table::packet::{Answer, LeaderEpoch, Packet, Path, Request};
 use crate::table::replicated::Replicated;
 
 /// Interval of the checks of leases and voters.
@@ -50,7 +50,7 @@ const RELAY_PAUSE: Duration = Duration::from_millis(10);
 struct Leader<'a> {
     links: &'a Arc<Links>,
     log: &'a Log,
-    reign: Reign,
+    leader_epoch: LeaderEpoch,
     since: Instant,
     leases: Mutex<Leases>,
     clients: Mutex<Clients>,
@@ -58,7 +58,7 @@ struct Leader<'a> {
     dismissed: Mutex<BTreeSet<NodeName>>,
 }
 
-/// Leads the group until another reign begins.
+/// Leads the group until another leader epoch begins.
 pub(crate) async fn run(shared: &Shared, log: &Log) {
     let links = &shared.links;
     let group = shared.node.system().clock().now().as_micros() as u64;
@@ -76,9 +76,9 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
     let _resign = on_drop(|| {
         links.update(|it| (it.leads, it.voters, it.away_seconds) = Default::default());
     });
-    let (reign, leases) = (Reign { group, number }, Mutex::new(Leases::new(number)));
+    let (leader_epoch, leases) = (LeaderEpoch { group, number }, Mutex::new(Leases::new(number)));
     let (since, (clients, dismissed)) = (Instant::now(), Default::default());
-    let leader = Leader { links, log, reign, since, leases, clients, dismissed };
+    let leader = Leader { links, log, leader_epoch, since, leases, clients, dismissed };
     let keep_voters = async {
         let Some(seats) = Seats::of(&leader) else { return pending().await };
         seats.keep(shared).await;
@@ -94,11 +94,11 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
 }
 
 impl Leader<'_> {
-    /// Announces the reign while its log can be written. Returns when it has ended.
+    /// Announces the leader epoch while its log can be written. Returns when it has ended.
     async fn announce(&self) {
-        while self.log.read(|table| table.grants.reign()) == self.reign.number {
+        while self.log.read(|table| table.grants.reign()) == self.leader_epoch.number {
             let leads = self.log.is_writable(self.links);
-            self.links.update(|status| status.leads = leads.then_some(self.reign));
+            self.links.update(|status| status.leads = leads.then_some(self.leader_epoch));
             self.tick().await;
         }
     }
@@ -169,7 +169,7 @@ impl Leader<'_> {
         }
     }
 
-    /// Returns the newest index, after the reign has been confirmed. Renews a session at it.
+    /// Returns the newest index, after the leadership has been confirmed. Renews a session at it.
     async fn confirm(&self, session: Option<SessionId>) -> Answer {
         if !self.log.confirm().await {
             return Answer::NotExecuted;
@@ -186,7 +186,7 @@ impl Leader<'_> {
 
     /// Sends a node all updates of the table after an index, for as long as the path is linked.
     fn feed(&self, to: Path, mut after: u64) -> AbortOnDropHandle<()> {
-        let (links, log, group) = (self.links.clone(), self.log.clone(), self.reign.group);
+        let (links, log, group) = (self.links.clone(), self.log.clone(), self.leader_epoch.group);
         AbortOnDropHandle::new(tokio::spawn(async move {
             let mut applied = log.read(|table| table.applied.subscribe());
             loop {

@@ -9,7 +9,7 @@ use crate::clean_up::on_drop;
 use crate::holding::routes::Stage;
 use crate::holding::shared::{Shared, State};
 use crate::leader::shared_log::has_successor;
-use crate::log::quorum::patience;
+use crate::log::quorum::election_timeout;
 use crate::table::packet::{Request, Status};
 
 /// Minimum time for which a leaving node waits for the end of an election.
@@ -44,7 +44,7 @@ async fn give_up_vote(shared: &Shared) {
         tokio::select! {
             biased;
             () = shared.until(|_| has_old_leader(shared).then_some(())) => {}
-            _ = links.insist(|| Request::Dismiss) => {}
+            _ = links.retry(|| Request::Dismiss) => {}
         }
     } else if shared.log.is_some() {
         let may_go = || links.own().leads.is_none() || !has_successor(shared);
@@ -132,7 +132,7 @@ fn is_opening(table: &Grants) -> bool {
 /// Returns when there has been no leader for longer than an election takes.
 async fn leaderless(shared: &Shared) {
     let mut leader = shared.links.leader.subscribe();
-    let election = ELECTION.max(2 * patience(shared.lease));
+    let election = ELECTION.max(2 * election_timeout(shared.lease));
     loop {
         let _ = leader.wait_for(Option::is_none).await;
         if timeout(election, leader.wait_for(Option::is_some)).await.is_err() {

@@ -253,7 +253,7 @@ impl Ownership {
         let stopped = async {
             let (stop, attempts) =
                 (Command::Stop { name: key.name.clone(), created }, AtomicU32::new(0));
-            let decided = self.shared.links.insist(|| {
+            let decided = self.shared.links.retry(|| {
                 attempts.fetch_add(1, Ordering::Relaxed);
                 Request::Propose(encode(&stop))
             });
@@ -379,7 +379,11 @@ impl Ownership {
 
     /// Proposes a command that creates the row of a name. Returns its index.
     async fn create(&self, name: &Name, command: Command) -> Result<u64, OwnershipError> {
-        match self.shared.links.decide_once(command, Instant::now() + self.shared.patience()).await
+        match self
+            .shared
+            .links
+            .decide_once(command, Instant::now() + self.shared.request_timeout())
+            .await
         {
             Answer::Done(index) => Ok(index),
             Answer::Refused(why) => Err(OwnershipError::refused(name, why)),
@@ -406,7 +410,7 @@ impl Ownership {
         work: F,
         late: OwnershipError,
     ) -> Result<F::Output, OwnershipError> {
-        timeout(self.shared.patience(), work).await.map_err(|_| late)
+        timeout(self.shared.request_timeout(), work).await.map_err(|_| late)
     }
 
     /// Returns the address of the claimed or spawned actor that was created at an index.

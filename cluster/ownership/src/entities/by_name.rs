@@ -144,7 +144,7 @@ impl<M: RemoteMessage> Route<M> for ByName {
                 // The handle may have arrived before this node's copy of the table had the entities.
                 let wait = ask.as_ref().map(|ask| ask.within).or(within);
                 let known = self.shared.until(|it| (it.table.shards(&self.name) > 0).then_some(()));
-                let wait = wait.unwrap_or(Duration::MAX).min(self.shared.patience());
+                let wait = wait.unwrap_or(Duration::MAX).min(self.shared.request_timeout());
                 timeout(wait, known).await.map_err(|_| AskError::NoOwner)?;
                 route = self.resolve();
             }

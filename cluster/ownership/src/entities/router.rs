@@ -183,7 +183,7 @@ impl Router {
         let shared = &self.shared;
         let shard = self.shard(hash);
         let row = self.row(shard);
-        let mut until = after(shared.patience());
+        let mut until = after(shared.request_timeout());
         while Instant::now() < until {
             let holder = shared.until(|state| match state.table.holder(&row) {
                 _ if state.session().is_none() => Some(None),

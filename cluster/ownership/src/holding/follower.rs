@@ -65,10 +65,10 @@ pub(crate) async fn run(shared: &Arc<Shared>) {
 }
 
 fn subscribe(shared: &Shared) {
-    let Some((leader, reign)) = shared.links.leader.borrow().clone() else { return };
-    shared.links.update(|status| status.group = status.group.or(Some(reign.group)));
+    let Some((leader, leader_epoch)) = shared.links.leader.borrow().clone() else { return };
+    shared.links.update(|status| status.group = status.group.or(Some(leader_epoch.group)));
     let (id, request) = (shared.links.requests.next_id(), Request::Follow(shared.index()));
-    let _ = shared.links.send(&leader, Packet::Request { group: reign.group, id, request });
+    let _ = shared.links.send(&leader, Packet::Request { group: leader_epoch.group, id, request });
 }
 
 /// Applies the part of an update that continues the copy.

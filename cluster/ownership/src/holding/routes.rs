@@ -74,7 +74,7 @@ impl Routes {
             Whereabouts::new(
                 (format!("={key}").into(), created.unwrap_or(0)),
                 node.system().clone(),
-                view.shared.patience(),
+                view.shared.request_timeout(),
                 runtime.clone(),
             )
         });

@@ -99,7 +99,7 @@ impl Shared {
     }
 
     /// Returns the time for which a caller waits. It is enough for an election and an expiry.
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn request_timeout(&self) -> Duration {
         self.lease + Duration::from_secs(6)
     }
 
@@ -182,7 +182,7 @@ impl Shared {
 
     /// Waits until the copy of the table has all commands that were committed before this call.
     pub(crate) async fn refresh(&self) -> Result<(), Refusal> {
-        self.catch_up(self.links.insist(|| Request::Index).await?).await;
+        self.catch_up(self.links.retry(|| Request::Index).await?).await;
         Ok(())
     }
 

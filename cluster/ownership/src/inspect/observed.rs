@@ -40,7 +40,7 @@ impl ObservedOwnership for Owned {
         OwnershipReading {
             lease: session.map(|it| it.0),
             is_leaving: own.is_leaving,
-            leader: leader.map(|(path, reign)| (path.node.to_string(), reign.number)),
+            leader: leader.map(|(path, leader_epoch)| (path.node.to_string(), leader_epoch.number)),
             voters: states.iter().map(voter).collect(),
             failures_tolerated: voters::failures_tolerated(&states).map(|it| it as u64),
             rival: rival.map(|it| RivalReading {

@@ -72,7 +72,7 @@ impl<'a> Seats<'a> {
         }
     }
 
-    /// Hands the lead to this voter, or to the best one. The reign may end before the answer.
+    /// Hands the lead to this voter, or to the best one. The leader epoch may end before the answer.
     pub(super) async fn abdicate(&self, to: Option<NodeName>) -> Answer {
         let poll = self.poll();
         let mut successors = poll.voters.clone();
@@ -104,7 +104,7 @@ impl<'a> Seats<'a> {
                 || (!status.has_log && !self.links.is_current(node))
         };
         for (node, status) in self.links.present() {
-            if status.group == Some(self.leader.reign.group) && is_clean(&node, &status) {
+            if status.group == Some(self.leader.leader_epoch.group) && is_clean(&node, &status) {
                 poll.present.extend(status.disk.map(|disk| (node.clone(), disk)));
             }
             if status.leaves() {
@@ -153,7 +153,7 @@ impl<'a> Seats<'a> {
 
     async fn resign(&self, (node, id): (NodeName, u64)) -> Answer {
         tracing::info!(target: "umbel", successor = %node, "this node hands over the lead");
-        // The reign ends in the middle of the transfer, which therefore needs a task of its own.
+        // The leader epoch ends in the middle of the transfer, which therefore needs a task of its own.
         let quorum = self.quorum.clone();
         match tokio::spawn(async move { quorum.transfer_lead(id).await }).await {
             Ok(Ok(())) => Answer::Done(0),

@@ -1,7 +1,7 @@
 //! The table of grants in a database that all nodes share, instead of on the disks of voters.
 //!
 //! The log has a random *stamp*. A node takes the lead by replacing it, and each of the leader's writes
-//! replaces it again by compare-and-set. So a write that succeeds proves the reign, as a majority of
+//! replaces it again by compare-and-set. So a write that succeeds proves the leadership, as a majority of
 //! voters would. The other nodes watch the stamp, and claim it when it stands still.
 
 mod comparison;
@@ -47,12 +47,12 @@ pub(crate) async fn run(shared: &Shared, client: &Client) {
 }
 
 /// Returns the time for which the stamp may stand still. The other nodes keep their leases after it.
-fn patience(shared: &Shared) -> Duration {
+fn leader_timeout(shared: &Shared) -> Duration {
     (shared.lease / 3).max(3 * HEARTBEAT)
 }
 
 async fn wait_for_turn(shared: &Shared, client: &Client) {
-    let (mut watch, mut pause) = (Watch::new(patience(shared)), Duration::ZERO);
+    let (mut watch, mut pause) = (Watch::new(leader_timeout(shared)), Duration::ZERO);
     let mut leaders = shared.links.leader.subscribe();
     loop {
         // The index comes first, so that a log that has not gone back is at least as long.
@@ -81,7 +81,7 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
             Err(why) => {
                 client.fails(why);
                 // The leader needs its chance when the database returns.
-                watch = Watch::new(patience(shared));
+                watch = Watch::new(leader_timeout(shared));
             }
         }
         let since = Instant::now();
@@ -113,7 +113,7 @@ async fn lead(shared: &Shared, client: &Client, has_resigned: &mut bool) -> Resu
         return Ok(());
     }
     recovery::run(shared, &mut pen, &mut table).await?;
-    let (writer, jobs) = Writer::new(table, patience(shared));
+    let (writer, jobs) = Writer::new(table, leader_timeout(shared));
     let resigns = || {
         let is_due = shared.links.own().leaves() && has_successor(shared);
         is_due && !std::mem::replace(has_resigned, true)

@@ -15,7 +15,7 @@ use crate::leader::{self, Log};
 use crate::log::quorum::{self, Quorum, VoterOptions};
 use crate::log::voter_file;
 use crate::probe::Safeguard;
-use crate::table::packet::Reign;
+use crate::table::packet::LeaderEpoch;
 use crate::table::replicated::Replicated;
 use crate::voters::is_caught_up;
 
@@ -113,7 +113,7 @@ impl Voter {
             let (is_caught_up, last) = (is_caught_up(shared), self.quorum.progress().last);
             let recovery = self.quorum.read(|disk| {
                 let number = Some(disk.grants.settings().floor).filter(|floor| *floor > 0)?;
-                Some(Reign { group: disk.grants.group()?, number })
+                Some(LeaderEpoch { group: disk.grants.group()?, number })
             });
             shared.links.update(|status| {
                 status.recovery = recovery;

@@ -41,7 +41,7 @@ mod tests;
 mod transfer;
 mod wire;
 
-pub use election::patience;
+pub use election::election_timeout;
 pub use error::{
     ChangeError, FormError, NotLeader, RecoveryError, StartError, TransferError, Undecided,
 };
@@ -95,7 +95,7 @@ pub struct VoterOptions {
     pub cluster: String,
     /// The name of the node.
     pub node: String,
-    /// The lease that must outlast an election. The timeouts follow from it: see [`patience`].
+    /// The lease that must outlast an election. The timeouts follow from it: see [`election_timeout`].
     pub lease: Duration,
     /// The length of the file at which a snapshot replaces the log, without the previous snapshot.
     /// Choose 64 MiB, or less for a small disk.
@@ -142,14 +142,14 @@ impl<T: Table> Quorum<T> {
     ) -> Result<Self, StartError> {
         let VoterOptions { storage, path, cluster, node, lease, log_bytes_max, entries_kept } =
             options;
-        let patience = patience(lease);
+        let election_timeout = election_timeout(lease);
         let config = Config {
             cluster_name: cluster.clone(),
             heartbeat_interval: millis(HEARTBEAT),
             enable_elect: false,
             election_timeout_min: millis(HEARTBEAT),
             // openraft refuses votes for this long after it has heard a leader.
-            election_timeout_max: millis(patience),
+            election_timeout_max: millis(election_timeout),
             install_snapshot_timeout: millis(PART_TIMEOUT),
             snapshot_max_chunk_size: PART_BYTES,
             snapshot_policy: SnapshotPolicy::Never,
@@ -160,9 +160,9 @@ impl<T: Table> Quorum<T> {
         let log = Log::open(storage, path, owner).await?;
         let machine = Machine::open(table, log.clone())?;
         let state = machine.state().clone();
-        let peers = Peers::new(wire, log.clone(), patience, system.random());
+        let peers = Peers::new(wire, log.clone(), election_timeout, system.random());
         let raft = Raft::new(log.voter(), Arc::new(config), peers.clone(), log.clone(), machine);
-        let scope = Scope::new(system, patience);
+        let scope = Scope::new(system, election_timeout);
         let raft = scope.run(raft).await;
         let stopped = |why: Fatal<u64>| StartError::Stopped(why.to_string());
         let raft = raft.map_err(stopped)?;
@@ -312,7 +312,7 @@ impl<T: Table> Quorum<T> {
     }
 
     /// Hands the lead to the voter with the id `to`, which may be of an earlier release. Returns when
-    /// it leads, after four times the [`patience`] at most. Commands wait meanwhile.
+    /// it leads, after four times the [`election_timeout`] at most. Commands wait meanwhile.
     ///
     /// This voter stops leading before the call returns. If the call is dropped then, the voters elect
     /// a leader as after a failure.

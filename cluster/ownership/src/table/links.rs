@@ -15,7 +15,7 @@ use crate::log::quorum::format::{decode, encode, encode_as};
 use crate::log::quorum::{Quorum, Wire};
 use crate::table::compat::Version;
 use crate::table::packet::{
-    Answer, Lookup, Packet, Path, Reign, Relayed, Report, Request, Status, Update,
+    Answer, LeaderEpoch, Lookup, Packet, Path, Relayed, Report, Request, Status, Update,
 };
 use crate::table::replicated::Replicated;
 use crate::table::requests::Requests;
@@ -39,7 +39,7 @@ pub(crate) struct Links {
     pub(crate) handle: RwLock<Option<ExtensionHandle>>,
     roster: Mutex<Roster>,
     /// The path to the leader of this node's group, if one is known.
-    pub(crate) leader: watch::Sender<Option<(Path, Reign)>>,
+    pub(crate) leader: watch::Sender<Option<(Path, LeaderEpoch)>>,
     /// Notified when a link, the leader, or a status has changed. A new index alone does not count.
     pub(crate) changed: watch::Sender<()>,
     pub(crate) requests: Requests,

@@ -102,7 +102,7 @@ pub(crate) struct Status {
     pub(crate) group: Option<u64>,
     /// The index of the node's copy of the table.
     pub(crate) index: u64,
-    pub(crate) leads: Option<Reign>,
+    pub(crate) leads: Option<LeaderEpoch>,
     /// The voters, if the node leads them.
     pub(crate) voters: Vec<NodeName>,
     pub(crate) is_leaving: bool,
@@ -112,8 +112,8 @@ pub(crate) struct Status {
     pub(crate) is_caught_up: bool,
     /// The floor of the last recovery, if the node has checked that its disk is not outdated by it.
     pub(crate) floor: u64,
-    /// The group and the floor of the last recovery that the node's disk knows. No earlier reign counts.
-    pub(crate) recovery: Option<Reign>,
+    /// The group and the floor of the last recovery that the node's disk knows. No earlier leader epoch counts.
+    pub(crate) recovery: Option<LeaderEpoch>,
     /// The voters according to the node's disk, after the length that its log had when it found them.
     pub(crate) voters_on_disk: (u64, Vec<NodeName>),
     /// The time for which voters have been away, if the node leads them.
@@ -135,9 +135,9 @@ impl Status {
     }
 }
 
-/// The time in which one node leads a group.
+/// The time in which one node leads a group. Its number is [`Grants::reign`](umbel_grants::Grants::reign).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Reign {
+pub(crate) struct LeaderEpoch {
     /// The id of the group: the time at which it was formed, in microseconds.
     pub(crate) group: u64,
     pub(crate) number: u64,

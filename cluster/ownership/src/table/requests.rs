@@ -70,13 +70,13 @@ impl Links {
     /// Sends one request to the current leader. A change of the path does not end the wait.
     pub(crate) async fn ask(&self, request: Request) -> Answer {
         let mut leaders = self.leader.subscribe();
-        let Some((leader, reign)) = leaders.borrow_and_update().clone() else {
+        let Some((leader, leader_epoch)) = leaders.borrow_and_update().clone() else {
             return Answer::NotExecuted;
         };
         tokio::select! {
             biased;
-            answer = self.ask_leader(&leader, reign.group, request) => answer,
-            _ = leaders.wait_for(|it| it.as_ref().is_none_or(|it| it.1 != reign)) => Answer::Unknown,
+            answer = self.ask_leader(&leader, leader_epoch.group, request) => answer,
+            _ = leaders.wait_for(|it| it.as_ref().is_none_or(|it| it.1 != leader_epoch)) => Answer::Unknown,
         }
     }
 
@@ -91,7 +91,7 @@ impl Links {
     }
 
     /// Repeats a request until a leader decides it. Returns the index. The caller limits the time.
-    pub(crate) async fn insist(&self, request: impl Fn() -> Request) -> Result<u64, Refusal> {
+    pub(crate) async fn retry(&self, request: impl Fn() -> Request) -> Result<u64, Refusal> {
         loop {
             let mut leaders = self.leader.subscribe();
             let _ = leaders.wait_for(Option::is_some).await;
@@ -116,7 +116,7 @@ impl Links {
     /// Repeats a command until a leader decides it.
     pub(crate) async fn decide(&self, command: impl Into<AnyCommand>) -> Result<u64, Refusal> {
         let command = command.into();
-        self.insist(|| Request::Propose(command.encode())).await
+        self.retry(|| Request::Propose(command.encode())).await
     }
 
     /// Proposes a command that must not be executed twice. Begins no attempt after `until`.

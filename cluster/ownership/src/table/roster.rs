@@ -10,7 +10,7 @@ use umbel_grants::{FORMAT_MAX, SESSIONS_MAX};
 use umbel_protocol::{NodeId, NodeName};
 
 use crate::table::compat::Version;
-use crate::table::packet::{Path, Reign, Status};
+use crate::table::packet::{LeaderEpoch, Path, Status};
 
 /// Time without a status after which a node counts as absent.
 const SILENCE_MAX: Duration = Duration::from_millis(2500);
@@ -38,7 +38,7 @@ pub(crate) struct Roster {
     /// The newest leader that this node has known, with its last status.
     last_leader: Option<(NodeName, Status)>,
     /// The newest recovery that any node has announced.
-    recovery: Option<Reign>,
+    recovery: Option<LeaderEpoch>,
 }
 
 /// A leader's answer to a seek. It proves that a path works in both directions.
@@ -186,12 +186,13 @@ impl Roster {
         leader.into_iter().chain(relays).cloned().collect()
     }
 
-    /// Records an answer. The best one is of the newest reign, and then of the newest round. Among
+    /// Records an answer. The best one is of the newest leader epoch, and then of the newest round. Among
     /// these, the direct path wins, and then the relay that is in use.
     pub(crate) fn find(&mut self, finding: Finding) {
         let rank = |it: &Finding| {
             let is_used = self.detour.as_ref().is_some_and(|used| used.path == it.path);
-            self.rank(&it.status).map(|reign| (reign, it.round, it.path.via.is_none(), is_used))
+            self.rank(&it.status)
+                .map(|leader_epoch| (leader_epoch, it.round, it.path.via.is_none(), is_used))
         };
         if rank(&finding) > self.best.as_ref().and_then(rank) {
             self.best = Some(finding);
@@ -209,7 +210,7 @@ impl Roster {
     pub(crate) fn leader(&self) -> Option<(Path, &Status)> {
         let direct = self.statuses().map(|(node, status)| (node, None, status));
         let detour = self.detour.iter().map(|it| (&it.path.node, it.path.via.as_ref(), &it.status));
-        // A leader can be heard although it hears nothing, so the detour wins within a reign.
+        // A leader can be heard although it hears nothing, so the detour wins within a leader epoch.
         let (_, (node, via, status)) = direct
             .chain(detour)
             .filter_map(|it| Some(((self.rank(it.2)?, it.1.is_some()), it)))
@@ -217,14 +218,14 @@ impl Roster {
         Some((Path { node: node.clone(), via: via.cloned() }, status))
     }
 
-    /// Returns the path to the leader and its reign, and remembers the leader.
-    pub(crate) fn choose_leader(&mut self) -> Option<(Path, Reign)> {
+    /// Returns the path to the leader and its epoch, and remembers the leader.
+    pub(crate) fn choose_leader(&mut self) -> Option<(Path, LeaderEpoch)> {
         let (path, status) = self.leader()?;
-        let reign = status.leads?;
+        let leader_epoch = status.leads?;
         let status = status.clone();
         self.own.is_new = status.is_new;
         self.last_leader = Some((path.node.clone(), status));
-        Some((path, reign))
+        Some((path, leader_epoch))
     }
 
     /// Returns the voters as the last leader has named them. Before that, the newest disk counts, and
@@ -256,9 +257,9 @@ impl Roster {
         }
     }
 
-    /// Returns the rank of a leader that this node may follow: older groups and newer reigns win.
+    /// Returns the rank of a leader that this node may follow: older groups and newer leader epochs win.
     fn rank(&self, status: &Status) -> Option<(Reverse<u64>, u64)> {
-        let Reign { group, number } = status.leads?;
+        let LeaderEpoch { group, number } = status.leads?;
         let mut recoveries = self.recovery.iter().chain(&self.own.recovery);
         let is_outdated = recoveries.any(|it| it.group == group && it.number > number);
         let is_own = self.own.group.is_none_or(|own| own == group);

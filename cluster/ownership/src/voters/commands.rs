@@ -14,7 +14,7 @@ use crate::ownership::Ownership;
 use crate::table::packet::Request;
 
 /// Time for which a caller waits for a change. A new voter must get the whole table in it.
-const PATIENCE: Duration = Duration::from_secs(30);
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The reason why the voters were not changed.
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
@@ -54,7 +54,7 @@ pub enum VoterError {
     #[error("the table is full: stop an actor first")]
     Full,
     /// The change was not complete in time. It may still take effect.
-    #[error("the change was not complete within {PATIENCE:?}; it may still take effect")]
+    #[error("the change was not complete within {CHANGE_TIMEOUT:?}; it may still take effect")]
     Unknown,
 }
 
@@ -151,7 +151,7 @@ pub(crate) async fn transfer_lead(shared: &Shared, to: Option<&str>) -> Result<(
     let has_changed = async { drop(has_changed.await) };
     let refusal = async {
         let request = || Request::Abdicate(to.and_then(|to| to.parse().ok()));
-        if links.insist(request).await.is_ok() {
+        if links.retry(request).await.is_ok() {
             std::future::pending().await
         }
     };
@@ -217,5 +217,5 @@ async fn until_voters(shared: &Shared, holds: impl Fn(&dyn Fn(&str) -> bool) -> 
 }
 
 async fn in_time(change: impl Future<Output = Result<(), VoterError>>) -> Result<(), VoterError> {
-    timeout(PATIENCE, change).await.unwrap_or(Err(VoterError::Unknown))
+    timeout(CHANGE_TIMEOUT, change).await.unwrap_or(Err(VoterError::Unknown))
 }

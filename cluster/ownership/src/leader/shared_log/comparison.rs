@@ -12,10 +12,10 @@ use tokio::time::{Instant, timeout};
 use umbel_protocol::NodeName;
 
 use super::records::Head;
-use super::{HEARTBEAT, patience, voter};
+use super::{HEARTBEAT, leader_timeout, voter};
 use crate::holding::shared::Shared;
 use crate::table::client::{Client, Comparison};
-use crate::table::packet::{Answer, Path, Reign, Request};
+use crate::table::packet::{Answer, LeaderEpoch, Path, Request};
 
 /// Time for which a starting node waits for its first links.
 const FIRST_LINKS: Duration = Duration::from_secs(1);
@@ -76,7 +76,7 @@ fn record(client: &Client, outcome: Comparison) {
 pub(super) fn is_pending(shared: &Shared, client: &Client, stamp: Option<i64>) -> bool {
     // After a restart of all nodes, one with the used log first waits for the former leader. An empty log waits longer.
     let yields = stamp.is_none() && shared.links.present().len() > 1;
-    let time = if yields { 2 * FIRST_LINKS + patience(shared) } else { FIRST_LINKS };
+    let time = if yields { 2 * FIRST_LINKS + leader_timeout(shared) } else { FIRST_LINKS };
     let has_leader = shared.links.leader.borrow().is_some();
     let differs = client.difference.lock().is_some();
     *client.comparison.borrow() != Comparison::Same
@@ -108,7 +108,7 @@ pub(super) fn covers(client: &Client, index: u64, peer: Option<(u64, NodeName)>)
 ///
 /// A node may have led a copy during an outage, which continues the same group. Only the check of a kind shows
 /// which side ran first, so a node that it has refused also compares its log with the newest other leader.
-fn authority(shared: &Shared, client: &Client) -> Option<(Path, Reign)> {
+fn authority(shared: &Shared, client: &Client) -> Option<(Path, LeaderEpoch)> {
     let links = &shared.links;
     if *client.comparison.borrow() != Comparison::Same {
         return links.leader.borrow().clone();
@@ -118,17 +118,22 @@ fn authority(shared: &Shared, client: &Client) -> Option<(Path, Reign)> {
     let rank =
         |group| (present.values().filter(|it| it.group == Some(group)).count(), Reverse(group));
     let leaders = || present.iter().filter_map(|(node, status)| Some((node, status.leads?)));
-    let mut leader = leaders().find(|(_, reign)| rank(reign.group) > rank(own));
+    let mut leader = leaders().find(|(_, leader_epoch)| rank(leader_epoch.group) > rank(own));
     if leader.is_none() && shared.is_refused_for(GRACE) {
-        let others = leaders().filter(|(node, reign)| **node != links.me && reign.group == own);
-        leader = others.max_by_key(|(_, reign)| reign.number);
+        let others = leaders()
+            .filter(|(node, leader_epoch)| **node != links.me && leader_epoch.group == own);
+        leader = others.max_by_key(|(_, leader_epoch)| leader_epoch.number);
     }
-    let (node, reign) = leader?;
-    Some((Path::direct(node.clone()), reign))
+    let (node, leader_epoch) = leader?;
+    Some((Path::direct(node.clone()), leader_epoch))
 }
 
 /// Lets a leader write between two reads of this node's log.
-async fn compare(shared: &Shared, client: &Client, (path, reign): &(Path, Reign)) -> Comparison {
+async fn compare(
+    shared: &Shared,
+    client: &Client,
+    (path, leader_epoch): &(Path, LeaderEpoch),
+) -> Comparison {
     let node = &path.node;
     if *node == shared.links.me {
         return Comparison::Same;
@@ -137,7 +142,7 @@ async fn compare(shared: &Shared, client: &Client, (path, reign): &(Path, Reign)
         return Comparison::Impossible;
     }
     let Ok((before, _)) = Head::read(shared, client).await else { return Comparison::Impossible };
-    let answer = shared.links.ask_leader(path, reign.group, Request::Index).await;
+    let answer = shared.links.ask_leader(path, leader_epoch.group, Request::Index).await;
     let Ok((after, head)) = Head::read(shared, client).await else { return Comparison::Impossible };
     if after != before
         && head.is_some_and(|it| Some(it.stamp) == after && it.leader == node.as_str())

@@ -121,7 +121,7 @@ impl<'a> Pen<'a> {
     }
 
     /// Adds commands to the log. `snapshot` encodes the table before them. Without commands, the write only
-    /// proves the reign.
+    /// proves the leadership.
     pub(super) async fn append(
         &mut self,
         commands: &[&[u8]],

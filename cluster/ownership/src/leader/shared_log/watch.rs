@@ -12,7 +12,7 @@ const RANKS: usize = 4;
 
 /// The things that a node has seen of the leader's writes.
 pub(super) struct Watch {
-    patience: Duration,
+    leader_timeout: Duration,
     stamp: Option<i64>,
     /// The time for which the stamp has stood still.
     still: Duration,
@@ -34,8 +34,8 @@ pub(super) struct Candidate {
 }
 
 impl Watch {
-    pub(super) fn new(patience: Duration) -> Self {
-        Self { patience, stamp: None, still: Duration::ZERO, invited: None, claims: 0 }
+    pub(super) fn new(leader_timeout: Duration) -> Self {
+        Self { leader_timeout, stamp: None, still: Duration::ZERO, invited: None, claims: 0 }
     }
 
     /// Returns whether a node has written since the last observation.
@@ -52,7 +52,7 @@ impl Watch {
     /// Returns the time for which the stamp may stand still before the first candidate claims.
     fn stillness_max(&self) -> Duration {
         // Each claimer gets more time than the last one, in case the log is slow to read.
-        self.patience * self.claims.clamp(1, 8)
+        self.leader_timeout * self.claims.clamp(1, 8)
     }
 
     /// Takes the result of a read, and returns whether the candidate should claim the log. `pause` is the
@@ -76,7 +76,7 @@ impl Watch {
             Some(head) if head.is_vacant || head.index < candidate.index => Some(Duration::ZERO),
             // The larger side of a partition gets the lead. Nodes notice a death at different times.
             Some(head) if head.reach < candidate.reach => {
-                Some(if candidate.has_leader { self.patience } else { Duration::ZERO })
+                Some(if candidate.has_leader { self.leader_timeout } else { Duration::ZERO })
             }
             Some(_) => None,
         };

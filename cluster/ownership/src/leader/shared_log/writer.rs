@@ -20,7 +20,7 @@ pub(crate) struct Writer {
     table: RwLock<Replicated>,
     jobs: mpsc::Sender<Job>,
     written_at: Mutex<Instant>,
-    patience: Duration,
+    leader_timeout: Duration,
 }
 
 pub(super) enum Job {
@@ -29,10 +29,13 @@ pub(super) enum Job {
 }
 
 impl Writer {
-    pub(super) fn new(table: Replicated, patience: Duration) -> (Arc<Self>, mpsc::Receiver<Job>) {
+    pub(super) fn new(
+        table: Replicated,
+        leader_timeout: Duration,
+    ) -> (Arc<Self>, mpsc::Receiver<Job>) {
         let (jobs, receiver) = mpsc::channel(JOBS_MAX);
         let (table, written_at) = (RwLock::new(table), Mutex::new(Instant::now()));
-        (Arc::new(Self { table, jobs, written_at, patience }), receiver)
+        (Arc::new(Self { table, jobs, written_at, leader_timeout }), receiver)
     }
 
     /// Executes a command. Returns its index and its answer.
@@ -46,7 +49,7 @@ impl Writer {
         answer.await.map_err(|_| Undecided::Unknown)
     }
 
-    /// Returns whether a write that began after this call has succeeded. A read would not prove the reign:
+    /// Returns whether a write that began after this call has succeeded. A read would not prove the leadership:
     /// a former primary still answers it.
     pub(crate) async fn confirm(&self) -> bool {
         let (caller, answer) = oneshot::channel();
@@ -59,7 +62,7 @@ impl Writer {
 
     /// Returns whether a write has succeeded so recently that the other nodes still wait.
     pub(crate) fn is_current(&self) -> bool {
-        self.written_at.lock().elapsed() < self.patience
+        self.written_at.lock().elapsed() < self.leader_timeout
     }
 
     /// Writes until the log is fenced, or until `resigns` returns true.

@@ -28,7 +28,7 @@ const ASK_INTERVAL: Duration = Duration::from_millis(100);
 /// It is a sixth of the lease. The minimum outlasts two of openraft's heartbeats, which are 375 ms
 /// apart. With the maximum, an election still ends within the default lease of another node.
 #[must_use]
-pub fn patience(lease: Duration) -> Duration {
+pub fn election_timeout(lease: Duration) -> Duration {
     (lease / 6).clamp(Duration::from_millis(900), Duration::from_secs(3))
 }
 
@@ -60,15 +60,15 @@ impl Stance {
 
 /// Begins an election whenever no leader is heard and a majority would vote for this voter.
 pub(super) async fn run(raft: Raft<Group>, peers: Peers, system: System) {
-    let patience = peers.patience();
+    let election_timeout = peers.election_timeout();
     loop {
         let jitter = Duration::from_millis(50 + system.random() % 300);
-        sleep(patience.saturating_sub(peers.silence()) + jitter).await;
+        sleep(election_timeout.saturating_sub(peers.silence()) + jitter).await;
         if blocks_election(&raft, &peers) {
             peers.mute(true);
-            sleep(2 * patience).await;
+            sleep(2 * election_timeout).await;
             peers.mute(false);
-            sleep(patience).await;
+            sleep(election_timeout).await;
         }
         if is_leaderless(&raft, &peers) && campaign(&raft, &peers).await.is_err() {
             return;
@@ -90,22 +90,22 @@ pub(super) fn pre_vote(
 
 /// Makes one attempt to become the leader.
 async fn campaign(raft: &Raft<Group>, peers: &Peers) -> Result<(), Fatal<u64>> {
-    let patience = peers.patience();
+    let election_timeout = peers.election_timeout();
     // Only once for each attempt, so that a rival that cannot win does not prevent all elections.
     if let Stance::Supporting(since) = peers.stance() {
-        sleep_until(since + patience).await;
+        sleep_until(since + election_timeout).await;
     }
     // The voter may be storing the first entry of a new leader.
     written(raft).await?;
     peers.take_stance(Stance::Asking, |_| true);
-    let would_win = timeout(patience, would_win(raft, peers)).await == Ok(true);
+    let would_win = timeout(election_timeout, would_win(raft, peers)).await == Ok(true);
     if would_win
         && is_leaderless(raft, peers)
         && peers.take_stance(Stance::Running, |it| it == Stance::Asking)
     {
         raft.trigger().elect().await?;
         written(raft).await?;
-        sleep(patience).await;
+        sleep(election_timeout).await;
         written(raft).await?;
     }
     peers.take_stance(Stance::Idle, |it| !matches!(it, Stance::Supporting(_)));
@@ -119,7 +119,8 @@ async fn written(raft: &Raft<Group>) -> Result<(), Fatal<u64>> {
 
 /// Returns whether this voter neither leads nor hears a leader.
 fn is_leaderless(raft: &Raft<Group>, peers: &Peers) -> bool {
-    peers.silence() >= peers.patience() && raft.metrics().borrow().state != ServerState::Leader
+    peers.silence() >= peers.election_timeout()
+        && raft.metrics().borrow().state != ServerState::Leader
 }
 
 /// Returns whether this voter leads without a majority, and could still have a follower. That one
@@ -129,9 +130,10 @@ fn blocks_election(raft: &Raft<Group>, peers: &Peers) -> bool {
     let metrics = metrics.borrow();
     let members = metrics.membership_config.membership();
     // openraft counts from the sending of a request, so distant voters can look silent to it.
-    let is_stale = |millis| Duration::from_millis(millis) > peers.patience();
-    let answers =
-        |id| id == metrics.id || peers.since_answer(id).is_some_and(|it| it <= peers.patience());
+    let is_stale = |millis| Duration::from_millis(millis) > peers.election_timeout();
+    let answers = |id| {
+        id == metrics.id || peers.since_answer(id).is_some_and(|it| it <= peers.election_timeout())
+    };
     metrics.state == ServerState::Leader
         && members.voter_ids().count() > 3
         && metrics.millis_since_quorum_ack.is_some_and(is_stale)

@@ -45,7 +45,7 @@ struct Inner {
     wire: Box<dyn Wire>,
     me: u64,
     log: Log,
-    patience: Duration,
+    election_timeout: Duration,
     stance: Mutex<Stance>,
     is_muted: AtomicBool,
     /// The time of each voter's last answer.
@@ -60,11 +60,11 @@ struct Inner {
 }
 
 impl Peers {
-    pub(super) fn new(wire: impl Wire, log: Log, patience: Duration, first: u64) -> Self {
+    pub(super) fn new(wire: impl Wire, log: Log, election_timeout: Duration, first: u64) -> Self {
         Self(Arc::new(Inner {
             wire: Box::new(wire),
             me: log.voter(),
-            patience,
+            election_timeout,
             stance: Mutex::new(Stance::Idle),
             is_muted: AtomicBool::new(false),
             answered_at: Mutex::default(),
@@ -114,8 +114,8 @@ impl Peers {
         self.0.me
     }
 
-    pub(super) fn patience(&self) -> Duration {
-        self.0.patience
+    pub(super) fn election_timeout(&self) -> Duration {
+        self.0.election_timeout
     }
 
     pub(super) fn stance(&self) -> Stance {

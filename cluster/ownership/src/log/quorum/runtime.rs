@@ -26,13 +26,13 @@ tokio::task_local! {
 pub(super) struct Scope {
     system: System,
     /// The minimum of openraft's timeouts. All that its tasks have are for answers of other voters.
-    patience: Duration,
+    election_timeout: Duration,
     tasks: Arc<Mutex<Vec<AbortHandle>>>,
 }
 
 impl Scope {
-    pub(super) fn new(system: &System, patience: Duration) -> Self {
-        Self { system: system.clone(), patience, tasks: Arc::default() }
+    pub(super) fn new(system: &System, election_timeout: Duration) -> Self {
+        Self { system: system.clone(), election_timeout, tasks: Arc::default() }
     }
 
     /// Runs `future` in this scope. All code that starts tasks of openraft needs one.
@@ -91,8 +91,8 @@ impl AsyncRuntime for SystemRuntime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        let patience = SCOPE.try_with(|scope| scope.patience).unwrap_or_default();
-        TokioRuntime::timeout(duration.max(patience), future)
+        let election_timeout = SCOPE.try_with(|scope| scope.election_timeout).unwrap_or_default();
+        TokioRuntime::timeout(duration.max(election_timeout), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + Send>(

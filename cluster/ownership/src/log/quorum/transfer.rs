@@ -44,7 +44,7 @@ pub(super) async fn run(
         return Ok(());
     }
     let prepared = async { (log_end.write().await, Handover::prepare(raft, peers, to).await) };
-    let within = 2 * peers.patience();
+    let within = 2 * peers.election_timeout();
     let (_frozen, handover) =
         timeout(within, prepared).await.map_err(|_| TransferError::NotReady)?;
     match timeout(within, handover?.elect(raft, peers)).await {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use umbel_protocol::NodeName;
 
-use crate::table::packet::{Packet, Reign, Status};
+use crate::table::packet::{LeaderEpoch, Packet, Status};
 
 /// The release of a node, as the packet of its status shows it. A node drops the packets of later ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ pub(crate) struct StatusV1 {
     has_log: bool,
     group: Option<u64>,
     index: u64,
-    leads: Option<Reign>,
+    leads: Option<LeaderEpoch>,
     voters: Vec<NodeName>,
     is_leaving: bool,
 }
@@ -36,7 +36,7 @@ pub(crate) struct StatusV2 {
     is_resigning: bool,
     is_caught_up: bool,
     floor: u64,
-    recovery: Option<Reign>,
+    recovery: Option<LeaderEpoch>,
     voters_on_disk: (u64, Vec<NodeName>),
     away_seconds: Vec<(NodeName, u64)>,
     lending: Vec<u64>,

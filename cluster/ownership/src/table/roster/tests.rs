@@ -4,7 +4,7 @@ use tokio::time::Instant;
 use umbel_protocol::{Incarnation, NodeId, NodeName};
 
 use super::{Finding, Outage, RELAYS_MAX, Roster, SILENCE_MAX};
-use crate::table::packet::{Path, Reign, Status};
+use crate::table::packet::{LeaderEpoch, Path, Status};
 
 fn name(text: &str) -> NodeName {
     text.parse().unwrap()
@@ -20,7 +20,7 @@ fn follows() -> Status {
 
 fn leads(number: u64) -> Status {
     let voters = ["p", "q", "r"].map(name).into();
-    Status { leads: Some(Reign { group: 7, number }), voters, ..follows() }
+    Status { leads: Some(LeaderEpoch { group: 7, number }), voters, ..follows() }
 }
 
 /// Returns the roster of a node that hears the voters `p`, `q` and `r`, of which `p` leads.
@@ -64,7 +64,7 @@ fn a_relay_is_used_only_while_it_answers_sooner_than_the_direct_path() {
 }
 
 #[test]
-fn a_detour_ends_with_its_link_with_silence_and_with_a_newer_reign() {
+fn a_detour_ends_with_its_link_with_silence_and_with_a_newer_leader_epoch() {
     let now = Instant::now();
     let ends: [fn(&mut Roster, Instant); 3] = [
         |roster, _| roster.unlink(&id("q")),
@@ -83,7 +83,7 @@ fn a_detour_ends_with_its_link_with_silence_and_with_a_newer_reign() {
 fn the_leader_of_another_group_is_not_followed_through_a_relay() {
     let at = Instant::now();
     let mut roster = roster(at);
-    let status = Status { leads: Some(Reign { group: 6, number: 9 }), ..follows() };
+    let status = Status { leads: Some(LeaderEpoch { group: 6, number: 9 }), ..follows() };
     roster.find(Finding {
         at,
         path: Path { node: name("z"), via: Some(name("q")) },
@@ -134,7 +134,7 @@ fn a_leader_from_before_a_recovery_of_its_group_is_not_followed() {
     let now = Instant::now();
     for (group, number, is_followed) in [(7, 1000, false), (8, 1000, true), (7, 1, true)] {
         let (mut roster, mut status) = (roster(now), follows());
-        status.recovery = Some(Reign { group, number });
+        status.recovery = Some(LeaderEpoch { group, number });
         roster.hear(now, name("q"), status);
         roster.unlink(&id("q"));
         assert_eq!(roster.leader().is_some(), is_followed, "group {group} at {number}");

@@ -7,7 +7,7 @@ fn head(stamp: i64) -> Head {
     Head { stamp, index: 7, reach: 3, ..Head::default() }
 }
 
-/// Returns the number of pauses after which a candidate with a patience of eight claims the log.
+/// Returns the number of pauses after which a candidate with a timeout of eight claims the log.
 fn claims_after(candidate: &Candidate, seen: impl Fn(i64) -> (i64, Head)) -> Option<i64> {
     let mut watch = Watch::new(8 * PAUSE);
     (0..100).find(|read| {
