@@ -92,7 +92,7 @@ impl Sampler {
 
     /// Counts a key by the algorithm of Misra and Gries, which finds the frequent ones in little memory.
     fn sample(&mut self, key: &dyn AnyKey) {
-        let hash = key.stable_hash().unwrap_or_default();
+        let hash = key.hash_or_zero();
         if let Some(samples) = self.samples.get_mut(&hash) {
             samples.count += 1;
             samples.key.get_or_insert_with(|| key.to_shared());
@@ -115,7 +115,7 @@ impl Sampler {
             census.queued += queue.len;
             census.full += u64::from(queue.is_full);
             if queue.len > 0 {
-                let hash = queue.key.stable_hash().unwrap_or_default();
+                let hash = queue.key.hash_or_zero();
                 let samples = self.samples.remove(&hash).map_or(0, |it| it.count);
                 keys.push((queue.len, samples, queue.is_full, queue.key));
             }

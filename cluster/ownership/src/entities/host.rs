@@ -65,7 +65,7 @@ impl Host {
 
     #[inline]
     pub(super) fn identity(&self, key: &dyn AnyKey) -> Identity {
-        self.router.gates.identity(key.stable_hash().unwrap_or_default())
+        self.router.gates.identity(key.hash_or_zero())
     }
 
     pub(super) fn system(&self) -> &System {

@@ -5,7 +5,6 @@ use std::cell::Cell;
 use std::num::NonZeroU64;
 
 use umbel_actors::__private::owned::Caller;
-use umbel_actors::supervision::__private::contained;
 
 use super::entity::{Activator, AsyncEntity, Environment};
 use super::executor::Executor;
@@ -143,12 +142,9 @@ impl<E: AsyncEntity> IdleEntities for IdleTable<E> {
 
 impl<E: AsyncEntity> Drop for IdleTable<E> {
     fn drop(&mut self) {
-        for entities in &self.shards {
-            for entry in entities.values() {
-                if let Some(idle) = entry.take() {
-                    contained::discard(idle.state);
-                }
-            }
+        // An activation contains a panic in the `Drop` of its key or its state.
+        for shard in 0..self.shards.len() {
+            self.extract(shard as u16, 0, &mut |_, _| true);
         }
     }
 }

@@ -75,6 +75,12 @@ impl<K: Key> AnyKey for K {
 }
 
 impl dyn AnyKey {
+    /// Returns the stable hash, or 0 if the key's `Serialize` fails or panics. That must not end a worker.
+    #[inline]
+    pub(super) fn hash_or_zero(&self) -> u64 {
+        contained::run(|| self.stable_hash().unwrap_or(0)).unwrap_or(0)
+    }
+
     pub(super) fn typed<K: Key>(&self) -> &K {
         <dyn Any>::downcast_ref(self).expect("the entities of one name have one type of keys")
     }

@@ -15,6 +15,9 @@ use crate::entities::message::Next;
 use crate::entities::state::NO_CODEC;
 use crate::entities::turn;
 
+/// The memory of unused activations from which a worker keeps no further one.
+const SPARE_BYTES_MAX: usize = 64 << 10;
+
 const ONE_TYPE: &str = "a worker runs one type of entities";
 
 const STARTED: &str = "an entity has a state after its start";
@@ -22,7 +25,7 @@ const STARTED: &str = "an entity has a state after its start";
 /// An entity that is not idle, with everything that its context needs.
 pub(in crate::entities) struct Activation<E: AsyncEntity> {
     environment: Arc<Environment<E>>,
-    key: E::Key,
+    key: Contained<E::Key>,
     epoch: u64,
     state: Option<Contained<E>>,
 }
@@ -34,10 +37,11 @@ pub(in crate::entities) struct Environment<E: AsyncEntity> {
     pub(in crate::entities) options: Arc<EntityOptions<E>>,
 }
 
-/// The source of a worker's activations. It reuses the last one, so that a turn needs no allocation.
+/// The source of a worker's activations. It reuses their boxes, so that a turn needs no allocation.
 pub(in crate::entities) struct Activator<E: AsyncEntity> {
     environment: Arc<Environment<E>>,
-    spare: Option<Box<Activation<E>>>,
+    #[allow(clippy::vec_box, reason = "the boxes are what is reused")]
+    spares: Vec<Box<Activation<E>>>,
 }
 
 impl<E: AsyncEntity> Activation<E> {
@@ -51,7 +55,7 @@ impl<E: AsyncEntity> Activation<E> {
         &'a mut self,
         effects: &'a mut Effects,
     ) -> (&'a mut E, EntityContext<'a, E>) {
-        let context = EntityContext::new(&self.environment, &self.key, self.epoch, effects);
+        let context = EntityContext::<E>::new(&self.environment, &self.key, self.epoch, effects);
         (self.state.as_mut().expect(STARTED), context)
     }
 
@@ -73,7 +77,7 @@ impl<E: AsyncEntity> Instance for Activation<E> {
     }
 
     fn key(&self) -> &dyn AnyKey {
-        &self.key
+        &*self.key
     }
 
     fn handle(self: Box<Self>, message: Next<'_>, turn: &mut Turn) {
@@ -82,7 +86,7 @@ impl<E: AsyncEntity> Instance for Activation<E> {
 
     fn call<'a>(&'a mut self, hook: Hook, effects: &'a mut Effects) -> BoxFuture<'a, ActorResult> {
         let Self { environment, key, epoch, state } = self;
-        let mut context = EntityContext::new(environment, key, *epoch, effects);
+        let mut context = EntityContext::<E>::new(environment, key, *epoch, effects);
         Box::pin(async move {
             match hook {
                 Hook::Start => {
@@ -120,7 +124,7 @@ impl<E: AsyncEntity> Instance for Activation<E> {
 
 impl<E: AsyncEntity> Activator<E> {
     pub(in crate::entities) fn new(environment: Environment<E>) -> Self {
-        Self { environment: Arc::new(environment), spare: None }
+        Self { environment: Arc::new(environment), spares: Vec::new() }
     }
 
     #[inline]
@@ -130,8 +134,9 @@ impl<E: AsyncEntity> Activator<E> {
         epoch: u64,
         state: Option<E>,
     ) -> Box<Activation<E>> {
+        let key = Contained::new(key);
         let state = state.map(Contained::new);
-        let Some(mut spare) = self.spare.take() else {
+        let Some(mut spare) = self.spares.pop() else {
             return Box::new(Activation {
                 environment: self.environment.clone(),
                 key,
@@ -159,7 +164,11 @@ impl<E: AsyncEntity> Activator<E> {
     /// Returns the state of an entity that becomes idle.
     #[inline]
     pub(in crate::entities) fn deactivate(&mut self, entity: Box<dyn Instance>) -> E {
-        let spare = self.spare.insert(<Box<dyn Any>>::downcast(entity).expect(ONE_TYPE));
-        spare.state.take().expect(STARTED).into_inner()
+        let mut spare: Box<Activation<E>> = <Box<dyn Any>>::downcast(entity).expect(ONE_TYPE);
+        let state = spare.state.take().expect(STARTED).into_inner();
+        if self.spares.len() * size_of::<Activation<E>>() < SPARE_BYTES_MAX {
+            self.spares.push(spare);
+        }
+        state
     }
 }
