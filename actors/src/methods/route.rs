@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Error;
 use crate::address::{ASK_DEADLINE, Address};
-use crate::ask::reply::Repeatable;
+use crate::ask::reply::{Answer, Repeatable, Reply};
 use crate::error::AskError;
 use crate::message::Message;
 use crate::system::System;
@@ -138,6 +138,16 @@ pub(super) fn no_ids(receiver: impl fmt::Display) -> Error {
 }
 
 impl Asking {
+    /// Makes an ask whose request `send` creates and [sends](Self::send). So the caller need not know its type.
+    pub async fn ask<'a, T: Send + 'static>(
+        within: Duration,
+        send: impl FnOnce(Reply<T>, Self) -> BoxFuture<'a, Result<(), AskError>>,
+    ) -> Result<T, AskError> {
+        let (reply, answer) = Answer::within(within);
+        send(reply, Self { ask: answer.ask(), within }).await?;
+        answer.wait(None).await
+    }
+
     /// Sends the request, and waits until the ask has its outcome. An answer stays for the caller.
     pub async fn send<M: Message>(self, to: &Address<M>, request: M) -> Result<(), AskError> {
         to.send_request(request, self.ask).await

@@ -160,14 +160,26 @@ impl Ownership {
         options: EntityOptions<E>,
     ) -> Result<Entities<E>, OwnershipError> {
         let (name, shards) = (checked(name)?, options.check()?);
-        let kind = grants::Kind::Entities(name.clone(), shards);
         let signature = signature::of::<E::Key, E::Message>();
-        let index = self.add(kind, entities::runner(options), signature).await?;
+        let index = self.add_entities(&name, shards, entities::runner(options), signature).await?;
+        Ok(Entities::new(&self.shared, name, shards, index))
+    }
+
+    /// Offers entities, and returns an index at which they existed.
+    async fn add_entities(
+        &self,
+        name: &Name,
+        shards: u16,
+        runner: Arc<dyn Runner>,
+        signature: Signature,
+    ) -> Result<u64, OwnershipError> {
+        let index =
+            self.add(grants::Kind::Entities(name.clone(), shards), runner, signature).await?;
         // The first ask should not spend its deadline on the wait for starting nodes.
         let first = Key { name: name.clone(), shard: Some(0) };
         let placed = self.shared.until(|state| state.table.holder(&first).map(drop));
         let _ = timeout(2 * GATHERING, placed).await;
-        Ok(Entities::new(&self.shared, name, shards, index))
+        Ok(index)
     }
 
     /// Returns the entities of a name without running any on this node, or `None` if no node has

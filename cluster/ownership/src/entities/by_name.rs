@@ -63,7 +63,7 @@ impl<M: RemoteMessage, K: Serialize + DeserializeOwned> Keyed<M> for AnyEntities
     type Key = K;
 
     fn route(&self, key: K) -> Arc<dyn Route<M>> {
-        let (shared, name) = (self.shared.clone(), self.name.clone());
+        let Self { shared, name, .. } = self.clone();
         Arc::new(ByName { shared, name, key: encoding::encode(&key) })
     }
 }
@@ -108,7 +108,8 @@ impl ByName {
         let Self { shared, name, key } = self;
         let key = key.as_ref().map_err(|why| AskError::Unencodable(why.clone()))?;
         let state = shared.state.lock();
-        let (shards, since) = (state.table.shards(name), state.table.index());
+        let shards = state.table.shards(name);
+        let since = state.table.index();
         let runner = state.runners.offered.get(&Kind::Entities(name.clone(), shards)).cloned();
         let id = (name.clone(), TypeId::of::<M>(), runner.is_some());
         let known = state.families.get(&id).cloned();

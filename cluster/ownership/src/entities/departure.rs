@@ -13,6 +13,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Semaphore;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until, timeout_at};
+use umbel_actors::__private::methods::Asking;
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::wire::Unanswered;
 use umbel_actors::{AskError, DeadLetterReason, Exit};
@@ -23,7 +24,7 @@ use super::key::{AnyKey, SharedKey};
 use super::losses::Losses;
 use super::migration::{Migration, Reader, Step, Way};
 use super::queue::Queue;
-use super::router::HeldShard;
+use super::router::{HeldShard, Request};
 use super::shard::{Activity, Migrating, Shard};
 use super::snapshot::Snapshot;
 use super::timers::{Timer, TimerChange, after};
@@ -239,7 +240,8 @@ impl Departure {
                 }
             }
         }
-        next.restore(key, snapshot, TRANSFER_TIMEOUT).await.inspect_err(|why| {
+        let restore = |reply, asking| next.ask(key, Request::Restore(snapshot, reply), asking);
+        Asking::ask(TRANSFER_TIMEOUT, restore).await.inspect_err(|why| {
             if let AskError::LinkLost(node) | AskError::Unreachable(node) = why {
                 let why = DeadLetterReason::Refused(Unanswered::LinkLost(node.clone()));
                 self.host.totals().lost_messages += sent as u64;

@@ -6,8 +6,9 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use umbel_actors::__private::methods::Asking;
 use umbel_actors::wire::{ActorPath, Imported};
-use umbel_actors::{AskError, TellError};
+use umbel_actors::{AskError, Reply, TellError};
 use umbel_grants::{Key, Name};
 
 use super::gates::{Entry, Gate, Gates, Room, Wait};
@@ -40,12 +41,13 @@ type Connect = fn(ActorPath, Imported, u16, u64) -> Option<Box<dyn HeldShard>>;
 
 /// A shard in the worker that holds it, on any node.
 pub(super) trait HeldShard: Send + Sync {
-    /// Waits until an entity's queue has room.
-    fn probe<'a>(
-        &'a self,
-        key: &'a dyn AnyKey,
-        within: Duration,
-    ) -> BoxFuture<'a, Result<Room, AskError>>;
+    /// Sends a request about an entity, and waits for its outcome.
+    fn ask(
+        &self,
+        key: &dyn AnyKey,
+        request: Request,
+        asking: Asking,
+    ) -> BoxFuture<'_, Result<(), AskError>>;
 
     /// Sends a message from the queue of a late entity.
     fn requeue(
@@ -53,14 +55,14 @@ pub(super) trait HeldShard: Send + Sync {
         key: &dyn AnyKey,
         message: BoxedMessage,
     ) -> BoxFuture<'_, Result<(), TellError<BoxedMessage>>>;
+}
 
-    /// Sends the late entity itself.
-    fn restore<'a>(
-        &'a self,
-        key: &'a dyn AnyKey,
-        snapshot: Snapshot,
-        within: Duration,
-    ) -> BoxFuture<'a, Result<(), AskError>>;
+/// A request about an entity.
+pub(super) enum Request {
+    /// Asks for an answer when the entity's queue has room.
+    Probe(Reply<Room>),
+    /// Hands over a late entity, after its queue.
+    Restore(Snapshot, Reply<()>),
 }
 
 impl Router {
@@ -205,9 +207,10 @@ impl Router {
                 && let Some(held) = (self.connect)(path, actor, shard, epoch)
             {
                 let since = Instant::now();
+                let probe = |reply, asking| held.ask(&*key, Request::Probe(reply), asking);
                 let answer = tokio::select! {
                     biased;
-                    answer = held.probe(&*key, PROBE_TIMEOUT) => answer,
+                    answer = Asking::ask(PROBE_TIMEOUT, probe) => answer,
                     // A node that leaves waits for its running asks.
                     () = shared.until(|it| it.session().is_none().then_some(())) => return None,
                 };

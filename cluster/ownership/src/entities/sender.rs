@@ -4,16 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use umbel_actors::__private::methods::Asking;
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{ASK_DEADLINE, Address, AskError, RemoteMessage, TellError};
 use umbel_grants::Name;
 
-use super::gates::{Room, Wait};
+use super::gates::Wait;
 use super::key::{AnyKey, Key};
 use super::mail::{Mail, Notice};
 use super::message::BoxedMessage;
-use super::router::{HeldShard, Router};
-use super::snapshot::Snapshot;
+use super::router::{HeldShard, Request, Router};
 use crate::holding::shared::Shared;
 
 /// The sender to all entities of one name, whatever type runs them.
@@ -100,12 +100,17 @@ impl<K: Key, M: RemoteMessage> ShardAddress<K, M> {
 }
 
 impl<K: Key, M: RemoteMessage> HeldShard for ShardAddress<K, M> {
-    fn probe<'a>(
-        &'a self,
-        key: &'a dyn AnyKey,
-        within: Duration,
-    ) -> BoxFuture<'a, Result<Room, AskError>> {
-        Box::pin(self.worker.ask_within(within, |reply| self.mail(key, Notice::Probe(reply))))
+    fn ask(
+        &self,
+        key: &dyn AnyKey,
+        request: Request,
+        asking: Asking,
+    ) -> BoxFuture<'_, Result<(), AskError>> {
+        let notice = match request {
+            Request::Probe(reply) => Notice::Probe(reply),
+            Request::Restore(snapshot, reply) => Notice::Arrived(snapshot, reply),
+        };
+        Box::pin(asking.send(&self.worker, self.mail(key, notice)))
     }
 
     fn requeue(
@@ -117,15 +122,5 @@ impl<K: Key, M: RemoteMessage> HeldShard for ShardAddress<K, M> {
         Box::pin(async {
             sent.await.map_err(|why| why.map(|mail| Box::new(mail.into_message()) as _))
         })
-    }
-
-    fn restore<'a>(
-        &'a self,
-        key: &'a dyn AnyKey,
-        snapshot: Snapshot,
-        within: Duration,
-    ) -> BoxFuture<'a, Result<(), AskError>> {
-        let arrived = |reply| self.mail(key, Notice::Arrived(snapshot, reply));
-        Box::pin(self.worker.ask_within(within, arrived))
     }
 }
