@@ -1,10 +1,12 @@
 //! The encoding of messages: bincode 2 with variable-length integers, little endian.
 //!
 //! Values are identified by position, not by name. So a message with an added field is a different
-//! message: version messages as enums. Some serde attributes do not work, because they need names
-//! in the encoding (`flatten`, `untagged`, `tag`) or omit fields for some values
-//! (`skip_serializing_if`). They cause an error wherever serde makes them visible, which is always
-//! the case on one of the two sides.
+//! message: version messages as enums. [`encode`] and [`decode`] know only this form.
+//!
+//! Some values cannot be read by position: a `serde_json::Value`, and those with serde's `tag`,
+//! `untagged`, `flatten` or `skip_serializing_if`. A node sends a message that contains one in a
+//! second form, which has names and describes itself, as JSON does. To find that out, the sender
+//! decodes and drops a copy of the first messages of each type.
 //!
 //! bincode reads and writes the integers and floats. Containers are encoded here, with the same
 //! bytes as bincode would write, which a test checks. Untrusted input needs limits that bincode
@@ -26,9 +28,14 @@ mod decoder;
 mod encoder;
 mod error;
 mod fault;
+mod form;
 mod input;
 mod output;
 mod parts;
+pub(crate) mod pass;
+mod sites;
+mod token;
+
 /// Limits on the structure of a decoded message, which protect against untrusted input.
 ///
 /// In effect, they are part of the protocol: a message that one node may send and another one
@@ -66,6 +73,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub use error::{DecodeError, EncodeError};
+#[doc(hidden)]
+pub use form::{Reader, decode_message, encode_for, encode_message};
 
 use decoder::Decoder;
 use encoder::Encoder;
@@ -124,9 +133,21 @@ pub fn encode_within<T: Serialize + ?Sized>(
 /// Returns a [`DecodeError`].
 pub fn decode<T: DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, DecodeError> {
     let mut input = Input::new(bytes, limits);
-    let value = T::deserialize(Decoder::new(&mut input)).map_err(Fault::into_error)?;
-    match input.remaining() {
-        0 => Ok(value),
-        bytes => Err(DecodeError::TrailingBytes { bytes }),
+    match T::deserialize(Decoder::new(&mut input)) {
+        Ok(value) if input.remaining() == 0 => Ok(value),
+        Ok(_) => Err(DecodeError::TrailingBytes { bytes: input.remaining() }),
+        Err(why) => Err(why.into_error()),
     }
+}
+
+/// Decodes the value with which `bytes` begin, and returns it with the rest.
+#[doc(hidden)]
+#[inline]
+pub fn decode_front<T: DeserializeOwned>(
+    bytes: &[u8],
+    limits: Limits,
+) -> Result<(T, &[u8]), DecodeError> {
+    let mut input = Input::new(bytes, limits);
+    let value = T::deserialize(Decoder::new(&mut input)).map_err(Fault::into_error)?;
+    Ok((value, input.rest()))
 }

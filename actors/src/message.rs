@@ -33,23 +33,9 @@ use crate::mailbox::caller::Caller;
 /// }
 /// ```
 ///
-/// Messages are encoded compactly: fields by their order, variants by their number. serde
-/// attributes that need names or tags in the encoding do not work, such as `untagged`, `tag`,
-/// `flatten` and `skip_serializing_if`. On the message itself they do not compile. In the types of
-/// its fields, which the derive cannot see, they fail when the message is sent or received.
-///
-/// ```compile_fail
-/// use serde::{Deserialize, Serialize};
-/// use umbel::Message;
-///
-/// #[derive(Message, Serialize, Deserialize)]
-/// #[message(remote)]
-/// #[serde(untagged)] // `untagged` cannot cross nodes: its bytes do not tell which variant they are
-/// enum Counter {
-///     Add(u64),
-///     Note(String),
-/// }
-/// ```
+/// Messages are encoded compactly: fields by their order, variants by their number. A message that
+/// needs names gets them, for example if it contains a `serde_json::Value` or a tagged enum.
+/// See [`codec`](mod@crate::codec).
 ///
 /// The derive also implements ractor's `Message`, so `myself.cast(..)` and all of ractor's tools
 /// work with it. It accepts the arguments `remote` and `name = "..."` (default: the name of the
@@ -168,11 +154,22 @@ pub struct Codec<M> {
     pub(crate) decode: fn(&[u8], Limits) -> Result<M, DecodeError>,
 }
 
+impl<M> Codec<M> {
+    /// Creates the codec of a message that wraps another one.
+    #[must_use]
+    pub const fn of(
+        encode: fn(&M, &mut Vec<u8>, usize) -> Result<(), EncodeError>,
+        decode: fn(&[u8], Limits) -> Result<M, DecodeError>,
+    ) -> Self {
+        Self { encode, decode }
+    }
+}
+
 impl<M: Serialize + DeserializeOwned> Codec<M> {
     /// Creates the codec of a serde type, which uses [`crate::codec`].
     #[must_use]
     pub const fn new() -> Self {
-        Self { encode: codec::encode::<M>, decode: codec::decode::<M> }
+        Self { encode: codec::encode_message::<M>, decode: codec::decode_message::<M> }
     }
 }
 

@@ -3,6 +3,8 @@
 //!
 //! Programs that run on one machine do not need this module.
 
+mod nowhere;
+
 use std::any::Any;
 use std::fmt;
 use std::pin::Pin;
@@ -15,7 +17,8 @@ use thiserror::Error;
 use tokio::time::Instant;
 use umbel_derive::DebugAsDisplay;
 
-use crate::codec::{EncodeError, Limits};
+pub(crate) use self::nowhere::Nowhere;
+use crate::codec::{EncodeError, Limits, pass};
 pub use crate::mailbox::envelope::{Charge, Credit, current_trace, published};
 use crate::named::Named;
 use crate::owned::Whereabouts;
@@ -388,5 +391,8 @@ pub fn owner() -> Option<Arc<dyn Any + Send + Sync>> {
 }
 
 pub(crate) fn with<R>(work: impl FnOnce(&dyn Wire) -> R) -> Option<R> {
+    if pass::is_trial() {
+        return Some(work(&Nowhere));
+    }
     if WIRE.is_set() { Some(WIRE.with(|wire| work(&**wire))) } else { None }
 }

@@ -217,7 +217,7 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
         let mut payload = Vec::new();
         if !compatible.is_empty() {
             let max = context.config.message_bytes_max;
-            wire::scope(wire, || umbel_actors::codec::encode(message, &mut payload, max))?;
+            wire::scope(wire, || umbel_actors::codec::encode_message(message, &mut payload, max))?;
         }
         for node in incompatible {
             here.count_lost(1);

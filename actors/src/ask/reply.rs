@@ -2,30 +2,30 @@
 
 mod answer;
 mod cell;
+mod encoding;
 mod repeatable;
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use serde::de::{DeserializeOwned, Error as _};
-use serde::ser::Error as _;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::time::Instant;
 
 pub(crate) use self::answer::Answer;
 pub(crate) use self::cell::ReplyCell;
+use self::encoding::AnswerReader;
+pub(crate) use self::encoding::{collect_asks, find_readers};
 pub(crate) use self::repeatable::Repeatable;
-use crate::codec::{self, Limits};
+use crate::codec::{self, Limits, Reader};
 use crate::error::AskError;
 use crate::hooks;
 use crate::mailbox::claim::Claim;
 use crate::mailbox::envelope::{RemoteAsk, Taker};
 use crate::sync;
-use crate::wire::{self, Answers, Encode, Pending, Unanswered};
+use crate::wire::{Answers, Encode, Pending, Unanswered};
 
 /// A handle that answers an [`ask`](crate::Address::ask), once.
 ///
@@ -62,8 +62,12 @@ struct RemoteRight<T> {
     /// Set when the reply was used or sent over a link.
     spent: AtomicBool,
     claim: Claim,
-    encode: fn(&T, &mut Vec<u8>, usize) -> Result<(), codec::EncodeError>,
+    reader: AnswerReader,
+    encode: EncodeAnswer<T>,
 }
+
+type EncodeAnswer<T> =
+    fn(Option<Reader>, &T, &mut Vec<u8>, usize) -> Result<(), codec::EncodeError>;
 
 impl<T> RemoteAsk for RemoteRight<T> {
     fn is_abandoned(&self) -> bool {
@@ -77,34 +81,9 @@ impl<T> RemoteAsk for RemoteRight<T> {
 }
 
 thread_local! {
-    /// Number of remote asks in the message that this thread is decoding, or `None` if it is not
-    /// decoding one. Accessing [`REMOTE_ASKS`], which has a destructor, costs more, and most
-    /// messages have no asks.
-    static REMOTE_ASK_COUNT: Cell<Option<usize>> = const { Cell::new(None) };
-    /// The remote asks in that message.
-    static REMOTE_ASKS: RefCell<Vec<Arc<dyn RemoteAsk>>> = const { RefCell::new(Vec::new()) };
     /// The reason that callers get for replies that this thread drops now. `None` stands for
     /// [`Unanswered::Dropped`].
     static DROP_REASON: Cell<Option<&'static Unanswered>> = const { Cell::new(None) };
-}
-
-/// Decodes a message by calling `decode`. Also returns the remote asks in it.
-#[inline]
-pub(crate) fn collect_asks<R>(decode: impl FnOnce() -> R) -> (R, Vec<Arc<dyn RemoteAsk>>) {
-    struct ClearOnDrop;
-    impl Drop for ClearOnDrop {
-        fn drop(&mut self) {
-            // If the decoding panicked, there may be asks left.
-            if REMOTE_ASK_COUNT.take().is_some_and(|found| found > 0) {
-                drop(REMOTE_ASKS.take());
-            }
-        }
-    }
-    REMOTE_ASK_COUNT.set(Some(0));
-    let _clear = ClearOnDrop;
-    let decoded = decode();
-    let found = if REMOTE_ASK_COUNT.get() == Some(0) { Vec::new() } else { REMOTE_ASKS.take() };
-    (decoded, found)
 }
 
 /// Drops a value that contains replies. Their callers get `why` as the reason.
@@ -134,7 +113,7 @@ impl<T> Reply<T> {
             Right::Remote(right) => {
                 right.spent.store(true, Ordering::Release);
                 let mut encode: Encode<'_> =
-                    &mut |buffer, max| (right.encode)(&answer, buffer, max);
+                    &mut |buffer, max| (right.encode)(right.reader.get(), &answer, buffer, max);
                 right.answers.answer(right.correlation, &mut encode);
             }
         }
@@ -261,6 +240,8 @@ impl<T> Right<T> {
     fn refuse(&self, why: Unanswered) {
         match self {
             Self::Local(cell) => cell.resolve(|| Err(AskError::unanswered(why, cell.within()))),
+            // serde drops a reply with each untagged variant that does not fit, and decodes it again.
+            Self::Remote(_) if codec::pass::has_names() => {}
             Self::Remote(right) => right.answers.refuse(right.correlation, why),
         }
     }
@@ -284,48 +265,6 @@ impl<T> fmt::Debug for Reply<T> {
             Right::Remote(_) => "remote",
         };
         f.debug_tuple("Reply").field(&state).finish()
-    }
-}
-
-impl<T: DeserializeOwned + Send + 'static> Serialize for Reply<T> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        wire::with(|wire| {
-            if self.right.spent().swap(true, Ordering::AcqRel) {
-                return Err(S::Error::custom("this reply was already sent elsewhere"));
-            }
-            let pending: Arc<dyn Pending> = match &self.right {
-                Right::Local(cell) => cell.clone(),
-                // The caller is on another node. This node relays the answer without decoding it.
-                Right::Remote(right) => Arc::new(Relay::new(right)),
-            };
-            let correlation = wire.expect_answer(pending).map_err(S::Error::custom)?;
-            serializer.serialize_u64(correlation)
-        })
-        .unwrap_or_else(|| {
-            Err(S::Error::custom("a reply can travel only in a message to an actor"))
-        })
-    }
-}
-
-impl<'de, T: Serialize + Send + 'static> Deserialize<'de> for Reply<T> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let correlation = <u64 as Deserialize>::deserialize(deserializer)?;
-        wire::with(|wire| {
-            let answers = wire.answers(correlation).map_err(D::Error::custom)?;
-            let until = answers.until(correlation);
-            let (spent, encode) = (AtomicBool::new(false), codec::encode::<T>);
-            let right =
-                RemoteRight { answers, correlation, until, spent, claim: Claim::default(), encode };
-            let right = Arc::new(right);
-            if let Some(found) = REMOTE_ASK_COUNT.get() {
-                REMOTE_ASK_COUNT.set(Some(found + 1));
-                REMOTE_ASKS.with_borrow_mut(|found| found.push(right.clone()));
-            }
-            Ok(Self { right: Right::Remote(right) })
-        })
-        .unwrap_or_else(|| {
-            Err(D::Error::custom("a reply can travel only in a message to an actor"))
-        })
     }
 }
 

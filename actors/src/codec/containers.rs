@@ -1,10 +1,10 @@
-use serde::de::value::U32Deserializer;
-use serde::de::{DeserializeSeed, EnumAccess, IntoDeserializer as _};
+use serde::de::{Deserialize, DeserializeSeed, EnumAccess, Error as _};
 use serde::de::{MapAccess, SeqAccess, VariantAccess, Visitor};
 
 use super::DecodeError;
 use super::decoder::Decoder;
 use super::fault::Fault;
+use super::token::{Identifier, Token};
 
 /// The elements of a sequence, whose number is in the input, or of a tuple or struct, whose number
 /// is in its type.
@@ -19,10 +19,9 @@ pub(super) struct Elements<'a, 'de> {
 
 impl<'a, 'de> Elements<'a, 'de> {
     #[inline]
-    pub(super) fn counted(decoder: Decoder<'a, 'de>) -> Result<Self, Fault<DecodeError>> {
-        let left = decoder.input.read_len()?;
+    pub(super) fn counted(decoder: Decoder<'a, 'de>, left: usize) -> Self {
         let size_hint = decoder.input.reserve(left);
-        Ok(Self { decoder, left, size_hint, counted: true })
+        Self { decoder, left, size_hint, counted: true }
     }
 
     #[inline]
@@ -69,10 +68,9 @@ pub(super) struct Entries<'a, 'de> {
 
 impl<'a, 'de> Entries<'a, 'de> {
     #[inline]
-    pub(super) fn counted(decoder: Decoder<'a, 'de>) -> Result<Self, Fault<DecodeError>> {
-        let left = decoder.input.read_len()?;
+    pub(super) fn counted(decoder: Decoder<'a, 'de>, left: usize) -> Self {
         let size_hint = decoder.input.reserve(left);
-        Ok(Self { decoder, left, size_hint })
+        Self { decoder, left, size_hint }
     }
 }
 
@@ -112,8 +110,52 @@ impl<'de> MapAccess<'de> for Entries<'_, 'de> {
     }
 }
 
-/// A variant of an enum: its index and then its content, one level below the enum.
-pub(super) struct Variant<'a, 'de>(pub(super) Decoder<'a, 'de>);
+/// A variant of an enum: its index or name and then its content, one level below the enum.
+pub(super) struct Variant<'a, 'de> {
+    decoder: Decoder<'a, 'de>,
+    /// True if the input has a name without content.
+    is_bare: bool,
+}
+
+impl<'a, 'de> Variant<'a, 'de> {
+    #[inline]
+    pub(super) fn new(decoder: Decoder<'a, 'de>) -> Self {
+        Self { decoder, is_bare: false }
+    }
+
+    #[inline]
+    fn identifier(&mut self) -> Result<Identifier<'de>, Fault<DecodeError>> {
+        if !self.decoder.input.has_names {
+            return self.decoder.input.read().map(Identifier::Index);
+        }
+        let token = Token::read(self.decoder.input)?;
+        self.is_bare = matches!(token, Token::Text(_));
+        match token {
+            Token::Text(name) => Ok(Identifier::Name(name)),
+            Token::Map(1) => self.decoder.again().text().map(Identifier::Name),
+            other => Err(other.instead_of(&"a variant")),
+        }
+    }
+
+    #[inline]
+    fn content(self) -> Result<Decoder<'a, 'de>, Fault<DecodeError>> {
+        if self.is_bare {
+            Err(Fault::custom("a variant lacks its content"))
+        } else {
+            Ok(self.decoder)
+        }
+    }
+
+    #[inline]
+    fn fields(self, len: usize) -> Result<Elements<'a, 'de>, Fault<DecodeError>> {
+        let content = self.content()?;
+        if content.input.has_names {
+            content.fields(len)
+        } else {
+            Ok(Elements::fixed(content, len))
+        }
+    }
+}
 
 impl<'de> EnumAccess<'de> for Variant<'_, 'de> {
     type Error = Fault<DecodeError>;
@@ -121,12 +163,10 @@ impl<'de> EnumAccess<'de> for Variant<'_, 'de> {
 
     #[inline]
     fn variant_seed<V: DeserializeSeed<'de>>(
-        self,
+        mut self,
         seed: V,
     ) -> Result<(V::Value, Self), Fault<DecodeError>> {
-        let index: U32Deserializer<Fault<DecodeError>> =
-            self.0.input.read::<u32>()?.into_deserializer();
-        Ok((seed.deserialize(index)?, self))
+        Ok((seed.deserialize(self.identifier()?)?, self))
     }
 }
 
@@ -135,7 +175,7 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
 
     #[inline]
     fn unit_variant(self) -> Result<(), Fault<DecodeError>> {
-        Ok(())
+        if self.is_bare { Ok(()) } else { Deserialize::deserialize(self.decoder) }
     }
 
     #[inline]
@@ -143,7 +183,7 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
         self,
         seed: T,
     ) -> Result<T::Value, Fault<DecodeError>> {
-        seed.deserialize(self.0)
+        seed.deserialize(self.content()?)
     }
 
     #[inline]
@@ -152,7 +192,7 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
         len: usize,
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        visitor.visit_seq(Elements::fixed(self.0, len))
+        visitor.visit_seq(self.fields(len)?)
     }
 
     #[inline]
@@ -161,6 +201,9 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        self.tuple_variant(fields.len(), visitor)
+        if self.decoder.input.has_names {
+            return self.content()?.by_name(visitor);
+        }
+        visitor.visit_seq(self.fields(fields.len())?)
     }
 }

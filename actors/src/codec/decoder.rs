@@ -1,13 +1,16 @@
-use serde::de::{Deserializer, Error as _, Visitor};
+use serde::de::{Deserialize, Deserializer, Error as _, Visitor};
 
 use super::DecodeError;
 use super::containers::{Elements, Entries, Variant};
 use super::fault::Fault;
 use super::input::Input;
+use super::token::{Token, tag};
 
 /// The serde deserializer at one level of nesting.
 ///
 /// The depth is passed by value to nested values, so it does not have to be restored afterwards.
+///
+/// It reads both forms, so that the `Deserialize` of each type is compiled once.
 pub(super) struct Decoder<'a, 'de> {
     pub(super) input: &'a mut Input<'de>,
     depth_left: usize,
@@ -33,6 +36,97 @@ impl<'a, 'de> Decoder<'a, 'de> {
     pub(super) fn again(&mut self) -> Decoder<'_, 'de> {
         Decoder { input: self.input, depth_left: self.depth_left }
     }
+
+    /// Fails unless the input is in the named form. `why` is the request of the type.
+    fn need_names(&mut self, why: &'static str) -> Result<(), Fault<DecodeError>> {
+        if self.input.has_names {
+            return Ok(());
+        }
+        self.input.lacks_names = true;
+        Err(DecodeError::Undecodable(why).into())
+    }
+
+    /// Reads a value without parts.
+    #[inline]
+    fn scalar<T: bincode::Decode<()> + Deserialize<'de>>(self) -> Result<T, Fault<DecodeError>> {
+        if self.input.has_names { self.token_as() } else { self.input.read() }
+    }
+
+    #[cold]
+    fn token_as<T: Deserialize<'de>>(self) -> Result<T, Fault<DecodeError>> {
+        T::deserialize(Token::read(self.input)?)
+    }
+
+    #[inline]
+    fn bytes(self) -> Result<&'de [u8], Fault<DecodeError>> {
+        if self.input.has_names { self.token_as() } else { self.input.read_bytes() }
+    }
+
+    #[inline]
+    pub(super) fn text(self) -> Result<&'de str, Fault<DecodeError>> {
+        str::from_utf8(self.bytes()?).map_err(Fault::custom)
+    }
+
+    /// Reads an option, and returns the decoder for its content.
+    #[inline]
+    fn option(self) -> Result<Option<Self>, Fault<DecodeError>> {
+        if self.input.has_names && !matches!(self.input.rest(), [tag::NULL | tag::SOME, ..]) {
+            return self.descend().map(Some);
+        }
+        // Both forms have the same numbers here.
+        match self.input.read::<u8>()? {
+            tag::NULL => Ok(None),
+            tag::SOME => self.descend().map(Some),
+            found => Err(Fault::custom(format_args!("an option is {found}, neither 0 nor 1"))),
+        }
+    }
+
+    /// Reads the length of a sequence or map.
+    #[inline]
+    fn len(&mut self, tag: u8) -> Result<usize, Fault<DecodeError>> {
+        if !self.input.has_names {
+            return self.input.read_len();
+        }
+        match (tag, Token::read(self.input)?) {
+            (tag::SEQUENCE, Token::Sequence(len)) | (tag::MAP, Token::Map(len)) => Ok(len),
+            (tag::MAP, other) => Err(other.instead_of(&"a map")),
+            (_, other) => Err(other.instead_of(&"a sequence")),
+        }
+    }
+
+    #[inline]
+    fn elements(self) -> Result<Elements<'a, 'de>, Fault<DecodeError>> {
+        let mut inside = self.descend()?;
+        let len = inside.len(tag::SEQUENCE)?;
+        Ok(Elements::counted(inside, len))
+    }
+
+    #[inline]
+    fn entries(self) -> Result<Entries<'a, 'de>, Fault<DecodeError>> {
+        let mut inside = self.descend()?;
+        let len = inside.len(tag::MAP)?;
+        Ok(Entries::counted(inside, len))
+    }
+
+    /// Returns the fields of a tuple that has at most `len` of them.
+    #[inline]
+    pub(super) fn fields(self, len: usize) -> Result<Elements<'a, 'de>, Fault<DecodeError>> {
+        let mut inside = self.descend()?;
+        let found = if inside.input.has_names { inside.len(tag::SEQUENCE)? } else { len };
+        if found > len {
+            return Err(Fault::invalid_length(found, &"a shorter tuple"));
+        }
+        Ok(Elements::fixed(inside, found))
+    }
+
+    /// Reads the fields of a struct by their names.
+    #[cold]
+    pub(super) fn by_name<V: Visitor<'de>>(
+        self,
+        visitor: V,
+    ) -> Result<V::Value, Fault<DecodeError>> {
+        visitor.visit_map(self.entries()?)
+    }
 }
 
 macro_rules! read_by_bincode {
@@ -40,7 +134,7 @@ macro_rules! read_by_bincode {
         $(
             #[inline]
             fn $deserialize<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault<DecodeError>> {
-                visitor.$visit(self.input.read()?)
+                visitor.$visit(self.scalar()?)
             }
         )*
     };
@@ -68,8 +162,7 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
 
     #[inline]
     fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault<DecodeError>> {
-        let text = str::from_utf8(self.input.read_bytes()?).map_err(Fault::custom)?;
-        visitor.visit_borrowed_str(text)
+        visitor.visit_borrowed_str(self.text()?)
     }
 
     #[inline]
@@ -85,7 +178,7 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
         self,
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        visitor.visit_borrowed_bytes(self.input.read_bytes()?)
+        visitor.visit_borrowed_bytes(self.bytes()?)
     }
 
     #[inline]
@@ -101,15 +194,15 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
         self,
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        match self.input.read::<u8>()? {
-            0 => visitor.visit_none(),
-            1 => visitor.visit_some(self.descend()?),
-            found => Err(Fault::custom(format_args!("an option is {found}, neither 0 nor 1"))),
+        match self.option()? {
+            None => visitor.visit_none(),
+            Some(content) => visitor.visit_some(content),
         }
     }
 
     #[inline]
     fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault<DecodeError>> {
+        self.scalar::<()>()?;
         visitor.visit_unit()
     }
 
@@ -119,6 +212,7 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
         _name: &'static str,
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
+        self.scalar::<()>()?;
         visitor.visit_unit()
     }
 
@@ -133,7 +227,7 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
 
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault<DecodeError>> {
-        visitor.visit_seq(Elements::counted(self.descend()?)?)
+        visitor.visit_seq(self.elements()?)
     }
 
     #[inline]
@@ -142,7 +236,7 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
         len: usize,
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        visitor.visit_seq(Elements::fixed(self.descend()?, len))
+        visitor.visit_seq(self.fields(len)?)
     }
 
     #[inline]
@@ -157,7 +251,7 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
 
     #[inline]
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault<DecodeError>> {
-        visitor.visit_map(Entries::counted(self.descend()?)?)
+        visitor.visit_map(self.entries()?)
     }
 
     #[inline]
@@ -167,7 +261,10 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        self.deserialize_tuple(fields.len(), visitor)
+        if self.input.has_names {
+            return self.by_name(visitor);
+        }
+        visitor.visit_seq(self.fields(fields.len())?)
     }
 
     #[inline]
@@ -177,25 +274,41 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
         _variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        visitor.visit_enum(Variant(self.descend()?))
+        visitor.visit_enum(Variant::new(self.descend()?))
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Fault<DecodeError>> {
-        Err(DecodeError::Undecodable("asks what value comes next").into())
+    fn deserialize_any<V: Visitor<'de>>(
+        mut self,
+        visitor: V,
+    ) -> Result<V::Value, Fault<DecodeError>> {
+        self.need_names("asks what value comes next")?;
+        // If a visitor leaves parts unread, as many tokens remain at the end, which fails the message.
+        match Token::read(self.input)? {
+            Token::Some => visitor.visit_some(self.descend()?),
+            Token::Sequence(len) => visitor.visit_seq(Elements::counted(self.descend()?, len)),
+            Token::Map(len) => visitor.visit_map(Entries::counted(self.descend()?, len)),
+            token => token.deserialize_any(visitor),
+        }
     }
 
-    fn deserialize_identifier<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Fault<DecodeError>> {
-        Err(DecodeError::Undecodable("asks for the name of a field").into())
+    fn deserialize_identifier<V: Visitor<'de>>(
+        mut self,
+        visitor: V,
+    ) -> Result<V::Value, Fault<DecodeError>> {
+        self.need_names("asks for the name of a field")?;
+        visitor.visit_str(self.text()?)
     }
 
     fn deserialize_ignored_any<V: Visitor<'de>>(
-        self,
-        _: V,
+        mut self,
+        visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        Err(DecodeError::Undecodable("asks to skip a value").into())
+        self.need_names("asks to skip a value")?;
+        self.deserialize_any(visitor)
     }
 
+    #[inline]
     fn is_human_readable(&self) -> bool {
-        false
+        self.input.has_names
     }
 }

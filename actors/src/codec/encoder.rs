@@ -1,3 +1,5 @@
+use std::any::type_name;
+
 use serde::Serialize;
 use serde::ser::{Error as _, Serializer};
 
@@ -5,9 +7,12 @@ use super::EncodeError;
 use super::fault::Fault;
 use super::output::Output;
 use super::parts::Parts;
+use super::token::tag;
 
 /// The serde serializer at one level of nesting. Levels are counted in the same way as by the
 /// receiver's decoder.
+///
+/// It writes both forms, so that the `Serialize` of each type is compiled once.
 pub(super) struct Encoder<'a, 'o> {
     pub(super) output: &'a mut Output<'o>,
     depth_left: usize,
@@ -36,35 +41,86 @@ impl<'a, 'o> Encoder<'a, 'o> {
 
     /// Writes the length of a sequence or map, and returns the encoder for its content.
     #[inline]
-    fn counted(self, len: Option<usize>, what: &str) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
-        let Some(len) = len else {
-            return Err(Fault::custom(format_args!(
-                "the length of a {what} is not known before its elements (serde's \
-                 `flatten` causes this)"
-            )));
-        };
+    fn counted(self, tag: u8, len: Option<usize>) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
         let inside = self.descend()?;
+        if inside.output.has_names {
+            return Parts::named(inside, tag);
+        }
+        let Some(len) = len else { return Err(inside.unknown_length(tag)) };
         inside.output.write(&(len as u64))?;
+        let sites = &mut inside.output.sites;
+        sites.current = sites.current.then(len.min(1));
         Ok(Parts::new(inside, len))
     }
 
-    /// Writes the index of a variant, and returns the encoder for its content.
+    #[cold]
+    fn unknown_length(self, tag: u8) -> Fault<EncodeError> {
+        self.output.lacks_names = true;
+        let what = if tag == tag::MAP { "map" } else { "sequence" };
+        Fault::custom(format_args!(
+            "the length of a {what} is not known before its elements (serde's `flatten` causes this)"
+        ))
+    }
+
+    /// Returns the encoder for the fields of a tuple or struct.
     #[inline]
-    fn variant(self, index: u32) -> Result<Self, Fault<EncodeError>> {
+    fn fields(self, tag: u8) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
         let inside = self.descend()?;
-        inside.output.write(&index)?;
+        if inside.output.has_names { Parts::named(inside, tag) } else { Ok(Parts::new(inside, 0)) }
+    }
+
+    /// Returns the encoder for the fields of a variant. Only the named form has a level for them.
+    #[inline]
+    fn variant_fields(self, tag: u8) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
+        if self.output.has_names { self.fields(tag) } else { Ok(Parts::new(self, 0)) }
+    }
+
+    /// Writes a variant, and returns the encoder for its content.
+    #[inline]
+    fn variant(self, of: &'static str, index: u32, name: &str) -> Result<Self, Fault<EncodeError>> {
+        let inside = self.descend()?;
+        inside.output.sites.enter(of, index);
+        if inside.output.has_names {
+            inside.output.token(tag::MAP, 1_u8)?;
+            inside.output.token(tag::TEXT, name)?;
+        } else {
+            inside.output.write(&index)?;
+        }
         Ok(inside)
+    }
+
+    /// Writes `Some`, and returns the encoder for its content.
+    #[inline]
+    fn some(self) -> Result<Self, Fault<EncodeError>> {
+        let inside = self.descend()?;
+        if inside.output.has_names {
+            inside.output.somes += 1;
+        } else {
+            inside.output.write(&1_u8)?;
+            inside.output.sites.reach(inside.output.sites.current.then(1));
+        }
+        Ok(inside)
+    }
+
+    /// Writes the only content of a struct or variant.
+    #[inline]
+    fn newtype<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Fault<EncodeError>> {
+        self.output.sites.reach(self.output.sites.current.then_name(type_name::<T>()));
+        value.serialize(self)
     }
 }
 
 macro_rules! written_by_bincode {
-    ($($serialize:ident: $type:ty),* $(,)?) => {
-        $(
+    ($($tag:ident as $wide:ty { $($serialize:ident: $type:ty),* })*) => {
+        $($(
             #[inline]
             fn $serialize(self, value: $type) -> Result<(), Fault<EncodeError>> {
+                if self.output.has_names {
+                    return self.output.token(tag::$tag, <$wide>::from(value));
+                }
                 self.output.write(&value)
             }
-        )*
+        )*)*
     };
 }
 
@@ -80,44 +136,36 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
     type SerializeStructVariant = Parts<'a, 'o>;
 
     written_by_bincode! {
-        serialize_bool: bool,
-        serialize_i8: i8,
-        serialize_i16: i16,
-        serialize_i32: i32,
-        serialize_i64: i64,
-        serialize_i128: i128,
-        serialize_u8: u8,
-        serialize_u16: u16,
-        serialize_u32: u32,
-        serialize_u64: u64,
-        serialize_u128: u128,
-        serialize_f32: f32,
-        serialize_f64: f64,
-        serialize_char: char,
-        serialize_str: &str,
-        serialize_bytes: &[u8],
+        BOOL as bool { serialize_bool: bool }
+        SIGNED as i64 { serialize_i8: i8, serialize_i16: i16, serialize_i32: i32, serialize_i64: i64 }
+        SIGNED as i128 { serialize_i128: i128 }
+        UNSIGNED as u64 { serialize_u8: u8, serialize_u16: u16, serialize_u32: u32, serialize_u64: u64 }
+        UNSIGNED as u128 { serialize_u128: u128 }
+        F32 as f32 { serialize_f32: f32 }
+        F64 as f64 { serialize_f64: f64 }
+        TEXT as String { serialize_char: char }
+        TEXT as &str { serialize_str: &str }
+        BYTES as &[u8] { serialize_bytes: &[u8] }
     }
 
     #[inline]
     fn serialize_none(self) -> Result<(), Fault<EncodeError>> {
-        self.output.write(&0_u8)
+        if self.output.has_names { self.serialize_unit() } else { self.output.write(&0_u8) }
     }
 
     #[inline]
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<(), Fault<EncodeError>> {
-        let inside = self.descend()?;
-        inside.output.write(&1_u8)?;
-        value.serialize(inside)
+        value.serialize(self.some()?)
     }
 
     #[inline]
     fn serialize_unit(self) -> Result<(), Fault<EncodeError>> {
-        Ok(())
+        if self.output.has_names { self.output.token(tag::NULL, ()) } else { Ok(()) }
     }
 
     #[inline]
     fn serialize_unit_struct(self, _name: &'static str) -> Result<(), Fault<EncodeError>> {
-        Ok(())
+        self.serialize_unit()
     }
 
     #[inline]
@@ -125,87 +173,93 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
         self,
         _name: &'static str,
         index: u32,
-        _variant: &'static str,
+        variant: &'static str,
     ) -> Result<(), Fault<EncodeError>> {
-        self.variant(index).map(drop)
+        let output = self.descend()?.output;
+        if output.has_names { output.token(tag::TEXT, variant) } else { output.write(&index) }
     }
 
     #[inline]
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
         self,
-        _name: &'static str,
+        name: &'static str,
         value: &T,
     ) -> Result<(), Fault<EncodeError>> {
-        value.serialize(self.descend()?)
+        self.output.sites.enter(name, 0);
+        self.descend()?.newtype(value)
     }
 
     #[inline]
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
         self,
-        _name: &'static str,
+        name: &'static str,
         index: u32,
-        _variant: &'static str,
+        variant: &'static str,
         value: &T,
     ) -> Result<(), Fault<EncodeError>> {
-        value.serialize(self.variant(index)?)
+        self.variant(name, index, variant)?.newtype(value)
     }
 
     #[inline]
     fn serialize_seq(self, len: Option<usize>) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
-        self.counted(len, "sequence")
+        self.counted(tag::SEQUENCE, len)
     }
 
     #[inline]
     fn serialize_tuple(self, _len: usize) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
-        Ok(Parts::new(self.descend()?, 0))
+        self.fields(tag::SEQUENCE)
     }
 
     #[inline]
     fn serialize_tuple_struct(
         self,
-        _name: &'static str,
-        len: usize,
+        name: &'static str,
+        _len: usize,
     ) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
-        self.serialize_tuple(len)
+        self.output.sites.enter(name, 0);
+        self.fields(tag::SEQUENCE)
     }
 
     #[inline]
     fn serialize_tuple_variant(
         self,
-        _name: &'static str,
+        name: &'static str,
         index: u32,
-        _variant: &'static str,
+        variant: &'static str,
         _len: usize,
     ) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
-        Ok(Parts::new(self.variant(index)?, 0))
+        self.variant(name, index, variant)?.variant_fields(tag::SEQUENCE)
     }
 
     #[inline]
     fn serialize_map(self, len: Option<usize>) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
-        self.counted(len, "map")
+        self.counted(tag::MAP, len)
     }
 
     #[inline]
     fn serialize_struct(
         self,
-        _name: &'static str,
-        len: usize,
+        name: &'static str,
+        _len: usize,
     ) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
-        self.serialize_tuple(len)
+        self.output.sites.enter(name, 0);
+        self.fields(tag::MAP)
     }
 
     #[inline]
     fn serialize_struct_variant(
         self,
-        _name: &'static str,
+        name: &'static str,
         index: u32,
-        _variant: &'static str,
+        variant: &'static str,
         _len: usize,
     ) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
-        Ok(Parts::new(self.variant(index)?, 0))
+        self.variant(name, index, variant)?.variant_fields(tag::MAP)
     }
 
+    /// serde reads tagged and flattened values from a buffer, which always claims to be readable.
+    #[inline]
     fn is_human_readable(&self) -> bool {
-        false
+        self.output.has_names
     }
 }

@@ -1,6 +1,6 @@
 use std::fmt::{self, Display, Write};
 
-use super::{DecodeError, EncodeError};
+use super::{DecodeError, EncodeError, pass};
 
 /// An error inside serde's nested calls.
 ///
@@ -40,6 +40,7 @@ impl serde::ser::Error for Fault<EncodeError> {
 impl serde::de::Error for Fault<DecodeError> {
     #[cold]
     fn custom<T: Display>(text: T) -> Self {
+        pass::count_mismatch();
         DecodeError::Malformed(bounded(format_args!("{text}"))).into()
     }
 }

@@ -12,6 +12,10 @@ pub(super) struct Input<'de> {
     limits: Limits,
     empty_elements_left: usize,
     reservable_elements_left: usize,
+    /// True if the input is in the named form.
+    pub(super) has_names: bool,
+    /// True if the type has asked for something that only the named form has.
+    pub(super) lacks_names: bool,
 }
 
 impl<'de> Input<'de> {
@@ -21,6 +25,8 @@ impl<'de> Input<'de> {
             limits,
             empty_elements_left: limits.empty_elements_max,
             reservable_elements_left: bytes.len(),
+            has_names: false,
+            lacks_names: false,
         }
     }
 
@@ -30,7 +36,12 @@ impl<'de> Input<'de> {
 
     #[inline]
     pub(super) fn remaining(&mut self) -> usize {
-        self.bincode.reader().0.len()
+        self.rest().len()
+    }
+
+    #[inline]
+    pub(super) fn rest(&mut self) -> &'de [u8] {
+        self.bincode.reader().0
     }
 
     #[inline]

@@ -4,6 +4,8 @@ use bincode::enc::{Encode, EncoderImpl};
 use bincode::error::EncodeError as BincodeError;
 
 use super::fault::Fault;
+use super::sites::Sites;
+use super::token::tag;
 use super::{EncodeError, Limits};
 
 /// The buffer to which a message is appended, and the remaining budgets of the message.
@@ -17,6 +19,13 @@ pub(super) struct Output<'o> {
     len_max: usize,
     limits: &'o Limits,
     empty_elements: usize,
+    pub(super) sites: Sites<'o>,
+    /// True if the value is written in the named form.
+    pub(super) has_names: bool,
+    /// True if the value has failed for a reason that the named form does not have.
+    pub(super) lacks_names: bool,
+    /// The number of `Some` around the next token.
+    pub(super) somes: usize,
 }
 
 impl<'o> Output<'o> {
@@ -24,11 +33,21 @@ impl<'o> Output<'o> {
     pub(super) fn new(into: &'o mut Vec<u8>, bytes_max: usize, limits: &'o Limits) -> Self {
         let len_before = into.len();
         let len_max = len_before.saturating_add(bytes_max);
-        Self { into, len_before, len_max, limits, empty_elements: 0 }
+        Self {
+            into,
+            len_before,
+            len_max,
+            limits,
+            empty_elements: 0,
+            sites: Sites::default(),
+            has_names: false,
+            lacks_names: false,
+            somes: 0,
+        }
     }
 
     #[inline]
-    pub(super) fn keep(mut self) {
+    pub(super) fn keep(&mut self) {
         self.len_before = self.into.len();
     }
 
@@ -55,6 +74,34 @@ impl<'o> Output<'o> {
         value.encode(&mut bincode).map_err(|_| self.too_large())
     }
 
+    /// Returns the bytes of the value so far.
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.into[self.len_before..]
+    }
+
+    /// Writes a token of the named form. As in JSON, `Some` is left out, unless it would become `None`.
+    #[cold]
+    pub(super) fn token<T: Encode>(&mut self, tag: u8, value: T) -> Result<(), Fault<EncodeError>> {
+        let somes = std::mem::take(&mut self.somes);
+        if tag == tag::NULL {
+            (0..somes).try_for_each(|_| self.write(&tag::SOME))?;
+        }
+        self.write(&(tag, value))
+    }
+
+    /// Replaces the byte before `start` with a length.
+    #[cold]
+    pub(super) fn set_len(&mut self, start: usize, len: usize) -> Result<(), Fault<EncodeError>> {
+        let mut bytes = [0; 9];
+        let used = bincode::encode_into_slice(len as u64, &mut bytes, bincode::config::standard())
+            .expect("a length has at most nine bytes");
+        if used - 1 > self.len_max - self.into.len() {
+            return Err(self.too_large());
+        }
+        self.into.splice(start - 1..start, bytes[..used].iter().copied());
+        Ok(())
+    }
+
     #[cold]
     fn too_large(&self) -> Fault<EncodeError> {
         EncodeError::TooLarge { bytes_max: self.len_max - self.len_before }.into()
@@ -65,6 +112,8 @@ impl<'o> Output<'o> {
     pub(super) fn pay_for_empty(&mut self) -> Result<(), Fault<EncodeError>> {
         let empty_elements_max = self.limits.empty_elements_max;
         if self.empty_elements == empty_elements_max {
+            // They may be the nulls of JSON. In the named form, each takes a byte.
+            self.lacks_names = true;
             return Err(EncodeError::TooManyEmpty { empty_elements_max }.into());
         }
         self.empty_elements += 1;

@@ -1,3 +1,5 @@
+use std::any::type_name;
+
 use serde::Serialize;
 use serde::ser::{
     Error as _, SerializeMap, SerializeSeq, SerializeStruct, SerializeStructVariant,
@@ -7,33 +9,64 @@ use serde::ser::{
 use super::EncodeError;
 use super::encoder::Encoder;
 use super::fault::Fault;
+use super::sites::Site;
+use super::token::tag;
 
 /// The content of a sequence, map, tuple or struct.
 pub(super) struct Parts<'a, 'o> {
     encoder: Encoder<'a, 'o>,
-    /// The number of announced elements that were not written yet. It wraps below zero,
-    /// and is zero at the end only if the length was right.
-    announced_left: usize,
+    site: Site,
+    /// The size of the latest key. It tells apart the arguments of a method that have the same type.
+    key_size: usize,
+    /// The number of parts so far.
+    len: usize,
+    /// The length that a sequence or map has announced.
+    announced: usize,
+    /// The position of the first part, in the named form.
+    start: usize,
 }
 
 impl<'a, 'o> Parts<'a, 'o> {
     #[inline]
     pub(super) fn new(encoder: Encoder<'a, 'o>, announced: usize) -> Self {
-        Self { encoder, announced_left: announced }
+        let site = encoder.output.sites.current;
+        Self { encoder, site, key_size: 0, len: 0, announced, start: 0 }
+    }
+
+    /// Begins a sequence or map in the named form. Its length is set at its end.
+    #[inline]
+    pub(super) fn named(encoder: Encoder<'a, 'o>, tag: u8) -> Result<Self, Fault<EncodeError>> {
+        encoder.output.token(tag, 0_u8)?;
+        Ok(Self { start: encoder.output.written(), ..Self::new(encoder, 0) })
+    }
+
+    /// Returns the encoder for the next part.
+    #[inline]
+    fn part(&mut self) -> Encoder<'_, 'o> {
+        self.len += 1;
+        self.encoder.output.sites.current = self.site;
+        self.encoder.again()
+    }
+
+    /// Returns the encoder for the next field of a tuple or struct, whose type has this name.
+    #[inline]
+    fn field(&mut self, of: &'static str) -> Encoder<'_, 'o> {
+        self.site = self.site.then_name(of);
+        self.part()
     }
 
     #[inline]
-    fn part<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault<EncodeError>> {
-        value.serialize(self.encoder.again())
+    fn name(&mut self, name: &str) -> Result<(), Fault<EncodeError>> {
+        let output = &mut *self.encoder.output;
+        if output.has_names { output.token(tag::TEXT, name) } else { Ok(()) }
     }
 
     /// Writes an element of a container whose length is in the encoding. The receiver counts it if
     /// it takes no bytes.
     #[inline]
     fn announced<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault<EncodeError>> {
-        self.announced_left = self.announced_left.wrapping_sub(1);
         let before = self.encoder.output.written();
-        self.part(value)?;
+        value.serialize(self.part())?;
         if self.encoder.output.written() == before {
             self.encoder.output.pay_for_empty()?;
         }
@@ -42,12 +75,19 @@ impl<'a, 'o> Parts<'a, 'o> {
 
     #[inline]
     fn end_announced(self) -> Result<(), Fault<EncodeError>> {
-        match self.announced_left {
-            0 => Ok(()),
-            _ => {
-                Err(Fault::custom("the length of a sequence or map differs from the announced one"))
-            }
+        if self.len != self.announced && !self.encoder.output.has_names {
+            return Err(Fault::custom(
+                "the length of a sequence or map differs from the announced one",
+            ));
         }
+        self.finish()
+    }
+
+    #[inline]
+    fn finish(self) -> Result<(), Fault<EncodeError>> {
+        let output = self.encoder.output;
+        output.sites.reach(self.site);
+        if output.has_names { output.set_len(self.start, self.len) } else { Ok(()) }
     }
 }
 
@@ -75,6 +115,7 @@ impl SerializeMap for Parts<'_, '_> {
 
     #[inline]
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<(), Fault<EncodeError>> {
+        self.key_size = size_of_val(key);
         self.announced(key)
     }
 
@@ -83,7 +124,8 @@ impl SerializeMap for Parts<'_, '_> {
         &mut self,
         value: &T,
     ) -> Result<(), Fault<EncodeError>> {
-        self.part(value)
+        self.encoder.output.sites.reach(self.site.then(self.key_size).then_name(type_name::<T>()));
+        value.serialize(self.encoder.again())
     }
 
     #[inline]
@@ -92,41 +134,23 @@ impl SerializeMap for Parts<'_, '_> {
     }
 }
 
-impl SerializeTuple for Parts<'_, '_> {
-    type Ok = ();
-    type Error = Fault<EncodeError>;
-
-    #[inline]
-    fn serialize_element<T: Serialize + ?Sized>(
-        &mut self,
-        value: &T,
-    ) -> Result<(), Fault<EncodeError>> {
-        self.part(value)
-    }
-
-    #[inline]
-    fn end(self) -> Result<(), Fault<EncodeError>> {
-        Ok(())
-    }
-}
-
 macro_rules! unnamed_fields {
-    ($($serialize:ident),*) => {
+    ($($serialize:ident::$method:ident),*) => {
         $(impl $serialize for Parts<'_, '_> {
             type Ok = ();
             type Error = Fault<EncodeError>;
 
             #[inline]
-            fn serialize_field<T: Serialize + ?Sized>(
+            fn $method<T: Serialize + ?Sized>(
                 &mut self,
                 value: &T,
             ) -> Result<(), Fault<EncodeError>> {
-                self.part(value)
+                value.serialize(self.field(type_name::<T>()))
             }
 
             #[inline]
             fn end(self) -> Result<(), Fault<EncodeError>> {
-                Ok(())
+                self.finish()
             }
         })*
     };
@@ -141,15 +165,20 @@ macro_rules! named_fields {
             #[inline]
             fn serialize_field<T: Serialize + ?Sized>(
                 &mut self,
-                _name: &'static str,
+                name: &'static str,
                 value: &T,
             ) -> Result<(), Fault<EncodeError>> {
-                self.part(value)
+                self.name(name)?;
+                value.serialize(self.field(type_name::<T>()))
             }
 
-            /// Called for `skip_serializing_if`. The receiver would read the next field in place of
-            /// this one.
+            /// Called for `skip_serializing_if`. By position, the receiver would read the next field
+            /// in place of this one.
             fn skip_field(&mut self, name: &'static str) -> Result<(), Fault<EncodeError>> {
+                if self.encoder.output.has_names {
+                    return Ok(());
+                }
+                self.encoder.output.lacks_names = true;
                 Err(Fault::custom(format_args!(
             "the field `{name}` is omitted (`skip_serializing_if`), which this format does not \
              support"
@@ -158,11 +187,15 @@ macro_rules! named_fields {
 
             #[inline]
             fn end(self) -> Result<(), Fault<EncodeError>> {
-                Ok(())
+                self.finish()
             }
         })*
     };
 }
 
-unnamed_fields!(SerializeTupleStruct, SerializeTupleVariant);
+unnamed_fields!(
+    SerializeTuple::serialize_element,
+    SerializeTupleStruct::serialize_field,
+    SerializeTupleVariant::serialize_field
+);
 named_fields!(SerializeStruct, SerializeStructVariant);

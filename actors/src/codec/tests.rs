@@ -1,5 +1,6 @@
 mod golden;
 mod hostile;
+mod names;
 mod nesting;
 mod properties;
 mod refusals;

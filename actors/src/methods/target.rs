@@ -16,7 +16,9 @@ use super::receiver::{Deadline, Receiver};
 use super::route::{EntityPath, Route};
 use super::{Interface, IntoKey, Invocation, Keyed, Remote};
 use crate::address::Address;
+use crate::codec::pass;
 use crate::simple::{Actor, Context};
+use crate::slot::Slot;
 use crate::watch::Exit;
 use crate::wire;
 
@@ -115,6 +117,8 @@ impl<A: Interface> Target<A> {
     {
         match Travelling::<Address<_>>::deserialize(from)? {
             Travelling::Address(address) => Ok(address.into()),
+            // A trial has no node that could locate the entity.
+            Travelling::Entity(_) if pass::is_trial() => Ok(Address::local(Slot::gone()).into()),
             Travelling::Entity(path) => locate(path).map(Self::routed).map_err(D::Error::custom),
         }
     }

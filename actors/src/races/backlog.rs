@@ -45,7 +45,7 @@ fn each_message_wakes_the_actor_and_is_taken_once_in_the_order_of_its_sender() {
         let taken: (Vec<_>, Vec<_>) = messages(&backlog).take(4).partition(|it| *it < 10);
         assert_eq!(taken, (vec![1, 2], vec![11, 12]));
         assert_eq!((single.join(), link.join()), ([Ok(()); 2], ()));
-        assert_eq!(backlog.take_all(), []);
+        assert!(backlog.take_all().is_empty());
     });
 }
 

@@ -47,7 +47,13 @@ impl<M: Message> Slot<M> {
         let (mut undelivered, mut bad) = (Vec::new(), Vec::new());
         let mut decoded = VecDeque::with_capacity(batch.len());
         for (place, bytes) in batch.iter().enumerate() {
-            let read = || (codec.decode)(bytes, limits).map(&convert).map_err(refusal::<T>);
+            let read = || match (codec.decode)(bytes, limits) {
+                Ok(message) => {
+                    reply::find_readers(&mut |into, max| (codec.encode)(&message, into, max));
+                    Ok(convert(message))
+                }
+                Err(why) => Err(refusal::<T>(why)),
+            };
             match decode(read, trace.take()) {
                 Ok(envelope) => decoded.push_back(envelope),
                 Err(why) => {

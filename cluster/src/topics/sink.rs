@@ -114,7 +114,8 @@ impl<T: RemoteMessage + Clone> Sink for TypedSink<T> {
         if publication.schema != T::FINGERPRINT {
             return record_loss(Loss::OtherMessages);
         }
-        let decode = || umbel_actors::codec::decode::<T>(publication.payload, publication.limits);
+        let decode =
+            || umbel_actors::codec::decode_message::<T>(publication.payload, publication.limits);
         let decode = || wire::scope(&self.wire, decode);
         // Catch a panic of the user's `Deserialize`: it must not end the lane.
         match std::panic::catch_unwind(std::panic::AssertUnwindSafe(decode)) {

@@ -18,8 +18,8 @@ use tokio::time::{Instant, sleep, timeout};
 use umbel::methods::Error;
 
 use self::manual::{BOTH, assert_everywhere, assert_row};
-use self::site::{Caller, Site};
-use self::subject::{Flattened, Form, Handle, Sparse, Tagged, Untagged, declined, on};
+use self::site::Site;
+use self::subject::{Adjacent, Flattened, Form, Handle, Sparse, Tagged, Untagged, declined, on};
 use crate::nodes::SECOND;
 
 const MILLISECOND: Duration = Duration::from_millis(1);
@@ -222,24 +222,15 @@ fn a_plain_value_arrives_unchanged() {
 }
 
 #[test]
-fn a_value_that_needs_names_arrives_unchanged_or_fails_the_call() {
-    let check = async |site: &Site| {
-        let mut arrived = 0;
-        for form in [
-            Form::Value(json!({ "x": [1, -2.5, null, "y"] })),
-            Form::Tagged(Tagged::Dot { x: 1 }),
-            Form::Untagged(Untagged::Text("one".into())),
-            Form::Flattened(Flattened { rest: [("x".into(), 1)].into() }),
-            Form::Sparse(Sparse { colour: None }),
-        ] {
-            arrived += u8::from(echoes(site, form).await);
-        }
-        match arrived {
-            0 => "fails",
-            5 => "works",
-            _ => "works in part",
-        }
-    };
-    assert_row("a value that needs names, on one node", &[Caller::SameNode], check);
-    assert_row("a value that needs names, between nodes", &[Caller::OtherNode], check);
+fn a_value_that_needs_names_arrives_unchanged() {
+    assert_everywhere([true; 6], async |site| {
+        [
+            echoes(site, Form::Value(json!({ "x": [1, -2.5, null, "y"] }))).await,
+            echoes(site, Form::Tagged(Tagged::Dot { x: 1 })).await,
+            echoes(site, Form::Adjacent(Adjacent::Ip([192, 0, 2, 1].into()))).await,
+            echoes(site, Form::Untagged(Untagged::Text("one".into()))).await,
+            echoes(site, Form::Flattened(Flattened { rest: [("x".into(), 1)].into() })).await,
+            echoes(site, Form::Sparse(Sparse { colour: None })).await,
+        ]
+    });
 }

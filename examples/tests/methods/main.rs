@@ -14,3 +14,4 @@ mod processes;
 mod reports;
 mod services;
 mod upgrades;
+mod values;

@@ -222,7 +222,7 @@ impl<T: Send> PendingAsk for ReplyCell<T> {
 
 impl<T: DeserializeOwned + Send + 'static> Pending for ReplyCell<T> {
     fn answer(&self, bytes: &[u8], limits: Limits) {
-        let outcome = codec::decode(bytes, limits);
+        let outcome = codec::decode_message(bytes, limits);
         self.resolve(|| outcome.map_err(|why| AskError::Undecodable(why.to_string())));
     }
 

@@ -17,7 +17,7 @@ use crate::clock::time_out;
 use crate::error::AskError;
 use crate::mailbox::envelope::PendingAsk;
 use crate::slot::Outgoing;
-use crate::wire::{self, ActorPath, Answers, Deliver, Imported, Pending, Wire, WireError};
+use crate::wire::{self, Nowhere, Wire};
 
 /// An ask, with an answer of any type, whose request can be sent again.
 pub(crate) trait Repeatable: PendingAsk {
@@ -91,26 +91,5 @@ impl dyn Repeatable {
         let is_alone = wire::scope(&nowhere, encode).is_ok() && self.is_spent();
         self.take_back();
         is_alone
-    }
-}
-
-/// A link that only encodes, and registers nothing.
-struct Nowhere;
-
-impl Wire for Nowhere {
-    fn export(&self, actor: Arc<dyn Deliver>) -> ActorPath {
-        ActorPath { node: "".into(), incarnation: 0, actor: actor.id() }
-    }
-
-    fn import(&self, _: &ActorPath) -> Result<Imported, WireError> {
-        Ok(Imported::Gone)
-    }
-
-    fn expect_answer(&self, _: Arc<dyn Pending>) -> Result<u64, WireError> {
-        Ok(0)
-    }
-
-    fn answers(&self, correlation: u64) -> Result<Arc<dyn Answers>, WireError> {
-        Err(WireError::UnknownCorrelation(correlation))
     }
 }

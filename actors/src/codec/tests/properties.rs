@@ -22,7 +22,7 @@ fn shape() -> impl Strategy<Value = Shape> {
     })
 }
 
-fn any_rich() -> impl Strategy<Value = Rich> {
+pub(super) fn any_rich() -> impl Strategy<Value = Rich> {
     let numbers = any::<(bool, (u8, i8), (u16, i16), (u32, i32), (u64, i64), (u128, i128))>();
     let plain = any::<((f32, f64), char, String, Vec<u8>, [u16; 3], Option<Option<u8>>, u64)>();
     let words = btree_map(".*", vec(any::<u32>(), 0..4), 0..4);

@@ -45,13 +45,18 @@ impl<S: Serializer> Serializer for AsMap<S> {
     type SerializeTuple = Self::SerializeSeq;
     type SerializeTupleStruct = Self::SerializeSeq;
     type SerializeTupleVariant = Self::SerializeSeq;
-    type SerializeMap = Self::SerializeSeq;
+    type SerializeMap = S::SerializeMap;
     type SerializeStruct = AsMap<S::SerializeMap>;
     type SerializeStructVariant = Self::SerializeSeq;
 
     #[inline]
     fn serialize_struct(self, _: &str, len: usize) -> Result<Self::SerializeStruct, S::Error> {
         self.0.serialize_map(Some(len)).map(AsMap)
+    }
+
+    /// Called if an argument has `flatten`.
+    fn serialize_map(self, len: Option<usize>) -> Result<S::SerializeMap, S::Error> {
+        self.0.serialize_map(len)
     }
 
     no_structs! {
@@ -80,7 +85,6 @@ impl<S: Serializer> Serializer for AsMap<S> {
         serialize_tuple(usize) -> SerializeTuple;
         serialize_tuple_struct(&str, usize) -> SerializeTupleStruct;
         serialize_tuple_variant(&str, u32, &str, usize) -> SerializeTupleVariant;
-        serialize_map(Option<usize>) -> SerializeMap;
         serialize_struct_variant(&str, u32, &str, usize) -> SerializeStructVariant;
     }
 }

@@ -25,9 +25,8 @@ pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
 /// An enum can grow while older nodes run: append a variant and mark it with
 /// `#[message(since = "1.2")]`. Older nodes still understand all other variants.
 ///
-/// Some of serde's attributes are not allowed on a remote message. These are the ones that need a
-/// self-describing format (`untagged`, `tag`, `flatten`), and those that omit a field on one side
-/// although the other side expects it.
+/// Some of serde's attributes are not allowed on a remote message. These are the ones that omit a
+/// field or a variant on one side although the other side expects it.
 #[proc_macro_derive(Message, attributes(message))]
 pub fn derive_message(input: TokenStream) -> TokenStream {
     let input = parse_macro_input!(input as DeriveInput);

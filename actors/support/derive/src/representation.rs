@@ -3,9 +3,8 @@
 use syn::punctuated::Punctuated;
 use syn::{Attribute, Data, DeriveInput, Error, Fields, Meta, Result, Token, Variant};
 
-/// Rejects serde attributes that would prevent the encoding or decoding of a message, or make it
-/// decode as a different one. The format writes fields in order and variants by number, and does
-/// not describe what comes next. All problems are reported together.
+/// Rejects serde attributes that could make a message decode as a different one. The format writes
+/// fields in order and variants by number. All problems are reported together.
 ///
 /// The types of the fields are not visible to a derive macro. They are checked when a message is
 /// encoded or decoded, with one exception: if such a type has a skipped variant in front of others,
@@ -19,25 +18,10 @@ pub(crate) fn check(input: &DeriveInput) -> Result<()> {
         return Ok(());
     }
     let mut faults = Faults::default();
-    faults.refuse(
-        container.find("untagged"),
-        "`untagged` cannot cross nodes: its bytes do not tell which variant they are; leave it out: \
-         serde's default representation writes the variant in one byte",
-    );
-    faults.refuse(
-        container.find("tag"),
-        "`tag` cannot cross nodes: the decoder would need the tag's name, which is not written; leave it \
-         out: serde's default representation writes the variant in one byte",
-    );
     match &input.data {
         Data::Struct(data) => fields(&data.fields, &mut faults),
         Data::Enum(data) => {
             for variant in &data.variants {
-                faults.refuse(
-                    SerdeAttributes::of(&variant.attrs).find("untagged"),
-                    "`untagged` cannot cross nodes: its bytes do not tell which variant they are; \
-                     leave it out",
-                );
                 fields(&variant.fields, &mut faults);
             }
             skipped_variants(data.variants.iter(), &mut faults);
@@ -50,11 +34,6 @@ pub(crate) fn check(input: &DeriveInput) -> Result<()> {
 fn fields(fields: &Fields, faults: &mut Faults) {
     for field in fields {
         let attributes = SerdeAttributes::of(&field.attrs);
-        faults.refuse(
-            attributes.find("flatten"),
-            "`flatten` cannot cross nodes: fields are identified by their order, so those of another type \
-             cannot be merged in; leave it out, which costs no extra byte",
-        );
         let skip = attributes.find("skip");
         let (written, read) =
             (attributes.find("skip_serializing"), attributes.find("skip_deserializing"));
@@ -62,9 +41,9 @@ fn fields(fields: &Fields, faults: &mut Faults) {
             continue;
         }
         faults.refuse(
-            attributes.find("skip_serializing_if"),
-            "`skip_serializing_if` cannot cross nodes: fields are identified by their order, so none \
-             can be missing; leave it out: an empty `Option` takes only one byte",
+            attributes.find("skip_serializing_if").filter(|_| field.ident.is_none()),
+            "`skip_serializing_if` cannot cross nodes on a field without a name: the other side would \
+             read the next field instead; name the field, or leave the attribute out",
         );
         faults.refuse(
             written.or(read),
@@ -150,76 +129,7 @@ mod tests {
         for (input, named) in [
             (
                 parse_quote!(
-                    #[serde(untagged)]
-                    enum M {
-                        A(u8),
-                    }
-                ),
-                "`untagged`",
-            ),
-            (
-                parse_quote!(
-                    #[serde(rename_all = "snake_case", tag = "t")]
-                    enum M {
-                        A(u8),
-                    }
-                ),
-                "`tag`",
-            ),
-            (
-                parse_quote!(
-                    #[serde(tag = "t", content = "c")]
-                    enum M {
-                        A(u8),
-                    }
-                ),
-                "`tag`",
-            ),
-            (
-                parse_quote!(
-                    #[serde(tag = "t")]
-                    struct M {
-                        a: u8,
-                    }
-                ),
-                "`tag`",
-            ),
-            (
-                parse_quote!(
-                    enum M {
-                        A(u8),
-                        #[serde(untagged)]
-                        B(u16),
-                    }
-                ),
-                "`untagged`",
-            ),
-            (
-                parse_quote!(
-                    struct M {
-                        #[serde(flatten)]
-                        a: Other,
-                    }
-                ),
-                "`flatten`",
-            ),
-            (
-                parse_quote!(
-                    enum M {
-                        A {
-                            #[serde(default, flatten)]
-                            a: Other,
-                        },
-                    }
-                ),
-                "`flatten`",
-            ),
-            (
-                parse_quote!(
-                    struct M {
-                        #[serde(skip_serializing_if = "Option::is_none")]
-                        a: Option<u8>,
-                    }
+                    struct M(#[serde(skip_serializing_if = "Option::is_none")] Option<u8>, u8);
                 ),
                 "`skip_serializing_if`",
             ),
@@ -272,10 +182,9 @@ mod tests {
     #[test]
     fn all_problems_are_reported_together() {
         let found = faults(parse_quote! {
-            #[serde(untagged)]
-            enum M { A { #[serde(flatten)] a: Other }, #[serde(skip)] B, C }
+            enum M { A { #[serde(skip_serializing)] a: Other }, #[serde(skip)] B, C }
         });
-        assert_eq!(found.len(), 3, "{found:?}");
+        assert_eq!(found.len(), 2, "{found:?}");
     }
 
     #[test]
@@ -334,9 +243,11 @@ mod tests {
                 }
             ),
             parse_quote!(
-                #[serde(untagged, from = "Other", into = "Other")]
+                #[serde(from = "Other", into = "Other")]
                 enum M {
+                    #[serde(skip)]
                     A,
+                    B,
                 }
             ),
         ] {

@@ -35,6 +35,12 @@ pub(super) enum Tagged {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type", content = "content")]
+pub(super) enum Adjacent {
+    Ip(std::net::IpAddr),
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub(super) enum Untagged {
     Number(u32),
@@ -58,6 +64,7 @@ pub(super) struct Sparse {
 pub(super) enum Form {
     Value(Value),
     Tagged(Tagged),
+    Adjacent(Adjacent),
     Untagged(Untagged),
     Flattened(Flattened),
     Sparse(Sparse),

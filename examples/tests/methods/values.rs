@@ -1,0 +1,150 @@
+//! Values that need names, in each place where a value leaves its node.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::time::sleep;
+use umbel::methods::Error;
+use umbel::{ActorResult, Address, Context, Message, Reply};
+
+use crate::nodes::{SECOND, nodes};
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Message)]
+#[message(remote)]
+#[serde(tag = "type")]
+enum Event {
+    Login { from: IpAddr, details: Value },
+}
+
+impl std::fmt::Display for Event {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("a login")
+    }
+}
+
+fn event(details: impl Serialize) -> Event {
+    Event::Login { from: [192, 0, 2, 1].into(), details: json!(details) }
+}
+
+#[derive(Serialize, Deserialize, Message)]
+#[message(remote)]
+enum Request {
+    /// Only the answer needs names.
+    Get(Reply<Value>),
+    /// The encoding by position fails between the replies.
+    Both {
+        first: Reply<Event>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        number: Option<u8>,
+        second: Reply<Event>,
+    },
+    Guess(Guess),
+    /// The answer contains a reply. The next `Get` returns the answer to that.
+    AskBack(Reply<Guess>),
+}
+
+/// serde decodes a reply for each variant that it tries.
+#[derive(Serialize, Deserialize)]
+#[serde(untagged)]
+enum Guess {
+    NoReply { reply: u64 },
+    Number { reply: Reply<Value>, number: u8 },
+    Forward { reply: Reply<Value>, to: Address<Request> },
+}
+
+struct Server(Option<Value>);
+
+impl umbel::Actor for Server {
+    type Message = Request;
+
+    async fn handle(&mut self, request: Request, context: &mut Context<Self>) -> ActorResult {
+        match request {
+            Request::Get(reply) => {
+                reply.send(self.0.take().unwrap_or(json!([context.system().name()])))
+            }
+            Request::Both { first, second, .. } => {
+                first.send(event(1));
+                second.send(event(2));
+            }
+            Request::Guess(Guess::Forward { reply, to }) => to.tell(Request::Get(reply)).await?,
+            Request::AskBack(caller) => {
+                let (reply, answer) = Reply::channel();
+                caller.send(Guess::Forward { reply, to: context.address().clone() });
+                self.0 = Some(answer.await?);
+            }
+            Request::Guess(_) => {}
+        }
+        Ok(())
+    }
+}
+
+/// Compiles only while the receiver of a reply needs no `Deserialize` for the answer.
+#[derive(Deserialize)]
+#[serde(bound = "T: Serialize + Send + 'static")]
+#[expect(dead_code, reason = "it is only compiled")]
+struct Received<T>(Reply<T>);
+
+#[tokio::test(start_paused = true)]
+async fn replies_and_addresses_work_in_a_message_with_names() {
+    let [a, b] = nodes().await;
+    let near = a.system().start(Server(None)).await.unwrap();
+    b.register("server", &b.system().start(Server(None)).await.unwrap()).await.unwrap();
+    let far = a.resolve::<Request>("server").await.unwrap();
+    // The first message of a type takes other steps than the later ones.
+    for _ in 0..2 {
+        assert_eq!(far.ask(Request::Get).await, Ok(json!(["n1"])));
+        let (second, answer) = Reply::channel();
+        let first = far.ask(|first| Request::Both { first, number: None, second }).await;
+        assert_eq!((first, answer.await), (Ok(event(1)), Ok(event(2))));
+        let forward = |reply| Request::Guess(Guess::Forward { reply, to: near.clone() });
+        assert_eq!(far.ask(forward).await, Ok(json!(["n0"])));
+        let Ok(Guess::Forward { reply, .. }) = far.ask(Request::AskBack).await else {
+            panic!("no question")
+        };
+        reply.send(json!("answered"));
+        assert_eq!(far.ask(Request::Get).await, Ok(json!("answered")));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_topic_carries_a_message_with_names() {
+    let [a, b] = nodes().await;
+    let mut events = b.topic::<Event>("events").unwrap().subscribe().unwrap();
+    sleep(SECOND).await;
+    a.topic("events").unwrap().publish(event([1, 2])).await.unwrap();
+    assert_eq!(events.recv().await, Some(event([1, 2])));
+}
+
+struct Guard(Event);
+
+#[umbel::actor(remote)]
+impl Guard {
+    pub fn check(&self, #[default] seen: Value) -> Result<Value, Event> {
+        if seen.is_null() { Err(self.0.clone()) } else { Ok(seen) }
+    }
+
+    pub fn sum(&self, first: u8, #[serde(flatten)] rest: Rest) -> u8 {
+        first + rest.numbers.values().sum::<u8>()
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct Rest {
+    numbers: BTreeMap<u8, u8>,
+}
+
+#[tokio::test(start_paused = true)]
+async fn errors_and_large_or_flattened_arguments_cross_with_names() {
+    let [a, b] = nodes().await;
+    let guard = GuardRef::start(b.system(), Guard(event("refused"))).await.unwrap();
+    guard.register(&b, "guard").await.unwrap();
+    let guard = GuardRef::resolve(&a, "guard").await.unwrap();
+    assert_eq!(guard.check(Value::Null).await, Err(Error::Failed(event("refused"))));
+    // The second is large only with its tags.
+    for large in [json!(["x".repeat(3 << 20)]), json!(vec![1; 50_000])] {
+        assert!(guard.check(large.clone()).await == Ok(large));
+    }
+    assert_eq!(guard.sum(1, Rest { numbers: [(0, 2)].into() }).await, Ok(3));
+}
