@@ -61,6 +61,7 @@ mod error;
 mod hooks;
 mod inspect;
 mod lifecycle;
+mod lossless;
 mod mailbox;
 mod managed;
 mod message;
@@ -72,6 +73,7 @@ mod owned;
 #[cfg(test)]
 mod races;
 mod rendezvous;
+mod sampler;
 mod signal;
 pub mod simple;
 mod slot;
@@ -140,6 +142,9 @@ pub mod __private {
     pub mod inspect {
         pub use crate::inspect::*;
     }
+    pub mod lossless {
+        pub use crate::lossless::{Issue, Issues, Null, NullCounts};
+    }
     pub mod methods {
         pub use crate::message::name_of;
         pub use crate::methods::carrier::{Declared, HasNoCarrier, Portable, Survey};
@@ -155,6 +160,9 @@ pub mod __private {
     }
     pub mod rendezvous {
         pub use crate::rendezvous::*;
+    }
+    pub mod sampler {
+        pub use crate::sampler::Sampler;
     }
     pub mod task {
         pub use crate::task::{spawn, spawn_on};

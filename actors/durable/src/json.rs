@@ -1,7 +1,5 @@
 //! The encoding of values. It fails wherever a value would not come back as it was.
 
-mod lossless;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_ignored::Path;
 use serde_json::Value;
 use serde_json::value::RawValue;
+use umbel_actors::__private::lossless::{Issue, Issues, Null};
 use umbel_actors::__private::rendezvous::{mixed, place};
 
 use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
@@ -33,14 +32,23 @@ pub(crate) fn encode(what: &str, value: &impl Serialize) -> Result<Arc<str>, Str
 }
 
 fn text(value: &impl Serialize) -> serde_json::Result<String> {
-    lossless::check(value)?;
-    serde_json::to_string(value)
+    serde_json::to_string(&lossless().of(value))
 }
 
 /// Encodes a value, without a check of its limits.
 pub(crate) fn raw(value: &impl Serialize) -> serde_json::Result<Box<RawValue>> {
-    lossless::check(value)?;
-    serde_json::value::to_raw_value(value)
+    serde_json::value::to_raw_value(&lossless().of(value))
+}
+
+/// Returns the check that refuses values which serde_json would turn into `null`.
+fn lossless() -> Issues {
+    Issues::new(|issue| match issue {
+        Issue::Null(Null::Nan) => Some("JSON has no number NaN"),
+        Issue::Null(Null::Infinity) => Some("JSON has no number inf"),
+        Issue::Null(Null::MinusInfinity) => Some("JSON has no number -inf"),
+        Issue::Null(Null::SomeEmpty) => Some("JSON would turn a `Some` of nothing into `None`"),
+        Issue::Wide | Issue::Deep => None,
+    })
 }
 
 fn storable(what: &str, text: serde_json::Result<String>) -> Result<Arc<str>, String> {

@@ -7,7 +7,6 @@ mod difference;
 mod probe;
 mod record;
 mod review;
-mod sample;
 mod shape;
 #[cfg(test)]
 mod tests;

@@ -6,6 +6,7 @@
 use std::any::type_name;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
+use umbel_actors::__private::sampler::Sampler;
 use umbel_actors::methods::serde::de::value::{BorrowedStrDeserializer, Error, U32Deserializer};
 use umbel_actors::methods::serde::de::{
     DeserializeSeed, Deserializer, EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess,
@@ -13,7 +14,6 @@ use umbel_actors::methods::serde::de::{
 };
 use umbel_actors::methods::serde::forward_to_deserialize_any;
 
-use super::sample::Sampler;
 use super::shape::OPAQUE;
 
 type Names = &'static [&'static str];
