@@ -202,7 +202,7 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
         if self.decoder.input.has_names {
-            return self.content()?.by_name(visitor);
+            return visitor.visit_map(self.content()?.entries()?);
         }
         visitor.visit_seq(self.fields(fields.len())?)
     }

@@ -102,7 +102,7 @@ impl<'a, 'de> Decoder<'a, 'de> {
     }
 
     #[inline]
-    fn entries(self) -> Result<Entries<'a, 'de>, Fault<DecodeError>> {
+    pub(super) fn entries(self) -> Result<Entries<'a, 'de>, Fault<DecodeError>> {
         let mut inside = self.descend()?;
         let len = inside.len(tag::MAP)?;
         Ok(Entries::counted(inside, len))
@@ -119,13 +119,32 @@ impl<'a, 'de> Decoder<'a, 'de> {
         Ok(Elements::fixed(inside, found))
     }
 
-    /// Reads the fields of a struct by their names.
+    /// Returns the fields of a struct in the named form, without the one that serde's `tag` adds.
     #[cold]
-    pub(super) fn by_name<V: Visitor<'de>>(
+    fn named_fields(
         self,
-        visitor: V,
-    ) -> Result<V::Value, Fault<DecodeError>> {
-        visitor.visit_map(self.entries()?)
+        name: &str,
+        fields: &[&str],
+    ) -> Result<Entries<'a, 'de>, Fault<DecodeError>> {
+        let mut inside = self.descend()?;
+        let mut len = inside.len(tag::MAP)?;
+        let mut ahead = Input::new(inside.input.rest(), *inside.input.limits());
+        if len > 0
+            && matches!(Token::read(&mut ahead)?, Token::Text(key) if !fields.contains(&key))
+            && matches!(Token::read(&mut ahead)?, Token::Text(value) if value == name)
+        {
+            Token::read(inside.input)?;
+            Token::read(inside.input)?;
+            inside.input.has_tag = true;
+            len -= 1;
+        }
+        Ok(Entries::counted(inside, len))
+    }
+
+    fn field(mut self) -> Result<&'de str, Fault<DecodeError>> {
+        self.need_names("asks for the name of a field")?;
+        self.input.field = self.again().text()?;
+        Ok(self.input.field)
     }
 }
 
@@ -257,12 +276,12 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
     #[inline]
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _name: &'static str,
+        name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
         if self.input.has_names {
-            return self.by_name(visitor);
+            return visitor.visit_map(self.named_fields(name, fields)?);
         }
         visitor.visit_seq(self.fields(fields.len())?)
     }
@@ -292,19 +311,22 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
     }
 
     fn deserialize_identifier<V: Visitor<'de>>(
-        mut self,
+        self,
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        self.need_names("asks for the name of a field")?;
-        visitor.visit_str(self.text()?)
+        visitor.visit_str(self.field()?)
     }
 
+    /// Skips only a null. Any other value would be lost without an error.
     fn deserialize_ignored_any<V: Visitor<'de>>(
         mut self,
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
         self.need_names("asks to skip a value")?;
-        self.deserialize_any(visitor)
+        match Token::read(self.input)? {
+            Token::Null => visitor.visit_unit(),
+            _ => Err(Fault::custom(format_args!("unknown field `{}`", self.input.field))),
+        }
     }
 
     #[inline]

@@ -65,8 +65,16 @@ impl Reader {
         }
     }
 
-    fn takes_names(mut self, bytes: &[u8]) -> bool {
-        pass::trial(|| read_names(bytes, Limits::default(), &mut self.0)) == Some(Some(Ok(())))
+    /// Tries the named form. If the type takes it, returns whether a struct in it has a tag.
+    fn try_names(mut self, bytes: &[u8]) -> Option<bool> {
+        let mut input = after_mark(bytes, Limits::default())?;
+        pass::trial(|| read_names(&mut input, &mut self.0))?.ok().map(|()| input.has_tag)
+    }
+
+    /// Returns the input if it is in the named form. That form fails by position within its escapes.
+    #[cold]
+    fn named(self, bytes: &[u8], limits: Limits) -> Option<Input<'_>> {
+        after_mark(bytes, limits).filter(|_| self.try_positions(bytes) != Trial::Passed)
     }
 
     /// Returns a number of escapes that no value by position begins with. One is enough, unless the type
@@ -109,40 +117,44 @@ pub fn encode_for<T: Serialize>(
     Encoding { write: &|encoder| value.serialize(encoder), reader, bytes_max }.append(into)
 }
 
-/// Decodes a value in either form, with the guarantees of [`decode`](super::decode).
+/// Decodes a value in either form.
+///
+/// The guarantees of [`decode`](super::decode) hold, except for a recursive type that serde buffers. serde
+/// copies the rest of the value at each level of a tagged enum, and for each attempt at an untagged one.
 ///
 /// # Errors
 /// Returns a [`DecodeError`].
 #[inline]
 pub fn decode_message<T: DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, DecodeError> {
-    // The named form fails within its escapes, before it has had any effect.
-    let mut decoded = super::decode(bytes, limits);
-    if decoded.is_err() {
+    if let [ESCAPE, ..] = bytes
+        && let Some(mut input) = Reader::of::<T>().named(bytes, limits)
+    {
+        let mut decoded = Err(DecodeError::Truncated);
         let read: Read<'_> = &mut |decoder| {
             decoded = Ok(T::deserialize(decoder)?);
             Ok(())
         };
-        if let Some(Err(why)) = read_names(bytes, limits, read) {
-            decoded = Err(why);
-        }
+        read_names(&mut input, read)?;
+        return decoded;
     }
-    decoded
+    super::decode(bytes, limits)
 }
 
-/// Reads the named form. Returns `None` if the bytes do not begin like it.
-#[cold]
-fn read_names(bytes: &[u8], limits: Limits, read: Read<'_>) -> Option<Result<(), DecodeError>> {
-    let escapes = bytes.iter().position(|byte| *byte != ESCAPE).filter(|at| *at > 0)?;
+fn after_mark(bytes: &[u8], limits: Limits) -> Option<Input<'_>> {
+    let escapes = bytes.iter().position(|byte| *byte != ESCAPE)?;
     let mut input = Input::new(bytes[escapes..].strip_prefix(MARK)?, limits);
     input.has_names = true;
+    Some(input)
+}
+
+fn read_names(input: &mut Input<'_>, read: Read<'_>) -> Result<(), DecodeError> {
     let max = input.remaining().saturating_mul(MISMATCHES_PER_BYTE).saturating_add(MISMATCHES_MIN);
-    let read = || pass::with_names(|| read(Decoder::new(&mut input)));
-    Some(match pass::within_mismatches(max, read) {
+    match pass::within_mismatches(max, || pass::with_names(|| read(Decoder::new(input)))) {
         Some(Ok(())) if input.remaining() == 0 => Ok(()),
         Some(Ok(())) => Err(DecodeError::TrailingBytes { bytes: input.remaining() }),
         Some(Err(why)) => Err(why.into_error()),
         None => Err(DecodeError::Malformed(format!("over {max} untagged variants did not fit it"))),
-    })
+    }
 }
 
 /// A value that is to be encoded, without its type.
@@ -196,7 +208,11 @@ impl Encoding<'_> {
     fn after_trial(&self, output: &Output<'_>) -> Result<Option<Vec<u8>>, EncodeError> {
         let Some(reader) = self.reader else { return Ok(None) };
         let mut named = Vec::new();
+        let mut try_names =
+            || self.with_names(&mut named).ok().and_then(|()| reader.try_names(&named));
         match reader.try_positions(output.bytes()) {
+            // The bytes of a tag can pass for the fields behind it.
+            Trial::Passed if output.may_have_tag && try_names() == Some(true) => Ok(Some(named)),
             Trial::Passed => {
                 output.sites.remember();
                 Ok(None)
@@ -204,17 +220,18 @@ impl Encoding<'_> {
             Trial::NeedsNames => self.with_names(&mut named).map(|()| Some(named)),
             // Names help if the type reads other fields than it writes. If it rejects the value itself,
             // the receiver decides: its version of the type may differ.
-            Trial::Truncated | Trial::Failed => {
-                let helps = self.with_names(&mut named).is_ok() && reader.takes_names(&named);
-                Ok(helps.then_some(named))
-            }
+            Trial::Truncated | Trial::Failed => Ok(try_names().map(|_| named)),
         }
     }
 
     #[cold]
     fn with_names(&self, into: &mut Vec<u8>) -> Result<(), EncodeError> {
         let escapes = self.reader.map_or(ESCAPES_UNTRIED, |it| it.escapes(self.bytes_max));
-        let limits = Limits::default();
+        let mut limits = Limits::default();
+        if pass::is_trial() {
+            // A value that has arrived by position can have twice as many levels with names.
+            limits.depth_max *= 2;
+        }
         let mut output = Output::new(into, self.bytes_max, &limits);
         output.has_names = true;
         for byte in std::iter::repeat_n(&ESCAPE, escapes).chain(MARK) {

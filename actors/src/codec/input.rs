@@ -16,6 +16,10 @@ pub(super) struct Input<'de> {
     pub(super) has_names: bool,
     /// True if the type has asked for something that only the named form has.
     pub(super) lacks_names: bool,
+    /// True if the tag of a struct was skipped.
+    pub(super) has_tag: bool,
+    /// The name of the latest field, for errors.
+    pub(super) field: &'de str,
 }
 
 impl<'de> Input<'de> {
@@ -27,6 +31,8 @@ impl<'de> Input<'de> {
             reservable_elements_left: bytes.len(),
             has_names: false,
             lacks_names: false,
+            has_tag: false,
+            field: "",
         }
     }
 

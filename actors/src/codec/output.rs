@@ -24,6 +24,8 @@ pub(super) struct Output<'o> {
     pub(super) has_names: bool,
     /// True if the value has failed for a reason that the named form does not have.
     pub(super) lacks_names: bool,
+    /// True if a struct begins with a bare `str`, as one with serde's `tag` does.
+    pub(super) may_have_tag: bool,
     /// The number of `Some` around the next token.
     pub(super) somes: usize,
 }
@@ -42,6 +44,7 @@ impl<'o> Output<'o> {
             sites: Sites::default(),
             has_names: false,
             lacks_names: false,
+            may_have_tag: false,
             somes: 0,
         }
     }

@@ -168,6 +168,9 @@ macro_rules! named_fields {
                 name: &'static str,
                 value: &T,
             ) -> Result<(), Fault<EncodeError>> {
+                if size_of::<&T>() == size_of::<&str>() && self.len == 0 {
+                    self.encoder.output.may_have_tag = true;
+                }
                 self.name(name)?;
                 value.serialize(self.field(type_name::<T>()))
             }

@@ -312,3 +312,42 @@ fn a_short_message_cannot_make_an_untagged_enum_take_exponential_time() {
     let why = received::<Term>(&bytes).unwrap_err().to_string();
     assert!(why.ends_with("untagged variants did not fit it"), "{why}");
 }
+
+#[test]
+fn the_tag_of_a_struct_is_not_read_as_its_fields_even_if_the_lengths_fit() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "type")]
+    struct Log {
+        level: u8,
+        text: String,
+    }
+    for len in 0..200 {
+        let log = Log { level: 1, text: "x".repeat(len) };
+        assert_eq!(received(&sent(&log)), Ok(log));
+    }
+}
+
+#[test]
+fn a_field_that_the_receiver_would_lose_fails_the_message() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(rename_all(serialize = "camelCase"))]
+    struct User {
+        nick_name: Option<String>,
+        extra: Value,
+    }
+    assert!(crosses(&User { nick_name: None, extra: json!(1) }));
+    let bytes = sent(&User { nick_name: Some("ada".into()), extra: json!(1) });
+    let why = received::<User>(&bytes).unwrap_err().to_string();
+    assert!(why.contains("`nickName`"), "{why}");
+}
+
+#[test]
+fn a_type_that_panics_at_an_escape_is_still_read_with_names() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Job(#[serde(deserialize_with = "percent")] u8, Value);
+
+    fn percent<'de, D: Deserializer<'de>>(from: D) -> Result<u8, D::Error> {
+        u8::deserialize(from).inspect(|percent| assert!(*percent <= 100))
+    }
+    assert_eq!(received(&sent(&Job(5, json!(1)))), Ok(Job(5, json!(1))));
+}
