@@ -30,6 +30,7 @@ mod error;
 mod fault;
 mod form;
 mod input;
+mod level;
 mod output;
 mod parts;
 pub(crate) mod pass;
@@ -74,7 +75,7 @@ use serde::de::DeserializeOwned;
 
 pub use error::{DecodeError, EncodeError};
 #[doc(hidden)]
-pub use form::{Reader, decode_message, encode_for, encode_message};
+pub use form::{Reader, decode_message, encode_for, encode_message, encode_with_names};
 
 use decoder::Decoder;
 use encoder::Encoder;
@@ -138,6 +139,27 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], limits: Limits) -> Result<T, De
         Ok(_) => Err(DecodeError::TrailingBytes { bytes: input.remaining() }),
         Err(why) => Err(why.into_error()),
     }
+}
+
+/// Appends a value by position, and then a message in its own form. Both together have at most `bytes_max`.
+#[doc(hidden)]
+#[inline]
+pub fn encode_front(
+    front: &impl Serialize,
+    message: crate::wire::Encode<'_>,
+    into: &mut Vec<u8>,
+    bytes_max: usize,
+) -> Result<(), EncodeError> {
+    let limits = Limits::default();
+    let mut output = Output::new(into, bytes_max, &limits);
+    front.serialize(Encoder::new(&mut output)).map_err(Fault::into_error)?;
+    let room = bytes_max - output.bytes().len();
+    message(output.into, room).map_err(|why| match why {
+        EncodeError::TooLarge { .. } => EncodeError::TooLarge { bytes_max },
+        other => other,
+    })?;
+    output.keep();
+    Ok(())
 }
 
 /// Decodes the value with which `bytes` begin, and returns it with the rest.

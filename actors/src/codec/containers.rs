@@ -125,14 +125,21 @@ impl<'a, 'de> Variant<'a, 'de> {
 
     #[inline]
     fn identifier(&mut self) -> Result<Identifier<'de>, Fault<DecodeError>> {
-        if !self.decoder.input.has_names {
+        if !self.decoder.level.has_names() {
             return self.decoder.input.read().map(Identifier::Index);
         }
-        let token = Token::read(self.decoder.input)?;
-        self.is_bare = matches!(token, Token::Text(_));
-        match token {
-            Token::Text(name) => Ok(Identifier::Name(name)),
-            Token::Map(1) => self.decoder.again().text().map(Identifier::Name),
+        let name;
+        (name, self.is_bare) = Self::name(self.decoder.again())?;
+        Ok(Identifier::Name(name))
+    }
+
+    /// Reads the name of a variant. Also returns whether it has no content.
+    #[cold]
+    #[inline(never)]
+    fn name(decoder: Decoder<'_, 'de>) -> Result<(&'de str, bool), Fault<DecodeError>> {
+        match Token::read(decoder.input)? {
+            Token::Text(name) => Ok((name, true)),
+            Token::Map(1) => Ok((decoder.text()?, false)),
             other => Err(other.instead_of(&"a variant")),
         }
     }
@@ -149,7 +156,7 @@ impl<'a, 'de> Variant<'a, 'de> {
     #[inline]
     fn fields(self, len: usize) -> Result<Elements<'a, 'de>, Fault<DecodeError>> {
         let content = self.content()?;
-        if content.input.has_names {
+        if content.level.has_names() {
             content.fields(len)
         } else {
             Ok(Elements::fixed(content, len))
@@ -201,7 +208,7 @@ impl<'de> VariantAccess<'de> for Variant<'_, 'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        if self.decoder.input.has_names {
+        if self.decoder.level.has_names() {
             return visitor.visit_map(self.content()?.entries()?);
         }
         visitor.visit_seq(self.fields(fields.len())?)

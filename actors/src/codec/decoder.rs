@@ -4,6 +4,7 @@ use super::DecodeError;
 use super::containers::{Elements, Entries, Variant};
 use super::fault::Fault;
 use super::input::Input;
+use super::level::Level;
 use super::token::{Token, tag};
 
 /// The serde deserializer at one level of nesting.
@@ -13,20 +14,21 @@ use super::token::{Token, tag};
 /// It reads both forms, so that the `Deserialize` of each type is compiled once.
 pub(super) struct Decoder<'a, 'de> {
     pub(super) input: &'a mut Input<'de>,
-    depth_left: usize,
+    pub(super) level: Level,
 }
 
 impl<'a, 'de> Decoder<'a, 'de> {
+    #[inline]
     pub(super) fn new(input: &'a mut Input<'de>) -> Self {
-        let depth_left = input.limits().depth_max;
-        Self { input, depth_left }
+        let level = Level::top(input.limits().depth_max, input.has_names);
+        Self { input, level }
     }
 
     /// Returns the decoder for the content of the current value.
     #[inline]
     pub(super) fn descend(self) -> Result<Self, Fault<DecodeError>> {
-        match self.depth_left.checked_sub(1) {
-            Some(depth_left) => Ok(Self { input: self.input, depth_left }),
+        match self.level.below() {
+            Some(level) => Ok(Self { input: self.input, level }),
             None => Err(DecodeError::TooDeep { depth_max: self.input.limits().depth_max }.into()),
         }
     }
@@ -34,12 +36,12 @@ impl<'a, 'de> Decoder<'a, 'de> {
     /// Returns the decoder for one more value at the same level.
     #[inline]
     pub(super) fn again(&mut self) -> Decoder<'_, 'de> {
-        Decoder { input: self.input, depth_left: self.depth_left }
+        Decoder { input: self.input, level: self.level }
     }
 
     /// Fails unless the input is in the named form. `why` is the request of the type.
     fn need_names(&mut self, why: &'static str) -> Result<(), Fault<DecodeError>> {
-        if self.input.has_names {
+        if self.level.has_names() {
             return Ok(());
         }
         self.input.lacks_names = true;
@@ -49,17 +51,18 @@ impl<'a, 'de> Decoder<'a, 'de> {
     /// Reads a value without parts.
     #[inline]
     fn scalar<T: bincode::Decode<()> + Deserialize<'de>>(self) -> Result<T, Fault<DecodeError>> {
-        if self.input.has_names { self.token_as() } else { self.input.read() }
+        if self.level.has_names() { self.token_as() } else { self.input.read() }
     }
 
     #[cold]
+    #[inline(never)]
     fn token_as<T: Deserialize<'de>>(self) -> Result<T, Fault<DecodeError>> {
         T::deserialize(Token::read(self.input)?)
     }
 
     #[inline]
     fn bytes(self) -> Result<&'de [u8], Fault<DecodeError>> {
-        if self.input.has_names { self.token_as() } else { self.input.read_bytes() }
+        if self.level.has_names() { self.token_as() } else { self.input.read_bytes() }
     }
 
     #[inline]
@@ -70,7 +73,7 @@ impl<'a, 'de> Decoder<'a, 'de> {
     /// Reads an option, and returns the decoder for its content.
     #[inline]
     fn option(self) -> Result<Option<Self>, Fault<DecodeError>> {
-        if self.input.has_names && !matches!(self.input.rest(), [tag::NULL | tag::SOME, ..]) {
+        if self.level.has_names() && !matches!(self.input.rest(), [tag::NULL | tag::SOME, ..]) {
             return self.descend().map(Some);
         }
         // Both forms have the same numbers here.
@@ -84,9 +87,12 @@ impl<'a, 'de> Decoder<'a, 'de> {
     /// Reads the length of a sequence or map.
     #[inline]
     fn len(&mut self, tag: u8) -> Result<usize, Fault<DecodeError>> {
-        if !self.input.has_names {
-            return self.input.read_len();
-        }
+        if self.level.has_names() { self.again().named_len(tag) } else { self.input.read_len() }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn named_len(self, tag: u8) -> Result<usize, Fault<DecodeError>> {
         match (tag, Token::read(self.input)?) {
             (tag::SEQUENCE, Token::Sequence(len)) | (tag::MAP, Token::Map(len)) => Ok(len),
             (tag::MAP, other) => Err(other.instead_of(&"a map")),
@@ -112,7 +118,7 @@ impl<'a, 'de> Decoder<'a, 'de> {
     #[inline]
     pub(super) fn fields(self, len: usize) -> Result<Elements<'a, 'de>, Fault<DecodeError>> {
         let mut inside = self.descend()?;
-        let found = if inside.input.has_names { inside.len(tag::SEQUENCE)? } else { len };
+        let found = if inside.level.has_names() { inside.len(tag::SEQUENCE)? } else { len };
         if found > len {
             return Err(Fault::invalid_length(found, &"a shorter tuple"));
         }
@@ -121,6 +127,7 @@ impl<'a, 'de> Decoder<'a, 'de> {
 
     /// Returns the fields of a struct in the named form, without the one that serde's `tag` adds.
     #[cold]
+    #[inline(never)]
     fn named_fields(
         self,
         name: &str,
@@ -280,7 +287,7 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
-        if self.input.has_names {
+        if self.level.has_names() {
             return visitor.visit_map(self.named_fields(name, fields)?);
         }
         visitor.visit_seq(self.fields(fields.len())?)
@@ -331,6 +338,6 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
 
     #[inline]
     fn is_human_readable(&self) -> bool {
-        self.input.has_names
+        self.level.has_names()
     }
 }

@@ -5,6 +5,7 @@ use serde::ser::{Error as _, Serializer};
 
 use super::EncodeError;
 use super::fault::Fault;
+use super::level::Level;
 use super::output::Output;
 use super::parts::Parts;
 use super::token::tag;
@@ -15,20 +16,21 @@ use super::token::tag;
 /// It writes both forms, so that the `Serialize` of each type is compiled once.
 pub(super) struct Encoder<'a, 'o> {
     pub(super) output: &'a mut Output<'o>,
-    depth_left: usize,
+    pub(super) level: Level,
 }
 
 impl<'a, 'o> Encoder<'a, 'o> {
+    #[inline]
     pub(super) fn new(output: &'a mut Output<'o>) -> Self {
-        let depth_left = output.limits().depth_max;
-        Self { output, depth_left }
+        let level = Level::top(output.limits().depth_max, output.has_names);
+        Self { output, level }
     }
 
     /// Returns the encoder for the content of the current value.
     #[inline]
     fn descend(self) -> Result<Self, Fault<EncodeError>> {
-        match self.depth_left.checked_sub(1) {
-            Some(depth_left) => Ok(Self { output: self.output, depth_left }),
+        match self.level.below() {
+            Some(level) => Ok(Self { output: self.output, level }),
             None => Err(EncodeError::TooDeep { depth_max: self.output.limits().depth_max }.into()),
         }
     }
@@ -36,14 +38,14 @@ impl<'a, 'o> Encoder<'a, 'o> {
     /// Returns the encoder for one more value at the same level.
     #[inline]
     pub(super) fn again(&mut self) -> Encoder<'_, 'o> {
-        Encoder { output: self.output, depth_left: self.depth_left }
+        Encoder { output: self.output, level: self.level }
     }
 
     /// Writes the length of a sequence or map, and returns the encoder for its content.
     #[inline]
     fn counted(self, tag: u8, len: Option<usize>) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
         let inside = self.descend()?;
-        if inside.output.has_names {
+        if inside.level.has_names() {
             return Parts::named(inside, tag);
         }
         let Some(len) = len else { return Err(inside.unknown_length(tag)) };
@@ -54,6 +56,7 @@ impl<'a, 'o> Encoder<'a, 'o> {
     }
 
     #[cold]
+    #[inline(never)]
     fn unknown_length(self, tag: u8) -> Fault<EncodeError> {
         self.output.lacks_names = true;
         let what = if tag == tag::MAP { "map" } else { "sequence" };
@@ -66,13 +69,13 @@ impl<'a, 'o> Encoder<'a, 'o> {
     #[inline]
     fn fields(self, tag: u8) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
         let inside = self.descend()?;
-        if inside.output.has_names { Parts::named(inside, tag) } else { Ok(Parts::new(inside, 0)) }
+        if inside.level.has_names() { Parts::named(inside, tag) } else { Ok(Parts::new(inside, 0)) }
     }
 
     /// Returns the encoder for the fields of a variant. Only the named form has a level for them.
     #[inline]
     fn variant_fields(self, tag: u8) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
-        if self.output.has_names { self.fields(tag) } else { Ok(Parts::new(self, 0)) }
+        if self.level.has_names() { self.fields(tag) } else { Ok(Parts::new(self, 0)) }
     }
 
     /// Writes a variant, and returns the encoder for its content.
@@ -80,7 +83,7 @@ impl<'a, 'o> Encoder<'a, 'o> {
     fn variant(self, of: &'static str, index: u32, name: &str) -> Result<Self, Fault<EncodeError>> {
         let inside = self.descend()?;
         inside.output.sites.enter(of, index);
-        if inside.output.has_names {
+        if inside.level.has_names() {
             inside.output.token(tag::MAP, 1_u8)?;
             inside.output.token(tag::TEXT, name)?;
         } else {
@@ -93,7 +96,7 @@ impl<'a, 'o> Encoder<'a, 'o> {
     #[inline]
     fn some(self) -> Result<Self, Fault<EncodeError>> {
         let inside = self.descend()?;
-        if inside.output.has_names {
+        if inside.level.has_names() {
             inside.output.somes += 1;
         } else {
             inside.output.write(&1_u8)?;
@@ -115,7 +118,7 @@ macro_rules! written_by_bincode {
         $($(
             #[inline]
             fn $serialize(self, value: $type) -> Result<(), Fault<EncodeError>> {
-                if self.output.has_names {
+                if self.level.has_names() {
                     return self.output.token(tag::$tag, <$wide>::from(value));
                 }
                 self.output.write(&value)
@@ -150,7 +153,7 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
 
     #[inline]
     fn serialize_none(self) -> Result<(), Fault<EncodeError>> {
-        if self.output.has_names { self.serialize_unit() } else { self.output.write(&0_u8) }
+        if self.level.has_names() { self.serialize_unit() } else { self.output.write(&0_u8) }
     }
 
     #[inline]
@@ -160,7 +163,7 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
 
     #[inline]
     fn serialize_unit(self) -> Result<(), Fault<EncodeError>> {
-        if self.output.has_names { self.output.token(tag::NULL, ()) } else { Ok(()) }
+        if self.level.has_names() { self.output.token(tag::NULL, ()) } else { Ok(()) }
     }
 
     #[inline]
@@ -175,8 +178,8 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
         index: u32,
         variant: &'static str,
     ) -> Result<(), Fault<EncodeError>> {
-        let output = self.descend()?.output;
-        if output.has_names { output.token(tag::TEXT, variant) } else { output.write(&index) }
+        let Self { output, level } = self.descend()?;
+        if level.has_names() { output.token(tag::TEXT, variant) } else { output.write(&index) }
     }
 
     #[inline]
@@ -243,7 +246,9 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
         _len: usize,
     ) -> Result<Parts<'a, 'o>, Fault<EncodeError>> {
         self.output.sites.enter(name, 0);
-        self.fields(tag::MAP)
+        let mut fields = self.fields(tag::MAP)?;
+        fields.is_site = false;
+        Ok(fields)
     }
 
     #[inline]
@@ -260,6 +265,6 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
     /// serde reads tagged and flattened values from a buffer, which always claims to be readable.
     #[inline]
     fn is_human_readable(&self) -> bool {
-        self.output.has_names
+        self.level.has_names()
     }
 }

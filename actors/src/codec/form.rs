@@ -49,7 +49,10 @@ impl Reader {
     #[must_use]
     pub fn of<T: DeserializeOwned>() -> Self {
         Self(|decoder| match T::deserialize(decoder) {
-            Ok(_) => Ok(()),
+            Ok(_copy) => {
+                pass::end_trial();
+                Ok(())
+            }
             Err(why) => Err(why),
         })
     }
@@ -73,6 +76,7 @@ impl Reader {
 
     /// Returns the input if it is in the named form. That form fails by position within its escapes.
     #[cold]
+    #[inline(never)]
     fn named(self, bytes: &[u8], limits: Limits) -> Option<Input<'_>> {
         after_mark(bytes, limits).filter(|_| self.try_positions(bytes) != Trial::Passed)
     }
@@ -117,6 +121,19 @@ pub fn encode_for<T: Serialize>(
     Encoding { write: &|encoder| value.serialize(encoder), reader, bytes_max }.append(into)
 }
 
+/// Appends a value in the named form, whether it needs that or not.
+///
+/// # Errors
+/// Returns an [`EncodeError`]. `into` then has its previous content.
+pub fn encode_with_names<T: Serialize>(
+    value: &T,
+    into: &mut Vec<u8>,
+    bytes_max: usize,
+) -> Result<(), EncodeError> {
+    Encoding { write: &|encoder| value.serialize(encoder), reader: None, bytes_max }
+        .with_names(into)
+}
+
 /// Decodes a value in either form.
 ///
 /// The guarantees of [`decode`](super::decode) hold, except for a recursive type that serde buffers. serde
@@ -153,7 +170,7 @@ fn read_names(input: &mut Input<'_>, read: Read<'_>) -> Result<(), DecodeError> 
         Some(Ok(())) if input.remaining() == 0 => Ok(()),
         Some(Ok(())) => Err(DecodeError::TrailingBytes { bytes: input.remaining() }),
         Some(Err(why)) => Err(why.into_error()),
-        None => Err(DecodeError::Malformed(format!("over {max} untagged variants did not fit it"))),
+        None => Err(DecodeError::Malformed("too many untagged variants did not fit it".to_owned())),
     }
 }
 
@@ -173,11 +190,12 @@ impl Encoding<'_> {
             // Only this form reaches every part of a value.
             return Self { reader: None, ..*self }.with_names(into);
         }
-        pass::of_one_message(|| match KNOWN.try_with(|known| self.choose(known, into)) {
+        let _message = pass::OneMessage::begin();
+        match KNOWN.try_with(|known| self.choose(known, into)) {
             Ok(appended) => appended,
             // The thread is ending.
             Err(_) => self.choose(&Known::new(), into),
-        })
+        }
     }
 
     fn choose(&self, known: &Known, into: &mut Vec<u8>) -> Result<(), EncodeError> {
@@ -205,6 +223,7 @@ impl Encoding<'_> {
 
     /// Tries the bytes by position. Returns the named form if that must replace them.
     #[cold]
+    #[inline(never)]
     fn after_trial(&self, output: &Output<'_>) -> Result<Option<Vec<u8>>, EncodeError> {
         let Some(reader) = self.reader else { return Ok(None) };
         let mut named = Vec::new();
@@ -225,6 +244,7 @@ impl Encoding<'_> {
     }
 
     #[cold]
+    #[inline(never)]
     fn with_names(&self, into: &mut Vec<u8>) -> Result<(), EncodeError> {
         let escapes = self.reader.map_or(ESCAPES_UNTRIED, |it| it.escapes(self.bytes_max));
         let mut limits = Limits::default();

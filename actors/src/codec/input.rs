@@ -23,6 +23,7 @@ pub(super) struct Input<'de> {
 }
 
 impl<'de> Input<'de> {
+    #[inline]
     pub(super) fn new(bytes: &'de [u8], limits: Limits) -> Self {
         Self {
             bincode: DecoderImpl::new(Rest(bytes), bincode::config::standard(), ()),
@@ -36,6 +37,7 @@ impl<'de> Input<'de> {
         }
     }
 
+    #[inline]
     pub(super) fn limits(&self) -> &Limits {
         &self.limits
     }

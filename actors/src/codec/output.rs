@@ -14,7 +14,7 @@ use super::{EncodeError, Limits};
 /// neither an error nor a panic in a `Serialize` leaves half a message in it, which would corrupt
 /// all later ones.
 pub(super) struct Output<'o> {
-    into: &'o mut Vec<u8>,
+    pub(super) into: &'o mut Vec<u8>,
     len_before: usize,
     len_max: usize,
     limits: &'o Limits,
@@ -84,6 +84,7 @@ impl<'o> Output<'o> {
 
     /// Writes a token of the named form. As in JSON, `Some` is left out, unless it would become `None`.
     #[cold]
+    #[inline(never)]
     pub(super) fn token<T: Encode>(&mut self, tag: u8, value: T) -> Result<(), Fault<EncodeError>> {
         let somes = std::mem::take(&mut self.somes);
         if tag == tag::NULL {
@@ -94,6 +95,7 @@ impl<'o> Output<'o> {
 
     /// Replaces the byte before `start` with a length.
     #[cold]
+    #[inline(never)]
     pub(super) fn set_len(&mut self, start: usize, len: usize) -> Result<(), Fault<EncodeError>> {
         let mut bytes = [0; 9];
         let used = bincode::encode_into_slice(len as u64, &mut bytes, bincode::config::standard())
@@ -106,6 +108,7 @@ impl<'o> Output<'o> {
     }
 
     #[cold]
+    #[inline(never)]
     fn too_large(&self) -> Fault<EncodeError> {
         EncodeError::TooLarge { bytes_max: self.len_max - self.len_before }.into()
     }

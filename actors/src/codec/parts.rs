@@ -16,6 +16,8 @@ use super::token::tag;
 pub(super) struct Parts<'a, 'o> {
     encoder: Encoder<'a, 'o>,
     site: Site,
+    /// False for a struct of primitive fields, all of whose values are alike.
+    pub(super) is_site: bool,
     /// The size of the latest key. It tells apart the arguments of a method that have the same type.
     key_size: usize,
     /// The number of parts so far.
@@ -30,7 +32,7 @@ impl<'a, 'o> Parts<'a, 'o> {
     #[inline]
     pub(super) fn new(encoder: Encoder<'a, 'o>, announced: usize) -> Self {
         let site = encoder.output.sites.current;
-        Self { encoder, site, key_size: 0, len: 0, announced, start: 0 }
+        Self { encoder, site, is_site: true, key_size: 0, len: 0, announced, start: 0 }
     }
 
     /// Begins a sequence or map in the named form. Its length is set at its end.
@@ -40,25 +42,28 @@ impl<'a, 'o> Parts<'a, 'o> {
         Ok(Self { start: encoder.output.written(), ..Self::new(encoder, 0) })
     }
 
-    /// Returns the encoder for the next part.
+    /// Returns the encoder for the next part, whose type has this name.
     #[inline]
-    fn part(&mut self) -> Encoder<'_, 'o> {
+    fn part(&mut self, of: &'static str) -> Encoder<'_, 'o> {
         self.len += 1;
-        self.encoder.output.sites.current = self.site;
+        if !is_primitive(of) {
+            self.encoder.output.sites.current = self.site;
+        }
         self.encoder.again()
     }
 
     /// Returns the encoder for the next field of a tuple or struct, whose type has this name.
     #[inline]
     fn field(&mut self, of: &'static str) -> Encoder<'_, 'o> {
-        self.site = self.site.then_name(of);
-        self.part()
+        self.site = if is_primitive(of) { self.site.skip(1) } else { self.site.then_name(of) };
+        self.is_site |= !is_primitive(of);
+        self.part(of)
     }
 
     #[inline]
     fn name(&mut self, name: &str) -> Result<(), Fault<EncodeError>> {
         let output = &mut *self.encoder.output;
-        if output.has_names { output.token(tag::TEXT, name) } else { Ok(()) }
+        if self.encoder.level.has_names() { output.token(tag::TEXT, name) } else { Ok(()) }
     }
 
     /// Writes an element of a container whose length is in the encoding. The receiver counts it if
@@ -66,7 +71,7 @@ impl<'a, 'o> Parts<'a, 'o> {
     #[inline]
     fn announced<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), Fault<EncodeError>> {
         let before = self.encoder.output.written();
-        value.serialize(self.part())?;
+        value.serialize(self.part(type_name::<T>()))?;
         if self.encoder.output.written() == before {
             self.encoder.output.pay_for_empty()?;
         }
@@ -75,7 +80,7 @@ impl<'a, 'o> Parts<'a, 'o> {
 
     #[inline]
     fn end_announced(self) -> Result<(), Fault<EncodeError>> {
-        if self.len != self.announced && !self.encoder.output.has_names {
+        if self.len != self.announced && !self.encoder.level.has_names() {
             return Err(Fault::custom(
                 "the length of a sequence or map differs from the announced one",
             ));
@@ -86,9 +91,17 @@ impl<'a, 'o> Parts<'a, 'o> {
     #[inline]
     fn finish(self) -> Result<(), Fault<EncodeError>> {
         let output = self.encoder.output;
-        output.sites.reach(self.site);
-        if output.has_names { output.set_len(self.start, self.len) } else { Ok(()) }
+        if self.is_site {
+            output.sites.reach(self.site);
+        }
+        if self.encoder.level.has_names() { output.set_len(self.start, self.len) } else { Ok(()) }
     }
+}
+
+/// Returns whether a type is a number, `bool` or `char`, which have no sites. Other names have a path.
+#[inline]
+fn is_primitive(name: &str) -> bool {
+    name.len() <= 4
 }
 
 impl SerializeSeq for Parts<'_, '_> {
@@ -178,7 +191,7 @@ macro_rules! named_fields {
             /// Called for `skip_serializing_if`. By position, the receiver would read the next field
             /// in place of this one.
             fn skip_field(&mut self, name: &'static str) -> Result<(), Fault<EncodeError>> {
-                if self.encoder.output.has_names {
+                if self.encoder.level.has_names() {
                     return Ok(());
                 }
                 self.encoder.output.lacks_names = true;

@@ -7,19 +7,18 @@ use std::thread::LocalKey;
 
 use umbel_supervision::__private::contained;
 
+/// Maximum use of the stack by attempts at untagged variants: half of that of a tokio thread.
+const STACK_BYTES_MAX: usize = 1 << 20;
+
 thread_local! {
     static IS_TRIAL: Cell<bool> = const { Cell::new(false) };
     static HAS_NAMES: Cell<bool> = const { Cell::new(false) };
-    static MISMATCHES_LEFT: Cell<Option<usize>> = const { Cell::new(None) };
-}
-
-scoped_tls::scoped_thread_local!(static REGISTERED: Registered);
-
-/// The address and the correlation id of each reply in a message. The first needs no allocation.
-#[derive(Default)]
-struct Registered {
-    first: Cell<Option<(usize, u64)>>,
-    others: RefCell<Vec<(usize, u64)>>,
+    /// The number of errors that the decoder may still make, and the address of its stack.
+    static MISMATCHES_LEFT: Cell<Option<(usize, usize)>> = const { Cell::new(None) };
+    /// The number of replies in the message that is being encoded, if there is one.
+    static REPLY_COUNT: Cell<Option<usize>> = const { Cell::new(None) };
+    /// The address and the correlation id of each. Further entries are left from earlier messages.
+    static REPLIES: RefCell<Vec<(usize, u64)>> = const { RefCell::new(Vec::new()) };
 }
 
 /// The payload by which [`count_mismatch`] unwinds.
@@ -46,6 +45,11 @@ pub(crate) fn trial<R>(work: impl FnOnce() -> R) -> Option<R> {
     contained::run(work).ok()
 }
 
+/// Ends the running trial early, so that a message which the `Drop` of its copy sends is a real one.
+pub(super) fn end_trial() {
+    IS_TRIAL.set(false);
+}
+
 /// Returns whether this pass writes or reads the named form.
 #[inline]
 pub(crate) fn has_names() -> bool {
@@ -57,40 +61,51 @@ pub(super) fn with_names<R>(work: impl FnOnce() -> R) -> R {
     work()
 }
 
-/// Runs all passes that encode one message, including the messages that are nested in it.
-#[inline]
-pub(super) fn of_one_message<R>(work: impl FnOnce() -> R) -> R {
-    if REGISTERED.is_set() { work() } else { REGISTERED.set(&Registered::default(), work) }
+/// A guard around all passes that encode one message, including the messages that are nested in it.
+pub(super) struct OneMessage;
+
+impl OneMessage {
+    /// Returns `None` within another message.
+    #[inline]
+    pub(super) fn begin() -> Option<Self> {
+        REPLY_COUNT.get().is_none().then(|| {
+            REPLY_COUNT.set(Some(0));
+            Self
+        })
+    }
+}
+
+impl Drop for OneMessage {
+    #[inline]
+    fn drop(&mut self) {
+        REPLY_COUNT.set(None);
+    }
 }
 
 /// Notes that the link has registered the reply at this address.
 pub(crate) fn register(reply: usize, correlation: u64) {
-    if REGISTERED.is_set() {
-        REGISTERED.with(|it| match it.first.get() {
-            None => it.first.set(Some((reply, correlation))),
-            Some(_) => it.others.borrow_mut().push((reply, correlation)),
-        });
-    }
+    let Some(count) = REPLY_COUNT.get() else { return };
+    REPLY_COUNT.set(Some(count + 1));
+    REPLIES.with_borrow_mut(|replies| {
+        replies.truncate(count);
+        replies.push((reply, correlation));
+    });
 }
 
 /// Returns the correlation id that a reply has got while this message was written by position.
 pub(crate) fn registered(reply: usize) -> Option<u64> {
-    if !has_names() || !REGISTERED.is_set() {
-        return None;
-    }
-    REGISTERED.with(|it| {
-        let (first, others) = (it.first.get(), it.others.borrow());
-        first.iter().chain(&*others).find(|it| it.0 == reply).map(|it| it.1)
-    })
+    let count = REPLY_COUNT.get().filter(|_| has_names())?;
+    REPLIES.with_borrow(|replies| replies[..count].iter().find(|it| it.0 == reply).map(|it| it.1))
 }
 
 /// Runs a decoder, and returns `None` as soon as it has made more than `max` errors.
 ///
 /// serde tries each variant of an untagged enum on a buffer of its own. If the enum is recursive, a short
-/// input can take exponential time. The codec sees only the errors of those attempts, and cannot return
-/// from there, so it unwinds.
+/// input can take exponential time, or recurse without end. The codec sees only the errors of those
+/// attempts, and cannot return from there, so it unwinds.
 pub(super) fn within_mismatches<R>(max: usize, decode: impl FnOnce() -> R) -> Option<R> {
-    let _restore = Restore(&MISMATCHES_LEFT, MISMATCHES_LEFT.replace(Some(max)));
+    let _restore =
+        Restore(&MISMATCHES_LEFT, MISMATCHES_LEFT.replace(Some((max, (&raw const max).addr()))));
     match catch_unwind(AssertUnwindSafe(decode)) {
         Ok(decoded) => Some(decoded),
         Err(payload) if payload.is::<TooManyMismatches>() => None,
@@ -99,9 +114,10 @@ pub(super) fn within_mismatches<R>(max: usize, decode: impl FnOnce() -> R) -> Op
 }
 
 pub(super) fn count_mismatch() {
-    let Some(left) = MISMATCHES_LEFT.get() else { return };
-    MISMATCHES_LEFT.set(left.checked_sub(1));
-    if left == 0 && cfg!(panic = "unwind") {
+    let Some((left, stack)) = MISMATCHES_LEFT.get() else { return };
+    let is_over = left == 0 || stack.abs_diff((&raw const left).addr()) > STACK_BYTES_MAX;
+    MISMATCHES_LEFT.set((!is_over).then(|| (left - 1, stack)));
+    if is_over && cfg!(panic = "unwind") {
         resume_unwind(Box::new(TooManyMismatches));
     }
 }

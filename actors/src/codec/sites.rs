@@ -42,6 +42,12 @@ impl Site {
         Self((self.0 ^ step as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(26))
     }
 
+    /// Returns the place after some parts that have no sites. The compiler computes the product.
+    #[inline(always)]
+    pub(super) fn skip(self, parts: u32) -> Self {
+        Self(self.0.wrapping_add(u64::from(parts).wrapping_mul(0xd6e8_feb8_6659_fd93)))
+    }
+
     /// Returns the place of a part whose type has this name. serde allows no `TypeId`.
     #[inline]
     pub(super) fn then_name(self, name: &'static str) -> Self {
@@ -78,7 +84,7 @@ impl<'k> Sites<'k> {
     /// Enters a struct, or the variant of an enum.
     #[inline]
     pub(super) fn enter(&mut self, name: &'static str, variant: u32) {
-        self.current = self.root.then_name(name).then(variant as usize);
+        self.current = self.root.skip(variant).then_name(name);
     }
 
     /// Notes that the value has reached a site, and goes on from there.
@@ -93,6 +99,7 @@ impl<'k> Sites<'k> {
     }
 
     #[cold]
+    #[inline(never)]
     fn search(&mut self, known: &Known, site: Site) {
         if known.slot(site).get() != site
             && self.new.len() < SITES_MAX

@@ -351,3 +351,14 @@ fn a_type_that_panics_at_an_escape_is_still_read_with_names() {
     }
     assert_eq!(received(&sent(&Job(5, json!(1)))), Ok(Job(5, json!(1))));
 }
+
+#[test]
+fn an_untagged_variant_that_contains_only_its_enum_does_not_overflow_the_stack() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(untagged)]
+    enum Term {
+        Number(u64),
+        Brackets(Box<Term>),
+    }
+    assert!(matches!(received::<Term>(&named(&[0])), Err(DecodeError::Malformed(_))));
+}

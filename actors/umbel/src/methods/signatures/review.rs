@@ -154,7 +154,7 @@ impl Changes {
             }
             (Change::Renamed, _) => {
                 "fields and variants are read by position, so restore their order; \
-                 if one was only renamed, keep the old name by `#[serde(alias = \"..\")]`"
+                 if one was only renamed, keep the old name by `#[serde(rename = \"..\")]`"
             }
             (Change::Encoding, _) => {
                 "the versions can misread each other: keep the old type, \
