@@ -120,6 +120,11 @@ pub(crate) trait Runner: Send + Sync {
     /// Returns the type of the actor's messages.
     fn messages(&self) -> TypeId;
 
+    /// Returns the reader of the actor's arguments, if it has any.
+    fn arguments(&self) -> Option<umbel_actors::codec::Reader> {
+        None
+    }
+
     /// Returns the routes to entities of this type by their encoded keys, if this runs entities.
     fn family(&self, _: &Arc<Shared>, _: &Name, _since: u64) -> Option<AnyFamily> {
         None

@@ -8,11 +8,10 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, timeout};
-use umbel_actors::{Address, RemoteMessage, codec};
+use umbel_actors::{Address, RemoteMessage};
 use umbel_cluster::Node;
 use umbel_grants::{
-    self as grants, ARGUMENT_BYTES_MAX, Command, GATHERING, Grants, Key, Name, Purpose, Refusal,
-    SessionId, Signature,
+    self as grants, Command, GATHERING, Grants, Key, Name, Purpose, Refusal, SessionId, Signature,
 };
 
 use crate::clean_up::on_drop;
@@ -24,7 +23,7 @@ use crate::holding::routes::Target;
 use crate::holding::shared::{Runners, Shared};
 use crate::holding::{Holder, Runner};
 use crate::log::quorum::format::encode;
-use crate::placed::{ActorRunner, Kind, Ownable, Placed};
+use crate::placed::{ActorRunner, Kind, Ownable, Placed, arguments};
 use crate::signature;
 use crate::table::packet::{Answer, Request};
 
@@ -124,8 +123,14 @@ impl Ownership {
         placed: Placed,
     ) -> Result<Address<M>, OwnershipError> {
         let (name, kind, policy) = (checked(&placed.name)?, checked(kind.name)?, placed.policy()?);
-        let mut encoded = Vec::new();
-        codec::encode(&arguments, &mut encoded, ARGUMENT_BYTES_MAX)
+        let (runner, format) = {
+            let state = self.shared.state.lock();
+            (
+                state.runners.offered.get(&grants::Kind::Actor(kind.clone())).cloned(),
+                state.table.format(),
+            )
+        };
+        let encoded = arguments::encode(&arguments, runner.and_then(|it| it.arguments()), format)
             .map_err(|why| OwnershipError::invalid("arguments", why))?;
         let spawn = Command::Spawn { name: name.clone(), kind, arguments: encoded, policy };
         let index = self.create(&name, spawn).await?;

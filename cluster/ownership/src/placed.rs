@@ -1,5 +1,6 @@
 //! The description of actors that the cluster places on a node.
 
+pub(crate) mod arguments;
 mod runner;
 
 use std::fmt;

@@ -7,9 +7,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 use umbel::methods::Error;
+use umbel::ownership::{EntityContext, EntityOptions, Kind, Placed};
 use umbel::{ActorResult, Address, Context, Message, Reply};
 
-use crate::nodes::{SECOND, nodes};
+use crate::nodes::{SECOND, nodes, owners};
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, Message)]
 #[message(remote)]
@@ -147,4 +148,71 @@ async fn errors_and_large_or_flattened_arguments_cross_with_names() {
         assert!(guard.check(large.clone()).await == Ok(large));
     }
     assert_eq!(guard.sum(1, Rest { numbers: [(0, 2)].into() }).await, Ok(3));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spawned_actor_gets_arguments_with_names_also_from_a_node_that_does_not_offer_it() {
+    const GUARD: Kind<Event, GuardMessage> = Kind::new("guard");
+    let [a, b] = owners(&nodes().await).await;
+    b.offer(&GUARD, Guard).await.unwrap();
+    for (name, spawner) in [("a", &a), ("b", &b)] {
+        let guard =
+            GuardRef::of(spawner.spawn(&GUARD, event(name), Placed::named(name)).await.unwrap());
+        assert_eq!(guard.check(Value::Null).await, Err(Error::Failed(event(name))));
+    }
+}
+
+/// Neither RON nor the order of fields can carry this state.
+#[derive(Default, Serialize, Deserialize)]
+struct Diary {
+    #[serde(rename = "@events")]
+    events: Vec<Event>,
+}
+
+#[umbel::actor(entity(key = String))]
+impl Diary {
+    pub async fn note(&mut self, event: Event) -> Vec<Event> {
+        sleep(SECOND).await;
+        self.events.push(event);
+        self.events.clone()
+    }
+
+    pub fn plan(&self, context: &mut EntityContext<'_, Self>) {
+        context.send_after("once", 50 * SECOND, context.me().note(event("once")).message());
+        context
+            .send_interval("tick", 60 * SECOND, context.me().note(event("tick")).message())
+            .unwrap();
+    }
+
+    pub async fn pass_on(&self, to: DiaryRef, event: Event) {
+        to.note(event).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_state_the_queue_and_the_timers_of_an_entity_move_with_names() {
+    let nodes = nodes().await;
+    let [stays, leaves, calls] = owners(&nodes).await;
+    let options = || EntityOptions::<Diary>::new().shards(1).move_states();
+    leaves.entities_with("diaries", options()).await.unwrap();
+    stays.entities_with("diaries", options()).await.unwrap();
+    // This caller has only the bytes of each key.
+    let diaries = calls.find_any_entities::<_, String>("diaries").await.unwrap().unwrap();
+    let [idle, busy] = ["idle", "busy"].map(|key| DiaryRef::entity(&diaries, key));
+    busy.pass_on(idle.clone(), event("first")).await.unwrap();
+    idle.note(event("second")).await.unwrap();
+    idle.plan().await.unwrap();
+    busy.plan().await.unwrap();
+    busy.note(event("first")).tell().await.unwrap();
+    let leave = async {
+        sleep(SECOND / 10).await;
+        nodes[1].leave(30 * SECOND).await
+    };
+    let (queued, report) = tokio::join!(busy.note(event("second")), leave);
+    assert_eq!((queued.unwrap().len(), report.is_clean()), (2, true));
+    sleep(70 * SECOND).await;
+    for diary in [idle, busy] {
+        let events = diary.note(event("last")).await.unwrap();
+        assert_eq!(events, ["first", "second", "once", "tick", "last"].map(event));
+    }
 }

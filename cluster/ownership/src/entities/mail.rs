@@ -1,14 +1,13 @@
 //! The messages of the actor that runs entities.
 
-use std::fmt;
-use std::marker::PhantomData;
-
-use serde::de::{DeserializeOwned, Error as _, SeqAccess, Visitor};
+use serde::de::{DeserializeOwned, Error as _};
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use umbel_actors::__private::derive::{self, Codec, CrossesNodes};
 use umbel_actors::__private::owned::{Addressee, Caller};
+use umbel_actors::codec::{self, DecodeError, EncodeError, Limits};
 use umbel_actors::ractor::message::{BoxedDowncastErr, BoxedMessage};
+use umbel_actors::wire::Encode;
 use umbel_actors::{Message, RemoteMessage, Reply, TellError, ractor};
 
 use super::gates::Room;
@@ -75,8 +74,8 @@ impl<K: Key, M: RemoteMessage> Mail<K, M> {
 impl<K: Key, M: RemoteMessage> Message for Mail<K, M> {
     const NAME: &'static str = M::NAME;
     const FINGERPRINT: u32 = !M::FINGERPRINT;
-    const CODEC: Option<Codec<Self>> = derive::codec();
     const IS_PRIVATE: bool = true;
+    const CODEC: Option<Codec<Self>> = Some(Codec::of(Self::encode, Self::decode));
     const METHOD_NAMES: &'static [&'static str] = M::METHOD_NAMES;
 
     #[inline]
@@ -123,54 +122,53 @@ impl<K: Key, M: RemoteMessage> ractor::Message for Mail<K, M> {
     }
 }
 
-impl<K: Key, M: RemoteMessage> Serialize for Mail<K, M> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match self {
+impl<K: Key, M: RemoteMessage> Mail<K, M> {
+    /// Appends the shard, the epoch, the key, and the message or notice. Only the last can have names,
+    /// because some senders have only the bytes of the key.
+    fn encode(&self, into: &mut Vec<u8>, bytes_max: usize) -> Result<(), EncodeError> {
+        let (front, rest): (_, Encode<'_>) = match self {
             Self::Message { shard, epoch, key, message, .. } => {
-                (shard, epoch, key, message).serialize(serializer)
+                ((*shard, epoch, key), &mut |into, max| codec::encode_message(message, into, max))
             }
             Self::Notice { shard, epoch, key, notice, .. } => {
-                (shard | NOTICE, epoch, key, notice).serialize(serializer)
+                ((shard | NOTICE, epoch, key), &mut |into, max| {
+                    codec::encode_message(&**notice, into, max)
+                })
             }
-            Self::Call(_) => Err(S::Error::custom("an instruction never leaves its node")),
+            Self::Call(_) => {
+                return Err(EncodeError::Unencodable(
+                    "an instruction never leaves its node".into(),
+                ));
+            }
+        };
+        codec::encode_front(&front, rest, into, bytes_max)
+    }
+
+    fn decode(bytes: &[u8], limits: Limits) -> Result<Self, DecodeError> {
+        let ((shard, epoch, key), rest) = codec::decode_front::<(u16, u64, K)>(bytes, limits)?;
+        if shard & NOTICE == 0 {
+            let message = codec::decode_message(rest, limits)?;
+            return Ok(Self::Message { shard, epoch, key, message, caller: None });
         }
+        let mut notice = codec::decode_message(rest, limits)?;
+        if let Notice::Arrived(snapshot, _) = &mut notice {
+            snapshot.decode_timers(message::decode::<M>);
+        }
+        Ok(Self::notice(shard & !NOTICE, epoch, key, notice))
+    }
+}
+
+/// A `RemoteMessage` must have serde's traits. Links use only its codec.
+impl<K: Key, M: RemoteMessage> Serialize for Mail<K, M> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut bytes = Vec::new();
+        self.encode(&mut bytes, usize::MAX).map_err(S::Error::custom)?;
+        bytes.serialize(serializer)
     }
 }
 
 impl<'de, K: Key, M: RemoteMessage> Deserialize<'de> for Mail<K, M> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_tuple(4, Parts(PhantomData))
+        Self::decode(&Vec::deserialize(deserializer)?, Limits::default()).map_err(D::Error::custom)
     }
-}
-
-/// The reader of the four parts of a mail.
-struct Parts<K, M>(PhantomData<(K, M)>);
-
-impl<'de, K: Key, M: RemoteMessage> Visitor<'de> for Parts<K, M> {
-    type Value = Mail<K, M>;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a shard, an epoch, a key and a message")
-    }
-
-    #[inline]
-    fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Mail<K, M>, A::Error> {
-        let shard: u16 = next(&mut parts)?;
-        let epoch = next(&mut parts)?;
-        let key = next(&mut parts)?;
-        Ok(if shard & NOTICE == 0 {
-            Mail::Message { shard, epoch, key, message: next(&mut parts)?, caller: None }
-        } else {
-            let mut notice = next(&mut parts)?;
-            if let Notice::Arrived(snapshot, _) = &mut notice {
-                snapshot.decode_timers(message::decode::<M>);
-            }
-            Mail::notice(shard & !NOTICE, epoch, key, notice)
-        })
-    }
-}
-
-#[inline]
-fn next<'de, T: Deserialize<'de>, A: SeqAccess<'de>>(parts: &mut A) -> Result<T, A::Error> {
-    parts.next_element()?.ok_or_else(|| A::Error::custom("a part of the message is missing"))
 }

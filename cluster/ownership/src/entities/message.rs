@@ -54,7 +54,7 @@ impl<M: RemoteMessage> AnyMessage for M {
     }
 
     fn encode(&self) -> Result<Vec<u8>, String> {
-        encoding::encode(self)
+        encoding::encode_value(self)
     }
 }
 

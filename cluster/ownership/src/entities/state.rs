@@ -83,7 +83,7 @@ fn write<T: Serialize + DeserializeOwned>(state: &T) -> Result<String, String> {
 
 /// Returns the form by order without its RON, and the copy that a receiver would read.
 fn write_by_order<T: Serialize + DeserializeOwned>(state: &T) -> Option<(String, T)> {
-    let bytes = encoding::encode(state).ok().filter(|it| 2 * it.len() < VALUE_BYTES_MAX)?;
+    let bytes = encoding::encode_value(state).ok().filter(|it| 2 * it.len() < VALUE_BYTES_MAX)?;
     let copy = encoding::decode(&bytes).ok()?;
     Some((format!("{BY_ORDER}{} {} ", digest::of_layout(&copy)?, hex::encode(bytes)), copy))
 }

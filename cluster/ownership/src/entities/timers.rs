@@ -84,11 +84,11 @@ impl Timer {
     pub(super) fn every(
         name: String,
         period: Duration,
-        message: &impl Serialize,
+        message: &impl umbel_actors::RemoteMessage,
     ) -> Result<Self, EncodeError> {
         let period = period.max(Duration::from_millis(1));
         let mut encoded = Vec::new();
-        codec::encode(message, &mut encoded, TICK_BYTES_MAX)?;
+        codec::encode_message(message, &mut encoded, TICK_BYTES_MAX)?;
         let payload = Payload::Every { period, encoded, tick: Weak::new() };
         Ok(Self { name, due: after(period), payload })
     }

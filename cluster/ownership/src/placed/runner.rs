@@ -8,12 +8,12 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 use umbel_actors::__private::owned::{Grant, Stamp};
 use umbel_actors::__private::rendezvous;
-use umbel_actors::codec::{self, DecodeError, Limits};
+use umbel_actors::codec::{DecodeError, Reader};
 use umbel_actors::supervision::__private::contained;
 use umbel_actors::{Address, ChildSpec, RemoteMessage, Restart, System};
 use umbel_grants::{self as grants, Purpose};
 
-use super::Ownable;
+use super::{Ownable, arguments};
 use crate::clean_up::on_drop;
 use crate::holding::{Cargo, Fate, Holding, Outcome, Runner};
 use crate::probe::Safeguard;
@@ -26,6 +26,7 @@ type Declare<M> =
 /// The runner of one kind of actors.
 pub(crate) struct ActorRunner<M: RemoteMessage> {
     declare: Box<Declare<M>>,
+    arguments: Reader,
     /// The outcome of the first start, for the caller of a claim.
     pub(crate) first_start: OnceLock<Result<(), String>>,
 }
@@ -36,12 +37,15 @@ impl<M: RemoteMessage> ActorRunner<M> {
     ) -> Arc<Self> {
         let make = Arc::new(make);
         let declare = move |system: &System, name, arguments: Vec<u8>| {
-            let (make, decode) =
-                (make.clone(), move || codec::decode(&arguments, Limits::default()));
+            let (make, decode) = (make.clone(), move || arguments::decode(&arguments));
             decode()?;
             Ok(O::declare(system, name, move || make(decode().expect("they were decoded before"))))
         };
-        Arc::new(Self { declare: Box::new(declare), first_start: OnceLock::new() })
+        Arc::new(Self {
+            declare: Box::new(declare),
+            arguments: Reader::of::<A>(),
+            first_start: OnceLock::new(),
+        })
     }
 
     async fn hold(&self, holding: &Holding) -> Outcome {
@@ -94,6 +98,10 @@ impl<M: RemoteMessage> ActorRunner<M> {
 impl<M: RemoteMessage> Runner for ActorRunner<M> {
     fn run<'a>(&'a self, holding: &'a Holding, _: Cargo) -> BoxFuture<'a, Outcome> {
         Box::pin(self.hold(holding))
+    }
+
+    fn arguments(&self) -> Option<Reader> {
+        Some(self.arguments)
     }
 
     fn messages(&self) -> TypeId {

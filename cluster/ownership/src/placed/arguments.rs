@@ -1,0 +1,79 @@
+//! The encoding of a spawned actor's arguments, which the table stores.
+//!
+//! Only a node that offers the kind has the `Deserialize` that shows whether the arguments need names. Any
+//! other node stores *both forms*: that by position, that with names, the length of the first, and a mark.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use umbel_actors::codec::{self, DecodeError, EncodeError, Limits, Reader};
+use umbel_grants::ARGUMENT_BYTES_MAX;
+
+/// The end of both forms, with their version.
+const BOTH: &[u8] = b"\xffB1";
+
+/// The first format of the table in which all nodes read both forms.
+const BOTH_SINCE: u8 = 2;
+
+/// Encodes arguments for a table of this format.
+pub(crate) fn encode(
+    arguments: &impl Serialize,
+    reader: Option<Reader>,
+    format: u8,
+) -> Result<Vec<u8>, EncodeError> {
+    let mut bytes = Vec::new();
+    codec::encode_for(reader, arguments, &mut bytes, ARGUMENT_BYTES_MAX)?;
+    let end = [&(bytes.len() as u16).to_le_bytes(), BOTH].concat();
+    let room = ARGUMENT_BYTES_MAX.saturating_sub(bytes.len() + end.len());
+    if reader.is_none()
+        && format >= BOTH_SINCE
+        && codec::encode_with_names(arguments, &mut bytes, room).is_ok()
+    {
+        bytes.extend(end);
+    }
+    Ok(bytes)
+}
+
+pub(super) fn decode<A: DeserializeOwned>(bytes: &[u8]) -> Result<A, DecodeError> {
+    let decode = |bytes| codec::decode_message(bytes, Limits::default());
+    // Arguments in one form can end like both by chance, so that reading comes first.
+    decode(bytes).or_else(|why| {
+        let (plain, named) = split(bytes).ok_or(why)?;
+        decode(plain).or_else(|_| decode(named))
+    })
+}
+
+fn split(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (forms, len) = bytes.strip_suffix(BOTH)?.split_last_chunk()?;
+    forms.split_at_checked(u16::from_le_bytes(*len).into())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde::Deserialize;
+
+    use super::*;
+
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(untagged)]
+    enum Id {
+        Number(u32),
+    }
+
+    #[test]
+    fn the_stored_forms_of_arguments_never_change() {
+        let both = [&[7][..], &[255; 128], b"N1\x03\x07\x01\x00\xffB1"].concat();
+        assert_eq!(encode(&Id::Number(7), None, 2).unwrap(), both);
+        assert_eq!((decode(&both), decode(&both)), (Ok(7_u32), Ok(Id::Number(7))));
+        assert_eq!(encode(&Id::Number(7), Some(Reader::of::<Id>()), 1).unwrap(), b"\xffN1\x03\x07");
+    }
+
+    #[test]
+    fn plain_arguments_keep_their_bytes_for_older_nodes_and_their_limit() {
+        assert_eq!(encode(&7_u32, None, 1).unwrap(), [7]);
+        assert_eq!(encode(&7_u32, Some(Reader::of::<u32>()), 2).unwrap(), [7]);
+        let longest = "x".repeat(ARGUMENT_BYTES_MAX - 3);
+        assert_eq!(decode(&encode(&longest, None, 2).unwrap()), Ok(longest));
+        let alike = b"\x00\x01\x00\xffB1".to_vec();
+        assert_eq!(decode(&encode(&alike, None, 1).unwrap()), Ok(alike));
+    }
+}
