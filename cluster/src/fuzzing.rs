@@ -168,7 +168,7 @@ pub fn lane(bytes: &[u8]) {
 
 /// Decodes an actor's message with nested, repeated and empty parts.
 pub fn codec(bytes: &[u8]) {
-    let _ = codec::decode::<Note>(bytes, Limits::default());
+    let _ = codec::decode_message::<Note>(bytes, Limits::default());
 }
 
 /// Parses a certificate as received by TLS, and as the content of a file.
@@ -234,7 +234,7 @@ impl LaneHost for FuzzHost {
     }
 
     fn publication(&self, publication: &Publication<'_>, _: Charge) {
-        let _ = codec::decode::<Note>(publication.payload, publication.limits);
+        let _ = codec::decode_message::<Note>(publication.payload, publication.limits);
     }
 
     fn dead_letter(&self, _: DeadLetter) {}
@@ -315,7 +315,7 @@ struct FuzzAsk;
 
 impl Pending for FuzzAsk {
     fn answer(&self, bytes: &[u8], limits: Limits) {
-        let _ = codec::decode::<Note>(bytes, limits);
+        let _ = codec::decode_message::<Note>(bytes, limits);
     }
 
     fn fail(&self, _: Unanswered) {}
