@@ -118,7 +118,8 @@ impl Client {
     }
 
     fn omits(&self, safeguard: Safeguard) -> bool {
-        self.shared.probe.as_ref().is_some_and(|probe| probe.omits(safeguard))
+        cfg!(feature = "mutants")
+            && self.shared.probe.as_ref().is_some_and(|probe| probe.omits(safeguard))
     }
 }
 

@@ -243,7 +243,8 @@ impl Engine {
     }
 
     fn omits(&self, safeguard: Safeguard) -> bool {
-        self.profile.probe.as_ref().is_some_and(|probe| probe.omits(safeguard))
+        cfg!(feature = "mutants")
+            && self.profile.probe.as_ref().is_some_and(|probe| probe.omits(safeguard))
     }
 }
 

@@ -11,7 +11,8 @@ pub trait Probe: Send + Sync {
     /// Takes note of a step.
     fn observe(&self, kind: &'static str, step: Step<'_>);
 
-    /// Returns whether a safeguard is left out, to show that the invariants notice it.
+    /// Returns whether a safeguard is left out, to show that the invariants notice it. Only a build with
+    /// the feature `mutants` asks.
     fn omits(&self, safeguard: Safeguard) -> bool;
 }
 

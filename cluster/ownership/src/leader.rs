@@ -87,7 +87,7 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
         biased;
         () = keep_voters => {}
         () = leader.announce() => {}
-        () = leader.place(shared.probe.as_deref()) => {}
+        () = leader.place(shared.probe.as_deref().filter(|_| cfg!(feature = "mutants"))) => {}
         () = leader.serve(called) => {}
         () = format::raise_when_settled(shared) => {}
     }

@@ -6,7 +6,8 @@ use umbel_grants::{Command, Grants};
 
 use crate::log::quorum::Progress;
 
-/// A test's observer of one node. It can also plant bugs, which the invariants must then catch.
+/// A test's observer of one node. With the feature `mutants` it can also plant bugs, which the
+/// invariants must then catch.
 pub trait Probe: fmt::Debug + Send + Sync + 'static {
     /// Receives the node's copy of the table after a command. `None` stands for an unreadable one.
     fn applied(&self, table: &Grants, command: Option<Command>);

@@ -105,7 +105,7 @@ impl Shared {
 
     /// Returns whether a simulation has planted the lack of a safeguard.
     pub(crate) fn omits(&self, safeguard: Safeguard) -> bool {
-        self.probe.as_ref().is_some_and(|probe| probe.omits(safeguard))
+        cfg!(feature = "mutants") && self.probe.as_ref().is_some_and(|probe| probe.omits(safeguard))
     }
 
     /// Shows the state of this node's voter to the probe, if there are both.
