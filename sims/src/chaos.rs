@@ -9,18 +9,18 @@
 
 mod bounds;
 mod carrier;
-mod crew;
-mod doors;
+mod events;
 mod faults;
 mod machine;
 mod node;
-mod ordeal;
 mod owned;
-mod peace;
+mod processes;
 mod proxies;
+mod recovery;
+mod run;
 mod screen;
 mod tally;
-mod told;
+mod transport;
 mod way;
 
 use std::fmt::Write as _;
@@ -34,9 +34,9 @@ use tokio::runtime::Builder;
 use umbel_actors::{Clock, Signal, Signals, WallClock};
 
 use self::bounds::SETTLES_WITHIN_SECONDS;
-use self::crew::CrewError;
 pub use self::node::{NODE_COMMAND, NodeArgs};
-use self::ordeal::{Ordeal, Plan};
+use self::processes::ProcessError;
+use self::run::{Plan, Run};
 use self::screen::Screen;
 use self::tally::Tally;
 use crate::scenarios::ownership::VOTERS;
@@ -114,7 +114,7 @@ pub struct ChaosArgs {
 #[derive(Debug, Error)]
 enum ChaosError {
     #[error(transparent)]
-    Crew(#[from] CrewError),
+    Processes(#[from] ProcessError),
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("ended by {0}")]
@@ -166,7 +166,7 @@ impl ChaosArgs {
         let plan = self.plan();
         let screen = Screen { is_silent: self.json };
         screen.say(Duration::ZERO, &format!("{} nodes, seed {}", plan.nodes, plan.seed))?;
-        let mut ordeal = Ordeal::new(plan, screen).await?;
+        let mut run = Run::new(plan, screen).await?;
         let panic = async {
             match self.panic_after {
                 Some(millis) => tokio::time::sleep(Duration::from_millis(millis)).await,
@@ -177,12 +177,12 @@ impl ChaosArgs {
             biased;
             signal = signals.next() => Err(ChaosError::Signal(signal)),
             () = panic => panic!("as was asked for"),
-            done = ordeal.run() => done.map_err(ChaosError::from),
+            done = run.run() => done.map_err(ChaosError::from),
         };
-        ordeal.dismiss().await;
+        run.dismiss().await;
         done?;
-        let last = ordeal.last_lines();
-        let tally = ordeal.finish();
+        let last = run.last_lines();
+        let tally = run.finish();
         if !tally.ok {
             write!(io::stderr(), "{}", failure(&tally, &last))?;
         }

@@ -16,8 +16,8 @@ pub(super) const DROWSY_AFTER: Duration = Duration::from_secs(1);
 /// cores do not.
 pub(super) const SLACK: Duration = Duration::from_secs(5);
 
-/// The shortest and the longest time between two periods of peace.
-pub(super) const PEACE_AFTER: (Duration, Duration) =
+/// The shortest and the longest time between two periods of recovery.
+pub(super) const RECOVERY_AFTER: (Duration, Duration) =
     (Duration::from_secs(20), Duration::from_secs(30));
 
 /// The shortest and the longest time between two faults.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::bounds::{FAULT_AFTER, PEACE_AFTER};
+use super::bounds::{FAULT_AFTER, RECOVERY_AFTER};
 use crate::chance::Chance;
 use crate::fault::Fault;
 
@@ -23,9 +23,9 @@ impl Faults {
         self.chance.between(FAULT_AFTER.0, FAULT_AFTER.1)
     }
 
-    /// Returns the time until the next peace.
+    /// Returns the time until the next recovery.
     pub(super) fn time(&mut self) -> Duration {
-        self.chance.between(PEACE_AFTER.0, PEACE_AFTER.1)
+        self.chance.between(RECOVERY_AFTER.0, RECOVERY_AFTER.1)
     }
 
     /// Returns the next fault.

@@ -9,8 +9,8 @@ use rustix::process::Signal;
 use umbel_protocol::NodeId;
 
 use super::bounds::{DROWSY_AFTER, LAST_LINES, TICK};
-use super::crew::Process;
-use super::told::Order;
+use super::events::Order;
+use super::processes::Process;
 use crate::standing::Standing;
 
 /// A machine of a run: its process, if one is running, and its last known state. Times are counted

@@ -22,9 +22,9 @@ use umbel_cluster::{CertsError, Credentials, Node};
 use umbel_protocol::NodeName;
 
 use super::bounds::{GOODBYE, TASKS_GONE_WITHIN, TELLS_EVERY, TICK};
-use super::doors::Doors;
+use super::events::{NodeEvent, Order, line};
 use super::owned::Owned;
-use super::told::{Order, Told, line};
+use super::transport::ProxiedTransport;
 use crate::record::Record;
 use crate::scenarios::actors::{self, Calm, CastError, Recorder, Staging};
 use crate::scenarios::all_answer;
@@ -65,7 +65,7 @@ pub(super) struct NodePlan {
     /// The address at which other nodes reach it.
     pub(super) advertise: String,
     /// The proxies from this node, by the address that the other node advertises.
-    pub(super) doors: BTreeMap<String, String>,
+    pub(super) routes: BTreeMap<String, String>,
     /// The addresses through which it joins.
     pub(super) join: Vec<String>,
     /// True if its talker starts in a quiet period.
@@ -155,27 +155,27 @@ impl Teller {
 
     /// Writes a report, and returns when it is written. The run reads all the time. What it does
     /// not receive cannot be judged.
-    fn tell(&self, told: &Told) {
-        self.0.lock().write(told);
+    fn tell(&self, event: &NodeEvent) {
+        self.0.lock().write(event);
     }
 
     /// Reports what `look` returns, unless another report was written since the start of `look`. A
     /// state must not be older than the record before it. Returns `false` if nothing was written.
-    fn tell_at_once(&self, look: impl FnOnce() -> Told) -> bool {
+    fn tell_at_once(&self, look: impl FnOnce() -> NodeEvent) -> bool {
         let before = self.0.lock().lines;
-        let told = look();
+        let event = look();
         let mut output = self.0.lock();
         let at_once = output.lines == before;
         if at_once {
-            output.write(&told);
+            output.write(&event);
         }
         at_once
     }
 }
 
 impl Output {
-    fn write(&mut self, told: &Told) {
-        if self.file.write_all(&line(told)).is_err() {
+    fn write(&mut self, event: &NodeEvent) {
+        if self.file.write_all(&line(event)).is_err() {
             // The run has closed the pipe.
             std::process::exit(1);
         }
@@ -197,11 +197,11 @@ async fn be(plan: NodePlan) -> Result<(), NodeError> {
     std::fs::remove_dir_all(&plan.credentials)?;
 
     let telling = teller.clone();
-    let recorder = Recorder::new(move |record| telling.tell(&Told::Record(record)));
+    let recorder = Recorder::new(move |record| telling.tell(&NodeEvent::Record(record)));
     let telling = teller.clone();
-    let listens = move |address| telling.tell(&Told::Listens(address));
+    let listens = move |address| telling.tell(&NodeEvent::Listens(address));
     let builder = Node::builder()
-        .transport(Doors::new(&credentials, plan.doors, listens))
+        .transport(ProxiedTransport::new(&credentials, plan.routes, listens))
         .system(System::builder(me.as_str()).seed(plan.seed).start())
         .listen("127.0.0.1:0")
         .advertise(plan.advertise)
@@ -235,7 +235,7 @@ async fn be(plan: NodePlan) -> Result<(), NodeError> {
                     if let (None, Some(owned)) = (&trouble, owned) {
                         trouble = owned.trouble().await;
                     }
-                    teller.tell(&Told::Asked { number, trouble });
+                    teller.tell(&NodeEvent::Asked { number, trouble });
                 });
             }
             Some(Order::Calm(on)) => calm.set(on),
@@ -269,7 +269,7 @@ async fn stand(node: Node, machine: usize, teller: Teller) {
     loop {
         tick.tick().await;
         for _ in 0..LOOKS_MAX {
-            let look = || Told::Standing(Box::new(Standing::of(&node, machine)));
+            let look = || NodeEvent::Standing(Box::new(Standing::of(&node, machine)));
             if teller.tell_at_once(look) {
                 break;
             }

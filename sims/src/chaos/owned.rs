@@ -16,7 +16,7 @@ use umbel_actors::storage::DirStorage;
 use umbel_cluster::Node;
 use umbel_grants::Command as Decision;
 
-use super::told::line;
+use super::events::line;
 use crate::scenarios::ownership::{Application, Event, History, Process, Stage};
 
 /// The name of the pipe in the directory of a run.

@@ -22,7 +22,7 @@ use crate::fault::Fault;
 pub(super) struct Proxies {
     nodes: usize,
     ways: BTreeMap<(usize, usize), watch::Sender<Way>>,
-    doors: BTreeMap<(usize, usize), String>,
+    routes: BTreeMap<(usize, usize), String>,
     listening: Vec<watch::Sender<Option<SocketAddr>>>,
     connections: Arc<AtomicU64>,
     serving: JoinSet<()>,
@@ -48,11 +48,11 @@ impl Proxies {
         for way in pairs(nodes) {
             ways.insert(way, watch::channel(Way::default()).0);
         }
-        let (mut doors, mut serving) = (BTreeMap::new(), JoinSet::new());
+        let (mut routes, mut serving) = (BTreeMap::new(), JoinSet::new());
         let connections = Arc::new(AtomicU64::new(0));
         for (from, to) in pairs(nodes) {
             let listener = TcpListener::bind("127.0.0.1:0").await?;
-            doors.insert((from, to), listener.local_addr()?.to_string());
+            routes.insert((from, to), listener.local_addr()?.to_string());
             let proxy = Proxy {
                 listener,
                 there: ways[&(from, to)].subscribe(),
@@ -62,20 +62,20 @@ impl Proxies {
             };
             serving.spawn(proxy.serve());
         }
-        Ok(Self { nodes, ways, doors, listening, connections, serving })
+        Ok(Self { nodes, ways, routes, listening, connections, serving })
     }
 
     /// Returns the address that a node advertises: that of one of its proxies. Each other node
     /// replaces it by its own.
     pub(super) fn advertised(&self, node: usize) -> &str {
-        &self.doors[&((node + 1) % self.nodes, node)]
+        &self.routes[&((node + 1) % self.nodes, node)]
     }
 
     /// Returns the proxies from `node`, by the address that the other node advertises.
-    pub(super) fn doors(&self, node: usize) -> BTreeMap<String, String> {
+    pub(super) fn routes(&self, node: usize) -> BTreeMap<String, String> {
         let others = (0..self.nodes).filter(|other| *other != node);
         others
-            .map(|other| (self.advertised(other).to_owned(), self.doors[&(node, other)].clone()))
+            .map(|other| (self.advertised(other).to_owned(), self.routes[&(node, other)].clone()))
             .collect()
     }
 

@@ -26,7 +26,7 @@ pub(super) struct Tally {
     pub(super) connections: u64,
     /// Number of faults, by kind.
     pub(super) faults: BTreeMap<&'static str, u64>,
-    /// For each period of peace, the time until everything was healthy.
+    /// For each period of recovery, the time until everything was healthy.
     pub(super) recoveries_seconds: Vec<f64>,
     pub(super) records: u64,
     /// Number of nodes that were declared down and continued as other incarnations.

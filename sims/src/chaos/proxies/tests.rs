@@ -31,7 +31,7 @@ impl Pair {
     }
 
     async fn dial(&self) -> TcpStream {
-        TcpStream::connect(&self.proxies.doors[&(0, 1)]).await.unwrap()
+        TcpStream::connect(&self.proxies.routes[&(0, 1)]).await.unwrap()
     }
 
     /// Returns both ends of a new connection.

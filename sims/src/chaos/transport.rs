@@ -15,25 +15,25 @@ use umbel_protocol::Identity;
 /// TCP with mutual TLS, with one difference: instead of a node's address, it dials the proxy from
 /// *this* node to that one. A node has only one address for all others, so without this a proxy
 /// could not tell which node dials.
-pub(super) struct Doors {
+pub(super) struct ProxiedTransport {
     tcp: TcpTransport,
     /// The proxies from this node, by the address that the other node advertises.
-    doors: BTreeMap<String, String>,
+    routes: BTreeMap<String, String>,
     listens: Arc<dyn Fn(String) + Send + Sync>,
 }
 
-impl Doors {
+impl ProxiedTransport {
     /// Creates the transport. `listens` receives the address where the node really listens.
     pub(super) fn new(
         credentials: &Credentials,
-        doors: BTreeMap<String, String>,
+        routes: BTreeMap<String, String>,
         listens: impl Fn(String) + Send + Sync + 'static,
     ) -> Self {
-        Self { tcp: TcpTransport::new(credentials), doors, listens: Arc::new(listens) }
+        Self { tcp: TcpTransport::new(credentials), routes, listens: Arc::new(listens) }
     }
 }
 
-impl Transport for Doors {
+impl Transport for ProxiedTransport {
     fn identity(&self) -> &Identity {
         self.tcp.identity()
     }
@@ -64,7 +64,7 @@ impl Transport for Doors {
         address: &str,
         options: DialOptions,
     ) -> BoxFuture<'static, Result<Connection, TransportError>> {
-        self.tcp.dial_with(self.doors.get(address).map_or(address, String::as_str), options)
+        self.tcp.dial_with(self.routes.get(address).map_or(address, String::as_str), options)
     }
 
     fn bulk_on_thread(&self) -> bool {

@@ -13,9 +13,9 @@ use tokio::sync::mpsc;
 use umbel_cluster::{Authority, CertsError, IssueOptions, Overwrite};
 
 use super::bounds::{LINE_BYTES_MAX, LINES_WAITING_MAX};
+use super::events::{NodeEvent, Order, line};
 use super::node::{NODE_COMMAND, NodePlan, name};
 use super::proxies::Proxies;
-use super::told::{Order, Told, line};
 use crate::chance::Chance;
 
 /// All nodes join through the nodes below this number.
@@ -25,7 +25,7 @@ const SEEDS: usize = 2;
 ///
 /// No child outlives this process: the kernel kills them when it ends in any way. Dropping a
 /// [`Process`] kills it.
-pub(super) struct Crew {
+pub(super) struct Processes {
     program: PathBuf,
     authority: Authority,
     /// Accessible to its owner only. Removed when this value is dropped.
@@ -46,7 +46,7 @@ pub(super) struct Heard {
 
 /// The content of a report.
 pub(super) enum What {
-    Told(Told),
+    Event(NodeEvent),
     /// A line that cannot be parsed.
     Nonsense(String),
     /// A line of the standard error.
@@ -57,7 +57,7 @@ pub(super) enum What {
 
 /// The reason why the processes could not be started.
 #[derive(Debug, Error)]
-pub(super) enum CrewError {
+pub(super) enum ProcessError {
     #[error(
         "could not make a directory in {place}: {why}; set TMPDIR to one that may be written to"
     )]
@@ -68,11 +68,11 @@ pub(super) enum CrewError {
     Spawn(#[from] io::Error),
 }
 
-impl Crew {
-    pub(super) fn new(chance: Chance) -> Result<(Self, mpsc::Receiver<Heard>), CrewError> {
+impl Processes {
+    pub(super) fn new(chance: Chance) -> Result<(Self, mpsc::Receiver<Heard>), ProcessError> {
         let directory =
             tempfile::Builder::new().prefix("umbel-chaos-").tempdir().map_err(|why| {
-                CrewError::Directory { place: std::env::temp_dir().display().to_string(), why }
+                ProcessError::Directory { place: std::env::temp_dir().display().to_string(), why }
             })?;
         let cluster = "chaos".parse().expect("letters are a name");
         let authority = Authority::create(cluster)?;
@@ -94,7 +94,7 @@ impl Crew {
         proxies: &Proxies,
         calm: bool,
         owned: bool,
-    ) -> Result<Process, CrewError> {
+    ) -> Result<Process, ProcessError> {
         self.started += 1;
         let number = self.started;
         let me = name(machine);
@@ -107,7 +107,7 @@ impl Crew {
             seed: self.chance.next(),
             credentials,
             advertise: proxies.advertised(machine).to_owned(),
-            doors: proxies.doors(machine),
+            routes: proxies.routes(machine),
             join: (0..SEEDS)
                 .filter(|seed| *seed != machine)
                 .map(|seed| proxies.advertised(seed).to_owned())
@@ -128,12 +128,12 @@ impl Crew {
             .kill_on_drop(true)
             .spawn()?;
         let input = child.stdin.take();
-        let ear = Ear { machine, process: number, heard: self.heard.clone() };
+        let reader = Reader { machine, process: number, heard: self.heard.clone() };
         if let Some(output) = child.stdout.take() {
-            tokio::spawn(ear.clone().hear_told(output));
+            tokio::spawn(reader.clone().read_events(output));
         }
         if let Some(errors) = child.stderr.take() {
-            tokio::spawn(ear.hear_complaints(errors));
+            tokio::spawn(reader.read_errors(errors));
         }
         Ok(Process { number, child, input })
     }
@@ -185,24 +185,24 @@ impl Process {
 
 /// Receives the reports of one process.
 #[derive(Clone)]
-struct Ear {
+struct Reader {
     machine: usize,
     process: u32,
     heard: mpsc::Sender<Heard>,
 }
 
-impl Ear {
+impl Reader {
     async fn tell(&self, what: What) {
         let Self { machine, process, .. } = *self;
         // An error means that the run has ended.
         let _ = self.heard.send(Heard { machine, process, what }).await;
     }
 
-    async fn hear_told(self, output: impl AsyncRead + Unpin) {
+    async fn read_events(self, output: impl AsyncRead + Unpin) {
         let mut lines = Lines::new(output);
         while let Some(line) = lines.next().await {
             let what = match serde_json::from_slice(&line) {
-                Ok(told) => What::Told(told),
+                Ok(event) => What::Event(event),
                 // The last line of a process that was killed while it wrote.
                 Err(_) if !line.ends_with(b"\n") && (line.len() as u64) < LINE_BYTES_MAX => break,
                 Err(why) => What::Nonsense(why.to_string()),
@@ -212,7 +212,7 @@ impl Ear {
         self.tell(What::Ended).await;
     }
 
-    async fn hear_complaints(self, errors: impl AsyncRead + Unpin) {
+    async fn read_errors(self, errors: impl AsyncRead + Unpin) {
         let mut lines = Lines::new(errors);
         while let Some(line) = lines.next().await {
             let line = String::from_utf8_lossy(&line);

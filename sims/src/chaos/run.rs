@@ -8,16 +8,16 @@ use tokio::time::{Instant, MissedTickBehavior};
 use umbel_protocol::Load;
 
 use super::bounds::{DROWSY_AFTER, LEAVES_WITHIN, SLACK, TICK, TROUBLE_TOLD_EVERY};
-use super::crew::{Crew, CrewError, Heard, What};
+use super::events::{NodeEvent, Order};
 use super::faults::{Faults, kind};
 use super::machine::{End, Machine};
 use super::node::name;
 use super::owned::Listener;
-use super::peace::{Peace, Step};
+use super::processes::{Heard, ProcessError, Processes, What};
 use super::proxies::Proxies;
+use super::recovery::{Recovery, Step};
 use super::screen::Screen;
 use super::tally::Tally;
-use super::told::{Order, Told};
 use crate::chance::Chance;
 use crate::fault::Fault;
 use crate::invariants::{Limits, disagreement};
@@ -33,18 +33,18 @@ pub(super) struct Plan {
     /// True if the nodes also run owned actors.
     pub(super) owned: bool,
     pub(super) seed: u64,
-    /// Duration of the faults, including the periods of peace.
+    /// Duration of the faults, including the periods of recovery.
     pub(super) lasts: Duration,
     /// Time after the faults within which everything must be healthy.
     pub(super) settles_within: Duration,
 }
 
 /// A run with real processes.
-pub(super) struct Ordeal {
+pub(super) struct Run {
     plan: Plan,
     began: Instant,
     now: Duration,
-    crew: Crew,
+    processes: Processes,
     heard: mpsc::Receiver<Heard>,
     proxies: Proxies,
     machines: Vec<Machine>,
@@ -66,22 +66,23 @@ enum Phase {
         until: Duration,
         next: Duration,
     },
-    Peace(Peace),
+    Recovery(Recovery),
     /// All nodes leave, since the given time.
     Farewell {
         since: Duration,
     },
 }
 
-impl Ordeal {
+impl Run {
     /// # Errors
     /// Returns an error if the system lacks the required resources.
-    pub(super) async fn new(plan: Plan, screen: Screen) -> Result<Self, CrewError> {
+    pub(super) async fn new(plan: Plan, screen: Screen) -> Result<Self, ProcessError> {
         let mut chance = Chance::new(plan.seed);
         let faults = Faults::new(Chance::new(chance.next()), plan.nodes);
-        let (crew, heard) = Crew::new(chance)?;
+        let (processes, heard) = Processes::new(chance)?;
         let proxies = Proxies::open(plan.nodes).await?;
-        let owned = if plan.owned { Some(Listener::open(crew.directory()).await?) } else { None };
+        let owned =
+            if plan.owned { Some(Listener::open(processes.directory()).await?) } else { None };
         // The owned actors send to one more registered actor.
         let entries_per_life = actors::LIMITS.entries_per_life + u64::from(plan.owned);
         let (seed, nodes) = (plan.seed, plan.nodes);
@@ -89,13 +90,18 @@ impl Ordeal {
             plan,
             began: Instant::now(),
             now: Duration::ZERO,
-            crew,
+            processes,
             heard,
             proxies,
             machines: (0..plan.nodes).map(|_| Machine::new()).collect(),
             faults,
             // At the start, all nodes must find each other.
-            phase: Phase::Peace(Peace::new(plan.nodes, Duration::ZERO, plan.settles_within, 0)),
+            phase: Phase::Recovery(Recovery::new(
+                plan.nodes,
+                Duration::ZERO,
+                plan.settles_within,
+                0,
+            )),
             orders: 0,
             trouble_told_at: Duration::ZERO,
             judge: Judge::new(&[], Limits { entries_per_life, ..actors::LIMITS }).slack(SLACK),
@@ -110,7 +116,7 @@ impl Ordeal {
     ///
     /// # Errors
     /// Returns an error if the system lacks the required resources.
-    pub(super) async fn run(&mut self) -> Result<(), CrewError> {
+    pub(super) async fn run(&mut self) -> Result<(), ProcessError> {
         let mut tick = tokio::time::interval(TICK);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         while self.judge.violations().is_empty() {
@@ -175,7 +181,7 @@ impl Ordeal {
     // --- Reports
     // ----------------------------------------------------------------------------------
 
-    async fn hear(&mut self, heard: Heard) -> Result<(), CrewError> {
+    async fn hear(&mut self, heard: Heard) -> Result<(), ProcessError> {
         let Heard { machine: number, process, what } = heard;
         let now = self.now;
         let machine = &mut self.machines[number];
@@ -183,10 +189,10 @@ impl Ordeal {
             return Ok(());
         }
         match what {
-            What::Told(Told::Listens(address)) => {
+            What::Event(NodeEvent::Listens(address)) => {
                 self.proxies.listens(number, address.parse().ok());
             }
-            What::Told(Told::Record(record)) => {
+            What::Event(NodeEvent::Record(record)) => {
                 if let Record::Started { node } | Record::Renewed { node } = &record {
                     machine.is_node(node.clone());
                 }
@@ -194,7 +200,7 @@ impl Ordeal {
                 self.tally.count(&record);
                 self.judge.hear(now, &[Recorded { at: now, machine: number, process, record }]);
             }
-            What::Told(Told::Standing(standing)) => {
+            What::Event(NodeEvent::Standing(standing)) => {
                 machine.stands(*standing, now);
                 // One by one, in the order of the node's reports: the node knew what it had
                 // recorded before.
@@ -202,9 +208,9 @@ impl Ordeal {
                     self.judge.look(now, &[standing], None);
                 }
             }
-            What::Told(Told::Asked { number: order, trouble }) => {
-                if let Phase::Peace(peace) = &mut self.phase {
-                    peace.hear(number, order, trouble);
+            What::Event(NodeEvent::Asked { number: order, trouble }) => {
+                if let Phase::Recovery(recovery) = &mut self.phase {
+                    recovery.hear(number, order, trouble);
                 }
             }
             What::Nonsense(why) => {
@@ -222,7 +228,7 @@ impl Ordeal {
         Ok(())
     }
 
-    async fn ended(&mut self, number: usize) -> Result<(), CrewError> {
+    async fn ended(&mut self, number: usize) -> Result<(), ProcessError> {
         let me = name(number);
         let (node, end, status) = self.machines[number].ended(self.now).await?;
         self.proxies.listens(number, None);
@@ -247,7 +253,7 @@ impl Ordeal {
     // ------------------------------------------------------------------------------
 
     /// Carries out what is due. Returns `true` at the end of the run.
-    async fn tick(&mut self) -> Result<bool, CrewError> {
+    async fn tick(&mut self) -> Result<bool, ProcessError> {
         self.proxies.check();
         let is_farewell = matches!(self.phase, Phase::Farewell { .. });
         for number in 0..self.machines.len() {
@@ -257,7 +263,7 @@ impl Ordeal {
             }
         }
         match &self.phase {
-            Phase::Trouble { until, .. } if *until <= self.now => self.make_peace().await?,
+            Phase::Trouble { until, .. } if *until <= self.now => self.begin_recovery().await?,
             Phase::Trouble { until, next } if *next <= self.now => {
                 let until = *until;
                 let fault = self.faults.draw();
@@ -265,7 +271,7 @@ impl Ordeal {
                 self.befall(&fault).await?;
             }
             Phase::Trouble { .. } => {}
-            Phase::Peace(_) => self.keep_peace().await?,
+            Phase::Recovery(_) => self.check_recovery().await?,
             Phase::Farewell { since } => {
                 let since = *since;
                 if !self.machines.iter().any(Machine::is_up) {
@@ -279,16 +285,16 @@ impl Ordeal {
         Ok(false)
     }
 
-    fn start(&mut self, number: usize) -> Result<(), CrewError> {
-        let calm = matches!(self.phase, Phase::Peace(_));
-        let process = self.crew.start(number, &self.proxies, calm, self.plan.owned)?;
+    fn start(&mut self, number: usize) -> Result<(), ProcessError> {
+        let calm = matches!(self.phase, Phase::Recovery(_));
+        let process = self.processes.start(number, &self.proxies, calm, self.plan.owned)?;
         self.machines[number].start(process, self.now);
         self.tally.processes += 1;
         let (me, id) = (name(number), self.machines[number].process_id().unwrap_or_default());
         Ok(self.screen.say(self.now, &format!("{me} is started as process {id}"))?)
     }
 
-    async fn make_peace(&mut self) -> Result<(), CrewError> {
+    async fn begin_recovery(&mut self) -> Result<(), ProcessError> {
         self.screen.say(self.now, "the faults are over, and all must be well")?;
         self.proxies.mend();
         for machine in &mut self.machines {
@@ -296,7 +302,7 @@ impl Ordeal {
             machine.order(&Order::Calm(true)).await;
         }
         self.trouble_told_at = self.now;
-        self.phase = Phase::Peace(Peace::new(
+        self.phase = Phase::Recovery(Recovery::new(
             self.plan.nodes,
             self.now,
             self.plan.settles_within,
@@ -305,10 +311,10 @@ impl Ordeal {
         Ok(())
     }
 
-    async fn keep_peace(&mut self) -> Result<(), CrewError> {
+    async fn check_recovery(&mut self) -> Result<(), ProcessError> {
         let trouble = self.trouble();
-        let Phase::Peace(peace) = &mut self.phase else { return Ok(()) };
-        match peace.step(self.now, trouble) {
+        let Phase::Recovery(recovery) = &mut self.phase else { return Ok(()) };
+        match recovery.step(self.now, trouble) {
             Step::Wait => {}
             Step::NotYet(trouble) => {
                 if self.now >= self.trouble_told_at + TROUBLE_TOLD_EVERY {
@@ -323,24 +329,24 @@ impl Ordeal {
                 }
             }
             Step::Well(took) => {
-                self.orders = peace.orders();
-                self.end_peace(took).await?;
+                self.orders = recovery.orders();
+                self.end_recovery(took).await?;
             }
             Step::TooLong(trouble) => self.report("settles", trouble),
         }
         Ok(())
     }
 
-    /// Returns what is not as it must be in peace, as far as the nodes' states show it.
+    /// Returns what is not as it must be after a recovery, as far as the nodes' states show it.
     fn trouble(&self) -> Option<String> {
-        let Phase::Peace(peace) = &self.phase else { return None };
+        let Phase::Recovery(recovery) = &self.phase else { return None };
         let machines = || self.machines.iter().enumerate();
         let missing = machines().find_map(|(number, machine)| {
             let me = name(number);
             match () {
                 () if machine.is_leaving() => Some(format!("{me} has not left yet")),
                 () if machine.standing().is_none() => Some(format!("{me} is not up")),
-                () if machine.heard_at() <= peace.since => Some(format!("{me} says nothing")),
+                () if machine.heard_at() <= recovery.since => Some(format!("{me} says nothing")),
                 () => None,
             }
         });
@@ -348,7 +354,7 @@ impl Ordeal {
         missing.or_else(|| disagreement(&at_rest()))
     }
 
-    async fn end_peace(&mut self, took: Duration) -> Result<(), CrewError> {
+    async fn end_recovery(&mut self, took: Duration) -> Result<(), ProcessError> {
         self.judge.settle(self.now, &self.standings(), None);
         let seconds = took.as_secs_f64();
         self.screen.say(self.now, &format!("all was well after {seconds:.1} s"))?;
@@ -374,7 +380,7 @@ impl Ordeal {
 
     // --- Faults -----------------------------------------------------------------------------------
 
-    async fn befall(&mut self, fault: &Fault) -> Result<(), CrewError> {
+    async fn befall(&mut self, fault: &Fault) -> Result<(), ProcessError> {
         let millis = Duration::from_millis;
         let (now, proxies, machines) = (self.now, &self.proxies, &mut self.machines);
         let befell = match fault {

@@ -8,7 +8,7 @@ use crate::standing::Standing;
 /// A report of a process.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Told {
+pub(super) enum NodeEvent {
     /// The address where the node listens.
     Listens(String),
     /// An event on the node.
@@ -55,14 +55,14 @@ mod tests {
     #[test]
     fn a_message_is_one_line_and_can_be_parsed_again() {
         let told = [
-            Told::Listens("127.0.0.1:1".to_owned()),
-            Told::Record(Record::Died { actor: "a line\nand another".to_owned() }),
-            Told::Asked { number: 7, trouble: None },
+            NodeEvent::Listens("127.0.0.1:1".to_owned()),
+            NodeEvent::Record(Record::Died { actor: "a line\nand another".to_owned() }),
+            NodeEvent::Asked { number: 7, trouble: None },
         ];
         for one in told {
             let line = line(&one);
             assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
-            assert_eq!(serde_json::from_slice::<Told>(&line).expect("it was written so"), one);
+            assert_eq!(serde_json::from_slice::<NodeEvent>(&line).expect("it was written so"), one);
         }
     }
 }

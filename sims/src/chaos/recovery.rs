@@ -1,4 +1,4 @@
-//! A period of peace, in which everything must become healthy in time, and stay so.
+//! A period of recovery, in which everything must become healthy in time, and stay so.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -6,10 +6,10 @@ use std::time::Duration;
 use super::bounds::STAYS;
 use super::node::name;
 
-/// A period of peace. Everything is healthy if the nodes' states look so, and if each node was
+/// A period of recovery. Everything is healthy if the nodes' states look so, and if each node was
 /// answered by all actors when it was told to ask.
 #[derive(Debug, Default)]
-pub(super) struct Peace {
+pub(super) struct Recovery {
     pub(super) since: Duration,
     within: Duration,
     nodes: usize,
@@ -36,8 +36,8 @@ pub(super) enum Step {
     TooLong(String),
 }
 
-impl Peace {
-    /// Starts a period of peace among this many nodes. Everything must be healthy within the given
+impl Recovery {
+    /// Starts a period of recovery among this many nodes. Everything must be healthy within the given
     /// time. Answers to orders up to the number `orders` belong to earlier periods.
     pub(super) fn new(nodes: usize, since: Duration, within: Duration, orders: u64) -> Self {
         Self { since, within, nodes, orders, ..Self::default() }
@@ -95,48 +95,48 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    fn peace() -> Peace {
-        Peace::new(2, SECOND, 10 * SECOND, 7)
+    fn recovery() -> Recovery {
+        Recovery::new(2, SECOND, 10 * SECOND, 7)
     }
 
     #[test]
-    fn peace_ends_when_all_nodes_look_healthy_and_were_answered_for_a_while() {
-        let mut peace = peace();
+    fn recovery_ends_when_all_nodes_look_healthy_and_were_answered_for_a_while() {
+        let mut recovery = recovery();
         let down = || "a node is down".to_owned();
-        assert_eq!(peace.step(2 * SECOND, Some(down())), Step::NotYet(down()));
-        assert_eq!(peace.step(2 * SECOND, None), Step::Ask(8));
-        peace.hear(0, 8, None);
-        peace.hear(1, 7, None);
+        assert_eq!(recovery.step(2 * SECOND, Some(down())), Step::NotYet(down()));
+        assert_eq!(recovery.step(2 * SECOND, None), Step::Ask(8));
+        recovery.hear(0, 8, None);
+        recovery.hear(1, 7, None);
         let waits = Step::NotYet("n1 waits for answers".to_owned());
-        assert_eq!(peace.step(3 * SECOND, None), waits);
-        peace.hear(1, 8, None);
-        assert_eq!(peace.step(4 * SECOND, None), Step::Wait);
-        assert_eq!(peace.step(4 * SECOND + STAYS, None), Step::Well(3 * SECOND));
+        assert_eq!(recovery.step(3 * SECOND, None), waits);
+        recovery.hear(1, 8, None);
+        assert_eq!(recovery.step(4 * SECOND, None), Step::Wait);
+        assert_eq!(recovery.step(4 * SECOND + STAYS, None), Step::Well(3 * SECOND));
     }
 
     #[test]
     fn after_trouble_all_nodes_ask_again() {
-        let mut peace = peace();
-        assert_eq!(peace.step(2 * SECOND, None), Step::Ask(8));
-        peace.hear(0, 8, Some("no answer".to_owned()));
-        assert_eq!(peace.step(2 * SECOND, None), Step::Ask(9));
-        peace.hear(0, 9, None);
-        peace.hear(1, 9, None);
-        assert_eq!(peace.step(3 * SECOND, None), Step::Wait);
+        let mut recovery = recovery();
+        assert_eq!(recovery.step(2 * SECOND, None), Step::Ask(8));
+        recovery.hear(0, 8, Some("no answer".to_owned()));
+        assert_eq!(recovery.step(2 * SECOND, None), Step::Ask(9));
+        recovery.hear(0, 9, None);
+        recovery.hear(1, 9, None);
+        assert_eq!(recovery.step(3 * SECOND, None), Step::Wait);
         let disagree = || "they disagree".to_owned();
-        assert_eq!(peace.step(3 * SECOND, Some(disagree())), Step::NotYet(disagree()));
-        assert_eq!(peace.step(9 * SECOND, None), Step::Ask(10));
-        assert_eq!(peace.orders(), 10);
+        assert_eq!(recovery.step(3 * SECOND, Some(disagree())), Step::NotYet(disagree()));
+        assert_eq!(recovery.step(9 * SECOND, None), Step::Ask(10));
+        assert_eq!(recovery.orders(), 10);
     }
 
     #[test]
     fn a_timeout_is_reported_with_the_earlier_trouble() {
-        let mut peace = peace();
-        assert_eq!(peace.step(2 * SECOND, None), Step::Ask(8));
-        peace.hear(0, 8, Some("no answer".to_owned()));
+        let mut recovery = recovery();
+        assert_eq!(recovery.step(2 * SECOND, None), Step::Ask(8));
+        recovery.hear(0, 8, Some("no answer".to_owned()));
         let told = Step::TooLong("they disagree; before that: no answer".to_owned());
-        assert_eq!(peace.step(11 * SECOND, Some("they disagree".to_owned())), told);
+        assert_eq!(recovery.step(11 * SECOND, Some("they disagree".to_owned())), told);
         let told = Step::TooLong("not all were answered; before that: no answer".to_owned());
-        assert_eq!(peace.step(11 * SECOND, None), told);
+        assert_eq!(recovery.step(11 * SECOND, None), told);
     }
 }
