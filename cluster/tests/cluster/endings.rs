@@ -152,12 +152,7 @@ async fn start(network: &MemoryNetwork, name: &str, seeds: &[&str]) -> Node {
 }
 
 async fn wait_until(what: &str, mut holds: impl FnMut() -> bool) {
-    let waited = tokio::time::timeout(SOON, async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out waiting until {what}");
+    umbel_testkit::until(SOON, what, async || holds()).await;
 }
 
 /// Stops a node without giving its actors, including the coordinator, any time to stop by

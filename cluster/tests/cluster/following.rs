@@ -137,13 +137,7 @@ impl Network {
 }
 
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let mut polls = tokio::time::interval(Duration::from_millis(5));
-    let waited = timeout(LONG, async {
-        while !holds() {
-            polls.tick().await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out waiting until {what}");
+    umbel_testkit::until(LONG, what, async || holds()).await;
 }
 
 async fn until_clerks(node: &Node, count: usize) {

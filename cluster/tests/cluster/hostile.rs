@@ -36,13 +36,8 @@ async fn start(credentials: Credentials, seeds: &[&Node]) -> Node {
         .unwrap()
 }
 
-async fn wait_until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let waited = tokio::time::timeout(SOON, async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out waiting until {what}");
+async fn wait_until(what: &str, holds: impl AsyncFnMut() -> bool) {
+    umbel_testkit::until(SOON, what, holds).await;
 }
 
 /// Returns the error that a node's view shows for its only seed or peer.

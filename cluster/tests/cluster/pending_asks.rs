@@ -93,12 +93,7 @@ const LONG: Duration = Duration::from_secs(3600);
 const SOON: Duration = Duration::from_secs(2);
 
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let waited = tokio::time::timeout(SOON, async {
-        while !holds() {
-            sleep(Duration::from_millis(1)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out waiting until {what}");
+    umbel_testkit::until(SOON, what, async || holds()).await;
 }
 
 /// Nodes that are linked with the first one, with a worker on each.

@@ -56,12 +56,7 @@ fn known(node: &Node) -> BTreeMap<(String, String, u64), String> {
 }
 
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let waited = timeout(LONG, async {
-        while !holds() {
-            tokio::time::sleep(A_MOMENT).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out waiting until {what}");
+    umbel_testkit::until(LONG, what, async || holds()).await;
 }
 
 /// The names that result from applying a stream of changes.

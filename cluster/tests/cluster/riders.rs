@@ -110,12 +110,7 @@ async fn start(network: &MemoryNetwork, name: &str, seed: &str, rider: Option<&T
 }
 
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let waited = tokio::time::timeout(LONG, async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out waiting until {what}");
+    umbel_testkit::until(LONG, what, async || holds()).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -83,13 +83,8 @@ async fn start(credentials: Credentials, seeds: &[&Node], config: NodeConfig) ->
         .unwrap()
 }
 
-async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let waited = tokio::time::timeout(SOON, async {
-        while !holds().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out waiting until {what}");
+async fn until(what: &str, holds: impl AsyncFnMut() -> bool) {
+    umbel_testkit::until(SOON, what, holds).await;
 }
 
 /// Returns the id of the link to `peer` as `node` sees it.

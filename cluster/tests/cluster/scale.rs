@@ -39,12 +39,7 @@ fn known(node: &Node) -> BTreeMap<(String, String, u64), String> {
 }
 
 async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let waited = timeout(LONG, async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out waiting until {what}");
+    umbel_testkit::until(LONG, what, async || holds()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -200,12 +200,8 @@ pub fn has(text: impl ToString, part: &str) {
     assert!(text.to_string().contains(part), "{part:?} is not in {:.2000}", text.to_string());
 }
 
-pub async fn until(mut holds: impl AsyncFnMut() -> bool) {
-    let since = Instant::now();
-    while !holds().await {
-        assert!(since.elapsed() < MINUTE, "the condition does not hold within a minute");
-        sleep(Duration::from_millis(2)).await;
-    }
+pub async fn until(holds: impl AsyncFnMut() -> bool) {
+    crate::until(MINUTE, "the condition holds", holds).await;
 }
 
 /// Returns the contents of all files below a path.

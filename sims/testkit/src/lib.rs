@@ -17,6 +17,7 @@ pub mod harness;
 pub mod http;
 #[cfg(feature = "modules")]
 pub mod modules;
+mod polling;
 #[cfg(all(feature = "postgres", unix))]
 pub mod postgres;
 mod process;
@@ -33,5 +34,6 @@ pub mod services;
 #[cfg(feature = "supervision")]
 pub mod supervision;
 
+pub use polling::until;
 pub use process::ran_in_own_process;
 pub use scope::{size, skip};

@@ -287,11 +287,5 @@ pub fn once() -> CallOptions {
 
 /// Waits until `condition` holds, while other tasks run.
 pub async fn until(what: &str, condition: impl Fn() -> bool) {
-    let met = async {
-        while !condition() {
-            sleep(Duration::from_millis(1)).await;
-        }
-    };
-    let patience = Duration::from_secs(120);
-    tokio::time::timeout(patience, met).await.unwrap_or_else(|_| panic!("never: {what}"));
+    crate::until(Duration::from_secs(120), what, async || condition()).await;
 }

@@ -227,13 +227,7 @@ impl Actor for Parent {
 
 /// Waits until the condition is true. With the paused clock, this takes no real time.
 pub async fn until(what: &str, condition: impl AsyncFn() -> bool) {
-    for _ in 0..100_000 {
-        if condition().await {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
-    panic!("not true within 100 s: {what}");
+    crate::until(Duration::from_secs(100), what, condition).await;
 }
 
 pub async fn state_of(supervisor: &SupervisorRef, name: &str) -> Option<ChildState> {

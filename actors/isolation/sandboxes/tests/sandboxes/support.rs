@@ -184,13 +184,8 @@ pub(crate) async fn state(sandbox: &SandboxRef) -> State {
     sandbox.view().await.map_or(State::Terminated, |view| view.status)
 }
 
-pub(crate) async fn until(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let (mut ticks, began) =
-        (tokio::time::interval(Duration::from_millis(20)), tokio::time::Instant::now());
-    while !holds().await {
-        assert!(began.elapsed() < LONG, "waited in vain until {what}");
-        ticks.tick().await;
-    }
+pub(crate) async fn until(what: &str, holds: impl AsyncFnMut() -> bool) {
+    umbel_testkit::until(LONG, what, holds).await;
 }
 
 /// Returns a directory that file permissions do not protect.

@@ -42,12 +42,7 @@ pub(crate) async fn problem(response: Response) -> Value {
 }
 
 pub(crate) async fn until(mut is_so: impl FnMut() -> bool) {
-    let wait = async {
-        while !is_so() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    timeout(TIMEOUT, wait).await.expect("the condition becomes true");
+    umbel_testkit::until(TIMEOUT, "the condition holds", async || is_so()).await;
 }
 
 /// A client that sends raw bytes.
