@@ -7,49 +7,21 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Metadata, Subscriber, span};
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message, Reply};
 use umbel_cluster::{
     Authority, Credentials, IssueOptions, Node, NodeConfig, TcpTransport, Transport,
 };
 use umbel_testkit::cluster::patient;
 use umbel_testkit::size;
 
+use crate::echo::{Echo, EchoRef};
+
 const SOON: Duration = Duration::from_secs(60);
-
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote)]
-enum Echo {
-    Say(u64, Reply<u64>),
-}
-
-struct Wall;
-
-impl Actor for Wall {
-    type Msg = Echo;
-    type State = ();
-    type Arguments = ();
-
-    async fn pre_start(&self, _: ActorRef<Echo>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Echo>,
-        Echo::Say(number, reply): Echo,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
-        reply.send(number);
-        Ok(())
-    }
-}
 
 fn issue(authority: &Authority, name: &str) -> Credentials {
     authority.issue(&name.parse().unwrap(), &IssueOptions::new()).unwrap()
@@ -73,18 +45,17 @@ impl Scene {
             node.listen("127.0.0.1:0").join(seed).config(config.clone()).start()
         };
         let node = start("a", None).await.unwrap();
-        let wall = node.spawn(Wall, ()).await.unwrap();
+        let wall = node.system().start(Echo).await.unwrap();
         node.register("wall", &wall).await.unwrap();
         let peer = start("b", node.address()).await.unwrap();
-        let wall = peer.resolve_within::<Echo>(SOON, "wall").await.unwrap();
+        let wall = EchoRef::of(peer.resolve_within(SOON, "wall").await.unwrap());
         let (stop, answered) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let asking = tokio::spawn({
             let (stop, answered) = (stop.clone(), answered.clone());
             async move {
                 while !stop.load(Ordering::Relaxed) {
                     let number = answered.load(Ordering::Relaxed);
-                    let said =
-                        wall.ask_within(SOON, |reply| Echo::Say(number, reply)).await.unwrap();
+                    let said = wall.say(number).within(SOON).await.unwrap();
                     assert_eq!(said, number);
                     answered.store(number + 1, Ordering::Relaxed);
                     tokio::task::yield_now().await;

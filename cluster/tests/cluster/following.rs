@@ -13,7 +13,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, AskError, Exit, Message, Reply, TellError};
 use umbel_cluster::{

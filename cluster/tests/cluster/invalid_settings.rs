@@ -2,29 +2,13 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message};
 use umbel_cluster::{
     AddressError, Authority, IssueOptions, MemoryNetwork, Node, NodeBuilder, NodeConfig,
     RegisterError, StartError,
 };
 use umbel_protocol::{Identity, PeersConfigError};
 
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote)]
-struct Nothing;
-
-struct Idle;
-
-impl Actor for Idle {
-    type Msg = Nothing;
-    type State = ();
-    type Arguments = ();
-
-    async fn pre_start(&self, _: ActorRef<Nothing>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
-    }
-}
+use crate::echo::{Echo, EchoMessage};
 
 fn builder() -> NodeBuilder {
     let authority = Authority::create("test".parse().unwrap()).unwrap();
@@ -79,10 +63,10 @@ async fn a_limit_of_zero_is_refused_and_the_error_names_it() {
 #[tokio::test]
 async fn registering_an_empty_name_is_refused() {
     let node = builder().start().await.unwrap();
-    let idle = node.spawn(Idle, ()).await.unwrap();
+    let idle = node.system().start(Echo).await.unwrap();
     let refused = node.register("", &idle).await;
     assert!(matches!(refused, Err(RegisterError::NoName)), "{refused:?}");
-    assert!(node.discover::<Nothing>("").is_empty());
+    assert!(node.discover::<EchoMessage>("").is_empty());
     node.register("idle", &idle).await.unwrap();
     node.leave(Duration::from_secs(10)).await;
 }

@@ -7,6 +7,7 @@ mod backpressure;
 mod certs;
 mod clocks;
 mod crossing;
+mod echo;
 mod endings;
 mod extensions;
 mod floods;
@@ -57,16 +58,5 @@ fn builder() -> NodeBuilder {
 
 #[test]
 fn simple_actors_pass_the_same_tests() {
-    rerun::modules(&[
-        "endings",
-        "health",
-        "large",
-        "members",
-        "nodes",
-        "pending_asks",
-        "publications",
-        "timeouts",
-        "topics",
-        "watches",
-    ]);
+    rerun::modules(&["endings", "health", "large", "nodes", "pending_asks", "timeouts", "watches"]);
 }

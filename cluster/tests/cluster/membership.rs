@@ -9,15 +9,14 @@ use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use rustix::process::Signal;
-use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::Instant;
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply};
 use umbel_cluster::{
     Authority, ByteStream, Connection, Credentials, Incoming, IssueOptions, Listener, MemberChange,
     Node, NodeConfig, Overwrite, TcpTransport, Transport, TransportError,
@@ -37,66 +36,49 @@ fn measures() -> bool {
 /// A member as another node sees it: its name, incarnation and state.
 type Seen = (String, u64, MemberState);
 
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote)]
-enum Ask {
-    /// Returns the node's own incarnation, and all members.
-    Members(Reply<(u64, Vec<Seen>)>),
-    /// Returns how often a member was suspected since the start.
-    Suspicions(Reply<u64>),
-    /// Returns the CPU time that the process has used, in microseconds.
-    Cpu(Reply<u64>),
-    /// Returns the bytes that were sent.
-    Load(Vec<u8>, Reply<Vec<u8>>),
+struct Witness {
+    node: Node,
+    suspicions: Arc<AtomicU64>,
 }
 
-struct Witness(Node);
-
-impl Actor for Witness {
-    type Msg = Ask;
-    type State = Arc<std::sync::atomic::AtomicU64>;
-    type Arguments = ();
-
-    async fn pre_start(&self, _: ActorRef<Ask>, (): ()) -> Result<Self::State, ActorProcessingErr> {
-        let suspicions = Self::State::default();
-        let (mut members, counted) = (self.0.watch_members(), suspicions.clone());
+#[umbel::actor(remote)]
+impl Witness {
+    fn started(&mut self) {
+        let (mut members, suspicions) = (self.node.watch_members(), self.suspicions.clone());
         tokio::spawn(async move {
             loop {
                 if let MemberChange::Is(event) = members.changed().await
                     && event.state == MemberState::Suspect
                 {
-                    counted.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
+                    suspicions.fetch_add(1, Ordering::Relaxed);
                 }
             }
         });
-        Ok(suspicions)
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Ask>,
-        ask: Ask,
-        suspicions: &mut Self::State,
-    ) -> Result<(), ActorProcessingErr> {
-        match ask {
-            Ask::Members(reply) => {
-                let members = self.0.peers().await?.members.into_iter();
-                let members = members.map(|it| {
-                    let node = it.member.node;
-                    (node.name.to_string(), node.incarnation.0, it.state)
-                });
-                reply.send((self.0.id().incarnation.0, members.collect()));
-            }
-            Ask::Suspicions(reply) => {
-                reply.send(suspicions.load(std::sync::atomic::Ordering::Relaxed));
-            }
-            Ask::Cpu(reply) => {
-                let used = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
-                reply.send((used.tv_sec * 1_000_000 + used.tv_nsec / 1000).cast_unsigned());
-            }
-            Ask::Load(bytes, reply) => reply.send(bytes),
-        }
-        Ok(())
+    /// Returns the node's own incarnation, and all members.
+    pub async fn members(&self) -> (u64, Vec<Seen>) {
+        let members = self.node.peers().await.unwrap().members.into_iter();
+        let members = members.map(|it| {
+            let node = it.member.node;
+            (node.name.to_string(), node.incarnation.0, it.state)
+        });
+        (self.node.id().incarnation.0, members.collect())
+    }
+
+    /// Returns how often a member was suspected since the start.
+    pub fn suspicions(&self) -> u64 {
+        self.suspicions.load(Ordering::Relaxed)
+    }
+
+    /// Returns the CPU time that the process has used, in microseconds.
+    pub fn cpu(&self) -> u64 {
+        let used = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+        (used.tv_sec * 1_000_000 + used.tv_nsec / 1000).cast_unsigned()
+    }
+
+    pub fn echo(&self, bytes: Vec<u8>) -> Vec<u8> {
+        bytes
     }
 }
 
@@ -119,7 +101,7 @@ fn child() {
     });
 }
 
-async fn start(directory: &Path, name: &str, seed: Option<&str>) -> (Node, Address<Ask>) {
+async fn start(directory: &Path, name: &str, seed: Option<&str>) -> (Node, WitnessRef) {
     let credentials = Credentials::load(
         directory.join(format!("{name}.pem")),
         directory.join(format!("{name}-key.pem")),
@@ -129,9 +111,10 @@ async fn start(directory: &Path, name: &str, seed: Option<&str>) -> (Node, Addre
         Severed { tcp: TcpTransport::new(&credentials.unwrap()), cut: Cut::new(directory, name) };
     let node = Node::builder().transport(transport).listen("127.0.0.1:0").join(seed);
     let node = node.role("witness").version("1").start().await.unwrap();
-    let witness = node.spawn(Witness(node.clone()), ()).await.unwrap();
+    let witness = Witness { node: node.clone(), suspicions: Arc::default() };
+    let witness = node.system().start(witness).await.unwrap();
     node.register(name, &witness).await.unwrap();
-    (node, witness)
+    (node, WitnessRef::of(witness))
 }
 
 /// A child process that is killed when it is dropped.
@@ -155,7 +138,7 @@ impl Drop for Process {
 struct Cluster {
     directory: tempfile::TempDir,
     node: Node,
-    _witness: Address<Ask>,
+    _witness: WitnessRef,
     processes: Vec<Option<Process>>,
 }
 
@@ -193,8 +176,8 @@ impl Cluster {
 
     /// Returns the members that a node sees, together with its own incarnation.
     async fn members(&self, number: usize, within: Duration) -> Option<(u64, Vec<Seen>)> {
-        let witness = self.node.discover::<Ask>(&name(number)).into_iter().next()?;
-        witness.address.ask_within(within, Ask::Members).await.ok()
+        let witness = self.node.discover(&name(number)).into_iter().next()?;
+        WitnessRef::of(witness.address).members().within(within).await.ok()
     }
 
     /// Waits until the members that each witness sees fulfil `holds`. Returns how long that took.
@@ -312,10 +295,10 @@ async fn ten_processes_find_each_other_and_agree_on_the_members_that_are_down() 
 
 /// Returns the CPU time of an idle node, in milliseconds per second.
 async fn idle(cluster: &Cluster, number: usize) -> f64 {
-    let witness = cluster.node.resolve::<Ask>(&name(number)).await.unwrap();
-    let (since, before) = (Instant::now(), witness.ask(Ask::Cpu).await.unwrap());
+    let witness = WitnessRef::resolve(&cluster.node, &name(number)).await.unwrap();
+    let (since, before) = (Instant::now(), witness.cpu().await.unwrap());
     tokio::time::sleep(Duration::from_secs(10)).await;
-    let used = witness.ask(Ask::Cpu).await.unwrap() - before;
+    let used = witness.cpu().await.unwrap() - before;
     used as f64 / 1000.0 / since.elapsed().as_secs_f64()
 }
 
@@ -325,7 +308,7 @@ async fn no_node_is_suspected_while_the_data_lane_is_saturated() {
     let mut cluster = Cluster::new(2).await;
     cluster.start(1);
     cluster.until("two meet", &[0, 1], |members| alive(members) == 1).await;
-    let there = cluster.node.resolve::<Ask>("n1").await.unwrap();
+    let there = WitnessRef::resolve(&cluster.node, "n1").await.unwrap();
     let time = Duration::from_secs(if measures() { 60 } else { 3 });
     let until = Instant::now() + time;
     let callers = (0..64).map(|_| {
@@ -333,8 +316,7 @@ async fn no_node_is_suspected_while_the_data_lane_is_saturated() {
         tokio::spawn(async move {
             let mut answered = 0_u64;
             while Instant::now() < until {
-                let load = |reply| Ask::Load(vec![0; 1024], reply);
-                assert_eq!(there.ask_within(SOON, load).await.unwrap().len(), 1024);
+                assert_eq!(there.echo(vec![0; 1024]).within(SOON).await.unwrap().len(), 1024);
                 answered += 1;
             }
             answered
@@ -344,8 +326,8 @@ async fn no_node_is_suspected_while_the_data_lane_is_saturated() {
     let answered: u64 = answered.into_iter().map(Result::unwrap).sum();
     println!("{answered} times 1 KiB there and back in {time:?}");
     for number in [0, 1] {
-        let witness = cluster.node.resolve::<Ask>(&name(number)).await.unwrap();
-        assert_eq!(witness.ask(Ask::Suspicions).await, Ok(0), "n{number} has suspected a member");
+        let witness = WitnessRef::resolve(&cluster.node, &name(number)).await.unwrap();
+        assert_eq!(witness.suspicions().await, Ok(0), "n{number} has suspected a member");
     }
 }
 

@@ -9,7 +9,6 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
-use tokio::time::sleep;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, Message, Reply, System,
 };

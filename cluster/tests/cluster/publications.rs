@@ -12,13 +12,14 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{sleep, timeout};
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message, Overflow, Reply};
+use umbel_actors::{Message, Overflow};
 use umbel_cluster::{
     ByteStream, ClusterTopic, Connection, Incoming, Listener, MemoryNetwork, MemoryTransport, Node,
     Transport, TransportError,
 };
 use umbel_protocol::Identity;
-use umbel_testkit::either::Either;
+
+use crate::echo::{Echo, EchoRef};
 
 #[derive(Clone, Debug, PartialEq, Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -229,38 +230,12 @@ async fn a_publisher_waits_for_a_slow_subscriber_on_another_node_without_losing_
     assert_eq!(slow.lost(), 0);
 }
 
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote)]
-struct Echo(Reply<()>);
-
-struct Echoer;
-
-impl Actor for Echoer {
-    type Msg = Echo;
-    type State = ();
-    type Arguments = ();
-
-    async fn pre_start(&self, _: ActorRef<Echo>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Echo>,
-        Echo(reply): Echo,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
-        reply.send(());
-        Ok(())
-    }
-}
-
 #[tokio::test(start_paused = true)]
 async fn a_stalled_subscriber_is_disconnected_and_blocks_nothing_else() {
     let house = House::new(&["a", "b"]).await;
-    let echoer = house.nodes[1].system().spawn_either(Echoer, ()).await.unwrap();
+    let echoer = house.nodes[1].system().start(Echo).await.unwrap();
     house.nodes[1].register("echoer", &echoer).await.unwrap();
-    let echoer = house.nodes[0].resolve::<Echo>("echoer").await.unwrap();
+    let echoer = EchoRef::resolve(&house.nodes[0], "echoer").await.unwrap();
     let mut stalled = house.topic(1).subscribe_with(4, Overflow::Wait).unwrap();
     house.wait_for_interest(0, 1).await;
     let topic = house.topic(0);
@@ -277,7 +252,7 @@ async fn a_stalled_subscriber_is_disconnected_and_blocks_nothing_else() {
     // The answer to the first ping grants the last credit, and the publisher uses it up.
     sleep(Duration::from_millis(1500)).await;
     // An ask with the default deadline succeeds, because the deadline is longer than the stall.
-    assert_eq!(echoer.ask(Echo).await, Ok(()));
+    assert_eq!(echoer.say(7).await, Ok(7));
     let mut received = 0;
     while let Some(News(number, _)) = stalled.recv().await {
         assert!(number == 0 || number == received + 1, "{number} after {received}");

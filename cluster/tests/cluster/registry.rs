@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt};
-use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message};
+use umbel_actors::Address;
 use umbel_cluster::{
     ByKey, Change, HealthCheck, LocalFirst, MemoryNetwork, Node, Offer, Pick, Query, Random,
     RoundRobin,
@@ -15,25 +14,10 @@ use umbel_cluster::{
 use umbel_protocol::{Identity, RegistryView};
 use umbel_testkit::size;
 
+use crate::echo::{Echo, EchoMessage};
+
 /// Time is paused: it advances only when no task has anything left to do.
 const LONG: Duration = Duration::from_secs(600);
-const A_MOMENT: Duration = Duration::from_millis(100);
-
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote)]
-struct Order;
-
-struct Worker;
-
-impl Actor for Worker {
-    type Msg = Order;
-    type State = ();
-    type Arguments = ();
-
-    async fn pre_start(&self, _: ActorRef<Order>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
-    }
-}
 
 async fn start(network: &MemoryNetwork, name: &str, seeds: &[&str]) -> Node {
     let identity = Identity::new("house".parse().unwrap(), name.parse().unwrap());
@@ -42,8 +26,8 @@ async fn start(network: &MemoryNetwork, name: &str, seeds: &[&str]) -> Node {
     builder.start().await.unwrap()
 }
 
-async fn worker(node: &Node) -> Address<Order> {
-    node.spawn(Worker, ()).await.unwrap()
+async fn worker(node: &Node) -> Address<EchoMessage> {
+    node.system().start(Echo).await.unwrap()
 }
 
 /// Returns all entries that a node knows.
@@ -64,7 +48,7 @@ async fn until(what: &str, mut holds: impl FnMut() -> bool) {
 struct Names(BTreeSet<String>);
 
 impl Names {
-    fn apply(&mut self, change: Change<Order>) {
+    fn apply(&mut self, change: Change<EchoMessage>) {
         match change {
             Change::Added(it) => {
                 assert!(self.0.insert(it.name.to_string()), "{it:?} was added twice")
@@ -96,10 +80,10 @@ async fn a_stream_of_changes_starts_with_the_current_actors_and_misses_nothing_w
     a.register_with("other", &worker, tagged("stone")).await.unwrap();
     let expect = |names: usize| {
         let b = b.clone();
-        move || b.discover::<Order>(Query::tagged("paper")).len() == names
+        move || b.discover::<EchoMessage>(Query::tagged("paper")).len() == names
     };
     until("b knows the early ones", expect(10)).await;
-    let mut changes = b.discovery::<Order>(Query::tagged("paper")).into_changes();
+    let mut changes = b.discovery::<EchoMessage>(Query::tagged("paper")).into_changes();
     let mut names = Names::default();
     for _ in 0..10 {
         names.apply(changes.next().await.unwrap());
@@ -117,7 +101,7 @@ async fn a_stream_of_changes_starts_with_the_current_actors_and_misses_nothing_w
     a.register_with("early-3", &worker, tagged("stone")).await.unwrap();
     a.unregister("early-4", &worker).await;
     until("both nodes know the same", || known(&a) == known(&b)).await;
-    let there = b.discover::<Order>(Query::tagged("paper"));
+    let there = b.discover::<EchoMessage>(Query::tagged("paper"));
     let there: BTreeSet<_> = there.into_iter().map(|it| it.name.to_string()).collect();
     while names.0 != there {
         names.apply(timeout(LONG, changes.next()).await.expect("nothing is missed").unwrap());
@@ -134,12 +118,12 @@ async fn pick_uses_the_current_actors_and_consumes_no_change() {
     let network = MemoryNetwork::new();
     let a = start(&network, "a", &[]).await;
     let b = start(&network, "b", &["a"]).await;
-    let mut discovery = b.discovery::<Order>("orders");
+    let mut discovery = b.discovery::<EchoMessage>("orders");
     assert!(discovery.pick(&mut Random).is_none());
     let (first, second, own) = (worker(&a).await, worker(&a).await, worker(&b).await);
     a.register("orders", &first).await.unwrap();
     a.register("orders", &second).await.unwrap();
-    until("b knows both", || b.discover::<Order>("orders").len() == 2).await;
+    until("b knows both", || b.discover::<EchoMessage>("orders").len() == 2).await;
     let mut turns = RoundRobin::default();
     let mut pick = |policy: &mut dyn Pick| discovery.pick(policy).unwrap().address.clone();
     let (one, other) = (pick(&mut turns), pick(&mut turns));
@@ -160,7 +144,7 @@ async fn the_deprecated_name_of_discovery_still_works() {
     let node = start(&MemoryNetwork::new(), "a", &[]).await;
     node.register("orders", &worker(&node).await).await.unwrap();
     #[expect(deprecated)]
-    let discovery = node.watch::<Order>("orders");
+    let discovery = node.watch::<EchoMessage>("orders");
     assert_eq!(discovery.instances().len(), 1);
 }
 
@@ -170,7 +154,7 @@ async fn after_a_link_returns_both_nodes_agree_on_all_entries() {
     let a = start(&network, "a", &[]).await;
     let b = start(&network, "b", &["a"]).await;
     let (on_a, on_b) = (worker(&a).await, worker(&b).await);
-    let register = async |node: &Node, name: String, address: &Address<Order>, tag: &str| {
+    let register = async |node: &Node, name: String, address: &Address<EchoMessage>, tag: &str| {
         node.register_with(&name, address, tagged(tag)).await.unwrap();
     };
     // Enough entries for several parts of a snapshot, on both nodes.
@@ -227,15 +211,15 @@ async fn many_large_entries_reach_all_nodes_without_breaking_a_link() {
     // Each entry takes about 6,200 bytes on the wire.
     let count = size(4, 64) * 1024 * 1024 / 5_800;
     a.register_with("first", &worker, offer.clone()).await.unwrap();
-    until("b knows the first", || !b.discover::<Order>("first").is_empty()).await;
-    let mut first = b.discovery::<Order>("first");
+    until("b knows the first", || !b.discover::<EchoMessage>("first").is_empty()).await;
+    let mut first = b.discovery::<EchoMessage>("first");
     for number in 1..count {
         a.register_with(&format!("large-{number}"), &worker, offer.clone()).await.unwrap();
     }
     let knows = |node: &Node| node.registry_view().entries.len();
     // Entries are sent in the order of their registration, and a snapshot is applied as a whole.
     let last = format!("large-{}", count - 1);
-    let knows_last = |node: &Node| !node.discover::<Order>(last.as_str()).is_empty();
+    let knows_last = |node: &Node| !node.discover::<EchoMessage>(last.as_str()).is_empty();
     until("the linked node knows every entry", || knows_last(&b)).await;
     assert_eq!(knows(&b), count);
     assert!(first.changed().now_or_never().is_none(), "the link was lost in between");

@@ -7,9 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply};
+use umbel_actors::Reply;
 use umbel_cluster::{
     Authority, CertificateView, CertsError, Credentials, IssueOptions, ListDates, MemoryNetwork,
     Node, NodeConfig, StartError,
@@ -21,46 +20,29 @@ use umbel_testkit::size;
 const SOON: Duration = Duration::from_secs(60);
 const HOUR: Duration = Duration::from_secs(60 * 60);
 
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote)]
-enum Count {
-    Next(u64),
-    Total(Reply<u64>),
-    Slow(Duration, Reply<u64>),
-    Echo(Vec<u8>, Reply<Vec<u8>>),
-}
-
 /// Counts numbers that arrive in order. Fails if a number is missing or repeated.
-struct Counter;
+struct Counter(u64);
 
-impl Actor for Counter {
-    type Msg = Count;
-    type State = u64;
-    type Arguments = ();
-
-    async fn pre_start(&self, _: ActorRef<Count>, (): ()) -> Result<u64, ActorProcessingErr> {
-        Ok(0)
+#[umbel::actor(remote)]
+impl Counter {
+    pub fn next(&mut self, number: u64) {
+        assert_eq!(number, self.0, "a message is lost, repeated or out of order");
+        self.0 += 1;
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Count>,
-        message: Count,
-        total: &mut u64,
-    ) -> Result<(), ActorProcessingErr> {
-        match message {
-            Count::Next(number) if number == *total => *total += 1,
-            Count::Next(number) => return Err(format!("{number} after {total}").into()),
-            Count::Total(reply) => reply.send(*total),
-            Count::Echo(bytes, reply) => reply.send(bytes),
-            Count::Slow(wait, reply) => {
-                tokio::spawn(async move {
-                    tokio::time::sleep(wait).await;
-                    reply.send(7);
-                });
-            }
-        }
-        Ok(())
+    pub fn total(&self) -> u64 {
+        self.0
+    }
+
+    pub fn echo(&self, bytes: Vec<u8>) -> Vec<u8> {
+        bytes
+    }
+
+    pub fn slow(&self, wait: Duration, reply: Reply<u64>) {
+        tokio::spawn(async move {
+            tokio::time::sleep(wait).await;
+            reply.send(7);
+        });
     }
 }
 
@@ -112,14 +94,14 @@ struct Traffic {
 }
 
 impl Traffic {
-    fn start(counter: &Address<Count>) -> Self {
+    fn start(counter: &CounterRef) -> Self {
         let (stop, sent) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
         let teller = tokio::spawn({
             let (stop, sent, counter) = (stop.clone(), sent.clone(), counter.clone());
             async move {
                 while !stop.load(Ordering::Relaxed) {
                     let number = sent.fetch_add(1, Ordering::Relaxed);
-                    counter.tell(Count::Next(number)).await.unwrap();
+                    counter.next(number).tell().await.unwrap();
                     tokio::task::yield_now().await;
                 }
             }
@@ -128,7 +110,7 @@ impl Traffic {
             let (stop, counter) = (stop.clone(), counter.clone());
             async move {
                 while !stop.load(Ordering::Relaxed) {
-                    counter.ask_within(HOUR, Count::Total).await.unwrap();
+                    counter.total().within(HOUR).await.unwrap();
                 }
             }
         });
@@ -138,8 +120,7 @@ impl Traffic {
             tokio::spawn(async move {
                 let bytes = vec![number; 100 * 1024];
                 while !stop.load(Ordering::Relaxed) {
-                    let echo =
-                        counter.ask_within(HOUR, |reply| Count::Echo(bytes.clone(), reply)).await;
+                    let echo = counter.echo(bytes.clone()).within(HOUR).await;
                     assert!(echo.unwrap() == bytes);
                 }
             })
@@ -154,26 +135,26 @@ impl Traffic {
 
     /// Stops the traffic. Checks that every number has arrived once and in order, and returns their
     /// count.
-    async fn end(self, counter: &Address<Count>) -> u64 {
+    async fn end(self, counter: &CounterRef) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         for task in self.tasks {
             let ended = tokio::time::timeout(SOON, task).await.expect("each ask is answered");
             ended.expect("no tell and no ask has failed");
         }
         let sent = self.sent.load(Ordering::Relaxed);
-        assert_eq!(counter.ask_within(SOON, Count::Total).await.unwrap(), sent);
+        assert_eq!(counter.total().within(SOON).await.unwrap(), sent);
         sent
     }
 }
 
 /// Starts two nodes and a counter on the first. Returns the counter's address as the second node
 /// resolves it.
-async fn pair(authority: &Authority, config: &NodeConfig) -> (Node, Node, Address<Count>) {
+async fn pair(authority: &Authority, config: &NodeConfig) -> (Node, Node, CounterRef) {
     let a = start(issue(authority, "a"), &[], config.clone()).await;
-    let counter = a.spawn(Counter, ()).await.unwrap();
+    let counter = a.system().start(Counter(0)).await.unwrap();
     a.register("counter", &counter).await.unwrap();
     let b = start(issue(authority, "b"), &[&a], config.clone()).await;
-    let counter = b.resolve::<Count>("counter").await.unwrap();
+    let counter = CounterRef::resolve(&b, "counter").await.unwrap();
     (a, b, counter)
 }
 
@@ -330,7 +311,7 @@ async fn large_messages_continue_while_their_connections_are_replaced() {
     let first = link(&b, &a).await;
     let bytes = vec![7; 1 << 20];
     let echo = async || {
-        let echo = counter.ask_within(SOON, |reply| Count::Echo(bytes.clone(), reply)).await;
+        let echo = counter.echo(bytes.clone()).within(SOON).await;
         assert!(echo.unwrap() == bytes);
     };
     // The first message opens the bulk lane.
@@ -355,7 +336,7 @@ async fn revoking_a_node_aborts_its_large_messages() {
     let (a, b, counter) = pair(&shop, &patient()).await;
     let asking = |bytes: usize| {
         let counter = counter.clone();
-        async move { counter.ask_within(SOON, |reply| Count::Echo(vec![7; bytes], reply)).await }
+        async move { counter.echo(vec![7; bytes]).within(SOON).await }
     };
     let bytes = size(256 << 10, 2 << 20);
     // Twice, because the first message has to open the bulk lane.
@@ -383,16 +364,16 @@ async fn a_link_survives_hundreds_of_replaced_connections() {
         node.join(seeds.iter().copied()).config(config.clone()).start()
     };
     let a = start("a", &[]).await.unwrap();
-    let counter = a.spawn(Counter, ()).await.unwrap();
+    let counter = a.system().start(Counter(0)).await.unwrap();
     a.register("counter", &counter).await.unwrap();
     let b = start("b", &["a"]).await.unwrap();
-    let counter = b.resolve::<Count>("counter").await.unwrap();
+    let counter = CounterRef::resolve(&b, "counter").await.unwrap();
     let (first, mut watch) = (link(&b, &a).await, counter.watch());
     for number in 0..240 {
-        counter.tell(Count::Next(number)).await.unwrap();
+        counter.next(number).tell().await.unwrap();
         assert!(tokio::time::timeout(Duration::from_secs(10), &mut watch).await.is_err());
     }
-    assert_eq!(counter.ask(Count::Total).await.unwrap(), 240);
+    assert_eq!(counter.total().await.unwrap(), 240);
     assert_eq!(link(&b, &a).await, first);
     // Two lanes, whose connections are replaced after about 40 to 51 s.
     let of_two = b.renewals();
@@ -400,14 +381,14 @@ async fn a_link_survives_hundreds_of_replaced_connections() {
     // Large messages open a third lane, in both directions. Its connections are replaced as well.
     let bytes = vec![7; 200 << 10];
     for number in 240..480 {
-        counter.tell(Count::Next(number)).await.unwrap();
+        counter.next(number).tell().await.unwrap();
         if number % 8 == 0 {
-            let echo = counter.ask(|reply| Count::Echo(bytes.clone(), reply)).await.unwrap();
+            let echo = counter.echo(bytes.clone()).await.unwrap();
             assert!(echo == bytes);
         }
         assert!(tokio::time::timeout(Duration::from_secs(10), &mut watch).await.is_err());
     }
-    assert_eq!(counter.ask(Count::Total).await.unwrap(), 480);
+    assert_eq!(counter.total().await.unwrap(), 480);
     assert_eq!(link(&b, &a).await, first);
     // Two lanes alone would cause at most 120 replacements.
     let of_three = b.renewals() - of_two;

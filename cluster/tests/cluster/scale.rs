@@ -3,31 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, timeout};
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message};
+use tokio::time::Instant;
 use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, Node, NodeBuilder, Offer, Query};
 use umbel_protocol::{Identity, RegistryView};
 use umbel_testkit::cluster::patient;
 use umbel_testkit::size;
 
+use crate::echo::{Echo, EchoMessage};
+
 const LONG: Duration = Duration::from_secs(120);
-
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote)]
-struct Order;
-
-struct Worker;
-
-impl Actor for Worker {
-    type Msg = Order;
-    type State = ();
-    type Arguments = ();
-
-    async fn pre_start(&self, _: ActorRef<Order>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
-    }
-}
 
 /// Returns all entries that a node knows.
 fn known(node: &Node) -> BTreeMap<(String, String, u64), String> {
@@ -75,7 +59,7 @@ async fn spread(builder: &dyn Fn(&str) -> NodeBuilder) -> Duration {
     }
     let mut workers = Vec::new();
     for number in 0..entries {
-        workers.push(nodes[number % 3].spawn(Worker, ()).await.unwrap());
+        workers.push(nodes[number % 3].system().start(Echo).await.unwrap());
     }
     let begun = Instant::now();
     for (number, worker) in workers.iter().enumerate() {
@@ -89,9 +73,10 @@ async fn spread(builder: &dyn Fn(&str) -> NodeBuilder) -> Duration {
     }
     let registered = Instant::now();
     // Counting all entries is slow, so the last ones are checked first.
-    let knows_last = |node: &Node| node.discover::<Order>("orders-99").len() == entries / 100;
-    let knows_all =
-        |node| knows_last(node) && node.discover::<Order>(Query::tagged("all")).len() == entries;
+    let knows_last = |node: &Node| node.discover::<EchoMessage>("orders-99").len() == entries / 100;
+    let knows_all = |node| {
+        knows_last(node) && node.discover::<EchoMessage>(Query::tagged("all")).len() == entries
+    };
     until("all know all", || nodes.iter().all(knows_all)).await;
     let converged = registered.elapsed();
     println!("registered in {:?}, known everywhere {converged:?} later", registered - begun);
@@ -103,7 +88,7 @@ async fn spread(builder: &dyn Fn(&str) -> NodeBuilder) -> Duration {
     let joined = begun.elapsed();
     println!("a joining node knows all {joined:?} after its start");
     assert_eq!(known(&joining), known(&nodes[2]));
-    let of_both = joining.discover::<Order>(Query::name("orders-7").tag("shard-7"));
+    let of_both = joining.discover::<EchoMessage>(Query::name("orders-7").tag("shard-7"));
     assert_eq!(of_both.len(), entries / 400);
     converged.max(joined)
 }

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message, Reply};
+use umbel_actors::Message;
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_protocol::Identity;
-use umbel_testkit::either::Either;
 
 const SOON: Duration = Duration::from_secs(60);
 
@@ -66,44 +65,26 @@ async fn a_publisher_sees_how_many_nodes_expect_another_message_definition() {
     assert_eq!(lines.recv().await, Some(message));
 }
 
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote)]
-struct Publish(String, Reply<usize>);
-
 struct Publisher(Node);
 
-impl Actor for Publisher {
-    type Msg = Publish;
-    type State = ();
-    type Arguments = ();
-
-    async fn pre_start(&self, _: ActorRef<Publish>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Publish>,
-        Publish(topic, reply): Publish,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
-        let published = self.0.topic::<Line>(&topic)?.publish(line(&topic)).await?;
-        reply.send(published.nodes);
-        Ok(())
+#[umbel::actor(remote)]
+impl Publisher {
+    pub async fn publish(&self, topic: String) -> usize {
+        self.0.topic::<Line>(&topic).unwrap().publish(line(&topic)).await.unwrap().nodes
     }
 }
 
 #[tokio::test]
 async fn a_subscriber_that_waits_until_known_receives_every_later_message() {
     let (a, b) = two_nodes(&MemoryNetwork::new()).await;
-    let publisher = a.system().spawn_either(Publisher(a.clone()), ()).await.unwrap();
+    let publisher = a.system().start(Publisher(a.clone())).await.unwrap();
     a.register("publisher", &publisher).await.unwrap();
-    let publisher = b.resolve::<Publish>("publisher").await.unwrap();
+    let publisher = PublisherRef::resolve(&b, "publisher").await.unwrap();
     for round in 0..200 {
         let name = format!("news of {round}");
         let mut news = b.topic::<Line>(&name).unwrap().subscribe().unwrap();
         assert!(news.wait_until_known(SOON).await);
-        assert_eq!(publisher.ask(|reply| Publish(name.clone(), reply)).await, Ok(1), "{name}");
+        assert_eq!(publisher.publish(name.clone()).await, Ok(1), "{name}");
         assert_eq!(news.recv().await, Some(line(&name)));
     }
 }

@@ -9,7 +9,7 @@ use umbel_cluster::{Node, NodeConfig};
 use umbel_testkit::cluster::patient;
 use umbel_testkit::{clock, size};
 
-use super::{Count, SOON, Traffic, authority, issue, last_error, link, pair, start, until};
+use super::{SOON, Traffic, authority, issue, last_error, link, pair, start, until};
 
 const AGE_MAX: Duration = Duration::from_secs(600);
 /// The age at which both ends want to replace a connection.
@@ -28,7 +28,7 @@ async fn connections_are_replaced_at_their_maximum_age_without_losing_a_message(
     for _ in 0..size(2, 3) {
         let sent = traffic.sent();
         until("the traffic flows", async || traffic.sent() > sent + 10).await;
-        counter.ask_within(SOON, Count::Total).await.unwrap();
+        counter.total().within(SOON).await.unwrap();
         let before = b.renewals();
         clock::jump(AGE_MAX * 85 / 100).await;
         until("both lanes are replaced", async || b.renewals() >= before + 2).await;
@@ -43,13 +43,13 @@ async fn connections_are_replaced_at_their_maximum_age_without_losing_a_message(
 #[tokio::test]
 async fn a_pending_ask_survives_the_replacement_of_its_connection() {
     let (_a, b, counter) = pair(&authority(), &aging()).await;
-    let asking = counter.ask_within(AGE_MAX + 2 * SOON, |reply| Count::Slow(AGE_MAX, reply));
+    let asking = counter.slow(AGE_MAX).within(AGE_MAX + 2 * SOON);
     let replacing = async {
         // This answer proves that the first ask has arrived.
-        counter.ask_within(SOON, Count::Total).await.unwrap();
+        counter.total().within(SOON).await.unwrap();
         clock::jump(OLD).await;
         until("both lanes are replaced", async || b.renewals() >= 2).await;
-        counter.ask_within(SOON, Count::Total).await.unwrap();
+        counter.total().within(SOON).await.unwrap();
         clock::jump(AGE_MAX - OLD).await;
     };
     let (answer, ()) = tokio::join!(biased; asking, replacing);
