@@ -146,7 +146,8 @@ impl Turn<'_> {
 /// Returns whether a refusal is normal and needs no warning.
 ///
 /// This is the case for crossing dials, which may leave one node with a link that the other has
-/// already closed, for a node that returns, and for a peer without a rider.
+/// already closed, for a node that returns, for a peer without a rider, and for a node that is among
+/// its own seeds.
 pub(crate) fn is_usual(refusal: &Refusal) -> bool {
     matches!(
         refusal,
@@ -156,5 +157,6 @@ pub(crate) fn is_usual(refusal: &Refusal) -> bool {
             | Refusal::Renewing
             | Refusal::UnknownLink
             | Refusal::NoRider
+            | Refusal::SameNode
     )
 }

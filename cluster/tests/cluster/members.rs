@@ -13,6 +13,8 @@ use umbel_cluster::{
 };
 use umbel_protocol::{Endpoint, Identity, MemberState};
 
+use crate::log::Warnings;
+
 const SOON: Duration = Duration::from_secs(30);
 
 fn builder(network: &MemoryNetwork, name: &str) -> NodeBuilder {
@@ -104,6 +106,15 @@ async fn the_members_topic_can_be_forwarded_to_an_actor() {
     let b = builder(&network, "b").join(["a"]).start().await.unwrap();
     let Some(MemberChange::Is(event)) = changes.recv().await else { panic!() };
     assert_eq!(event.member.node, b.id());
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_with_the_same_list_of_seeds_link_without_a_warning() {
+    let (network, warnings) = (MemoryNetwork::new(), Warnings::record());
+    let a = builder(&network, "a").join(["a", "b"]).start().await.unwrap();
+    let _b = builder(&network, "b").join(["a", "b"]).start().await.unwrap();
+    assert!(a.wait_for_members(1, SOON).await);
+    assert_eq!(warnings.text(), "");
 }
 
 #[tokio::test]
