@@ -57,7 +57,7 @@ pub enum Refusal {
         yours: CodecId,
     },
     /// The node dialled itself.
-    #[error("the node dialled itself: remove it from its own seeds")]
+    #[error("the node dialled itself")]
     SameNode,
     /// Another process with this name is running, and started earlier.
     #[error(

@@ -114,6 +114,7 @@ async fn nodes_with_the_same_list_of_seeds_link_without_a_warning() {
     let a = builder(&network, "a").join(["a", "b"]).start().await.unwrap();
     let _b = builder(&network, "b").join(["a", "b"]).start().await.unwrap();
     assert!(a.wait_for_members(1, SOON).await);
+    tokio::time::sleep(SOON).await;
     assert_eq!(warnings.text(), "");
 }
 

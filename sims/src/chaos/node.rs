@@ -136,7 +136,7 @@ fn end_with(_: u32) {}
 
 /// Reports to the run on the standard output.
 #[derive(Clone)]
-struct Teller(Arc<Mutex<Output>>);
+struct Reporter(Arc<Mutex<Output>>);
 
 struct Output {
     file: File,
@@ -144,7 +144,7 @@ struct Output {
     lines: u64,
 }
 
-impl Teller {
+impl Reporter {
     /// # Errors
     /// Returns an error if there is no standard output.
     fn new() -> io::Result<Self> {
@@ -155,13 +155,13 @@ impl Teller {
 
     /// Writes a report, and returns when it is written. The run reads all the time. What it does
     /// not receive cannot be judged.
-    fn tell(&self, event: &NodeEvent) {
+    fn report(&self, event: &NodeEvent) {
         self.0.lock().write(event);
     }
 
     /// Reports what `look` returns, unless another report was written since the start of `look`. A
     /// state must not be older than the record before it. Returns `false` if nothing was written.
-    fn tell_at_once(&self, look: impl FnOnce() -> NodeEvent) -> bool {
+    fn report_at_once(&self, look: impl FnOnce() -> NodeEvent) -> bool {
         let before = self.0.lock().lines;
         let event = look();
         let mut output = self.0.lock();
@@ -186,7 +186,7 @@ impl Output {
 async fn be(plan: NodePlan) -> Result<(), NodeError> {
     let (orders, mut ordered) = mpsc::channel(ORDERS_WAITING_MAX);
     std::thread::Builder::new().name("orders".to_owned()).spawn(move || hear(&orders))?;
-    let teller = Teller::new()?;
+    let reporter = Reporter::new()?;
     let me = name(plan.machine);
     let credentials = Credentials::load(
         plan.credentials.join(format!("{me}.pem")),
@@ -196,10 +196,10 @@ async fn be(plan: NodePlan) -> Result<(), NodeError> {
     // A key that is nowhere on the disk cannot be left there.
     std::fs::remove_dir_all(&plan.credentials)?;
 
-    let telling = teller.clone();
-    let recorder = Recorder::new(move |record| telling.tell(&NodeEvent::Record(record)));
-    let telling = teller.clone();
-    let listens = move |address| telling.tell(&NodeEvent::Listens(address));
+    let reporting = reporter.clone();
+    let recorder = Recorder::new(move |record| reporting.report(&NodeEvent::Record(record)));
+    let reporting = reporter.clone();
+    let listens = move |address| reporting.report(&NodeEvent::Listens(address));
     let builder = Node::builder()
         .transport(ProxiedTransport::new(&credentials, plan.routes, listens))
         .system(System::builder(me.as_str()).seed(plan.seed).start())
@@ -213,7 +213,7 @@ async fn be(plan: NodePlan) -> Result<(), NodeError> {
     recorder.record(Record::Started { node: node.id() });
     let mut tasks = JoinSet::new();
     tasks.spawn(tap(node.clone(), recorder.clone(), None));
-    tasks.spawn(stand(node.clone(), plan.machine, teller.clone()));
+    tasks.spawn(stand(node.clone(), plan.machine, reporter.clone()));
     let mut owned = None;
     if let Some(directory) = &plan.owned {
         let opened = Owned::open(directory, (plan.machine, plan.process)).await?;
@@ -229,13 +229,13 @@ async fn be(plan: NodePlan) -> Result<(), NodeError> {
         };
         match order {
             Some(Order::Ask { number, players }) => {
-                let (node, teller, owned) = (node.clone(), teller.clone(), owned.clone());
+                let (node, reporter, owned) = (node.clone(), reporter.clone(), owned.clone());
                 tasks.spawn(async move {
                     let mut trouble = all_answer(&node, players).await.err();
                     if let (None, Some(owned)) = (&trouble, owned) {
                         trouble = owned.trouble().await;
                     }
-                    teller.tell(&NodeEvent::Asked { number, trouble });
+                    reporter.report(&NodeEvent::Asked { number, trouble });
                 });
             }
             Some(Order::Calm(on)) => calm.set(on),
@@ -263,14 +263,14 @@ fn hear(orders: &mpsc::Sender<Order>) {
     std::process::exit(1);
 }
 
-async fn stand(node: Node, machine: usize, teller: Teller) {
+async fn stand(node: Node, machine: usize, reporter: Reporter) {
     let mut tick = tokio::time::interval(TELLS_EVERY);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
         for _ in 0..LOOKS_MAX {
             let look = || NodeEvent::Standing(Box::new(Standing::of(&node, machine)));
-            if teller.tell_at_once(look) {
+            if reporter.report_at_once(look) {
                 break;
             }
             tokio::task::yield_now().await;

@@ -10,7 +10,6 @@ use parking_lot::Mutex;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
-use tokio::time::{Instant, sleep};
 use umbel_actors::System;
 use umbel_actors::storage::DirStorage;
 use umbel_agents::*;
