@@ -1,12 +1,10 @@
 //! The five processes of a trial, on their network.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::Result;
@@ -14,7 +12,7 @@ use crate::event::{Event, Host, Order, Time, now};
 use crate::history::History;
 use crate::homes::Homes;
 use crate::network::{Network, output};
-use crate::process::{LEASE_LOST, POLL, Process};
+use crate::process::{LEASE_LOST, POLL, Processes};
 
 const COMMAND_WITHIN: Duration = Duration::from_secs(20);
 
@@ -30,9 +28,8 @@ pub(crate) struct Cluster {
     pub(crate) history: Arc<Mutex<History>>,
     /// The pause between two asks of one peer, for the nodes that start from now on.
     pub(crate) pause: Duration,
-    processes: BTreeMap<Host, Process>,
+    processes: Processes,
     started: u32,
-    readers: JoinSet<()>,
     pub(crate) network: Network,
     homes: Homes,
 }
@@ -45,9 +42,8 @@ impl Cluster {
         Ok(Self {
             history: Arc::default(),
             pause: crate::node::PAUSE,
-            processes: BTreeMap::new(),
+            processes: Processes::default(),
             started: 0,
-            readers: JoinSet::new(),
             network: Network::create().await?,
             homes,
         })
@@ -73,31 +69,29 @@ impl Cluster {
             }
             history.lock().timeline.push((now(), host, line.trim().to_owned()));
         };
-        let command = (host, self.homes.enter(host, &mut command));
-        self.processes.insert(host, Process::start(command, &mut self.readers, on_event, on_log)?);
-        Ok(())
+        let command = self.homes.enter(host, &mut command);
+        self.processes.start(host, command, on_event, on_log)
     }
 
     pub(crate) async fn order(&mut self, host: Host, order: Order) -> Result<()> {
-        self.processes.get_mut(&host).ok_or("the host has no process")?.order(order).await
+        self.processes.order(host, order).await
     }
 
     pub(crate) async fn kill(&mut self, host: Host) -> Result<()> {
         self.history.lock().stop(host, now());
-        self.processes.remove(&host).ok_or("the host has no process")?.kill().await
+        self.processes.kill(host).await
     }
 
     /// Orders a node to leave, and waits for the end of its process.
     pub(crate) async fn leave(&mut self, host: Host) -> Result<()> {
         self.history.lock().stop(host, now());
         self.order(host, Order::Leave).await?;
-        self.processes.remove(&host).ok_or("the host has no process")?.left(COMMAND_WITHIN).await
+        self.processes.left(host, COMMAND_WITHIN).await
     }
 
     /// Kills all nodes, and returns all that they have reported.
-    pub(crate) async fn end(mut self) -> History {
-        self.processes.clear();
-        self.readers.join_all().await;
+    pub(crate) async fn end(self) -> History {
+        self.processes.end().await;
         std::mem::take(&mut self.history.lock())
     }
 
@@ -119,7 +113,7 @@ impl Cluster {
     ) -> Result<T> {
         let deadline = now() + limit;
         loop {
-            self.processes.values_mut().try_for_each(Process::check)?;
+            self.processes.check()?;
             match condition(self).await {
                 Ok(value) => return Ok(value),
                 Err(why) if now() > deadline => {

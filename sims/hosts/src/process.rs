@@ -1,5 +1,6 @@
 //! The process of a node, from both sides: it reads orders, and writes events and logs.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::process::Stdio;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use std::time::Duration;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWriteExt, BufReader};
-use tokio::process::{Child, ChildStdin, Command};
+use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -19,52 +20,67 @@ use crate::event::{Host, now};
 pub(crate) const LEASE_LOST: &str = "lost its lease";
 /// The pause between two checks of a condition.
 pub(crate) const POLL: Duration = Duration::from_millis(200);
+const NO_PROCESS: &str = "the host has no process";
 
-/// A running node. Dropping it kills the process.
-pub(crate) struct Process {
-    host: Host,
-    child: Child,
-    orders: ChildStdin,
+/// The running nodes of a trial. Dropping it kills them.
+#[derive(Default)]
+pub(crate) struct Processes {
+    children: BTreeMap<Host, Child>,
+    readers: JoinSet<()>,
 }
 
-impl Process {
-    /// Starts a node. Tasks in `readers` pass on each line of its events and of its log.
+impl Processes {
+    /// Starts a node, and passes on each line of its events and of its log.
     pub(crate) fn start(
-        (host, command): (Host, &mut Command),
-        readers: &mut JoinSet<()>,
+        &mut self,
+        host: Host,
+        command: &mut Command,
         on_event: impl Fn(String) + Send + 'static,
         on_log: impl Fn(String) + Send + 'static,
-    ) -> Result<Self> {
+    ) -> Result<()> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.kill_on_drop(true).spawn()?;
-        readers.spawn(read(child.stdout.take().expect("it is piped"), on_event));
-        readers.spawn(read(child.stderr.take().expect("it is piped"), on_log));
-        Ok(Self { host, orders: child.stdin.take().expect("it is piped"), child })
+        self.readers.spawn(read(child.stdout.take().expect("it is piped"), on_event));
+        self.readers.spawn(read(child.stderr.take().expect("it is piped"), on_log));
+        self.children.insert(host, child);
+        Ok(())
     }
 
-    pub(crate) async fn order(&mut self, order: impl Serialize) -> Result<()> {
+    pub(crate) async fn order(&mut self, host: Host, order: impl Serialize) -> Result<()> {
         let line = serde_json::to_string(&order)? + "\n";
-        Ok(self.orders.write_all(line.as_bytes()).await?)
+        let child = self.children.get_mut(&host).ok_or(NO_PROCESS)?;
+        Ok(child.stdin.as_mut().expect("it is piped").write_all(line.as_bytes()).await?)
     }
 
-    pub(crate) async fn kill(mut self) -> Result<()> {
-        Ok(self.child.kill().await?)
+    pub(crate) async fn kill(&mut self, host: Host) -> Result<()> {
+        Ok(self.children.remove(&host).ok_or(NO_PROCESS)?.kill().await?)
     }
 
     /// Waits for the end of a node that was ordered to leave.
-    pub(crate) async fn left(mut self, limit: Duration) -> Result<()> {
-        match timeout(limit, self.child.wait()).await {
+    pub(crate) async fn left(&mut self, host: Host, limit: Duration) -> Result<()> {
+        let mut child = self.children.remove(&host).ok_or(NO_PROCESS)?;
+        // `wait` would close the node's input, which ends it at once.
+        let _orders = child.stdin.take();
+        match timeout(limit, child.wait()).await {
             Ok(Ok(status)) if status.success() => Ok(()),
-            ended => Err(format!("{} did not leave in order: {ended:?}", self.host).into()),
+            ended => Err(format!("{host} did not leave in order: {ended:?}").into()),
         }
     }
 
-    /// Returns an error if the process has ended.
+    /// Returns an error if a process has ended.
     pub(crate) fn check(&mut self) -> Result<()> {
-        match self.child.try_wait()? {
-            Some(status) => Err(format!("{} ended by itself, with {status}", self.host).into()),
-            None => Ok(()),
+        for (host, child) in &mut self.children {
+            if let Some(status) = child.try_wait()? {
+                return Err(format!("{host} ended by itself, with {status}").into());
+            }
         }
+        Ok(())
+    }
+
+    /// Kills all nodes, and waits until all their lines are passed on.
+    pub(crate) async fn end(mut self) {
+        self.children.clear();
+        self.readers.join_all().await;
     }
 }
 

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::process::Command;
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::accounts::SHARDS;
@@ -17,7 +16,7 @@ use crate::Result;
 use crate::cluster::Programs;
 use crate::event::{Host, Time, now};
 use crate::homes::Homes;
-use crate::process::{POLL, Process};
+use crate::process::{POLL, Processes};
 
 const HOSTS_MAX: u8 = 10;
 /// The time for each step of a trial. It has room for a busy machine.
@@ -38,12 +37,11 @@ pub(super) struct Fleet {
     addresses: BTreeMap<Host, String>,
     started: u32,
     ledger: Arc<Mutex<Ledger>>,
-    readers: JoinSet<()>,
+    processes: Processes,
     homes: Homes,
 }
 
 struct Member {
-    process: Process,
     number: u32,
     version: &'static str,
 }
@@ -53,8 +51,8 @@ impl Fleet {
     pub(super) async fn create(programs: &Programs, load: Load) -> Result<Self> {
         let hosts = (1..=HOSTS_MAX).map(Host);
         let homes = Homes::create(&std::env::temp_dir(), programs, hosts).await?;
-        let (first_voters, members, addresses, ledger, readers) = Default::default();
-        Ok(Self { load, first_voters, members, addresses, started: 0, ledger, readers, homes })
+        let (first_voters, members, addresses, ledger, processes) = Default::default();
+        Ok(Self { load, first_voters, members, addresses, started: 0, ledger, processes, homes })
     }
 
     /// Starts the first voters.
@@ -78,10 +76,10 @@ impl Fleet {
 
     /// Lets the callers of a node finish, and then lets the node leave.
     pub(super) async fn leave(&mut self, host: Host) -> Result<()> {
-        let mut member = self.rest(host).await?;
+        self.rest(host).await?;
         self.note(host, "is ordered to leave");
-        member.process.order(Order::Leave).await?;
-        member.process.left(2 * LEAVE_WITHIN).await?;
+        self.processes.order(host, Order::Leave).await?;
+        self.processes.left(host, 2 * LEAVE_WITHIN).await?;
         self.note(host, "has left");
         Ok(())
     }
@@ -95,7 +93,7 @@ impl Fleet {
         let member = self.rest(host).await?;
         self.note(host, "is killed");
         self.ledger.lock().kill(member.number, now());
-        member.process.kill().await?;
+        self.processes.kill(host).await?;
         let has_all = |view: &View| {
             !view.shards.contains_key(&host.to_string())
                 && view.shards.values().sum::<u16>() == SHARDS
@@ -141,9 +139,8 @@ impl Fleet {
     }
 
     /// Kills all nodes, and returns all that they have reported.
-    pub(super) async fn end(mut self) -> Ledger {
-        self.members.clear();
-        self.readers.join_all().await;
+    pub(super) async fn end(self) -> Ledger {
+        self.processes.end().await;
         std::mem::take(&mut self.ledger.lock())
     }
 
@@ -173,28 +170,24 @@ impl Fleet {
             Err(why) => events.lock().violate(now(), format!("{host} printed `{line}`: {why}")),
         };
         let on_log = move |line: String| logs.lock().log(host, now(), line.trim());
-        let command = (host, self.homes.enter(host, &mut command));
-        let process = Process::start(command, &mut self.readers, on_event, on_log)?;
-        self.members.insert(host, Member { process, number, version: programs.version });
+        let command = self.homes.enter(host, &mut command);
+        self.processes.start(host, command, on_event, on_log)?;
+        self.members.insert(host, Member { number, version: programs.version });
         self.note(host, &format!("is started with the {} build", programs.version));
         Ok(())
     }
 
     /// Waits until the callers of a node have their answers, and takes it out of the fleet.
     async fn rest(&mut self, host: Host) -> Result<Member> {
-        self.order(host, Order::Rest).await?;
+        self.processes.order(host, Order::Rest).await?;
         self.until_node(host, "finish its requests", |it| it.rests.then_some(())).await?;
         Ok(self.members.remove(&host).expect("it has taken an order"))
     }
 
     async fn audit(&mut self) -> Result<()> {
         let (host, since) = (*self.members.keys().next().ok_or("no node runs")?, now());
-        self.order(host, Order::Audit).await?;
+        self.processes.order(host, Order::Audit).await?;
         self.until_node(host, "ask all accounts", |it| (it.audited > since).then_some(())).await
-    }
-
-    async fn order(&mut self, host: Host, order: Order) -> Result<()> {
-        self.members.get_mut(&host).ok_or("the host has no process")?.process.order(order).await
     }
 
     fn note(&self, host: Host, text: &str) {
@@ -231,7 +224,7 @@ impl Fleet {
     async fn until<T>(&mut self, done: impl Fn(&Self, &Ledger) -> Result<T, String>) -> Result<T> {
         let deadline = now() + STEP_WITHIN;
         loop {
-            self.members.values_mut().try_for_each(|member| member.process.check())?;
+            self.processes.check()?;
             let outcome = done(self, &self.ledger.lock());
             match outcome {
                 Ok(value) => return Ok(value),
