@@ -35,7 +35,7 @@ use crate::hooks;
 use crate::mailbox::coop_budget::tell_takes_budget;
 use crate::message::{Message, RemoteMessage};
 use crate::named::Named;
-use crate::owned::Whereabouts;
+use crate::owned::Locator;
 use crate::slot::{Slot, with_message};
 use crate::wire::{self, ActorPath, Deliver, Imported, Route};
 
@@ -57,7 +57,7 @@ pub struct Address<M: Message> {
 enum Target<M: Message> {
     Local(LocalActor<M>),
     Remote(Arc<RemoteActor>),
-    Owned(Arc<Whereabouts>),
+    Owned(Arc<Locator>),
     Named(Arc<Named>),
 }
 

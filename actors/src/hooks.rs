@@ -24,8 +24,8 @@ pub(crate) struct HookContext {
     owns_timers: AtomicBool,
     /// True if timers to other actors are included.
     owns_all_timers: AtomicBool,
-    /// True if the code is not a hook, but one of the actor's [guests](crate::owned::Guests).
-    is_guest: bool,
+    /// True if the code is not a hook, but one of the actor's [entities](crate::owned::FencingScope).
+    is_entity: bool,
 }
 
 scoped_tls::scoped_thread_local!(static CURRENT: HookContext);
@@ -38,12 +38,12 @@ impl HookContext {
     ) -> Self {
         let grant = slot.head().grant.get().cloned();
         let (owns_timers, owns_all_timers) = (AtomicBool::new(true), AtomicBool::new(false));
-        Self { system, slot, incarnation, grant, owns_timers, owns_all_timers, is_guest: false }
+        Self { system, slot, incarnation, grant, owns_timers, owns_all_timers, is_entity: false }
     }
 
-    pub(crate) fn for_guests(&self) -> Self {
+    pub(crate) fn for_entities(&self) -> Self {
         let (system, slot) = (self.system.clone(), self.slot.clone());
-        Self { is_guest: true, ..Self::new(system, slot, self.incarnation.clone()) }
+        Self { is_entity: true, ..Self::new(system, slot, self.incarnation.clone()) }
     }
 
     /// Runs `part` in this context, without any check.
@@ -96,10 +96,10 @@ impl HookContext {
 /// Passes the context of the hook that runs on this thread to `read`.
 #[inline]
 pub(crate) fn with<R>(read: impl FnOnce(&HookContext) -> R) -> Option<R> {
-    with_any(|current| (!current.is_guest).then(|| read(current)))?
+    with_any(|current| (!current.is_entity).then(|| read(current)))?
 }
 
-/// Passes the context of the hook or the guest that runs on this thread to `read`.
+/// Passes the context of the hook or the entity that runs on this thread to `read`.
 #[inline]
 pub(crate) fn with_any<R>(read: impl FnOnce(&HookContext) -> R) -> Option<R> {
     CURRENT.is_set().then(|| CURRENT.with(read))
@@ -145,9 +145,9 @@ pub(crate) fn taker() -> Option<Taker> {
     with_any(|current| taker_of(current.incarnation.lifecycle()))
 }
 
-/// Returns the id of the actor whose guest is running on this thread.
-pub(crate) fn host_of_guest() -> Option<u64> {
-    with_any(|current| current.is_guest.then(|| current.slot.head().id))?
+/// Returns the id of the actor whose entity is running on this thread.
+pub(crate) fn worker_of_entity() -> Option<u64> {
+    with_any(|current| current.is_entity.then(|| current.slot.head().id))?
 }
 
 /// Returns the identity under which an incarnation takes requests.

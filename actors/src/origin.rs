@@ -3,7 +3,7 @@
 use std::thread::{self, ThreadId};
 
 use crate::hooks;
-use crate::owned::Guests;
+use crate::owned::FencingScope;
 
 tokio::task_local! {
     /// The sender for which this task sends. The signature of a route has no room for it.
@@ -32,7 +32,7 @@ impl Origin {
     #[must_use]
     pub fn current() -> Self {
         REPRESENTED.try_get().unwrap_or_else(|_| {
-            let caller = Guests::running()
+            let caller = FencingScope::running()
                 .map(Caller::Entity)
                 .or_else(|| tokio::task::try_id().map(Caller::Task))
                 .unwrap_or_else(|| Caller::Thread(thread::current().id()));

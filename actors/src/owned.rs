@@ -1,14 +1,14 @@
 //! The interface between actors and `umbel-ownership`: the right of an actor to run, and addresses
 //! that follow an actor from node to node.
 
+mod fencing_scope;
 mod grant;
-mod guests;
 mod held_back;
-mod whereabouts;
+mod locator;
 
+pub use self::fencing_scope::FencingScope;
 pub use self::grant::{Grant, Lease, Stamp};
-pub use self::guests::Guests;
-pub use self::whereabouts::{Location, Residence, Whereabouts};
+pub use self::locator::{Location, Locator, Placement};
 pub use crate::mailbox::caller::Caller;
 pub use crate::message::Addressee;
 

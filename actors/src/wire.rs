@@ -21,7 +21,7 @@ pub(crate) use self::nowhere::Nowhere;
 use crate::codec::{EncodeError, Limits, pass};
 pub use crate::mailbox::envelope::{Charge, Credit, current_trace, published};
 use crate::named::Named;
-use crate::owned::Whereabouts;
+use crate::owned::Locator;
 use crate::slot::ErasedSlot;
 use crate::trace::TraceContext;
 use crate::watch::Watch;
@@ -71,7 +71,7 @@ pub trait Wire: Send + Sync {
 
     /// Resolves the path of an actor that the cluster owns. Returns `None` for all other paths.
     #[doc(hidden)]
-    fn locate(&self, _path: &ActorPath) -> Option<Arc<Whereabouts>> {
+    fn locate(&self, _path: &ActorPath) -> Option<Arc<Locator>> {
         None
     }
 

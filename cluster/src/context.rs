@@ -14,7 +14,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use umbel_actors::__private::deadlock::{self, Holders, Network, Wait};
-use umbel_actors::__private::owned::Whereabouts;
+use umbel_actors::__private::owned::Locator;
 use umbel_actors::codec::CODEC_ID;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
 use umbel_actors::{DeadLetter, System, Traces};
@@ -440,7 +440,7 @@ impl LaneHost for NodeContext {
         Some(self.owner()?)
     }
 
-    fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {
+    fn locate(&self, path: &ActorPath) -> Option<Arc<Locator>> {
         self.owner()?.locate(path)
     }
 

@@ -4,7 +4,7 @@ use std::any::Any;
 use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
-use umbel_actors::__private::owned::{Stamp, Whereabouts};
+use umbel_actors::__private::owned::{Locator, Stamp};
 use umbel_actors::ShutdownReport;
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_protocol::{ClusterName, NodeId, Profile};
@@ -17,7 +17,7 @@ pub type Account = Box<dyn FnOnce(&mut ShutdownReport) + Send>;
 /// The part of a node that runs owned actors.
 pub trait Owner: Any + Send + Sync {
     /// Resolves the path of an owned actor. Returns `None` for all other paths.
-    fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>>;
+    fn locate(&self, path: &ActorPath) -> Option<Arc<Locator>>;
 
     /// Returns whether this node does its share for the quorum, so that the next one may be restarted.
     fn is_ready(&self) -> bool;

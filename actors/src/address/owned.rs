@@ -15,7 +15,7 @@ use crate::clock::time_out;
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::error::TellError;
 use crate::message::{Addressee, Message, RemoteMessage};
-use crate::owned::{Grant, Location, Whereabouts};
+use crate::owned::{Grant, Location, Locator};
 use crate::slot::{Outgoing, Sent};
 use crate::task;
 use crate::watch::{Exit, Watch};
@@ -25,8 +25,8 @@ impl<M: RemoteMessage> Address<M> {
     /// Creates an address that follows an owned actor.
     #[doc(hidden)]
     #[must_use]
-    pub fn owned(whereabouts: Arc<Whereabouts>) -> Self {
-        Self { target: Target::Owned(whereabouts) }
+    pub fn owned(locator: Arc<Locator>) -> Self {
+        Self { target: Target::Owned(locator) }
     }
 
     /// Lets a declared actor run only while `grant` is valid. Call it once, before the first start.
@@ -45,7 +45,7 @@ impl<M: Message> Address<M> {
     #[must_use]
     pub fn ask_deadline(&self) -> Duration {
         match &self.target {
-            Target::Owned(whereabouts) => whereabouts.ask_deadline(),
+            Target::Owned(locator) => locator.ask_deadline(),
             _ => ASK_DEADLINE,
         }
     }
@@ -61,20 +61,20 @@ impl<'a> Sending<'a> {
     /// Offers a message to the current holder, unless earlier ones are held back.
     pub(super) fn offer_to_holder(
         &self,
-        owned: &Arc<Whereabouts>,
+        owned: &Arc<Locator>,
         message: &mut dyn Outgoing,
     ) -> Result<(), Stall<'a>> {
         let is_behind = owned.holds_back() && !matches!(self.mode, Mode::HeldBack);
         let is_limited = matches!(self.mode, Mode::TryTell | Mode::TellUntil(_));
-        let residence = match owned.get() {
+        let placement = match owned.get() {
             Location::Moving if is_limited && owned.hold_back(message) => return Ok(()),
-            Location::At(residence) if !is_behind => residence,
+            Location::At(placement) if !is_behind => placement,
             Location::NoOwner if !is_behind => return Err(TellError::NoOwner(()).into()),
             Location::Gone if !is_behind => return Err(TellError::Closed(()).into()),
             _ => return Err(TellError::Restarting(()).into()),
         };
-        let Some(actor) = &residence.actor else { return Err(TellError::Restarting(()).into()) };
-        message.set_epoch(residence.epoch());
+        let Some(actor) = &placement.actor else { return Err(TellError::Restarting(()).into()) };
+        message.set_epoch(placement.epoch());
         let Err(refusal) = self.offer_to(actor.borrowed(), message) else { return Ok(()) };
         Err(match actor {
             Endpoint::Local(slot) if !slot.is_of(message.slot_type()) => {
@@ -84,7 +84,7 @@ impl<'a> Sending<'a> {
             _ if actor.borrowed().is_own() && !matches!(self.mode, Mode::TryTell) => {
                 TellError::Full(()).into()
             }
-            _ => Stall { refusal, at: Resolved::Holder(residence) },
+            _ => Stall { refusal, at: Resolved::Holder(placement) },
         })
     }
 
@@ -92,7 +92,7 @@ impl<'a> Sending<'a> {
     /// if the sender has to give up.
     pub(super) async fn wait_for_holder(
         &self,
-        owned: &Arc<Whereabouts>,
+        owned: &Arc<Locator>,
         message: &mut dyn Outgoing,
         why: TellError<()>,
         search: &mut Search,
@@ -135,7 +135,7 @@ impl<'a> Sending<'a> {
     }
 }
 
-impl Whereabouts {
+impl Locator {
     /// Takes a message, and keeps it until the move has ended. Returns `false` if there is no move, or no room.
     fn hold_back(self: &Arc<Self>, message: &mut dyn Outgoing) -> bool {
         // The lock lasts until the message is counted, so a node that leaves cannot overlook it.
@@ -204,7 +204,7 @@ impl Whereabouts {
 fn watch_at(location: &Location, slot_type: TypeId) -> Option<Watch> {
     let actor = match location {
         Location::Pending | Location::Moving => return None,
-        Location::At(residence) => residence.actor.as_ref(),
+        Location::At(placement) => placement.actor.as_ref(),
         Location::NoOwner | Location::Gone => None,
     };
     let actor = actor.filter(|it| !matches!(it, Endpoint::Local(slot) if !slot.is_of(slot_type)));

@@ -20,7 +20,7 @@ use crate::error::{AskError, TellError};
 use crate::hooks;
 use crate::mailbox::envelope::PendingAsk;
 use crate::named::{Instance, Named, Purpose};
-use crate::owned::{Location, Residence, Whereabouts};
+use crate::owned::{Location, Locator, Placement};
 use crate::slot::{Cycles, Outgoing, Sent};
 
 /// The pause before another attempt at the same actor. Its link may return, or another actor may replace it.
@@ -38,7 +38,7 @@ pub(super) struct Sending<'a> {
 #[derive(Clone, Copy)]
 pub(super) enum Destination<'a> {
     Fixed(EndpointRef<'a>),
-    Owned(&'a Arc<Whereabouts>),
+    Owned(&'a Arc<Locator>),
     Named(&'a Arc<Named>),
 }
 
@@ -64,7 +64,7 @@ pub(super) enum Resolved<'a> {
     None,
     Fixed(EndpointRef<'a>),
     /// A move waits until the sender has dropped this.
-    Holder(Arc<Residence>),
+    Holder(Arc<Placement>),
     Instance(Arc<Instance>),
 }
 
@@ -278,7 +278,7 @@ impl<'a> Destination<'a> {
         let at = match self {
             Self::Fixed(actor) => Resolved::Fixed(actor),
             Self::Owned(owned) => match owned.get() {
-                Location::At(residence) => Resolved::Holder(residence),
+                Location::At(placement) => Resolved::Holder(placement),
                 _ => Resolved::None,
             },
             Self::Named(named) => {
@@ -315,7 +315,7 @@ impl Resolved<'_> {
         match self {
             Self::None => None,
             Self::Fixed(actor) => Some(*actor),
-            Self::Holder(residence) => residence.actor.as_ref().map(Endpoint::borrowed),
+            Self::Holder(placement) => placement.actor.as_ref().map(Endpoint::borrowed),
             Self::Instance(instance) => Some(instance.actor.borrowed()),
         }
     }

@@ -10,7 +10,7 @@ use super::graph::{Party, Rank, Wait};
 use super::tells::Tell;
 use crate::hooks;
 use crate::lifecycle::cycles::{self, Actor, Awaited};
-use crate::owned::Guests;
+use crate::owned::FencingScope;
 use crate::rendezvous::place;
 use crate::slot::AnySlot;
 use crate::system::System;
@@ -130,8 +130,8 @@ impl<'a> Survey<'a> {
 impl Sender {
     /// Returns the hook or the entity that is running on this thread, and its system.
     pub(super) fn current() -> Option<(System, Self)> {
-        let entity = Guests::current().map(|(_, entity)| entity);
-        let starter = Guests::running().filter(|_| entity.is_none());
+        let entity = FencingScope::current().map(|(_, entity)| entity);
+        let starter = FencingScope::running().filter(|_| entity.is_none());
         hooks::with_any(|it| (it.system.clone(), Self { slot: it.slot.clone(), entity, starter }))
     }
 

@@ -59,7 +59,7 @@ impl Ownership {
         let runner = ActorRunner::new(move |()| make());
         let signature = signature::of::<(), O::Message>();
         let index = self.add(grants::Kind::Singleton(name.clone()), runner, signature).await?;
-        Ok(Address::owned(self.shared.whereabouts(name.into(), index)))
+        Ok(Address::owned(self.shared.locator(name.into(), index)))
     }
 
     /// Starts an actor on this node, unless its name is taken anywhere in the cluster.
@@ -240,7 +240,7 @@ impl Ownership {
         let row = self.read(|table| table.rows().get(&key).cloned()).await?;
         Ok(row.map(|row| match row.purpose {
             Purpose::Placed { kind: grants::Kind::Singleton(_), .. } => {
-                Address::owned(self.shared.whereabouts(key, row.created))
+                Address::owned(self.shared.locator(key, row.created))
             }
             _ => self.address(key, row.created),
         }))

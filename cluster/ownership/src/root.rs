@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
-use umbel_actors::__private::owned::Whereabouts;
+use umbel_actors::__private::owned::Locator;
 use umbel_actors::wire::ActorPath;
 use umbel_cluster::__private::{Account, Owner};
 use umbel_cluster::ExtensionHandle;
@@ -139,7 +139,7 @@ async fn outranked(shared: &Shared) {
 }
 
 impl Owner for Shared {
-    fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {
+    fn locate(&self, path: &ActorPath) -> Option<Arc<Locator>> {
         routes::parse(path).map(|(target, since)| self.route(target, since))
     }
 

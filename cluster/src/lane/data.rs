@@ -9,7 +9,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
-use umbel_actors::__private::owned::{Stamp, Whereabouts};
+use umbel_actors::__private::owned::{Locator, Stamp};
 use umbel_actors::codec::{self, EncodeError, Limits};
 use umbel_actors::wire::{
     self, ActorPath, Answers, Deliver, Encode, Imported, Pending, RouteError, Unanswered, Wire,
@@ -459,7 +459,7 @@ impl Wire for DataLane {
         self.host.owner()
     }
 
-    fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {
+    fn locate(&self, path: &ActorPath) -> Option<Arc<Locator>> {
         self.host.locate(path)
     }
 

@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use umbel_actors::__private::owned::Whereabouts;
+use umbel_actors::__private::owned::Locator;
 use umbel_actors::codec::Limits;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
 use umbel_actors::{DeadLetter, Traces};
@@ -20,7 +20,7 @@ pub(crate) trait LaneHost: Send + Sync + 'static {
     fn import(&self, path: &ActorPath) -> Result<Imported, WireError>;
 
     /// Resolves the path of an actor that the cluster owns.
-    fn locate(&self, _: &ActorPath) -> Option<Arc<Whereabouts>> {
+    fn locate(&self, _: &ActorPath) -> Option<Arc<Locator>> {
         None
     }
 

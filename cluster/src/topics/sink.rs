@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use umbel_actors::__private::inspect::{AnyTopic, TopicReading};
-use umbel_actors::__private::owned::Whereabouts;
+use umbel_actors::__private::owned::Locator;
 use umbel_actors::wire::{
     self, ActorPath, Answers, Charge, Deliver, Imported, Pending, Wire, WireError,
 };
@@ -172,7 +172,7 @@ impl Wire for PublicWire {
         LaneHost::owner(&*self.0)
     }
 
-    fn locate(&self, path: &ActorPath) -> Option<Arc<Whereabouts>> {
+    fn locate(&self, path: &ActorPath) -> Option<Arc<Locator>> {
         self.0.locate(path)
     }
 

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore, TryAcquireError};
 use tokio::time::{Instant, sleep, sleep_until};
-use umbel_actors::__private::owned::Guests;
+use umbel_actors::__private::owned::FencingScope;
 use umbel_actors::__private::{deadlock, rendezvous};
 use umbel_actors::MAILBOX_CAPACITY;
 use umbel_grants::Name;
@@ -238,7 +238,7 @@ impl Gate {
 
     /// Returns if the sender is the receiver itself, or another entity that sees no progress.
     async fn stalled(&self, receiver: Identity) {
-        if Guests::running().is_none() {
+        if FencingScope::running().is_none() {
             return pending().await;
         }
         // A window can also be used up while the queue has room. Its probe then returns soon.
@@ -262,6 +262,6 @@ impl Gate {
 impl Identity {
     /// Returns whether the entity's code is running on this thread.
     pub(super) fn is_running(self) -> bool {
-        Guests::running() == Some(self.0)
+        FencingScope::running() == Some(self.0)
     }
 }

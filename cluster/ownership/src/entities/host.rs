@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::MutexGuard;
 use tokio::sync::Semaphore;
-use umbel_actors::__private::owned::{Guests, LEASE_LOST, Lease};
+use umbel_actors::__private::owned::{FencingScope, LEASE_LOST, Lease};
 use umbel_actors::wire::Unanswered;
 use umbel_actors::{DeadLetter, DeadLetterReason, System};
 
@@ -30,7 +30,7 @@ pub(super) struct Host {
     pub(super) codec: Codec,
     pub(super) ledger: Arc<Ledger>,
     pub(super) lease: Arc<Lease>,
-    pub(super) guests: Guests,
+    pub(super) scope: FencingScope,
     /// Number of queues, and of the messages in them.
     pub(super) backlog: AtomicUsize,
     /// The permits for hooks `stopped` that the worker causes.
@@ -57,7 +57,7 @@ impl Host {
             codec,
             ledger,
             lease,
-            guests: Guests::of_current().expect("a constructor runs as a hook of its actor"),
+            scope: FencingScope::of_current().expect("a constructor runs as a hook of its actor"),
             backlog: AtomicUsize::new(0),
             partings: Semaphore::new(PARTINGS_MAX),
         })
@@ -106,7 +106,7 @@ impl Host {
         let mut counts = BTreeMap::<_, usize>::new();
         for message in messages {
             *counts.entry(message.name()).or_default() += 1;
-            self.guests.refuse(message, &Unanswered::Restarting);
+            self.scope.refuse(message, &Unanswered::Restarting);
         }
         for (name, count) in counts {
             self.report_named(key, name, count, why.clone());
@@ -116,7 +116,7 @@ impl Host {
     /// Drops the message for an entity that may not start, because there are too many.
     #[cold]
     pub(super) fn refuse_start(&self, key: &dyn AnyKey, message: BoxedMessage) {
-        self.guests.refuse(message, &Unanswered::NoSuchActor);
+        self.scope.refuse(message, &Unanswered::NoSuchActor);
         self.report(key, 1, DeadLetterReason::NotStored);
     }
 

@@ -96,7 +96,7 @@ impl Queue {
                 return Some((next(boxed, &mut self.unboxed), envelope));
             }
             let message = next(boxed, &mut self.unboxed).take_boxed();
-            self.host.guests.refuse(message, &Unanswered::Expired);
+            self.host.scope.refuse(message, &Unanswered::Expired);
         }
     }
 

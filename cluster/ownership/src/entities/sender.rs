@@ -34,7 +34,7 @@ impl<K: Key, M: RemoteMessage> Sender<K, M> {
         let router = Router::new(shared, name, shards, ShardAddress::<K, M>::connect);
         let mut addresses = Vec::new();
         for shard in 0..shards {
-            addresses.push(Address::owned(shared.whereabouts(router.row(shard), since)));
+            addresses.push(Address::owned(shared.locator(router.row(shard), since)));
         }
         Self { router, shards: addresses.into() }
     }

@@ -56,7 +56,7 @@ pub(super) fn begin(host: &Host, entity: Identity, turn: &mut Turn) -> Polled {
 #[inline]
 fn poll(host: &Host, entity: Identity, turn: &mut Turn, cx: &mut Context<'_>) -> Poll<Outcome> {
     let failed = |why| Poll::Ready(Outcome::Failed(format!("panicked: {why}")));
-    host.guests.run(entity.0, || turn.poll(cx)).unwrap_or_else(failed)
+    host.scope.run(entity.0, || turn.poll(cx)).unwrap_or_else(failed)
 }
 
 /// Runs a hook of an entity.

@@ -3,17 +3,17 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use umbel_actors::__private::owned::{Location, Residence, Whereabouts};
+use umbel_actors::__private::owned::{Location, Locator, Placement};
 use umbel_actors::wire::ActorPath;
 use umbel_grants::{Grants, Key, Name};
 
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
 
-/// The whereabouts that addresses on this node refer to.
+/// The locators that addresses on this node refer to.
 #[derive(Default)]
 pub(crate) struct Routes {
-    routes: BTreeMap<Target, Arc<Whereabouts>>,
+    routes: BTreeMap<Target, Arc<Locator>>,
     /// Number of routes at which those without an address are removed.
     sweep_at: usize,
     pub(crate) stage: Stage,
@@ -63,7 +63,7 @@ impl Routes {
         self.routes.values().any(|route| route.holds_back())
     }
 
-    pub(crate) fn get(&mut self, view: &View<'_>, target: Target, since: u64) -> Arc<Whereabouts> {
+    pub(crate) fn get(&mut self, view: &View<'_>, target: Target, since: u64) -> Arc<Locator> {
         if self.routes.len() >= self.sweep_at.max(64) {
             self.routes.retain(|_, route| Arc::strong_count(route) > 1);
             self.sweep_at = 2 * self.routes.len();
@@ -71,7 +71,7 @@ impl Routes {
         let Target { key, created } = target.clone();
         let route = self.routes.entry(target).or_insert_with(|| {
             let Shared { node, runtime, .. } = view.shared;
-            Whereabouts::new(
+            Locator::new(
                 (format!("={key}").into(), created.unwrap_or(0)),
                 node.system().clone(),
                 view.shared.request_timeout(),
@@ -79,18 +79,18 @@ impl Routes {
             )
         });
         route.existed_at(since);
-        let whereabouts = route.clone();
+        let locator = route.clone();
         self.follow(view, &key);
-        whereabouts
+        locator
     }
 
-    /// Makes the routes to a key agree with the table. Returns the residence that they have left.
-    pub(crate) fn follow(&self, view: &View<'_>, key: &Key) -> Option<Arc<Residence>> {
+    /// Makes the routes to a key agree with the table. Returns the placement that they have left.
+    pub(crate) fn follow(&self, view: &View<'_>, key: &Key) -> Option<Arc<Placement>> {
         let first = Target { key: key.clone(), created: None };
         let routes = self.routes.range(first..).take_while(|(target, _)| target.key == *key);
-        // All routes to one row share its residence, so that a move waits for all their senders.
+        // All routes to one row share its placement, so that a move waits for all their senders.
         let known = routes.clone().find_map(|(_, route)| match route.get() {
-            Location::At(residence) => Some(residence),
+            Location::At(placement) => Some(placement),
             _ => None,
         });
         routes.clone().next()?;
@@ -105,7 +105,7 @@ impl Routes {
             let exists = row.is_some_and(|row| target.created.is_none_or(|it| it == row.created));
             let location = match route.get() {
                 Location::Gone if target.created.is_some() => continue,
-                Location::At(residence) if exists && stays(&residence) => continue,
+                Location::At(placement) if exists && stays(&placement) => continue,
                 _ if exists || view.holdings.is_none() => location.clone(),
                 _ if view.table.index() >= route.since() => Location::Gone,
                 _ => Location::Pending,
@@ -118,7 +118,7 @@ impl Routes {
 
 impl View<'_> {
     /// Returns the location of the row that has a key now. `known` is kept if it has the row's epoch.
-    fn locate(&self, key: &Key, known: Option<&Arc<Residence>>) -> Location {
+    fn locate(&self, key: &Key, known: Option<&Arc<Placement>>) -> Location {
         let Self { shared, table, holdings } = self;
         let Some(holdings) = holdings else { return Location::NoOwner };
         let Some((node, grant)) = table.holder(key) else {
@@ -131,7 +131,7 @@ impl View<'_> {
                 let known = known.filter(|it| it.epoch() == grant.epoch).cloned();
                 Location::At(known.unwrap_or_else(|| {
                     let (path, actor) = shared.node.import(node, actor);
-                    Residence::new(grant.epoch, path, actor)
+                    Placement::new(grant.epoch, path, actor)
                 }))
             }
             None => Location::Pending,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
-use umbel_actors::__private::owned::{Lease, Residence};
+use umbel_actors::__private::owned::{Lease, Placement};
 use umbel_grants::{Grant, Grants, Key, Purpose, SessionId};
 use umbel_protocol::NodeName;
 
@@ -111,13 +111,13 @@ impl Holdings {
     }
 
     /// Sends this node's marker to the holder of a row that has begun to move. `left` is the
-    /// residence that senders on this node may still be using.
+    /// placement that senders on this node may still be using.
     pub(crate) fn mark(
         &mut self,
         shared: &Shared,
         table: &Grants,
         key: &Key,
-        left: Option<Arc<Residence>>,
+        left: Option<Arc<Placement>>,
     ) {
         let Some((_, Grant { session, epoch, actor: Some(actor), moving: Some(_), .. })) =
             table.holder(key)

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
-use umbel_actors::__private::owned::Whereabouts;
+use umbel_actors::__private::owned::Locator;
 use umbel_cluster::Node;
 use umbel_grants::{
     Changed, CommandV2, Grants, Key, Kind, Name, Refusal, SessionId, Setting, Signature,
@@ -208,13 +208,13 @@ impl Shared {
         }
     }
 
-    /// Returns the whereabouts of any row with this key. One existed at the index `since`.
-    pub(crate) fn whereabouts(&self, key: Key, since: u64) -> Arc<Whereabouts> {
+    /// Returns the locator of any row with this key. One existed at the index `since`.
+    pub(crate) fn locator(&self, key: Key, since: u64) -> Arc<Locator> {
         self.route(Target { key, created: None }, since)
     }
 
-    /// Returns the whereabouts of a target that existed at the index `since`.
-    pub(crate) fn route(&self, target: Target, since: u64) -> Arc<Whereabouts> {
+    /// Returns the locator of a target that existed at the index `since`.
+    pub(crate) fn route(&self, target: Target, since: u64) -> Arc<Locator> {
         let State { table, holdings, routes, .. } = &mut *self.state.lock();
         routes.get(&View { shared: self, table, holdings: holdings.as_ref() }, target, since)
     }

@@ -14,7 +14,7 @@ use crate::system::System;
 use crate::wire::{ActorPath, Imported};
 
 /// The changing location of an owned actor.
-pub struct Whereabouts {
+pub struct Locator {
     /// The name in the actor's path, in the place of a node's.
     pub(crate) name: Arc<str>,
     /// The number that tells the actor from others of its name, or 0 for any actor of the name.
@@ -32,7 +32,7 @@ pub struct Whereabouts {
 #[derive(Clone, Debug)]
 pub enum Location {
     /// The actor runs.
-    At(Arc<Residence>),
+    At(Arc<Placement>),
     /// The actor is starting. Senders wait.
     Pending,
     /// The actor is finishing its work before a planned move. Tells can be held back.
@@ -44,7 +44,7 @@ pub enum Location {
 }
 
 /// An owned actor on one node, under one epoch. Each sender holds it while it sends.
-pub struct Residence {
+pub struct Placement {
     epoch: u64,
     path: ActorPath,
     /// `None` if the actor has ended.
@@ -52,8 +52,8 @@ pub struct Residence {
     in_use: watch::Sender<()>,
 }
 
-impl Whereabouts {
-    /// Creates the whereabouts of the actor whose addresses travel under a name and an instance.
+impl Locator {
+    /// Creates the locator of the actor whose addresses travel under a name and an instance.
     #[must_use]
     pub fn new(
         (name, instance): (Arc<str>, u64),
@@ -86,8 +86,8 @@ impl Whereabouts {
     /// Returns the default deadline of an ask that begins now. It allows for a failover if no holder
     /// can be reached.
     pub(crate) fn ask_deadline(&self) -> Duration {
-        let Location::At(residence) = &*self.location.borrow() else { return self.patience };
-        match &residence.actor {
+        let Location::At(placement) = &*self.location.borrow() else { return self.patience };
+        match &placement.actor {
             Some(Endpoint::Local(_)) => ASK_DEADLINE,
             Some(Endpoint::Remote(remote)) if remote.route.is_linked() => ASK_DEADLINE,
             Some(Endpoint::Remote(_)) | None => self.patience,
@@ -111,8 +111,8 @@ impl Whereabouts {
     }
 }
 
-impl Residence {
-    /// Creates the residence of the actor that `path` was resolved to.
+impl Placement {
+    /// Creates the placement of the actor that `path` was resolved to.
     #[must_use]
     pub fn new(epoch: u64, path: ActorPath, actor: Imported) -> Arc<Self> {
         let actor = Endpoint::new(&path, actor);
@@ -126,17 +126,17 @@ impl Residence {
         self.epoch
     }
 
-    /// Waits until all senders have finished that found the actor here. The residence must no
+    /// Waits until all senders have finished that found the actor here. The placement must no
     /// longer be a [`Location`].
     pub async fn vacated(self: Arc<Self>) {
         let mut in_use = self.in_use.subscribe();
         drop(self);
-        // Nothing is ever sent, so this returns when the last sender drops the residence.
+        // Nothing is ever sent, so this returns when the last sender drops the placement.
         let _ = in_use.changed().await;
     }
 }
 
-impl fmt::Debug for Residence {
+impl fmt::Debug for Placement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} under epoch {}", self.path, self.epoch)
     }
