@@ -88,22 +88,22 @@ async fn renew(
                 .push(async move { (renewal, shared.links.ask(Request::Renew(session)).await) });
         }
         tokio::select! {
-                    biased;
-                    Some((renewal, answer)) = renewals.next() => match answer {
-                        Answer::Done(_) => {
-                            tenure.confirmed(origin.elapsed(), renewal);
-                            let was_valid = lease.is_valid();
-                            lease.set_end(tenure.acts_until());
-        if !was_valid {
-        shared.changed.send_replace(());
-        }
-                        }
-                        Answer::Refused(_) => return,
-                        Answer::NotExecuted | Answer::Unknown => {}
-                    },
-                    _ = leaders.changed() => tenure.hurry(),
-                    () = sleep_until(origin + tenure.wakes_at()) => {}
+            biased;
+            Some((renewal, answer)) = renewals.next() => match answer {
+                Answer::Done(_) => {
+                    tenure.confirmed(origin.elapsed(), renewal);
+                    let was_valid = lease.is_valid();
+                    lease.set_end(tenure.acts_until());
+                    if !was_valid {
+                        shared.changed.send_replace(());
+                    }
                 }
+                Answer::Refused(_) => return,
+                Answer::NotExecuted | Answer::Unknown => {}
+            },
+            _ = leaders.changed() => tenure.hurry(),
+            () = sleep_until(origin + tenure.wakes_at()) => {}
+        }
     }
 }
 

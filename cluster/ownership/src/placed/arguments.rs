@@ -38,7 +38,8 @@ pub(super) fn decode<A: DeserializeOwned>(bytes: &[u8]) -> Result<A, DecodeError
     // Arguments in one form can end like both by chance, so that reading comes first.
     decode(bytes).or_else(|why| {
         let (plain, named) = split(bytes).ok_or(why)?;
-        decode(plain).or_else(|_| decode(named))
+        // A type that needs names can read the other form by chance, as another value.
+        decode(named).or_else(|_| decode(plain))
     })
 }
 
@@ -65,6 +66,20 @@ mod tests {
         assert_eq!(encode(&Id::Number(7), None, 2).unwrap(), both);
         assert_eq!((decode(&both), decode(&both)), (Ok(7_u32), Ok(Id::Number(7))));
         assert_eq!(encode(&Id::Number(7), Some(Reader::of::<Id>()), 1).unwrap(), b"\xffN1\x03\x07");
+    }
+
+    #[test]
+    fn a_tagged_struct_in_both_forms_is_not_misread_at_any_length() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        #[serde(tag = "type")]
+        struct Log {
+            level: u8,
+            text: String,
+        }
+        for len in 0..200 {
+            let log = Log { level: 1, text: "x".repeat(len) };
+            assert_eq!(decode(&encode(&log, None, 2).unwrap()), Ok(log));
+        }
     }
 
     #[test]
