@@ -176,7 +176,7 @@ impl Cluster {
 
     /// Returns the members that a node sees, together with its own incarnation.
     async fn members(&self, number: usize, within: Duration) -> Option<(u64, Vec<Seen>)> {
-        let witness = self.node.discover(&name(number)).into_iter().next()?;
+        let witness = self.node.discover(name(number)).into_iter().next()?;
         WitnessRef::of(witness.address).members().within(within).await.ok()
     }
 

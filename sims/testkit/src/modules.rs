@@ -238,7 +238,13 @@ pub fn short_timeouts() -> RuntimeOptions {
 
 /// Waits until a condition holds.
 pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    crate::until(Duration::from_secs(30), what, async || holds()).await;
+    let waiting = async {
+        while !holds() {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    let waited = tokio::time::timeout(Duration::from_secs(30), waiting).await;
+    assert!(waited.is_ok(), "timed out waiting until {what}");
 }
 
 impl Handle<Hang> for TestService {
