@@ -5,7 +5,7 @@ mod ends;
 mod obstacle;
 
 use std::any::Any;
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -85,9 +85,6 @@ thread_local! {
     /// outside of the outbox's lock and save an allocation per message. They are taken while in
     /// use, so a `Serialize` that sends a message itself gets new ones.
     static SCRATCH: Cell<Option<Box<Scratch>>> = const { Cell::new(None) };
-    /// The asks in the message that this thread is encoding.
-    static ASKED: RefCell<EncodedAsks> =
-        const { RefCell::new(EncodedAsks { ids: Vec::new(), deadlines: Vec::new() }) };
 }
 
 /// The capacity above which a thread's payload buffer is freed after use.
@@ -123,11 +120,10 @@ impl DataLane {
         then: impl FnOnce(Header<'_>, &mut Vec<u8>) -> R,
     ) -> Result<R, EncodeError> {
         let mut scratch = SCRATCH.take().unwrap_or_default();
-        let outer = ASKED.replace(std::mem::take(&mut scratch.asked));
         scratch.payload.clear();
-        let encoded = wire::scope(wire, || encode(&mut scratch.payload, self.bulk.bytes_max()));
-        scratch.asked = ASKED.replace(outer);
         let Scratch { payload, asked, fields } = &mut *scratch;
+        let encoded =
+            asked.collect(|| wire::scope(wire, || encode(payload, self.bulk.bytes_max())));
         fields.clear();
         asked.put_fields(fields);
         if let Some(stamp) = Stamp::current() {
@@ -465,7 +461,7 @@ impl Wire for DataLane {
 
     fn expect_answer(&self, pending: Arc<dyn Pending>) -> Result<u64, WireError> {
         let too_many = WireError::TooManyAsks { max: ASKS_MAX };
-        ASKED.with_borrow_mut(|asked| {
+        EncodedAsks::with_current(|asked| {
             if asked.ids.len() == ASKS_PER_MESSAGE_MAX {
                 return Err(WireError::TooManyAsks { max: ASKS_PER_MESSAGE_MAX });
             }

@@ -99,8 +99,8 @@ impl Outbox {
         write(&mut state.buffer);
         let bytes = state.buffer.len();
         if charge {
-            self.charged
-                .fetch_add((bytes - before) as u64 + MESSAGE_COSTS_BYTES, Ordering::Relaxed);
+            let cost = (bytes - before) as u64 + MESSAGE_COSTS_BYTES;
+            self.charged.store(self.charged.load(Ordering::Relaxed) + cost, Ordering::Relaxed);
         }
         let mut waker = state.waker.take();
         // With the credit that a peer may grant, messages take up to one and a half times the
