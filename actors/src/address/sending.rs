@@ -81,6 +81,7 @@ impl<'a> Sending<'a> {
     }
 
     /// Resolves the address, and sends the message if that is possible at once.
+    #[inline]
     pub(super) fn offer(&mut self, message: &mut dyn Outgoing) -> Result<(), Stall<'a>> {
         if hooks::is_fenced() {
             return Err(TellError::Fenced(()).into());

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 pub(crate) use self::answer::Answer;
 pub(crate) use self::cell::ReplyCell;
 use self::encoding::AnswerReader;
-pub(crate) use self::encoding::{collect_asks, find_readers};
+pub(crate) use self::encoding::{DecodedAsks, find_readers};
 pub(crate) use self::repeatable::Repeatable;
 use crate::codec::{self, Limits, Reader};
 use crate::error::AskError;

@@ -118,7 +118,9 @@ pub fn encode_for<T: Serialize>(
     into: &mut Vec<u8>,
     bytes_max: usize,
 ) -> Result<(), EncodeError> {
-    Encoding { write: &|encoder| value.serialize(encoder), reader, bytes_max }.append(into)
+    Encoding { write: &|encoder| value.serialize(encoder), reader, bytes_max }
+        .append(into)
+        .map_err(Fault::into_error)
 }
 
 /// Appends a value in the named form, whether it needs that or not.
@@ -132,6 +134,7 @@ pub fn encode_with_names<T: Serialize>(
 ) -> Result<(), EncodeError> {
     Encoding { write: &|encoder| value.serialize(encoder), reader: None, bytes_max }
         .with_names(into)
+        .map_err(Fault::into_error)
 }
 
 /// Decodes a value in either form.
@@ -182,7 +185,7 @@ struct Encoding<'a> {
 }
 
 impl Encoding<'_> {
-    fn append(&self, into: &mut Vec<u8>) -> Result<(), EncodeError> {
+    fn append(&self, into: &mut Vec<u8>) -> Result<(), Fault<EncodeError>> {
         thread_local! {
             static KNOWN: Known = Known::new();
         }
@@ -198,7 +201,7 @@ impl Encoding<'_> {
         }
     }
 
-    fn choose(&self, known: &Known, into: &mut Vec<u8>) -> Result<(), EncodeError> {
+    fn choose(&self, known: &Known, into: &mut Vec<u8>) -> Result<(), Fault<EncodeError>> {
         let limits = Limits::default();
         let mut output = Output::new(into, self.bytes_max, &limits);
         if let Some(reader) = self.reader {
@@ -209,7 +212,7 @@ impl Encoding<'_> {
             drop(output);
             return self.with_names(into);
         }
-        written.map_err(Fault::into_error)?;
+        written?;
         if !output.sites.are_known()
             && let Some(named) = self.after_trial(&output)?
         {
@@ -224,7 +227,7 @@ impl Encoding<'_> {
     /// Tries the bytes by position. Returns the named form if that must replace them.
     #[cold]
     #[inline(never)]
-    fn after_trial(&self, output: &Output<'_>) -> Result<Option<Vec<u8>>, EncodeError> {
+    fn after_trial(&self, output: &Output<'_>) -> Result<Option<Vec<u8>>, Fault<EncodeError>> {
         let Some(reader) = self.reader else { return Ok(None) };
         let mut named = Vec::new();
         let mut try_names =
@@ -245,7 +248,7 @@ impl Encoding<'_> {
 
     #[cold]
     #[inline(never)]
-    fn with_names(&self, into: &mut Vec<u8>) -> Result<(), EncodeError> {
+    fn with_names(&self, into: &mut Vec<u8>) -> Result<(), Fault<EncodeError>> {
         let escapes = self.reader.map_or(ESCAPES_UNTRIED, |it| it.escapes(self.bytes_max));
         let mut limits = Limits::default();
         if pass::is_trial() {
@@ -255,9 +258,9 @@ impl Encoding<'_> {
         let mut output = Output::new(into, self.bytes_max, &limits);
         output.has_names = true;
         for byte in std::iter::repeat_n(&ESCAPE, escapes).chain(MARK) {
-            output.write(byte).map_err(Fault::into_error)?;
+            output.write(byte)?;
         }
-        pass::with_names(|| (self.write)(Encoder::new(&mut output))).map_err(Fault::into_error)?;
+        pass::with_names(|| (self.write)(Encoder::new(&mut output)))?;
         output.keep();
         Ok(())
     }

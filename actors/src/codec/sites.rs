@@ -37,13 +37,13 @@ pub(super) struct Sites<'k> {
 
 impl Site {
     /// Returns the place after one more step.
-    #[inline(always)]
+    #[inline]
     pub(super) fn then(self, step: usize) -> Self {
         Self((self.0 ^ step as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(26))
     }
 
     /// Returns the place after some parts that have no sites. The compiler computes the product.
-    #[inline(always)]
+    #[inline]
     pub(super) fn skip(self, parts: u32) -> Self {
         Self(self.0.wrapping_add(u64::from(parts).wrapping_mul(0xd6e8_feb8_6659_fd93)))
     }

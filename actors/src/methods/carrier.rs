@@ -75,7 +75,7 @@ pub trait Portable<const HAS_CARRIER: bool> {
 impl<T> Portable<false> for T {
     type Answer = T;
 
-    #[inline(always)]
+    #[inline]
     fn answer(value: T) -> T {
         value
     }

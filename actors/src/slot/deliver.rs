@@ -12,7 +12,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use super::{AnySlot, ErasedSlot, Position, Receipt, Slot};
-use crate::ask::reply;
+use crate::ask::reply::{self, DecodedAsks};
 use crate::codec::{DecodeError, Limits};
 use crate::lifecycle::{AnyIncarnation, Phase, Request};
 use crate::mailbox::envelope::{Admission, Charge, Envelope, Meta, RareMeta};
@@ -47,19 +47,17 @@ impl<M: Message> Slot<M> {
         let (mut undelivered, mut bad) = (Vec::new(), Vec::new());
         let mut decoded = VecDeque::with_capacity(batch.len());
         for (place, bytes) in batch.iter().enumerate() {
-            let read = || match (codec.decode)(bytes, limits) {
-                Ok(message) => {
-                    reply::find_readers(&mut |into, max| (codec.encode)(&message, into, max));
-                    Ok(convert(message))
-                }
-                Err(why) => Err(refusal::<T>(why)),
-            };
-            match decode(read, trace.take()) {
-                Ok(envelope) => decoded.push_back(envelope),
-                Err(why) => {
-                    undelivered.push(why);
-                    bad.push(place);
-                }
+            let trace = trace.take();
+            let read = guarded(|| {
+                let asks = DecodedAsks::begin();
+                let message = (codec.decode)(bytes, limits).map_err(refusal::<T>)?;
+                reply::find_readers(&mut |into, max| (codec.encode)(&message, into, max));
+                decoded.push_back(Envelope { message: convert(message), meta: meta(&asks, trace) });
+                Ok(())
+            });
+            if let Err(why) | Ok(Err(why)) = read {
+                undelivered.push(why);
+                bad.push(place);
             }
         }
         let good = decoded.len();
@@ -158,16 +156,12 @@ fn refusal<T: Message>(why: DecodeError) -> Unanswered {
     }
 }
 
-/// Decodes a message that came over a link.
-fn decode<M>(
-    decode: impl FnOnce() -> Result<M, Unanswered>,
-    trace: Option<TraceContext>,
-) -> Result<Envelope<M>, Unanswered> {
-    let (decoded, asks) = guarded(|| reply::collect_asks(decode))?;
-    let message = decoded?;
+#[inline]
+fn meta(asks: &DecodedAsks, trace: Option<TraceContext>) -> Meta {
+    let asks = asks.take();
     let has_rare = !asks.is_empty() || trace.is_some();
     let rare = has_rare.then(|| Box::new(RareMeta { asks, trace, ..RareMeta::default() }));
-    Ok(Envelope { message, meta: Meta { admission: Admission::Beyond, ask: None, rare } })
+    Meta { admission: Admission::Beyond, ask: None, rare }
 }
 
 /// Runs code of the user, a `Deserialize` or a `Drop`. The peer's data may make it panic, which

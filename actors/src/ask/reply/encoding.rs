@@ -111,25 +111,31 @@ fn read<'de, D: Deserializer<'de>>(from: D) -> Result<(u64, Arc<dyn Answers>), D
     Ok((correlation, answers.ok_or_else(|| de::Error::custom(NO_LINK))??))
 }
 
-/// Decodes a message by calling `decode`. Also returns the remote asks in it.
-#[inline]
-pub(crate) fn collect_asks<R>(decode: impl FnOnce() -> R) -> (R, Vec<Arc<dyn RemoteAsk>>) {
-    /// A guard for the asks that are left if the decoding panics.
-    struct ClearOnDrop;
-    impl Drop for ClearOnDrop {
-        #[inline]
-        fn drop(&mut self) {
-            take_asks();
-        }
+/// A guard that collects the remote asks in the message that this thread decodes.
+pub(crate) struct DecodedAsks(());
+
+impl DecodedAsks {
+    #[inline]
+    pub(crate) fn begin() -> Self {
+        REMOTE_ASK_COUNT.set(Some(0));
+        Self(())
     }
-    REMOTE_ASK_COUNT.set(Some(0));
-    let _clear = ClearOnDrop;
-    (decode(), take_asks())
+
+    /// Returns the asks, and collects no more.
+    #[inline]
+    pub(crate) fn take(&self) -> Vec<Arc<dyn RemoteAsk>> {
+        if REMOTE_ASK_COUNT.take() > Some(0) { REMOTE_ASKS.take() } else { Vec::new() }
+    }
 }
 
-#[inline]
-fn take_asks() -> Vec<Arc<dyn RemoteAsk>> {
-    if REMOTE_ASK_COUNT.take() > Some(0) { REMOTE_ASKS.take() } else { Vec::new() }
+impl Drop for DecodedAsks {
+    #[inline]
+    fn drop(&mut self) {
+        // Asks are left if the decoding has failed or panicked.
+        if REMOTE_ASK_COUNT.get().is_some() {
+            self.take();
+        }
+    }
 }
 
 fn collect(ask: Arc<dyn RemoteAsk>) {
