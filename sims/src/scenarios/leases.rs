@@ -27,7 +27,7 @@ pub(crate) enum Mutant {
     EarlyExpiry,
     /// A leader confirms renewals without a check of its leadership.
     DeposedConfirms,
-    /// An expiry takes effect in a later reign.
+    /// An expiry takes effect in a later leader epoch.
     StaleExpiry,
     /// The target of a move acts before the holder has yielded.
     EagerShard,

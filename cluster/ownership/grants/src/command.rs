@@ -1,26 +1,24 @@
 //! The changes of the table, and their results.
 
-use std::time::Duration;
-
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 use umbel_protocol::NodeName;
 
 use crate::facts::Setting;
-use crate::row::{Key, Kind, Name, Policy};
-use crate::session::{Enrolment, SessionId};
+use crate::row::{Ending, Key, Kind, Name, Policy, SessionId};
+use crate::session::Enrolment;
 use crate::signature::Signature;
 
 /// A change of the table that every format has. Nodes of earlier releases would skip a new variant, so a new
 /// command belongs to a new format, as those of [`CommandV2`] do.
 ///
-/// A command names the session, epoch or reign that it was decided for. So one that arrives late or
-/// twice does no harm. The exceptions are `Claim` and `Spawn`, which a node never repeats.
+/// A command names the session, epoch or leader epoch that it was decided for. So one that arrives late
+/// or twice does no harm. The exceptions are `Claim` and `Spawn`, which a node never repeats.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the fields of all variants are the same few terms")]
 pub enum Command {
-    /// Begins the reign of a leader. The first one also sets the id of the group.
+    /// Begins a leader epoch. The first one also sets the id of the group.
     Lead { group: u64 },
     /// Opens a session.
     Enrol(Enrolment),
@@ -30,7 +28,7 @@ pub enum Command {
     Drain { session: SessionId },
     /// Closes a session whose node has stopped its actors.
     Close { session: SessionId },
-    /// Closes a session whose lease has ended, unless another reign has begun.
+    /// Closes a session whose lease has ended, unless the leader epoch `reign` has ended too.
     Expire { session: SessionId, reign: u64 },
     /// Takes a free name.
     Claim { name: Name, session: SessionId, token: u64 },
@@ -68,18 +66,6 @@ pub enum CommandV2 {
     CheckDatabases(SessionId),
 }
 
-/// The way in which a holder's actor has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ending {
-    /// The actor stopped.
-    Stopped,
-    /// The actor failed, and its node does not restart it.
-    Failed {
-        /// The time on the holder's wall clock.
-        at: Duration,
-    },
-}
-
 /// The part of the table that a command has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Changed {
@@ -94,7 +80,7 @@ pub enum Changed {
 /// The reason why a command has changed nothing.
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error, Serialize, Deserialize)]
 pub enum Refusal {
-    /// The session, epoch or reign of the command has ended.
+    /// The session, epoch or leader epoch of the command has ended.
     #[error("the command is outdated")]
     Outdated,
     /// The name is in use. Contains the holder, if it has one now.

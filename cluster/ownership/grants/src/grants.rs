@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use umbel_protocol::NodeId;
 
-use crate::command::{Changed, Command, CommandV2, Ending, Refusal};
+use crate::command::{Changed, Command, CommandV2, Refusal};
 use crate::facts::{Facts, Setting};
-use crate::row::{Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row};
-use crate::session::{Session, SessionId};
+use crate::row::{Ending, Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row, SessionId};
+use crate::session::Session;
 use crate::signature::SHAPE_BYTES_MAX;
 
 /// Maximum number of names and shards together.
@@ -56,7 +56,7 @@ impl Grants {
         self.group
     }
 
-    /// Returns the index of the last [`Command::Lead`].
+    /// Returns the leader epoch: the index of the last [`Command::Lead`].
     #[must_use]
     pub fn reign(&self) -> u64 {
         self.reign

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use crate::command::Command;
 use crate::grants::Grants;
-use crate::session::SessionId;
+use crate::row::SessionId;
 
-/// The leases of all sessions during one reign.
+/// The leases of all sessions during one leader epoch.
 #[derive(Clone, Debug)]
 pub struct Leases {
-    reign: u64,
-    /// The arrival of each session's last renewal, or the time at which this reign first saw it.
+    leader_epoch: u64,
+    /// The arrival of each session's last renewal, or the time at which this leader first saw it.
     heard: BTreeMap<SessionId, Duration>,
-    /// The sessions that have renewed during this reign.
+    /// The sessions that have renewed during this leader epoch.
     renewed: BTreeSet<SessionId>,
     /// The sessions whose expiry was proposed. It may take effect at any later time.
     expired: BTreeSet<SessionId>,
@@ -26,22 +26,22 @@ pub enum Verdict {
     Confirmed,
     /// The session has ended.
     Lapsed,
-    /// Another reign has begun.
+    /// Another leader epoch has begun.
     Deposed,
 }
 
 impl Leases {
-    /// Begins a reign, after its [`Command::Lead`] was committed at this index.
+    /// Begins a leader epoch, after its [`Command::Lead`] was committed at this index.
     #[must_use]
-    pub fn new(reign: u64) -> Self {
+    pub fn new(leader_epoch: u64) -> Self {
         let (heard, renewed, expired) = Default::default();
-        Self { reign, heard, renewed, expired }
+        Self { leader_epoch, heard, renewed, expired }
     }
 
     /// Decides on a renewal. `table` must contain all commands that were committed when the renewal
     /// arrived, as a majority has confirmed since then.
     pub fn renew(&mut self, now: Duration, table: &Grants, session: SessionId) -> Verdict {
-        if table.reign() != self.reign {
+        if table.reign() != self.leader_epoch {
             return Verdict::Deposed;
         }
         if self.expired.contains(&session) || !table.sessions().contains_key(&session) {
@@ -64,7 +64,8 @@ impl Leases {
                 self.expired.insert(*id);
             }
         }
-        self.expired.iter().map(|&session| Command::Expire { session, reign: self.reign }).collect()
+        let expire = |&session| Command::Expire { session, reign: self.leader_epoch };
+        self.expired.iter().map(expire).collect()
     }
 
     /// Returns the sessions that have renewed within half of their lease. Others get no new grants.

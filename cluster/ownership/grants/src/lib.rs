@@ -11,8 +11,8 @@
 //!
 //! # Why two nodes never act under one name
 //! A node acts until 0.95 leases after it *sent* its newest confirmed renewal. A leader expires the
-//! session one lease after it last *received* a renewal, or after the start of its reign. It confirms
-//! a renewal only after a majority has shown that no later reign had begun when the renewal arrived.
+//! session one lease after it last *received* a renewal, or after the start of its leader epoch. It confirms
+//! a renewal only after a majority has shown that no later leader epoch had begun when the renewal arrived.
 //! So every leader counts from a later moment than the node, and for longer. The margin covers clocks
 //! whose rates differ by up to 5 %. The path of a renewal does not matter: a relay can only delay it.
 //!
@@ -23,6 +23,7 @@ mod command;
 mod compat;
 mod electorate;
 mod facts;
+mod format;
 mod grants;
 mod leases;
 mod plan;
@@ -33,16 +34,17 @@ mod tenure;
 #[cfg(test)]
 mod tests;
 
-pub use command::{Changed, Command, CommandV2, Ending, Refusal};
+pub use command::{Changed, Command, CommandV2, Refusal};
 pub use compat::{BALANCING_PAUSED, RESERVED};
 pub use electorate::{Electorate, Poll, Step, Voters};
-pub use facts::{FORMAT_MAX, Facts, Setting, Settings};
+pub use facts::{Facts, Setting, Settings};
+pub use format::FORMAT_MAX;
 pub use grants::{
     ARGUMENT_BYTES_MAX, Grants, KINDS_MAX, RESTARTS_MAX, ROWS_MAX, SESSIONS_MAX, SHARDS_MAX,
 };
 pub use leases::{Leases, Verdict};
 pub use plan::{GATHERING, Plan};
-pub use row::{Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row};
-pub use session::{Enrolment, Session, SessionId};
+pub use row::{Ending, Grant, Key, Kind, Move, Name, Policy, Purpose, Restart, Row, SessionId};
+pub use session::{Enrolment, Session};
 pub use signature::{SHAPE_BYTES_MAX, SHAPE_CUT, Signature};
 pub use tenure::{Renewal, Tenure};

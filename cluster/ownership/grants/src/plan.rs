@@ -13,8 +13,7 @@ use self::draft::{Draft, Pool};
 use self::quarantine::Quarantine;
 use crate::command::Command;
 use crate::grants::Grants;
-use crate::row::Kind;
-use crate::session::SessionId;
+use crate::row::{Kind, SessionId};
 
 /// Time without a change of the nodes that offer a kind after which its rows are rebalanced.
 const CALM: Duration = Duration::from_secs(10);
@@ -100,7 +99,7 @@ impl Plan {
         let mut events = Vec::new();
         for (id, session) in table.sessions() {
             events.extend(session.is_leaving.then_some(Event::Leaves(*id)));
-            // The age of what happened before this reign is unknown.
+            // The age of what happened before this leader epoch is unknown.
             let joins = id.0 > table.reign() && !session.is_leaving && !session.is_clerk();
             events.extend(joins.then_some(Event::Joined(*id)));
         }

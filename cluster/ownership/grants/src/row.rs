@@ -6,9 +6,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use umbel_protocol::{NodeName, Role, Text};
 
-use crate::command::Ending;
-use crate::session::SessionId;
-
 /// The name of an owned actor, of a kind of actors, or of a type of entities.
 pub type Name = Text<200>;
 
@@ -114,6 +111,22 @@ pub struct Move {
     pub to: SessionId,
     /// The index of the command that began the move. Later sessions never send to the old holder.
     pub index: u64,
+}
+
+/// The number of a session: the index of the command that opened it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SessionId(pub u64);
+
+/// The way in which a holder's actor has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ending {
+    /// The actor stopped.
+    Stopped,
+    /// The actor failed, and its node does not restart it.
+    Failed {
+        /// The time on the holder's wall clock.
+        at: Duration,
+    },
 }
 
 impl Row {

@@ -19,10 +19,6 @@ pub struct Session {
     pub is_leaving: bool,
 }
 
-/// The number of a session: the index of the command that opened it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct SessionId(pub u64);
-
 /// The facts with which a node opens a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Enrolment {

@@ -199,7 +199,7 @@ fn a_lease_counts_from_the_sending_and_never_returns_after_its_lapse() {
 }
 
 #[test]
-fn an_expiry_is_final_in_its_reign_and_void_in_the_next() {
+fn an_expiry_is_final_in_its_leader_epoch_and_void_in_the_next() {
     let mut cluster = Cluster::default();
     let session = cluster.join("a", "");
     let mut leases = Leases::new(0);

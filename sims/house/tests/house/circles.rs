@@ -81,7 +81,7 @@ fn the_modules_of_agents_modules_and_config_form_no_circle() {
 
 #[test]
 fn the_layers_of_ownership_form_no_circle() {
-    let modules = Modules::read(|folder| folder == "cluster/ownership");
+    let modules = Modules::read(|folder| folder.starts_with("cluster/ownership"));
     assert!(imports(&modules)["umbel_ownership::table"].contains("umbel_ownership::log"));
     none(&check(&modules));
 }

@@ -24,15 +24,15 @@ pub(super) struct Node {
     session: Option<(SessionId, Tenure)>,
     /// The number of sessions that have ended. The node finds its next one by it.
     lapses: u64,
-    reign: Option<(u64, Leases, Plan)>,
+    leader_epoch: Option<(u64, Leases, Plan)>,
     proposes_at: Duration,
     pub(super) is_leaving: bool,
 }
 
 impl Node {
     pub(super) fn new(id: NodeId, mutant: Option<Mutant>) -> Self {
-        let (table, session, lapses, reign, proposes_at, is_leaving) = Default::default();
-        Self { id, mutant, table, session, lapses, reign, proposes_at, is_leaving }
+        let (table, session, lapses, leader_epoch, proposes_at, is_leaving) = Default::default();
+        Self { id, mutant, table, session, lapses, leader_epoch, proposes_at, is_leaving }
     }
 
     /// Applies the next command of the log.
@@ -41,7 +41,7 @@ impl Node {
         match command {
             Command::Lead { group } => {
                 let is_own = *group == self.id.incarnation.0;
-                self.reign = is_own.then(|| (index, Leases::new(index), Plan::default()));
+                self.leader_epoch = is_own.then(|| (index, Leases::new(index), Plan::default()));
             }
             Command::Enrol(it) if it.node == self.id && it.inbox == self.lapses => {
                 self.session.get_or_insert_with(|| (SessionId(index), Tenure::new(clock, LEASE)));
@@ -51,7 +51,7 @@ impl Node {
         let _ = self.table.apply(index, command.clone());
     }
 
-    /// Returns the command that begins a reign of this process.
+    /// Returns the command that begins a leader epoch of this process.
     pub(super) fn lead(&self) -> Command {
         Command::Lead { group: self.id.incarnation.0 }
     }
@@ -62,9 +62,9 @@ impl Node {
         Command::Enrol(Enrolment { node, profile, lease: LEASE, inbox: self.lapses })
     }
 
-    /// Returns the reign that this node believes to have.
-    pub(super) fn reign(&self) -> Option<u64> {
-        self.reign.as_ref().map(|(reign, ..)| *reign)
+    /// Returns the leader epoch that this node believes to have.
+    pub(super) fn leader_epoch(&self) -> Option<u64> {
+        self.leader_epoch.as_ref().map(|(leader_epoch, ..)| *leader_epoch)
     }
 
     /// Returns the session if this node may act.
@@ -95,7 +95,7 @@ impl Node {
     /// Returns whether this node, as the leader, confirms a renewal.
     pub(super) fn confirms(&mut self, clock: Duration, session: SessionId) -> bool {
         let clock = self.clock_of_leases(clock);
-        let Some((_, leases, _)) = &mut self.reign else { return false };
+        let Some((_, leases, _)) = &mut self.leader_epoch else { return false };
         leases.renew(clock, &self.table, session) == Verdict::Confirmed
     }
 
@@ -111,7 +111,7 @@ impl Node {
     /// Returns the commands that this node proposes now.
     pub(super) fn proposals(&mut self, clock: Duration) -> Vec<Command> {
         let counted = self.clock_of_leases(clock);
-        let leases = self.reign.as_mut().map(|(_, leases, _)| leases);
+        let leases = self.leader_epoch.as_mut().map(|(_, leases, _)| leases);
         let mut commands = leases.map(|it| it.expire(counted, &self.table)).unwrap_or_default();
         if clock >= self.proposes_at {
             self.proposes_at = clock + PROPOSE_INTERVAL;
@@ -128,7 +128,7 @@ impl Node {
 
     fn plan(&mut self, clock: Duration, commands: &mut Vec<Command>) -> Option<()> {
         let counted = self.clock_of_leases(clock);
-        let (_, leases, plan) = self.reign.as_mut()?;
+        let (_, leases, plan) = self.leader_epoch.as_mut()?;
         let responsive = leases.responsive(counted, &self.table);
         commands.extend(plan.step(clock, &misread(&self.table, self.mutant), &responsive));
         if self.mutant == Some(Mutant::PingPong) {

@@ -62,7 +62,7 @@ struct Packet {
 #[derive(Clone, Copy)]
 enum Stage {
     Sent,
-    /// The check of this reign has passed.
+    /// The check of this leader epoch has passed.
     Checked(Option<u64>),
     Confirmed,
 }
@@ -139,7 +139,7 @@ impl World {
         }
         if self.is_connected(self.elected) {
             self.catch_up(self.elected);
-            if self.machines[self.elected].node.reign().is_none() {
+            if self.machines[self.elected].node.leader_epoch().is_none() {
                 self.commit(self.machines[self.elected].node.lead());
             }
             if now >= self.client_at {
@@ -178,7 +178,7 @@ impl World {
         proposals.iter().for_each(|command| self.judge.proposes(now, command, &node.table));
         if let Some((session, renewal)) = renewal {
             for to in 0..self.machines.len() {
-                if self.machines[to].node.reign().is_some() {
+                if self.machines[to].node.leader_epoch().is_some() {
                     self.send(
                         number,
                         to,
@@ -204,11 +204,11 @@ impl World {
         let node = &mut self.machines[number].node;
         match packet.stage {
             Stage::Sent if leads || self.mutant == Some(Mutant::DeposedConfirms) => {
-                let stage = Stage::Checked(node.reign());
+                let stage = Stage::Checked(node.leader_epoch());
                 self.send(number, number, Packet { stage, ..packet });
             }
-            Stage::Checked(reign)
-                if reign == node.reign() && node.confirms(clock, packet.session) =>
+            Stage::Checked(leader_epoch)
+                if leader_epoch == node.leader_epoch() && node.confirms(clock, packet.session) =>
             {
                 self.send(number, packet.holder, Packet { stage: Stage::Confirmed, ..packet });
             }

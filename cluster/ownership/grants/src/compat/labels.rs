@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 use super::{RESERVED, is_reserved};
 use crate::command::Command;
 use crate::grants::Grants;
-use crate::row::{Kind, Name};
-use crate::session::{Session, SessionId};
+use crate::row::{Kind, Name, SessionId};
+use crate::session::Session;
 use crate::signature::Signature;
 
 /// Number of kinds and labels from which a session gets no more labels. The rest is for kinds.

@@ -2,7 +2,7 @@
 //!
 //! A node of an earlier release skips a command that it does not know, and its snapshots have no room
 //! for another field. So a *note* is written by commands that every release knows. A short-lived
-//! session, the *clerk*, offers a kind, spawns a row with the note as its arguments, and closes. A clerk
+//! *metadata session* offers a kind, spawns a row with the note as its arguments, and closes. It
 //! never renews its lease, so no leader grants it anything. Afterwards no session offers that kind, and
 //! the row stays without a holder until it is stopped.
 
@@ -14,14 +14,14 @@ use super::{RESERVED, is_reserved};
 use crate::command::{Command, Refusal};
 use crate::facts::{Setting, Settings};
 use crate::grants::Grants;
-use crate::row::{Key, Kind, Name, Policy, Purpose, Row};
-use crate::session::{Enrolment, Session, SessionId};
+use crate::row::{Key, Kind, Name, Policy, Purpose, Row, SessionId};
+use crate::session::{Enrolment, Session};
 
-/// The name of the node in the session of a clerk.
-const CLERK: &str = "umbel-clerk";
+/// The name of the node in a metadata session.
+const METADATA_NODE: &str = "umbel-clerk";
 
-/// Time after which the leader closes a clerk whose writer has ended.
-const CLERK_LEASE: Duration = Duration::from_secs(20);
+/// Time after which the leader closes a metadata session whose writer has ended.
+const LEASE: Duration = Duration::from_secs(20);
 
 /// The note that is present while balancing is paused.
 pub const BALANCING_PAUSED: &str = "balancing-paused";
@@ -54,23 +54,23 @@ impl Setting {
 }
 
 impl Command {
-    /// Returns the command that opens the session of a clerk.
+    /// Returns the command that opens a metadata session.
     #[must_use]
     pub fn enrol_clerk() -> Self {
-        let name = CLERK.parse().expect("the name of the clerk is valid");
+        let name = METADATA_NODE.parse().expect("the name of the node is valid");
         let node = NodeId { name, incarnation: Incarnation(0) };
-        Self::Enrol(Enrolment { node, profile: Profile::default(), lease: CLERK_LEASE, inbox: 0 })
+        Self::Enrol(Enrolment { node, profile: Profile::default(), lease: LEASE, inbox: 0 })
     }
 
-    /// Returns the commands by which a clerk writes a note. The clerk must be closed after them.
+    /// Returns the commands by which a metadata session writes a note. It must be closed after them.
     ///
     /// # Errors
     /// Returns [`Refusal::Invalid`] if the name is too long.
-    pub fn write_note(clerk: SessionId, name: &str, value: &[u8]) -> Result<[Self; 2], Refusal> {
-        // Each clerk has a kind of its own, so a command that arrives after its end is refused.
-        let (name, kind) = (reserved(name)?, reserved(&format!("clerk/{}", clerk.0))?);
+    pub fn write_note(session: SessionId, name: &str, value: &[u8]) -> Result<[Self; 2], Refusal> {
+        // Each session has a kind of its own, so a command that arrives after its end is refused.
+        let (name, kind) = (reserved(name)?, reserved(&format!("clerk/{}", session.0))?);
         Ok([
-            Self::Offer { session: clerk, kind: Kind::Actor(kind.clone()) },
+            Self::Offer { session, kind: Kind::Actor(kind.clone()) },
             Self::Spawn { name, kind, arguments: value.to_vec(), policy: Policy::default() },
         ])
     }
@@ -152,7 +152,7 @@ impl Session {
     #[must_use]
     pub fn is_clerk(&self) -> bool {
         let node = &self.enrolment.node;
-        node.name.as_str() == CLERK && node.incarnation == Incarnation(0)
+        node.name.as_str() == METADATA_NODE && node.incarnation == Incarnation(0)
     }
 }
 

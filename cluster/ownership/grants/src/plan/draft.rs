@@ -7,8 +7,7 @@ use umbel_protocol::NodeName;
 
 use crate::command::Command;
 use crate::grants::Grants;
-use crate::row::{Grant, Key, Kind, Purpose, Restart, Row};
-use crate::session::SessionId;
+use crate::row::{Grant, Key, Kind, Purpose, Restart, Row, SessionId};
 
 /// Maximum number of concurrent moves for rebalancing, in the cluster and at one node.
 const MOVES_MAX: (usize, usize) = (32, 8);
