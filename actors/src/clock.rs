@@ -29,11 +29,11 @@ impl Clock for WallClock {
 }
 
 /// The time that stands in for one beyond the range of tokio's clock.
-const FAR_OFF: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
+pub const FAR_OFF: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
 
 /// Returns the time on tokio's clock after `duration`, which may be `Duration::MAX`.
 #[inline]
-pub(crate) fn after(duration: Duration) -> Instant {
+pub fn after(duration: Duration) -> Instant {
     Instant::now() + duration.min(FAR_OFF)
 }
 

@@ -120,6 +120,7 @@ pub use watch::{Exit, Watch};
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::clock::{FAR_OFF, after};
     pub use crate::hooks::own_all_timers;
     pub use crate::origin::Origin;
 

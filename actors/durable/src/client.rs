@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
+use umbel_actors::__private::FAR_OFF;
 use umbel_actors::Backoff;
 
 use crate::DurableError::{self, Invalid, Unavailable, Unknown};
 use crate::inbox::Inbox;
 use crate::json;
-use crate::limits::{self, FAR_OFF};
+use crate::limits;
 use crate::probe::{Safeguard, Step};
 use crate::request::{Caller, Outcome, Request, margin};
 use crate::shared::Shared;

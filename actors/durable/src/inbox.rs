@@ -7,8 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
+use umbel_actors::__private::after;
 
-use crate::limits::FAR_OFF;
 use crate::request::{Caller, Outcome, Request, margin};
 use crate::store::{SHARDS, shard_of, shards};
 use crate::tells::LastTells;
@@ -87,7 +87,7 @@ impl Inbox {
             drop(content);
             return caller.answer(Outcome::Later("this node does not run the actor now".into()));
         }
-        let until = Instant::now() + (within - margin(within)).min(FAR_OFF);
+        let until = after(within - margin(within));
         self.push(&mut content, Input::Request(request, until, caller));
     }
 

@@ -29,9 +29,6 @@ const REASON_BYTES_MAX: usize = 2000;
 /// The last time that is stored: the end of the year 9999.
 const TIME_MAX: i64 = 253_402_300_799_000;
 
-/// The longest wait. It stands in for one beyond the range of tokio's clock.
-pub(crate) const FAR_OFF: Duration = Duration::from_secs(30 * 365 * 24 * 3600);
-
 /// Checks a key, an id or a name.
 pub(crate) fn name(what: &str, text: &str) -> Result<Arc<str>, String> {
     match text.len() {

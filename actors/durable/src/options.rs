@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use umbel_actors::__private::FAR_OFF;
 use umbel_actors::Backoff;
-
-use crate::limits::FAR_OFF;
 
 /// The options of a kind of durable actors. Use the same ones on every node.
 #[derive(Clone, Debug)]

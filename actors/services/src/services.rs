@@ -20,6 +20,7 @@ use serde_json::Value;
 use thiserror::Error;
 use tokio::time::{Instant, timeout};
 use tracing::{Instrument, Span};
+use umbel_actors::__private::FAR_OFF;
 use umbel_actors::supervision::StartError;
 use umbel_actors::{AskError, System};
 use umbel_derive::DebugAsDisplay;
@@ -404,7 +405,7 @@ impl ServiceHandle {
             method,
             id: call.id.unwrap_or_else(|| RequestId::new(&self.system)),
             attempt: 1,
-            deadline: begun.checked_add(within).unwrap_or_else(|| begun + FAR_FUTURE),
+            deadline: begun.checked_add(within).unwrap_or_else(|| begun + FAR_OFF),
             begun,
             is_idempotent: call.is_idempotent.unwrap_or(is_idempotent),
             headers: call.headers,
@@ -436,9 +437,6 @@ impl ServiceHandle {
         outcome
     }
 }
-
-/// A hundred years. It replaces deadlines that an `Instant` cannot represent.
-const FAR_FUTURE: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 
 impl fmt::Debug for ServiceManager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -44,10 +44,10 @@ const BACKOFF: Duration = Duration::from_millis(500);
 
 /// The entities that the previous holder of a shard has sent ahead, encoded.
 #[derive(Default)]
-pub(crate) struct Cargo {
+pub(crate) struct Transfer {
     /// From a node of an older release: states, each with its key.
     pub(crate) states: Vec<Vec<u8>>,
-    pub(crate) parcels: Vec<Vec<u8>>,
+    pub(crate) records: Vec<Vec<u8>>,
 }
 
 /// The node that holds a name or a shard.
@@ -84,7 +84,7 @@ pub(crate) enum Fate {
 pub(crate) struct Successor {
     pub(crate) session: SessionId,
     pub(crate) enrolment: Enrolment,
-    /// False for a node of an older release, which knows neither parcels nor loans.
+    /// False for a node of an older release, which knows neither hand-off records nor loans.
     pub(crate) is_current: bool,
     /// False for a node that reads states by order only in their bare form, without a layout.
     pub(crate) checks_layouts: bool,
@@ -115,7 +115,7 @@ pub(crate) enum Order {
 pub(crate) trait Runner: Send + Sync {
     /// Starts the actor, calls [`Holding::serve`], and stops the actor.
     /// Dropping the future kills the actor.
-    fn run<'a>(&'a self, holding: &'a Holding, cargo: Cargo) -> BoxFuture<'a, Outcome>;
+    fn run<'a>(&'a self, holding: &'a Holding, transfer: Transfer) -> BoxFuture<'a, Outcome>;
 
     /// Returns the type of the actor's messages.
     fn messages(&self) -> TypeId;
@@ -138,13 +138,13 @@ pub(crate) trait Runner: Send + Sync {
 
 impl Holding {
     /// Runs the actor and reports its end. There is no runner if the caller of a claim has given up.
-    pub(crate) async fn run(self, runner: Option<Arc<dyn Runner>>, cargo: Cargo) {
+    pub(crate) async fn run(self, runner: Option<Arc<dyn Runner>>, transfer: Transfer) {
         let (key, epoch) = (self.key.clone(), self.epoch);
         if self.row.failed_on.is_some() {
             sleep(BACKOFF).await;
         }
         let outcome = match runner {
-            Some(runner) => runner.run(&self, cargo).await,
+            Some(runner) => runner.run(&self, transfer).await,
             None => Ok(Fate::Stopped),
         };
         self.loan_ended().await;

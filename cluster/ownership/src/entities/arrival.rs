@@ -5,20 +5,20 @@ use super::key::SharedKey;
 use super::losses::Losses;
 use super::shard::Shard;
 use super::snapshot::{Record, Snapshot};
-use crate::holding::Cargo;
+use crate::holding::Transfer;
 use crate::probe::Safeguard;
 
 /// Takes in everything that the previous holder has sent ahead.
-pub(super) fn restore_all(shard: &mut Shard, executor: &mut Executor, cargo: Cargo) {
+pub(super) fn restore_all(shard: &mut Shard, executor: &mut Executor, transfer: Transfer) {
     let losses = Losses::new(&executor.host, shard.number);
-    for state in cargo.states {
+    for state in transfer.states {
         match executor.idle.read_bare(&state, shard.epoch) {
             Ok(entity) => shard.adopt(executor, entity.key().to_shared(), Some(entity), Vec::new()),
             Err(why) => losses.add(None, why),
         }
     }
     let mut unsaved = Vec::new();
-    for record in cargo.parcels {
+    for record in transfer.records {
         match executor.host.codec.decode(&record) {
             Ok(Record::Entity(key, snapshot)) => restore(shard, executor, key, snapshot, &losses),
             Ok(Record::Late(_)) if executor.host.omits(Safeguard::BusyWaits) => {}

@@ -13,6 +13,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Semaphore;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until, timeout_at};
+use umbel_actors::__private::after;
 use umbel_actors::__private::methods::Asking;
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::wire::Unanswered;
@@ -27,7 +28,7 @@ use super::queue::Queue;
 use super::router::{HeldShard, Request};
 use super::shard::{Activity, Migrating, Shard};
 use super::snapshot::Snapshot;
-use super::timers::{Timer, TimerChange, after};
+use super::timers::{Timer, TimerChange};
 use super::turn::{self, Parked, Polled};
 use crate::holding::inbox;
 use crate::holding::loan::Loan;
@@ -96,7 +97,7 @@ impl Departure {
                     self.confirm(states.len(), inbox::send_states(holding, next, states).await)
                 }
                 Step::SendRecords { records, entities } => {
-                    self.confirm(entities, inbox::send_parcels(holding, next, records).await)
+                    self.confirm(entities, inbox::send_records(holding, next, records).await)
                 }
                 Step::Borrow => match Loan::take(holding, next, self.permit.clone()).await {
                     Some(loan) => {

@@ -19,12 +19,11 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, Semaphore, TryAcquireError};
 use tokio::time::{Instant, sleep, sleep_until};
+use umbel_actors::__private::after;
 use umbel_actors::__private::owned::FencingScope;
 use umbel_actors::__private::{deadlock, rendezvous};
 use umbel_actors::MAILBOX_CAPACITY;
 use umbel_grants::Name;
-
-use super::timers::after;
 
 /// Number of groups of keys for which a sender can see without a lock that they have no gate.
 const GROUPS: usize = 64;

@@ -12,12 +12,12 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
+use umbel_actors::__private::after;
 use umbel_actors::Backoff;
 use umbel_actors::supervision::__private::contained;
 
 use super::key::{AnyKey, Key, SharedKey};
 use super::map::{Map, Seed};
-use super::timers::after;
 
 /// Time after which a call of the store is repeated, although it has not returned.
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);

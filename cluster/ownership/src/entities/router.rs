@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+use umbel_actors::__private::after;
 use umbel_actors::__private::methods::Asking;
 use umbel_actors::wire::{ActorPath, Imported};
 use umbel_actors::{AskError, Reply, TellError};
@@ -15,7 +16,6 @@ use super::gates::{Entry, Gate, Gates, Room, Wait};
 use super::key::{AnyKey, SharedKey, shard_by};
 use super::message::BoxedMessage;
 use super::snapshot::Snapshot;
-use super::timers::after;
 use crate::holding::Holder;
 use crate::holding::shared::Shared;
 

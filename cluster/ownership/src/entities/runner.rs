@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
+use umbel_actors::__private::after;
 use umbel_actors::wire::Deliver;
 use umbel_grants::{Name, SessionId};
 
@@ -25,11 +26,10 @@ use super::scheduler::{Call, Scheduler};
 use super::settings::Settings;
 use super::shard::Shard;
 use super::snapshot::Codec;
-use super::timers::after;
 use super::{arrival, state};
 use crate::holding::census::Census;
 use crate::holding::shared::Shared;
-use crate::holding::{AnyFamily, Cargo, Fate, Holding, Order, Outcome, Runner};
+use crate::holding::{AnyFamily, Fate, Holding, Order, Outcome, Runner, Transfer};
 use crate::supervised::STOP_TIME_MIN;
 
 /// Time in which the changes of remembered entities are collected.
@@ -108,7 +108,7 @@ impl ShardRunner {
         })
     }
 
-    async fn hold(&self, holding: &Holding, cargo: Cargo) -> Outcome {
+    async fn hold(&self, holding: &Holding, transfer: Transfer) -> Outcome {
         let number = holding.key.shard.unwrap_or_default();
         let worker = self.worker(holding, number % self.settings.workers).await?;
         let seed = Seed::new(holding.shared.node.system().random());
@@ -119,7 +119,7 @@ impl ShardRunner {
         let open = OpenShard { runner: self, holding, worker, number, unsaved };
         let opened = open.call(move |worker| {
             worker.open(shard);
-            worker.with(number, |shard, executor| arrival::restore_all(shard, executor, cargo));
+            worker.with(number, |shard, executor| arrival::restore_all(shard, executor, transfer));
         });
         opened.await?;
         let serve = async {
@@ -288,8 +288,8 @@ impl OpenShard<'_> {
 }
 
 impl Runner for ShardRunner {
-    fn run<'a>(&'a self, holding: &'a Holding, cargo: Cargo) -> BoxFuture<'a, Outcome> {
-        Box::pin(self.hold(holding, cargo))
+    fn run<'a>(&'a self, holding: &'a Holding, transfer: Transfer) -> BoxFuture<'a, Outcome> {
+        Box::pin(self.hold(holding, transfer))
     }
 
     fn messages(&self) -> TypeId {

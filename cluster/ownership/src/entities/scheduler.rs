@@ -11,6 +11,7 @@ use futures_util::stream::{BoxStream, poll_fn};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
+use umbel_actors::__private::after;
 use umbel_actors::__private::owned::Caller;
 use umbel_actors::wire::{Deliver, Unanswered};
 use umbel_actors::{DeadLetterReason, Reply};
@@ -28,7 +29,7 @@ use super::message::BoxedMessage;
 use super::queue::Queue;
 use super::shard::{Migrating, Shard};
 use super::snapshot::Snapshot;
-use super::timers::{Fired, Firing, after};
+use super::timers::{Fired, Firing};
 use crate::probe::Safeguard;
 
 /// Interval at which a worker renews its census, and restarts remembered entities.

@@ -8,15 +8,13 @@ use std::time::Duration;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::time::Instant;
+use umbel_actors::__private::{FAR_OFF, after};
 use umbel_actors::codec::{self, EncodeError};
 use umbel_actors::supervision::__private::contained;
 
 use super::key::{AnyKey, SharedKey};
 use super::map::{Map, Seed};
 use super::message::{BoxedMessage, Decode, Envelope};
-
-/// The longest delay. An `Instant` cannot be arbitrarily far ahead.
-const DELAY_MAX: Duration = Duration::from_secs(30 * 365 * 86_400);
 
 /// Maximum length of the encoded message of an interval.
 const TICK_BYTES_MAX: usize = 1 << 20;
@@ -199,7 +197,7 @@ impl Timers {
                     None => Firing::Skipped,
                 };
                 // Ticks that were missed are left out.
-                let next = due + period.min(DELAY_MAX);
+                let next = due + period.min(FAR_OFF);
                 let due = if next > now { next } else { after(period) };
                 let payload = Payload::Every { period, encoded, tick };
                 self.change(shard, &*key, TimerChange::Set(Timer { name, due, payload }));
@@ -238,11 +236,6 @@ pub(super) enum Firing {
     Undecodable,
     /// The last tick is still in the queue.
     Skipped,
-}
-
-/// Returns the time after a delay of any length.
-pub(super) fn after(delay: Duration) -> Instant {
-    Instant::now() + delay.min(DELAY_MAX)
 }
 
 impl Serialize for Content {

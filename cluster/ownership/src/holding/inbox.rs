@@ -15,7 +15,7 @@ use umbel_protocol::NodeName;
 
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
-use crate::holding::{Cargo, Holding, Successor};
+use crate::holding::{Holding, Successor, Transfer};
 
 /// Length from which a message takes no further state.
 const PART_BYTES: usize = 64 << 10;
@@ -90,12 +90,12 @@ impl Actor for Inbox {
 
 impl Handoff {
     fn apply(self, holdings: &mut Holdings) -> Changed {
-        let (key, epoch, cargo, reply) = match self {
+        let (key, epoch, transfer, reply) = match self {
             Self::States { key, epoch, states, reply } => {
-                (key, epoch, Cargo { states, ..Cargo::default() }, reply)
+                (key, epoch, Transfer { states, ..Transfer::default() }, reply)
             }
             Self::Parcels { key, epoch, parcels, reply } => {
-                (key, epoch, Cargo { parcels, ..Cargo::default() }, reply)
+                (key, epoch, Transfer { records: parcels, ..Transfer::default() }, reply)
             }
             Self::Marker { key, epoch, from } => {
                 holdings.add_marker(&key, epoch, from);
@@ -118,10 +118,10 @@ impl Handoff {
                 return Changed::Row(key);
             }
         };
-        if holdings.add_cargo(&key, epoch, cargo) {
+        if holdings.add_transfer(&key, epoch, transfer) {
             reply.send(());
         }
-        // Drops the cargo if it came too late.
+        // Drops the transfer if it came too late.
         Changed::Row(key)
     }
 }
@@ -169,14 +169,14 @@ pub(crate) async fn send_states(
     send_in_parts(holding, next, states, part).await
 }
 
-/// Sends the parcels of a shard to its next holder.
-pub(crate) async fn send_parcels(
+/// Sends the hand-off records of a shard to its next holder.
+pub(crate) async fn send_records(
     holding: &Holding,
     next: &Successor,
-    parcels: Vec<Vec<u8>>,
+    records: Vec<Vec<u8>>,
 ) -> Result<(), AskError> {
     let part = |key, epoch, parcels, reply| Handoff::Parcels { key, epoch, parcels, reply };
-    send_in_parts(holding, next, parcels, part).await
+    send_in_parts(holding, next, records, part).await
 }
 
 async fn send_in_parts(

@@ -13,7 +13,7 @@ use umbel_protocol::NodeName;
 use crate::holding::inbox::{self, Opening};
 use crate::holding::loan::Loans;
 use crate::holding::shared::{Runners, Shared};
-use crate::holding::{Cargo, Holding, Order};
+use crate::holding::{Holding, Order, Transfer};
 
 /// Maximum length of the states that wait for their shards to open.
 const ARRIVED_BYTES_MAX: usize = 1 << 30;
@@ -46,7 +46,7 @@ struct Held {
 #[derive(Default)]
 struct Arrived {
     epoch: u64,
-    cargo: Cargo,
+    transfer: Transfer,
     bytes: usize,
 }
 
@@ -88,8 +88,8 @@ impl Holdings {
                 Purpose::Claimed { token } => runners.claimed.get(token),
                 Purpose::Placed { kind, .. } => runners.offered.get(kind),
             };
-            let cargo =
-                arrived.filter(|it| grant.follows == Some(it.epoch)).unwrap_or_default().cargo;
+            let transfer =
+                arrived.filter(|it| grant.follows == Some(it.epoch)).unwrap_or_default().transfer;
             let (order, orders) = watch::channel(Order::Run);
             let holding = Holding {
                 shared: shared.clone(),
@@ -100,7 +100,7 @@ impl Holdings {
                 lease: self.lease.clone(),
                 orders,
             };
-            let task = AbortOnDropHandle::new(tokio::spawn(holding.run(runner.cloned(), cargo)));
+            let task = AbortOnDropHandle::new(tokio::spawn(holding.run(runner.cloned(), transfer)));
             Held { epoch: grant.epoch, order, marked_by: BTreeSet::new(), _task: task }
         });
         if let Some(moving) = grant.moving {
@@ -163,7 +163,7 @@ impl Holdings {
     }
 
     /// Keeps entities until their shard opens here. Returns `false` if they are refused.
-    pub(crate) fn add_cargo(&mut self, key: &Key, epoch: u64, cargo: Cargo) -> bool {
+    pub(crate) fn add_transfer(&mut self, key: &Key, epoch: u64, transfer: Transfer) -> bool {
         if self.arrived.values().map(|it| it.bytes).sum::<usize>() > ARRIVED_BYTES_MAX {
             return false;
         }
@@ -172,10 +172,10 @@ impl Holdings {
             *arrived = Arrived { epoch, ..Arrived::default() };
         }
         if arrived.epoch == epoch {
-            let items = cargo.states.iter().chain(&cargo.parcels);
+            let items = transfer.states.iter().chain(&transfer.records);
             arrived.bytes += items.map(|it| it.len() + size_of_val(it)).sum::<usize>();
-            arrived.cargo.states.extend(cargo.states);
-            arrived.cargo.parcels.extend(cargo.parcels);
+            arrived.transfer.states.extend(transfer.states);
+            arrived.transfer.records.extend(transfer.records);
         }
         arrived.epoch == epoch
     }

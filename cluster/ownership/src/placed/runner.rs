@@ -15,7 +15,7 @@ use umbel_grants::{self as grants, Purpose};
 
 use super::{Ownable, arguments};
 use crate::clean_up::on_drop;
-use crate::holding::{Cargo, Fate, Holding, Outcome, Runner};
+use crate::holding::{Fate, Holding, Outcome, Runner, Transfer};
 use crate::probe::Safeguard;
 use crate::supervised::Supervised;
 
@@ -96,7 +96,7 @@ impl<M: RemoteMessage> ActorRunner<M> {
 }
 
 impl<M: RemoteMessage> Runner for ActorRunner<M> {
-    fn run<'a>(&'a self, holding: &'a Holding, _: Cargo) -> BoxFuture<'a, Outcome> {
+    fn run<'a>(&'a self, holding: &'a Holding, _: Transfer) -> BoxFuture<'a, Outcome> {
         Box::pin(self.hold(holding))
     }
 
