@@ -12,6 +12,7 @@ use umbel_agents::__private::Declared;
 use umbel_agents::ModelError;
 use umbel_derive::DebugAsDisplay;
 use umbel_secret::Secret;
+use umbel_supervision::__private::causes;
 use umbel_supervision::Backoff;
 
 use crate::events::{Body, Events, Patience, Progress};
@@ -175,8 +176,7 @@ impl Endpoint {
 
     /// Classifies a request that got no response.
     fn failure(&self, error: &reqwest::Error) -> ModelError {
-        let causes = std::iter::successors(Some(error as &dyn std::error::Error), |it| it.source());
-        let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+        let cause = causes(Some(error)).last().map(ToString::to_string).unwrap_or_default();
         let why = format!("{}: {cause}", self.url.origin().ascii_serialization());
         // rustls is hidden behind I/O errors. The second text means that the server speaks no TLS.
         let is_tls = ["certificate", "corrupt message"].iter().any(|it| cause.contains(it));

@@ -9,6 +9,7 @@ use axum::{Json, Router};
 use futures_util::future::BoxFuture;
 use reqwest::{Client, RequestBuilder, StatusCode, Url, redirect};
 use serde::{Deserialize, Serialize};
+use umbel_actors::supervision::__private::causes;
 use umbel_http::{Bearer, Problem};
 use umbel_secret::Secret;
 
@@ -75,10 +76,8 @@ impl UrlAnchor {
         Err(format!("{}: {detail:.300}", response.status()).into())
     }
 
-    fn failed(&self, mut why: &dyn Error) -> TrailError {
-        while let Some(cause) = why.source() {
-            why = cause;
-        }
+    fn failed(&self, why: &(dyn Error + 'static)) -> TrailError {
+        let why = causes(why.source()).last().unwrap_or(why);
         TrailError::Unavailable(format!("{}: {why}", self.url))
     }
 }

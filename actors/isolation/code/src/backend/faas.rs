@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use reqwest::{Client, StatusCode, Url};
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
+use umbel_actors::supervision::__private::causes;
 use umbel_secret::Secret;
 use umbel_services::Executed;
 
@@ -212,6 +213,6 @@ fn lost(why: reqwest::Error) -> RunError {
     let executed =
         if why.is_connect() || why.is_builder() { Executed::No } else { Executed::Unknown };
     let why = why.without_url();
-    let cause = std::iter::successors(why.source(), |&why| why.source()).last();
+    let cause = causes(why.source()).last();
     RunError::Unreachable { reason: cause.unwrap_or(&why).to_string(), executed }
 }
