@@ -30,7 +30,7 @@ const KILL_INTERVAL: Duration = Duration::from_secs(10);
 const REPORT_INTERVAL: Duration = Duration::from_secs(300);
 
 /// The time for which a step is repeated. A slow machine does not reach it.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// With its defaults, a server that runs for 40 s would never vacuum and never make a checkpoint. A crash
 /// resets its counts of dead rows, and loses the list of free index pages unless a checkpoint has written it.
@@ -117,7 +117,7 @@ async fn trial(transfers: u64, time: Duration, has_voters: bool) -> Result<(), F
     let seed = node.address().ok_or("the node does not listen")?;
     let mut voters = VOTERS.map(|name| site.spawn(name, &seed));
     let (accounts, peers) = site.accounts(&node).await?;
-    let (database, mut failovers) = (insist(|| Database::open(&site.url)).await?, Vec::new());
+    let (database, mut failovers) = (retry(|| Database::open(&site.url)).await?, Vec::new());
     for statement in SHORT_LIVED {
         sqlx::raw_sql(statement).execute(database.pool()).await?;
     }
@@ -148,7 +148,7 @@ async fn trial(transfers: u64, time: Duration, has_voters: bool) -> Result<(), F
     };
     let ended = Instant::now();
     while number(&database, "SELECT count(*) FROM umbel_mail").await? > 0 {
-        if ended.elapsed() > PATIENCE {
+        if ended.elapsed() > TIMEOUT {
             return Err("mail is left long after the last transfer".into());
         }
         sleep(Duration::from_millis(100)).await;
@@ -199,7 +199,7 @@ async fn load(accounts: Actors<Account>, transfers: u64, time: Duration) -> (Vec
 async fn failover(accounts: &Actors<Account>, peers: &Entities<Peer>) -> [f64; 2] {
     async fn all<E, F: Future<Output = Result<(), E>>>(ping: impl Fn(usize) -> F) -> f64 {
         let (began, ping) = (Instant::now(), &ping);
-        join_all((0..256).map(|key| insist(move || ping(key)))).await;
+        join_all((0..256).map(|key| retry(move || ping(key)))).await;
         began.elapsed().as_secs_f64()
     }
     let durable = all(|key| async move { accounts.get(key.to_string()).ping().await });
@@ -235,18 +235,18 @@ impl Site {
         let (name, mut builder) = (node.id().name, Ownership::builder(node));
         builder = match self.has_voters {
             true => builder.voters(VOTERS),
-            false => builder.shared_log(StoreLog::new(insist(|| SqlStore::open(&self.url)).await?)),
+            false => builder.shared_log(StoreLog::new(retry(|| SqlStore::open(&self.url)).await?)),
         };
         if self.has_voters && VOTERS.contains(&name.as_str()) {
             let disk = self.folder.join(name.as_str());
             std::fs::create_dir_all(&disk)?;
             builder = builder.storage(Arc::new(DirStorage::open(disk).await?));
         }
-        let owned = builder.start_within(PATIENCE).start().await?;
-        let durables = Durables::start(&owned, insist(|| SqlStore::open(&self.url)).await?).await?;
+        let owned = builder.start_within(TIMEOUT).start().await?;
+        let durables = Durables::start(&owned, retry(|| SqlStore::open(&self.url)).await?).await?;
         let options = || Options::new().keep_answers(Duration::from_secs(300));
-        let accounts = insist(|| durables.run_with(options())).await?;
-        Ok((accounts, insist(|| owned.entities("peers")).await?))
+        let accounts = retry(|| durables.run_with(options())).await?;
+        Ok((accounts, retry(|| owned.entities("peers")).await?))
     }
 
     fn spawn(&self, name: &str, seed: &str) -> Process {
@@ -274,18 +274,18 @@ impl Drop for Process {
 }
 
 /// Repeats a step, because the database or the voters may just have been killed.
-async fn insist<T, E, F: Future<Output = Result<T, E>>>(step: impl Fn() -> F) -> Result<T, E> {
+async fn retry<T, E, F: Future<Output = Result<T, E>>>(step: impl Fn() -> F) -> Result<T, E> {
     let began = Instant::now();
     loop {
         match step().await {
-            Err(_) if began.elapsed() < PATIENCE => sleep(Duration::from_millis(200)).await,
+            Err(_) if began.elapsed() < TIMEOUT => sleep(Duration::from_millis(200)).await,
             result => return result,
         }
     }
 }
 
 async fn number(database: &Database, query: &'static str) -> Result<i64, Failure> {
-    Ok(insist(|| sqlx::query_scalar(query).fetch_one(database.pool())).await?)
+    Ok(retry(|| sqlx::query_scalar(query).fetch_one(database.pool())).await?)
 }
 
 /// Checks in one snapshot that the accounts and the mail between them add up to nothing.
@@ -302,7 +302,7 @@ async fn wrong_accounts(database: &Database, expected: Vec<Account>) -> Result<u
     let mut stored = vec![Account::default(); ACCOUNTS];
     let query = "SELECT key, state::text FROM umbel_state WHERE kind = 'Account'";
     let rows = || sqlx::query_as::<_, (String, String)>(query).fetch_all(database.pool());
-    for (key, state) in insist(rows).await? {
+    for (key, state) in retry(rows).await? {
         stored[key.parse::<usize>()?] = serde_json::from_str(&state)?;
     }
     Ok(stored.iter().zip(&expected).filter(|(stored, expected)| stored != expected).count())
@@ -319,7 +319,7 @@ async fn report(database: &Database, began: Instant) -> Result<(), Failure> {
             UNION ALL SELECT 'umbel_receipt'::regclass, count(*) FROM umbel_receipt
             UNION ALL SELECT 'umbel_shard'::regclass, count(*) FROM umbel_shard
             UNION ALL SELECT 'umbel_state'::regclass, count(*) FROM umbel_state) AS each (name, live)";
-    let tables: String = insist(|| sqlx::query_scalar(query).fetch_one(database.pool())).await?;
+    let tables: String = retry(|| sqlx::query_scalar(query).fetch_one(database.pool())).await?;
     println!("{:4} s: memory {memory}; {tables}", began.elapsed().as_secs());
     Ok(())
 }
