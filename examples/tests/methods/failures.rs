@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
-use umbel::actors::Clock;
+use tokio::time::sleep;
 use umbel::durable::{self, Actors, DurableError, Durables, MemoryStore, Options, Turn};
 use umbel::methods::Error;
 use umbel::{System, services};
+use umbel_testkit::clock::Paused;
 
 use crate::nodes::SECOND;
 use crate::reports::Log;
@@ -126,18 +126,8 @@ impl Job {
     }
 }
 
-/// A wall clock that follows tokio's.
-#[derive(Debug)]
-struct Paused(Instant);
-
-impl Clock for Paused {
-    fn now(&self) -> Duration {
-        Duration::from_secs(1_767_571_200) + self.0.elapsed()
-    }
-}
-
 async fn jobs() -> Actors<Job> {
-    let system = System::builder("test").clock(Paused(Instant::now())).start();
+    let system = System::builder("test").clock(Paused::new()).start();
     let durables = Durables::start(&system, MemoryStore::new()).await.unwrap();
     durables.run_with(Options::new().attempts(3).resource(AtomicU32::new(0))).await.unwrap()
 }

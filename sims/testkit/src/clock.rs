@@ -1,14 +1,31 @@
-//! Control of tokio's clock in tests with real sockets or processes.
+//! A wall clock for paused tests, and control of tokio's clock in tests with real sockets or processes.
 //!
 //! A clock that is only paused jumps to the next timeout whenever such a test waits for input.
-//! These functions need a runtime with one thread, whose clock is not paused.
+//! [`frozen`] and [`jump`] need a runtime with one thread, whose clock is not paused.
 
 use std::sync::mpsc;
 use std::time::Duration;
 
 use tokio::{task, time};
+use umbel_actors::Clock;
 
 const HANG: Duration = Duration::from_secs(120);
+
+/// A wall clock that follows tokio's paused one. Reminders and retries are due by the wall clock.
+#[derive(Clone, Debug)]
+pub struct Paused(time::Instant);
+
+impl Paused {
+    pub fn new() -> Self {
+        Self(time::Instant::now())
+    }
+}
+
+impl Clock for Paused {
+    fn now(&self) -> Duration {
+        Duration::from_secs(1_800_000_000) + self.0.elapsed()
+    }
+}
 
 /// Runs `work` while the clock stands still. So no timeout expires, however busy the machine is.
 ///

@@ -34,6 +34,6 @@ pub mod services;
 #[cfg(feature = "supervision")]
 pub mod supervision;
 
-pub use polling::until;
+pub use polling::{holds_within, until};
 pub use process::ran_in_own_process;
 pub use scope::{size, skip};

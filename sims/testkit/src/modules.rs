@@ -237,14 +237,9 @@ pub fn short_timeouts() -> RuntimeOptions {
 }
 
 /// Waits until a condition holds.
-pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let waiting = async {
-        while !holds() {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    };
-    let waited = tokio::time::timeout(Duration::from_secs(30), waiting).await;
-    assert!(waited.is_ok(), "timed out waiting until {what}");
+pub async fn until(what: &str, holds: impl FnMut() -> bool) {
+    let held = crate::holds_within(Duration::from_secs(30), holds).await;
+    assert!(held, "timed out waiting until {what}");
 }
 
 impl Handle<Hang> for TestService {

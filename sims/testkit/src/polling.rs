@@ -14,9 +14,26 @@ pub async fn until(limit: Duration, what: &str, mut holds: impl AsyncFnMut() -> 
     let began = Instant::now();
     let waited = timeout(limit, async {
         while !holds().await {
-            let pause = began.elapsed() / 50;
-            sleep(pause.clamp(Duration::from_millis(1), Duration::from_millis(20))).await;
+            pause(began).await;
         }
     });
     assert!(waited.await.is_ok(), "timed out waiting until {what}");
+}
+
+/// Waits as [`until`] does, and returns `false` after `limit`, so that the caller can report its state.
+///
+/// This future is `Send` if `holds` is. The compiler cannot prove that for an async closure that borrows.
+#[must_use]
+pub async fn holds_within(limit: Duration, mut holds: impl FnMut() -> bool) -> bool {
+    let began = Instant::now();
+    let waited = timeout(limit, async {
+        while !holds() {
+            pause(began).await;
+        }
+    });
+    waited.await.is_ok()
+}
+
+async fn pause(began: Instant) {
+    sleep((began.elapsed() / 50).clamp(Duration::from_millis(1), Duration::from_millis(20))).await;
 }

@@ -89,12 +89,8 @@ impl Receiver {
 
     /// Waits until `holds` returns true for the received spans, and returns them.
     pub async fn until(&self, what: &str, holds: impl Fn(&[Received]) -> bool) -> Vec<Received> {
-        let waited = tokio::time::timeout(TIMEOUT, async {
-            while !holds(&self.spans()) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        });
-        assert!(waited.await.is_ok(), "timed out waiting for {what}; {:#?}", self.spans());
+        let held = crate::holds_within(TIMEOUT, || holds(&self.spans())).await;
+        assert!(held, "timed out waiting for {what}; {:#?}", self.spans());
         self.spans()
     }
 }

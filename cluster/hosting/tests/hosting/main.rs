@@ -24,14 +24,8 @@ fn node() -> NodeBuilder {
 }
 
 /// Repeats `check` until it holds.
-async fn until(what: &str, mut check: impl AsyncFnMut() -> bool) {
-    let mut checks = tokio::time::interval(Duration::from_millis(20));
-    let waiting = async {
-        while !check().await {
-            checks.tick().await;
-        }
-    };
-    tokio::time::timeout(DEADLINE, waiting).await.expect(what);
+async fn until(what: &str, check: impl AsyncFnMut() -> bool) {
+    umbel_testkit::until(DEADLINE, what, check).await;
 }
 
 async fn get(address: SocketAddr, path: &str) -> String {

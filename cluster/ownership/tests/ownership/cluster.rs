@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tempfile::TempDir;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use umbel_actors::storage::DirStorage;
 use umbel_cluster::{MemoryNetwork, MemoryTransport, Node};
 use umbel_ownership::{Ownership, OwnershipBuilder};
@@ -86,10 +86,6 @@ impl Member {
 }
 
 /// Waits for a condition, for at most a minute.
-pub(crate) async fn until(mut holds: impl AsyncFnMut() -> bool) {
-    let since = Instant::now();
-    while !holds().await {
-        assert!(since.elapsed() < 60 * SECOND, "the condition does not hold within a minute");
-        sleep(SECOND / 100).await;
-    }
+pub(crate) async fn until(holds: impl AsyncFnMut() -> bool) {
+    umbel_testkit::until(60 * SECOND, "the condition holds", holds).await;
 }

@@ -55,15 +55,9 @@ impl Shop {
         self.until("ready", || self.lane.ready().len() == count).await;
     }
 
-    pub(crate) async fn until(&self, what: &str, mut holds: impl FnMut() -> bool) {
-        let waited = tokio::time::timeout(LONG, async {
-            while !holds() {
-                tokio::time::sleep(Duration::from_millis(1)).await;
-            }
-        });
-        let timed_out = waited.await.is_err();
+    pub(crate) async fn until(&self, what: &str, holds: impl FnMut() -> bool) {
         assert!(
-            !timed_out,
+            umbel_testkit::holds_within(LONG, holds).await,
             "timed out waiting until: {what}; ready {:?}, refusals {:?}, {:?}",
             self.lane.ready(),
             self.node.refusals(),
@@ -179,12 +173,8 @@ pub(crate) struct Resources {
 impl Resources {
     /// Waits until the process has no more resources than these.
     pub(crate) async fn restored(&self) {
-        let waited = tokio::time::timeout(LONG, async {
-            while !Self::now().is_within(self) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        });
-        assert!(waited.await.is_ok(), "had {self:?}, has {:?}", Self::now());
+        let held = umbel_testkit::holds_within(LONG, || Self::now().is_within(self)).await;
+        assert!(held, "had {self:?}, has {:?}", Self::now());
     }
 
     fn is_within(&self, other: &Self) -> bool {

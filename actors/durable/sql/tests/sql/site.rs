@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use tokio::process::Command;
-use tokio::time::sleep;
 use umbel::database::sqlx::{AssertSqlSafe, Executor, Row};
 use umbel::database::{Database, DatabaseOptions, Transaction};
 use umbel::durable::{MemoryStore, SqlStore, Store};
@@ -126,9 +125,8 @@ impl Site {
 
     /// Waits until a query returns a number.
     pub(crate) async fn until(&self, sql: &str, number: i64) {
-        while self.number(sql).await != number {
-            sleep(Duration::from_millis(10)).await;
-        }
+        let holds = async || self.number(sql).await == number;
+        umbel_testkit::until(Duration::from_secs(600), sql, holds).await;
     }
 
     /// Changes a setting of PostgreSQL for later connections.

@@ -21,14 +21,8 @@ fn options(url: &Url) -> DatabaseOptions {
 
 /// Waits until the database is healthy.
 async fn until_healthy(database: &Database) {
-    let well = async {
-        while database.health().await.is_err() {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), well)
-        .await
-        .expect("the database is healthy again");
+    let is_healthy = async || database.health().await.is_ok();
+    umbel_testkit::until(Duration::from_secs(60), "the database is healthy", is_healthy).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -66,12 +66,8 @@ fn work(telemetry: &Telemetry, spans: usize) {
 }
 
 async fn until(telemetry: &Telemetry, holds: impl Fn(TelemetryFigures) -> bool) {
-    let waited = timeout(TIMEOUT, async {
-        while !holds(telemetry.figures()) {
-            tokio::time::sleep(Duration::from_millis(2)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "timed out: {}", telemetry.figures());
+    let held = umbel_testkit::holds_within(TIMEOUT, || holds(telemetry.figures())).await;
+    assert!(held, "timed out: {}", telemetry.figures());
 }
 
 #[tokio::test]

@@ -5,13 +5,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
-use umbel::actors::Clock;
 use umbel::cluster::{Identity, MemoryNetwork};
 use umbel::durable::{Actors, Durables, MemoryStore, Turn, When};
 use umbel::ownership::entities::{AsyncEntity, EntityError};
 use umbel::ownership::{EntityContext, EntityOptions, Ownership};
 use umbel::{ActorResult, Message, Node, Reply, System};
 use umbel_durable::__private::Outcome;
+use umbel_testkit::clock::Paused;
 
 const SECOND: Duration = Duration::from_secs(1);
 const KEYS: u64 = 100;
@@ -49,16 +49,6 @@ impl Relay {
 
 struct Cluster(MemoryNetwork, MemoryStore, Paused);
 
-/// A wall clock that follows tokio's.
-#[derive(Clone, Debug)]
-struct Paused(Instant);
-
-impl Clock for Paused {
-    fn now(&self) -> Duration {
-        Duration::from_secs(1_767_571_200) + self.0.elapsed()
-    }
-}
-
 struct Member {
     node: Node,
     owned: Ownership,
@@ -68,7 +58,7 @@ struct Member {
 impl Cluster {
     /// Starts three voters, and a fourth node. The first two run no counters.
     async fn start() -> (Self, [Member; 4], Actors<Counter>) {
-        let cluster = Self(MemoryNetwork::new(), MemoryStore::new(), Paused(Instant::now()));
+        let cluster = Self(MemoryNetwork::new(), MemoryStore::new(), Paused::new());
         let members = join_all(["a", "b", "c", "d"].map(|name| cluster.member(name))).await;
         join_all(members[2..].iter().map(async |it| it.durables.run::<Counter>().await.unwrap()))
             .await;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use umbel::System;
 use umbel::durable::{Actors, Cursor, Durables};
-use umbel_actors::Clock;
 use umbel_cluster::{MemoryNetwork, Node, Observe, Permission};
 use umbel_observe::schema::{Answer, Data, Finding, Request};
 use umbel_protocol::Identity;
+use umbel_testkit::clock::Paused;
 
 use super::{Database, Fault, HOUR, Invoice, Order};
 
@@ -24,22 +24,13 @@ struct Shop {
     metrics: PrometheusHandle,
 }
 
-#[derive(Debug)]
-struct Paused(Instant);
-
-impl Clock for Paused {
-    fn now(&self) -> Duration {
-        500_000 * HOUR + self.0.elapsed()
-    }
-}
-
 /// Runs a test on one thread, whose metrics are its own.
 fn with_shop(test: impl AsyncFnOnce(Shop)) {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _recording = metrics::set_default_local_recorder(&recorder);
     let mut runtime = tokio::runtime::Builder::new_current_thread();
     runtime.enable_time().start_paused(true).build().unwrap().block_on(async {
-        let system = System::builder("a").clock(Paused(Instant::now())).start();
+        let system = System::builder("a").clock(Paused::new()).start();
         let identity = Identity::new("shop".parse().unwrap(), "a".parse().unwrap());
         let node =
             Node::builder().system(system).transport(MemoryNetwork::new().transport(identity));
