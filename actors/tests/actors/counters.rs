@@ -1,7 +1,8 @@
 //! Metrics of a system.
 
 use metrics_util::debugging::{DebugValue, DebuggingRecorder};
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message, Reply, System};
+use umbel_actors::simple::ActorResult;
+use umbel_actors::{Actor, ActorRef, Message, Reply, System};
 
 #[derive(Message)]
 enum Work {
@@ -17,16 +18,11 @@ impl Actor for Worker {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Work>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Work>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Work>,
-        work: Work,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Work>, work: Work, (): &mut ()) -> ActorResult {
         match work {
             Work::Nothing => {}
             Work::Fail => return Err("as requested".into()),

@@ -8,9 +8,10 @@ use metrics_util::debugging::{DebugValue, DebuggingRecorder};
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, advance};
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, Address, AskError, ChildOptions, Exit, Message, Reply,
-    Strategy, Supervisor, System,
+    Actor, ActorRef, Address, AskError, ChildOptions, Exit, Message, Reply, Strategy, Supervisor,
+    System,
 };
 
 #[derive(Message)]
@@ -53,16 +54,11 @@ impl Actor for Worker {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Work>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Work>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Work>,
-        work: Work,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Work>, work: Work, (): &mut ()) -> ActorResult {
         match work {
             Work::Wait => {
                 self.door.acquire().await?.forget();

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use umbel_actors::ractor::ActorCell;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, ChildOptions, Exit, Message, Reply, Restart,
     SpawnOptions, Supervisor, supervision,
@@ -69,7 +70,7 @@ impl Actor for Holder {
         myself: ActorRef<Order>,
         order: Order,
         _: &mut Option<Bomb>,
-    ) -> Result<(), ActorProcessingErr> {
+    ) -> ActorResult {
         match order {
             Order::Ping(reply) => reply.send(()),
             Order::Cell(reply) => reply.send(myself.get_cell()),

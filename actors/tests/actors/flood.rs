@@ -11,7 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, MAILBOX_CAPACITY, Message, System};
+use umbel_actors::simple::ActorResult;
+use umbel_actors::{Actor, ActorRef, MAILBOX_CAPACITY, Message, System};
 use umbel_testkit::size;
 
 const MESSAGES: u64 = if cfg!(debug_assertions) { 1_000_000 } else { 10_000_000 };
@@ -31,16 +32,11 @@ impl Actor for Bucket {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Drop>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Drop>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Drop>,
-        _: Drop,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Drop>, _: Drop, (): &mut ()) -> ActorResult {
         let begun = Instant::now();
         while begun.elapsed() < WORK {
             std::hint::spin_loop();

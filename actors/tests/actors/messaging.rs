@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::Instant;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, ChildOptions, DeadLetterReason, Exit,
     Message, Myself, Reply, SpawnError, SpawnOptions, Strategy, Supervisor, System, TellError,
@@ -57,12 +58,7 @@ impl Actor for Notebook {
         Ok(Pages::default())
     }
 
-    async fn handle(
-        &self,
-        myself: ActorRef<Note>,
-        note: Note,
-        pages: &mut Pages,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, myself: ActorRef<Note>, note: Note, pages: &mut Pages) -> ActorResult {
         match note {
             Note::Write(number) => {
                 self.pace.acquire().await?.forget();
@@ -84,7 +80,7 @@ impl Actor for Notebook {
         Ok(())
     }
 
-    async fn post_stop(&self, _: ActorRef<Note>, _: &mut Pages) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, _: ActorRef<Note>, _: &mut Pages) -> ActorResult {
         tokio::time::sleep(self.stop_takes).await;
         Ok(())
     }
@@ -331,7 +327,7 @@ impl Actor for Stillborn {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Note>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Note>, (): ()) -> ActorResult {
         Err("no".into())
     }
 }

@@ -4,9 +4,9 @@ use std::future::pending;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, Address, Message, Probe, Reply, Strategy, Supervisor,
-    SupervisorRef, System,
+    Actor, ActorRef, Address, Message, Probe, Reply, Strategy, Supervisor, SupervisorRef, System,
 };
 use umbel_testkit::either::Either;
 
@@ -24,16 +24,11 @@ impl Actor for Worker {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Job>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Job>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Job>,
-        job: Job,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Job>, job: Job, (): &mut ()) -> ActorResult {
         match job {
             Job::Work(time) => sleep(time).await,
             Job::Hang => pending().await,

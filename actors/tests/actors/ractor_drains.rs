@@ -6,7 +6,8 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message, Reply, System};
+use umbel_actors::simple::ActorResult;
+use umbel_actors::{Actor, ActorRef, Message, Reply, System};
 
 #[derive(Message)]
 enum Order {
@@ -23,16 +24,11 @@ impl Actor for Till {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Order>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Order>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        myself: ActorRef<Order>,
-        order: Order,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, myself: ActorRef<Order>, order: Order, (): &mut ()) -> ActorResult {
         match order {
             Order::Drain(go, draining) => {
                 go.await?;

@@ -8,10 +8,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use umbel_actors::codec::{self, Limits};
+use umbel_actors::simple::ActorResult;
 use umbel_actors::wire::{Charge, Credit, Deliver, Unanswered};
 use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, Address, Backoff, ChildOptions, DeadLetterReason, Exit,
-    Message, Strategy, Supervisor, SupervisorRef, System,
+    Actor, ActorRef, Address, Backoff, ChildOptions, DeadLetterReason, Exit, Message, Strategy,
+    Supervisor, SupervisorRef, System,
 };
 use umbel_testkit::either::Either;
 
@@ -49,16 +50,11 @@ impl Actor for Writer {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Note>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Note>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        myself: ActorRef<Note>,
-        note: Note,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, myself: ActorRef<Note>, note: Note, (): &mut ()) -> ActorResult {
         match note {
             Note::Write(number, _) => self.0.lock().push(number),
             Note::Fail => return Err("as requested".into()),

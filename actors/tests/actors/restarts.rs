@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, AskError, Backoff, ChildOptions, ChildSpec, Exit, Message,
     Reply, Restart, Strategy, Supervisor, TellError,
@@ -30,12 +31,7 @@ impl Actor for Phoenix {
         Ok(self.0.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Order>,
-        order: Order,
-        incarnation: &mut u64,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Order>, order: Order, incarnation: &mut u64) -> ActorResult {
         match order {
             Order::Incarnation(reply) => reply.send(*incarnation),
             Order::Crash => return Err("as requested".into()),
@@ -233,12 +229,7 @@ impl Actor for Owner {
         Ok(Owned(self.owners.clone()))
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<GiveUp>,
-        GiveUp: GiveUp,
-        _: &mut Owned,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<GiveUp>, GiveUp: GiveUp, _: &mut Owned) -> ActorResult {
         Err("as requested".into())
     }
 }

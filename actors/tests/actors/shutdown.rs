@@ -9,9 +9,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, Exit, Message, Myself, Shutdown, Signal, Signals,
-    SpawnOptions, Strategy, Supervisor, System,
+    Actor, ActorRef, Exit, Message, Myself, Shutdown, Signal, Signals, SpawnOptions, Strategy,
+    Supervisor, System,
 };
 
 #[derive(Message)]
@@ -31,11 +32,11 @@ impl Actor for Sleeper {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Never>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Never>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn post_stop(&self, _: ActorRef<Never>, (): &mut ()) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, _: ActorRef<Never>, (): &mut ()) -> ActorResult {
         match self.0 {
             Stop::AtOnce => Ok(()),
             Stop::Never => pending().await,
@@ -127,22 +128,17 @@ impl Actor for Window {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Quit>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Quit>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        myself: ActorRef<Quit>,
-        Quit: Quit,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, myself: ActorRef<Quit>, Quit: Quit, (): &mut ()) -> ActorResult {
         let report = myself.system().shutdown(Duration::from_secs(60)).await;
         assert_eq!(report.stopped, 1, "the youngest actor stops first");
         Ok(())
     }
 
-    async fn post_stop(&self, _: ActorRef<Quit>, (): &mut ()) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, _: ActorRef<Quit>, (): &mut ()) -> ActorResult {
         self.0.store(true, Ordering::Relaxed);
         Ok(())
     }

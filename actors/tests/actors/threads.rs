@@ -3,14 +3,13 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{self, Poll, Wake, Waker};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
-use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, AskError, Message, Reply, SpawnOptions, System,
-};
+use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::{AskError, Message, Reply, SpawnOptions, System};
 
 #[derive(Message)]
 enum Job {
@@ -21,20 +20,9 @@ enum Job {
 struct Worker(Arc<Semaphore>);
 
 impl Actor for Worker {
-    type Msg = Job;
-    type State = ();
-    type Arguments = ();
+    type Message = Job;
 
-    async fn pre_start(&self, _: ActorRef<Job>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Job>,
-        job: Job,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&mut self, job: Job, _: &mut Context<Self>) -> ActorResult {
         match job {
             Job::Wait => self.0.acquire().await?.forget(),
             Job::Ping(reply) => reply.send(1),
@@ -55,7 +43,7 @@ impl Wake for Parked {
 fn block_on<F: Future>(future: F) -> F::Output {
     let (mut future, waker) = (pin!(future), Waker::from(Arc::new(Parked(thread::current()))));
     loop {
-        match future.as_mut().poll(&mut Context::from_waker(&waker)) {
+        match future.as_mut().poll(&mut task::Context::from_waker(&waker)) {
             Poll::Ready(output) => return output,
             Poll::Pending => thread::park(),
         }
@@ -69,7 +57,7 @@ fn an_ask_on_a_thread_without_tokio_waits_for_room_and_expires_in_time() {
     let system = runtime.block_on(async { System::new("test") });
     let permits = Arc::new(Semaphore::new(0));
     let options = SpawnOptions { mailbox_capacity: Some(1), ..SpawnOptions::default() };
-    let spawned = system.spawn_with(options, Worker(permits.clone()), ());
+    let spawned = system.start_with(options, Worker(permits.clone()));
     let worker = runtime.block_on(spawned).unwrap();
     assert_eq!(block_on(worker.ask(Job::Ping)), Ok(1));
     // One message is being handled, and one fills the mailbox.

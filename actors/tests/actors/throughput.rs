@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, ChildOptions, DeadLetterReason, Exit,
     Message, Myself, Reply, Shutdown, SpawnOptions, Strategy, Supervisor, System, TellError,
@@ -41,7 +42,7 @@ impl Actor for Notebook {
         myself: ActorRef<Note>,
         note: Note,
         written: &mut Vec<u64>,
-    ) -> Result<(), ActorProcessingErr> {
+    ) -> ActorResult {
         match note {
             Note::Write(number) => {
                 self.0.acquire().await?.forget();

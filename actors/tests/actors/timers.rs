@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 use tokio::time::sleep;
-use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, Address, Message, Myself, Strategy, Supervisor, System,
-};
+use umbel_actors::simple::ActorResult;
+use umbel_actors::{Actor, ActorRef, Address, Message, Myself, Strategy, Supervisor, System};
 use umbel_testkit::either::Either;
 
 #[derive(Message)]
@@ -48,7 +47,7 @@ impl Actor for Clockwork {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, myself: ActorRef<Clock>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, myself: ActorRef<Clock>, (): ()) -> ActorResult {
         if self.1.own_all {
             umbel_actors::__private::own_all_timers();
         }
@@ -56,21 +55,12 @@ impl Actor for Clockwork {
         Ok(())
     }
 
-    async fn post_start(
-        &self,
-        myself: ActorRef<Clock>,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn post_start(&self, myself: ActorRef<Clock>, (): &mut ()) -> ActorResult {
         self.start_timers(&myself, self.1.in_post_start);
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        myself: ActorRef<Clock>,
-        message: Clock,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, myself: ActorRef<Clock>, message: Clock, (): &mut ()) -> ActorResult {
         match message {
             Clock::Tick => drop(self.0.fetch_add(1, Ordering::Relaxed)),
             Clock::Start(period) => {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::time::Instant;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, AskError, ChildOptions, Message, Myself, Reply,
     SpawnError, SpawnOptions, Strategy, Supervisor, TellError,
@@ -48,12 +49,7 @@ impl Actor for Worker {
         Ok(0)
     }
 
-    async fn handle(
-        &self,
-        myself: ActorRef<Work>,
-        message: Work,
-        done: &mut u32,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, myself: ActorRef<Work>, message: Work, done: &mut u32) -> ActorResult {
         match message {
             Work::Item => *done += 1,
             Work::Split(parts, reply) => reply.send(split(&myself, parts).await),
@@ -65,11 +61,7 @@ impl Actor for Worker {
         Ok(())
     }
 
-    async fn post_stop(
-        &self,
-        myself: ActorRef<Work>,
-        _: &mut u32,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, myself: ActorRef<Work>, _: &mut u32) -> ActorResult {
         let _ = self.at_the_end.send(split(&myself, 1).await.err().unwrap_or("sent"));
         Ok(())
     }

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::supervision::ChildState;
 use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, Address, AskError, ChildOptions, DeadLetterReason, Exit,
-    Message, Reply, Restart, Strategy, Supervisor, SupervisorRef, System,
+    Actor, ActorRef, Address, AskError, ChildOptions, DeadLetterReason, Exit, Message, Reply,
+    Restart, Strategy, Supervisor, SupervisorRef, System,
 };
 use umbel_testkit::either::Either;
 
@@ -49,17 +50,12 @@ impl Actor for Writer {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Note>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Note>, (): ()) -> ActorResult {
         let incarnation = self.0.incarnations.fetch_add(1, Ordering::SeqCst);
         if (1..=self.0.stillborn).contains(&incarnation) { Err("stillborn".into()) } else { Ok(()) }
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Note>,
-        note: Note,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Note>, note: Note, (): &mut ()) -> ActorResult {
         match note {
             Note::Write(number) => self.0.written.lock().push(number),
             Note::Read(reply) => reply.send(self.0.written.lock().clone()),

@@ -16,7 +16,8 @@ use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply, TellError};
+use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::{Address, Message, Reply, TellError};
 use umbel_cluster::{Authority, Credentials, IssueOptions, Node, Overwrite};
 use umbel_testkit::cluster::patient;
 use umbel_testkit::size;
@@ -66,27 +67,19 @@ impl<'de> Deserialize<'de> for Bytes {
 #[message(remote)]
 struct GoOn;
 
-struct Taker(Arc<Notify>);
+struct Taker {
+    go_on: Arc<Notify>,
+    taken: u64,
+}
 
 impl Actor for Taker {
-    type Msg = Load;
-    type State = u64;
-    type Arguments = ();
+    type Message = Load;
 
-    async fn pre_start(&self, _: ActorRef<Load>, (): ()) -> Result<u64, ActorProcessingErr> {
-        Ok(0)
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Load>,
-        load: Load,
-        taken: &mut u64,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&mut self, load: Load, _: &mut Context<Self>) -> ActorResult {
         match load {
-            Load::Take(_) => *taken += 1,
-            Load::Taken(reply) => reply.send(std::mem::take(taken)),
-            Load::Stall => self.0.notified().await,
+            Load::Take(_) => self.taken += 1,
+            Load::Taken(reply) => reply.send(std::mem::take(&mut self.taken)),
+            Load::Stall => self.go_on.notified().await,
         }
         Ok(())
     }
@@ -95,20 +88,9 @@ impl Actor for Taker {
 struct Waker(Arc<Notify>);
 
 impl Actor for Waker {
-    type Msg = GoOn;
-    type State = ();
-    type Arguments = ();
+    type Message = GoOn;
 
-    async fn pre_start(&self, _: ActorRef<GoOn>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<GoOn>,
-        GoOn: GoOn,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&mut self, GoOn: GoOn, _: &mut Context<Self>) -> ActorResult {
         self.0.notify_one();
         Ok(())
     }
@@ -135,8 +117,8 @@ fn child() {
     runtime.block_on(async {
         let node = start(Path::new(directory), "receiver", &[seed]).await;
         let go_on = Arc::new(Notify::new());
-        let taker = node.spawn(Taker(go_on.clone()), ()).await.unwrap();
-        let waker = node.spawn(Waker(go_on), ()).await.unwrap();
+        let taker = node.system().start(Taker { go_on: go_on.clone(), taken: 0 }).await.unwrap();
+        let waker = node.system().start(Waker(go_on)).await.unwrap();
         node.register("taker", &taker).await.unwrap();
         node.register("waker", &waker).await.unwrap();
         // Runs until its parent ends, which closes the pipe.

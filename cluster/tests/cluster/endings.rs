@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, AskError, Exit, Message, Reply};
 use umbel_cluster::{
     Authority, Change, Connection, IssueOptions, Listener, MemoryNetwork, MemoryTransport, Node,
@@ -18,22 +19,6 @@ use umbel_testkit::either::Either;
 /// A short time, far below the maximum silence after which every failure is noticed.
 const SOON: Duration = Duration::from_millis(100);
 const LONG: Duration = Duration::from_secs(20);
-
-#[derive(Message, Serialize, Deserialize)]
-#[message(remote)]
-struct Nothing;
-
-struct Idle;
-
-impl Actor for Idle {
-    type Msg = Nothing;
-    type State = ();
-    type Arguments = ();
-
-    async fn pre_start(&self, _: ActorRef<Nothing>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
-    }
-}
 
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
@@ -65,12 +50,7 @@ impl Actor for Holder {
         Ok(Held::default())
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Hold>,
-        message: Hold,
-        held: &mut Held,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Hold>, message: Hold, held: &mut Held) -> ActorResult {
         match message {
             Hold::Question(bytes, reply) => held.questions.push((bytes, reply)),
             Hold::Tell(count, to, reply) => {
@@ -182,9 +162,9 @@ async fn a_killed_node_has_no_peers_and_its_watches_complete() {
     let network = MemoryNetwork::new();
     let a = start(&network, "a", &[]).await;
     let b = start(&network, "b", &["a"]).await;
-    let idle = b.system().spawn(Idle, ()).await.unwrap();
+    let idle = b.system().spawn_either(Holder, ()).await.unwrap();
     b.register("idle", &idle).await.unwrap();
-    let remote = a.resolve::<Nothing>("idle").await.unwrap();
+    let remote = a.resolve::<Hold>("idle").await.unwrap();
     let end = remote.watch();
     kill(&a).await;
     assert_eq!(tokio::time::timeout(SOON, end).await, Ok(Exit::NodeDown));
@@ -233,12 +213,7 @@ async fn tells_arrive(pair: Pair) {
     let told = 500;
     on_a.ask(|reply| Hold::Tell(told, b_from_a, reply)).await.unwrap();
     a.leave(LONG).await;
-    let arrived = async {
-        while count(&on_b).await < told {
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    tokio::time::timeout(LONG, arrived).await.expect("all messages arrive");
+    umbel_testkit::until(LONG, "all messages arrive", async || count(&on_b).await >= told).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -410,16 +385,11 @@ impl Actor for Quitter {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Quit>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Quit>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Quit>,
-        message: Quit,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Quit>, message: Quit, (): &mut ()) -> ActorResult {
         match message {
             Quit::Leave(reply) => {
                 let begun = Instant::now();

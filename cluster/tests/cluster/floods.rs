@@ -76,12 +76,8 @@ impl Scene {
         let newcomer = newcomer.join(self.node.address()).start().await.unwrap();
         let joined = newcomer.wait_for_peers(1, SOON).await;
         assert!(joined, "{:?}", newcomer.peers().await);
-        let more = async {
-            while self.answered.load(Ordering::Relaxed) < before + 100 {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        timeout(SOON, more).await.expect("the peer gets answers");
+        let more = async || self.answered.load(Ordering::Relaxed) >= before + 100;
+        umbel_testkit::until(SOON, "the peer gets answers", more).await;
         self.stop.store(true, Ordering::Relaxed);
         self.asking.await.expect("no ask has failed");
         self.node
@@ -264,12 +260,8 @@ async fn each_refusal_is_counted_and_one_per_cause_and_period_is_logged() {
         client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
         let _ = client.read_to_end(&mut Vec::new()).await;
     }
-    let counted = async {
-        while node.refusals().values().sum::<u64>() < 300 {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    timeout(SOON, counted).await.expect("each refusal is counted");
+    let counted = async || node.refusals().values().sum::<u64>() >= 300;
+    umbel_testkit::until(SOON, "each refusal is counted", counted).await;
     let causes = node.refusals().len() as u64;
     let periods = began.elapsed().as_secs() / 10 + 1;
     let logged = warnings.0.load(Ordering::Relaxed);

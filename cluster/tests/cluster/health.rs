@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
-use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, Address, Backoff, Message, Reply, Strategy, Supervisor,
-};
+use umbel_actors::simple::ActorResult;
+use umbel_actors::{Actor, ActorRef, Address, Backoff, Message, Reply, Strategy, Supervisor};
 use umbel_cluster::{
     Change, Health, HealthCheck, HealthConfig, LeastLoaded, MemoryNetwork, Node, Offer, Query,
     RegisterError, ResolveError,
@@ -37,16 +36,11 @@ impl Actor for Worker {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Job>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Job>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Job>,
-        job: Job,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Job>, job: Job, (): &mut ()) -> ActorResult {
         match job {
             Job::Work(time) => tokio::time::sleep(time).await,
             Job::Life(reply) => reply.send(self.0),
@@ -341,22 +335,14 @@ async fn least_loaded_picks_the_actor_with_the_shortest_queue() {
         busy.tell(Job::Work(Duration::from_secs(1))).await.unwrap();
     }
     let mut workers = b.discovery::<Job>("worker");
-    let loaded = async {
-        while b.discover::<Job>("worker").iter().all(|it| it.load.messages_least() < 64) {
-            tokio::time::sleep(A_MOMENT).await;
-        }
-    };
-    timeout(LONG, loaded).await.unwrap();
+    let has_load =
+        |least| b.discover::<Job>("worker").iter().any(|it| it.load.messages_least() >= least);
+    umbel_testkit::until(LONG, "the load is known", async || has_load(64)).await;
     for _ in 0..20 {
         let address = workers.pick(&mut LeastLoaded).unwrap().address.clone();
         assert_eq!(address.ask(Job::Life).await, Ok(2));
     }
-    let evened_out = async {
-        while b.discover::<Job>("worker").iter().any(|it| it.load.messages_least() > 0) {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    };
-    timeout(LONG, evened_out).await.unwrap();
+    umbel_testkit::until(LONG, "no load is left", async || !has_load(1)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -372,10 +358,5 @@ async fn health_checks_stop_with_their_node() {
     tokio::time::sleep(A_MOMENT).await;
     pair.a.system().shutdown(Duration::ZERO).await;
     pair.b.leave(Duration::from_secs(1)).await;
-    let ended = async {
-        while tasks() > before {
-            tokio::time::sleep(A_MOMENT).await;
-        }
-    };
-    timeout(LONG, ended).await.expect("every task has ended");
+    umbel_testkit::until(LONG, "every task has ended", async || tasks() <= before).await;
 }

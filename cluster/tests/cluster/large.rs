@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use umbel_actors::simple::ActorResult;
 use umbel_actors::wire::Unanswered;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, DeadLetterReason, Message, Reply,
@@ -84,12 +85,7 @@ impl Actor for Keeper {
         Ok(Shelf::default())
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Store>,
-        message: Store,
-        shelf: &mut Shelf,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Store>, message: Store, shelf: &mut Shelf) -> ActorResult {
         match message {
             Store::Keep(number, kept) => {
                 assert_eq!(kept, bytes(kept.0.len()), "the content is unchanged");

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::StreamExt;
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Message};
+use umbel_actors::Message;
+use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_cluster::{
     Authority, Dns, IssueOptions, MemberChange, MemoryNetwork, Node, NodeBuilder, SeedSource,
     StartError,
@@ -78,20 +79,9 @@ struct Note(MemberChange);
 struct Recorder(tokio::sync::mpsc::UnboundedSender<MemberChange>);
 
 impl Actor for Recorder {
-    type Msg = Note;
-    type State = ();
-    type Arguments = ();
+    type Message = Note;
 
-    async fn pre_start(&self, _: ActorRef<Note>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Note>,
-        Note(change): Note,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&mut self, Note(change): Note, _: &mut Context<Self>) -> ActorResult {
         Ok(self.0.send(change)?)
     }
 }
@@ -101,7 +91,7 @@ async fn the_members_topic_can_be_forwarded_to_an_actor() {
     let network = MemoryNetwork::new();
     let a = builder(&network, "a").start().await.unwrap();
     let (sender, mut changes) = tokio::sync::mpsc::unbounded_channel();
-    let recorder = a.system().spawn(Recorder(sender), ()).await.unwrap();
+    let recorder = a.system().start(Recorder(sender)).await.unwrap();
     let _forwarding = a.members_topic().forward(&recorder, Note);
     let b = builder(&network, "b").join(["a"]).start().await.unwrap();
     let Some(MemberChange::Is(event)) = changes.recv().await else { panic!() };
@@ -182,12 +172,8 @@ async fn two_nodes_that_do_not_listen_are_reported_as_out_of_reach() {
     let (server, first, second) = (node("server").await, node("first").await, node("second").await);
     assert!(server.wait_for_peers(2, SOON).await);
     for (node, other) in [(&first, &second), (&second, &first)] {
-        let found = async {
-            while node.members_out_of_reach().is_empty() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(SOON, found).await.unwrap();
+        let found = async || !node.members_out_of_reach().is_empty();
+        umbel_testkit::until(SOON, "a member is out of reach", found).await;
         assert_eq!(node.members_out_of_reach()[0].member.node, other.id());
         let topic = node.topic::<News>("news").unwrap();
         assert_eq!(topic.publish(News).await.unwrap().nodes_not_linked, 1);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, Backoff, Exit, Message, Reply,
     Strategy, Supervisor, TellError,
@@ -46,12 +47,7 @@ impl Actor for Greeter {
         Ok(0)
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Greet>,
-        message: Greet,
-        seen: &mut u64,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Greet>, message: Greet, seen: &mut u64) -> ActorResult {
         *seen += 1;
         match message {
             Greet::Hello(name, reply) => reply.send(format!("hello {name}, from {}", self.0)),

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, Message, Reply, System,
 };
@@ -65,7 +66,7 @@ impl Actor for Worker {
         _: ActorRef<Work>,
         work: Work,
         held: &mut Vec<Reply<u64>>,
-    ) -> Result<(), ActorProcessingErr> {
+    ) -> ActorResult {
         match work {
             Work::Wait => self.gate.acquire().await?.forget(),
             Work::Begin(reply) => reply.send(self.begun.fetch_add(1, Ordering::SeqCst) + 1),

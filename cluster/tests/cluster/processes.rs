@@ -9,9 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, AskError, Exit, Message, Reply, TellError,
-};
+use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::{AskError, Exit, Message, Reply, TellError};
 use umbel_cluster::{Authority, Credentials, IssueOptions, Node, NodeConfig, Overwrite};
 use umbel_testkit::cluster::patient;
 use umbel_testkit::size;
@@ -27,20 +26,9 @@ enum Probe {
 struct Prober;
 
 impl Actor for Prober {
-    type Msg = Probe;
-    type State = ();
-    type Arguments = ();
+    type Message = Probe;
 
-    async fn pre_start(&self, _: ActorRef<Probe>, (): ()) -> Result<(), ActorProcessingErr> {
-        Ok(())
-    }
-
-    async fn handle(
-        &self,
-        _: ActorRef<Probe>,
-        probe: Probe,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&mut self, probe: Probe, _: &mut Context<Self>) -> ActorResult {
         match probe {
             Probe::Pid(reply) => reply.send(std::process::id()),
             Probe::Hang(_reply) => std::future::pending().await,
@@ -71,7 +59,7 @@ fn child() {
             .start()
             .await
             .unwrap();
-        let prober = node.spawn(Prober, ()).await.unwrap();
+        let prober = node.system().start(Prober).await.unwrap();
         node.register(name, &prober).await.unwrap();
         // Runs until its parent ends, which closes the pipe.
         let closed = tokio::task::spawn_blocking(|| {
@@ -132,17 +120,9 @@ impl Cluster {
         self.until("links", || self.node.linked().len() == count).await;
     }
 
-    async fn until(&self, what: &str, mut holds: impl FnMut() -> bool) {
-        let waited = tokio::time::timeout(SOON, async {
-            while !holds() {
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-        });
-        assert!(
-            waited.await.is_ok(),
-            "timed out waiting for {what}; {:?}",
-            self.node.peers().await
-        );
+    async fn until(&self, what: &str, holds: impl FnMut() -> bool) {
+        let held = umbel_testkit::holds_within(SOON, holds).await;
+        assert!(held, "timed out waiting for {what}; {:?}", self.node.peers().await);
     }
 }
 

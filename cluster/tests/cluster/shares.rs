@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Reply, TellError};
 use umbel_cluster::{MemoryNetwork, Node};
 use umbel_protocol::Identity;
@@ -31,12 +32,7 @@ impl Actor for Worker {
         Ok(0)
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Job>,
-        job: Job,
-        done: &mut u64,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Job>, job: Job, done: &mut u64) -> ActorResult {
         self.0.acquire().await?.forget();
         match job {
             Job::Work(_) => *done += 1,

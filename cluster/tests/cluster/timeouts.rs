@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, Message, Reply, System,
 };
@@ -51,7 +52,7 @@ impl Actor for Sphinx {
         _: ActorRef<Riddle>,
         riddle: Riddle,
         held: &mut VecDeque<Reply<()>>,
-    ) -> Result<(), ActorProcessingErr> {
+    ) -> ActorResult {
         while held.front().is_some_and(Reply::is_cancelled) {
             held.pop_front();
         }

@@ -12,9 +12,8 @@ use tracing::{Instrument, Span, Subscriber, info_span};
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::{Layer, Registry};
-use umbel_actors::{
-    Actor, ActorProcessingErr, ActorRef, Address, Message, Reply, System, TraceContext, Traces,
-};
+use umbel_actors::simple::ActorResult;
+use umbel_actors::{Actor, ActorRef, Address, Message, Reply, System, TraceContext, Traces};
 use umbel_cluster::{Authority, IssueOptions, Node};
 use umbel_testkit::cluster::patient;
 use umbel_testkit::size;
@@ -120,16 +119,11 @@ impl Actor for Hopper {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Hop>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Hop>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Hop>,
-        hop: Hop,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Hop>, hop: Hop, (): &mut ()) -> ActorResult {
         match hop {
             Hop::Through(mut rest, reply) => match rest.pop() {
                 Some(next) => next.tell(Hop::Through(rest, reply)).await?,
@@ -228,13 +222,8 @@ async fn one_trace_spans_the_nodes_that_a_message_goes_through() {
             of.map(|seen| (seen.actor, seen.parent)).collect()
         };
         let wanted = ["home", "second"].map(|it| (it.to_owned(), Some(published.context.span())));
-        let wait = async {
-            while handled() != BTreeSet::from(wanted.clone()) {
-                tokio::time::sleep(Duration::from_millis(2)).await;
-            }
-        };
-        let waited = tokio::time::timeout(SOON, wait).await;
-        assert!(waited.is_ok(), "{name}: {:?}", handled());
+        let held = umbel_testkit::holds_within(SOON, || handled() == wanted.clone().into()).await;
+        assert!(held, "{name}: {:?}", handled());
     }
 
     // A node without tracing handles the message, but the trace ends there.

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
-use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Exit, Message, Myself, Reply};
+use umbel_actors::simple::ActorResult;
+use umbel_actors::{Actor, ActorRef, Address, Exit, Message, Myself, Reply};
 use umbel_cluster::{Authority, IssueOptions, MemoryNetwork, Node};
 use umbel_protocol::{Identity, Reason};
 use umbel_testkit::either::Either;
@@ -29,16 +30,11 @@ impl Actor for Soldier {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Order>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Order>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        myself: ActorRef<Order>,
-        order: Order,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, myself: ActorRef<Order>, order: Order, (): &mut ()) -> ActorResult {
         match order {
             Order::Stop => _ = myself.address().stop(),
             Order::Fail(why) => return Err(why.into()),

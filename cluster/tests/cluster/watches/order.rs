@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
+use umbel_actors::simple::ActorResult;
 use umbel_actors::{
     Actor, ActorProcessingErr, ActorRef, Address, AskError, Exit, Message, Myself, Reply, Watch,
 };
@@ -48,16 +49,11 @@ impl Actor for Worker {
     type State = ();
     type Arguments = ();
 
-    async fn pre_start(&self, _: ActorRef<Job>, (): ()) -> Result<(), ActorProcessingErr> {
+    async fn pre_start(&self, _: ActorRef<Job>, (): ()) -> ActorResult {
         Ok(())
     }
 
-    async fn handle(
-        &self,
-        myself: ActorRef<Job>,
-        job: Job,
-        (): &mut (),
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, myself: ActorRef<Job>, job: Job, (): &mut ()) -> ActorResult {
         match job {
             Job::Tell { boss, count, bytes } => {
                 for _ in 0..count {
@@ -96,12 +92,7 @@ impl Actor for Boss {
         Ok(0)
     }
 
-    async fn handle(
-        &self,
-        _: ActorRef<Report>,
-        report: Report,
-        count: &mut usize,
-    ) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<Report>, report: Report, count: &mut usize) -> ActorResult {
         match report {
             Report::Result(_) => *count += 1,
             Report::Count(reply) => reply.send(*count),
