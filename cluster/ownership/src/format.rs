@@ -44,8 +44,10 @@ pub enum FormatError {
     #[error("this node reaches no leader (`umbel status` names the cause)")]
     NoQuorum,
     /// The raise was proposed, and not confirmed. It may still take effect, so start no older node.
+    /// Even if the format stays, a voter may have stored the raise. An older release cannot open that journal.
     #[error(
-        "the raise was not confirmed, and may still take effect: repeat it, and start no older node"
+        "the raise was not confirmed, and may still take effect; even if it does not, an older release may no longer open \
+         the journals of the voters: repeat it, and start no older node"
     )]
     Unknown,
 }

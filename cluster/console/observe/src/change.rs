@@ -204,8 +204,21 @@ impl Observer {
         );
         outcome(match tokio::time::timeout(CHANGE_WITHIN, result).await {
             Ok(Ok(result)) => result,
-            _ => Err("the change has not finished; follow it with `umbel watch`".to_owned()),
+            _ => {
+                Err(in_doubt(request, "the change has not finished; follow it with `umbel watch`"))
+            }
         })
+    }
+}
+
+/// Returns the error of a request whose outcome is unknown.
+pub(crate) fn in_doubt(request: &Request, why: &str) -> String {
+    match Steering::of(request) {
+        Some(Steering::RaiseFormat(_)) => format!(
+            "{why}; even if the format stays, an older release may no longer open the journals of the voters: \
+             repeat the raise, and start no older node"
+        ),
+        _ => why.to_owned(),
     }
 }
 

@@ -12,6 +12,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use umbel_protocol::NodeId;
 
+use crate::change::in_doubt;
 use crate::observer::Observer;
 use crate::schema::{ANSWER_BYTES_MAX, Data, Request};
 use crate::sorted::SortedMap;
@@ -126,8 +127,11 @@ impl Observer {
         }
         match tokio::time::timeout(within, answer).await {
             Ok(Ok(text)) => Data::unpack(peer.name.as_str(), &text),
-            Ok(Err(_)) => Data::refusal("its link ended before it answered"),
-            Err(_) => Data::refusal(format!("no answer within {} s", within.as_secs())),
+            Ok(Err(_)) => Data::refusal(in_doubt(&request, "its link ended before it answered")),
+            Err(_) => Data::refusal(in_doubt(
+                &request,
+                &format!("no answer within {} s", within.as_secs()),
+            )),
         }
     }
 

@@ -2,13 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::{join_all, try_join_all};
 use parking_lot::Mutex;
+use tempfile::NamedTempFile;
 use tokio::time::sleep;
+use tracing::subscriber::{NoSubscriber, set_default};
+use tracing::{Dispatch, Level};
 use umbel_actors::System;
 use umbel_actors::storage::{Journal, JournalOptions};
-use umbel_cluster::{Extension, NodeId};
+use umbel_cluster::{Extension, Node, NodeId, Observe, Permission};
+use umbel_observe::schema::Request;
 use umbel_ownership::{
     FormatError, Kind, Ownership, OwnershipError, StartError, Survivor, VoterRole,
 };
@@ -76,6 +81,41 @@ async fn a_raise_is_refused_while_a_voter_or_a_node_with_a_lease_is_away() {
     assert_eq!(fleet.any().raise_format(2).await, Err(FormatError::Away("c".into())));
     fleet.crash("b").await;
     assert_eq!(fleet.any().raise_format(2).await, Err(FormatError::NoQuorum));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_failed_raise_that_stays_in_a_journal_says_so() {
+    let mut fleet = Fleet::of("abc").await;
+    let leader = fleet.leader().await;
+    let owned = fleet.on(leader).clone();
+    let (raised, ()) = tokio::join!(owned.raise_format(2), async {
+        sleep(SECOND / 20).await;
+        fleet.crash(&"abc".replace(leader, "")).await;
+    });
+    fleet.crash(&leader.to_string()).await;
+    assert_eq!((owned.format(), versions(&fleet, leader).await), (1, [1, 2].into()));
+    let why = raised.unwrap_err().to_string();
+    assert!(why.contains("an older release may no longer open"), "{why}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_whose_raise_has_no_answer_is_warned_of_its_effect() {
+    let fleet = Fleet::of("").await;
+    let node = async |name| {
+        let observe = Observe::new().without_socket().allow(Permission::Format);
+        let node = Node::builder().transport(fleet.cluster.transport(name)).listen(name);
+        node.join(["a"]).observe(observe).start().await.unwrap()
+    };
+    let (a, b) = (node("a").await, node("b").await);
+    Ownership::builder(&a).voters(["a"]).storage(fleet.storage('a').await).start().await.unwrap();
+    let mut raise = Request::change("raise_format", "2");
+    raise.confirm = "2".into();
+    let ask = async { b.observer().unwrap().ask(&raise.to_line()).await };
+    let (answer, _) = tokio::join!(ask, async {
+        sleep(SECOND / 20).await;
+        a.system().shutdown(Duration::ZERO).await
+    });
+    assert!(answer.contains("an older release may no longer open"), "{answer}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -160,6 +200,10 @@ async fn an_older_node_in_the_seat_of_a_voter_gets_no_raise_that_it_could_skip_a
     const REQUEST: [u8; 5] = [1, 1, 0, 9, 2];
     const REFUSAL: [u8; 5] = [1, 2, 9, 1, 5];
 
+    // With a single subscriber, a thread of another test could switch a log statement off.
+    let (file, _second) = (NamedTempFile::new().unwrap(), Dispatch::new(NoSubscriber::new()));
+    let log = tracing_subscriber::fmt().with_ansi(false).with_max_level(Level::ERROR);
+    let _log = set_default(log.with_writer(file.reopen().unwrap()).finish());
     let mut fleet = Fleet::of("abc").await;
     fleet.on('a').raise_format(2).await.unwrap();
     fleet.crash("c").await;
@@ -177,4 +221,6 @@ async fn an_older_node_in_the_seat_of_a_voter_gets_no_raise_that_it_could_skip_a
     assert!(packets.0.lock().iter().all(|it| it[0] == 1));
     let troubles = a.system().views().into_iter().flat_map(|(_, view)| view.troubles());
     assert_eq!(Vec::from_iter(troubles.map(|it| it.title)), ["The ownership refuses c."]);
+    let text = std::fs::read_to_string(file.path()).unwrap();
+    assert_eq!(text.matches("nor a vote: upgrade it node=c format=2").count(), 1, "{text}");
 }
