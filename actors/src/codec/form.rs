@@ -57,6 +57,13 @@ impl Reader {
         })
     }
 
+    /// Returns whether the type needs the second of these two forms of one value.
+    #[must_use]
+    pub fn needs_names(self, plain: &[u8], named: &[u8]) -> bool {
+        self.try_names(named)
+            .is_some_and(|has_tag| has_tag || self.try_positions(plain) != Trial::Passed)
+    }
+
     fn try_positions(self, bytes: &[u8]) -> Trial {
         let mut input = Input::new(bytes, Limits::default());
         match pass::trial(|| self.0(Decoder::new(&mut input)).map_err(Fault::into_error)) {

@@ -23,7 +23,7 @@ use crate::holding::routes::Target;
 use crate::holding::shared::{Runners, Shared};
 use crate::holding::{Holder, Runner};
 use crate::log::quorum::format::encode;
-use crate::placed::{ActorRunner, Kind, Ownable, Placed, arguments};
+use crate::placed::{ActorRunner, Kind, Ownable, Placed, arguments, trial};
 use crate::signature;
 use crate::table::packet::{Answer, Request};
 
@@ -123,15 +123,16 @@ impl Ownership {
         placed: Placed,
     ) -> Result<Address<M>, OwnershipError> {
         let (name, kind, policy) = (checked(&placed.name)?, checked(kind.name)?, placed.policy()?);
-        let (runner, format) = {
-            let state = self.shared.state.lock();
-            (
-                state.runners.offered.get(&grants::Kind::Actor(kind.clone())).cloned(),
-                state.table.format(),
-            )
-        };
-        let encoded = arguments::encode(&arguments, runner.and_then(|it| it.arguments()), format)
+        let offered = grants::Kind::Actor(kind.clone());
+        let reader = trial::reader(&self.shared, &offered);
+        let mut encoded = arguments::encode(&arguments, reader, self.format())
             .map_err(|why| OwnershipError::invalid("arguments", why))?;
+        if reader.is_none()
+            && let Some(named) = arguments::alternative(&arguments, &encoded)
+        {
+            let chosen = trial::choose(&self.shared, &offered, encoded, named);
+            encoded = self.in_time(chosen, OwnershipError::NoQuorum).await?;
+        }
         let spawn = Command::Spawn { name: name.clone(), kind, arguments: encoded, policy };
         let index = self.create(&name, spawn).await?;
         // An older copy of the table could still have the previous actor of this name.

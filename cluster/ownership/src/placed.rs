@@ -2,6 +2,7 @@
 
 pub(crate) mod arguments;
 mod runner;
+pub(crate) mod trial;
 
 use std::fmt;
 use std::marker::PhantomData;

@@ -19,6 +19,7 @@ use crate::holding::shared::Shared;
 use crate::holding::{database, follower, inbox, report, routes};
 use crate::leader::shared_log;
 use crate::leader::voter::Voter;
+use crate::placed::trial;
 use crate::probe::Safeguard;
 use crate::table::packet::Status;
 use crate::table::seeker;
@@ -65,11 +66,12 @@ pub(crate) async fn run(
         };
         let keep_table = async {
             tokio::select! {
-                biased;
-                why = shared_log::refused(&shared) => Some(why),
-                () = database::serve(&shared) => None,
-                () = vote => None,
-            }
+                            biased;
+                            why = shared_log::refused(&shared) => Some(why),
+                            () = database::serve(&shared) => None,
+                            () = vote => None,
+            () = trial::serve(&shared) => None,
+                        }
         };
         let mut refusal = None;
         // In random order: a busy part could use up the task's budget before each later one.

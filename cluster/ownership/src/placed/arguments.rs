@@ -2,6 +2,7 @@
 //!
 //! Only a node that offers the kind has the `Deserialize` that shows whether the arguments need names. Any
 //! other node stores *both forms*: that by position, that with names, the length of the first, and a mark.
+//! If the format or the size forbids that, a [trial](super::trial) on another node chooses one form.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -31,6 +32,15 @@ pub(crate) fn encode(
         bytes.extend(end);
     }
     Ok(bytes)
+}
+
+/// Returns the form with names, unless `encoded` has both forms or that one is too long.
+pub(crate) fn alternative(arguments: &impl Serialize, encoded: &[u8]) -> Option<Vec<u8>> {
+    if split(encoded).is_some() {
+        return None;
+    }
+    let mut named = Vec::new();
+    codec::encode_with_names(arguments, &mut named, ARGUMENT_BYTES_MAX).ok().map(|()| named)
 }
 
 pub(super) fn decode<A: DeserializeOwned>(bytes: &[u8]) -> Result<A, DecodeError> {

@@ -15,7 +15,7 @@ use crate::log::quorum::format::{decode, encode, encode_as};
 use crate::log::quorum::{Quorum, Wire};
 use crate::table::compat::Version;
 use crate::table::packet::{
-    Answer, LeaderEpoch, Lookup, Packet, Path, Relayed, Report, Request, Status, Update,
+    Answer, LeaderEpoch, Lookup, Packet, Path, Relayed, Report, Request, Status, Trial, Update,
 };
 use crate::table::replicated::Replicated;
 use crate::table::requests::Requests;
@@ -57,6 +57,7 @@ pub(crate) struct Receivers {
     pub(crate) leader: Option<(u64, mpsc::Sender<Call>)>,
     pub(crate) follower: Option<mpsc::Sender<(u64, Update)>>,
     pub(crate) lookups: Option<mpsc::Sender<(Path, Lookup)>>,
+    pub(crate) trials: Option<mpsc::Sender<(Path, Trial)>>,
 }
 
 /// A request that has reached the leader.
@@ -327,6 +328,11 @@ impl Links {
             Packet::Lookup(lookup) => {
                 if let Some(lookups) = &self.receivers.read().lookups {
                     return lookups.try_send((from.clone(), lookup)).map_err(|_| PacketError::Full);
+                }
+            }
+            Packet::Trial(trial) => {
+                if let Some(trials) = &self.receivers.read().trials {
+                    return trials.try_send((from.clone(), trial)).map_err(|_| PacketError::Full);
                 }
             }
             Packet::Update { group, update } => {

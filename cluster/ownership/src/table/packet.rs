@@ -50,6 +50,8 @@ pub(crate) enum Packet {
     },
     /// The status of a node that announces its formats. Older nodes drop it.
     Status(Status),
+    /// Asks a node which form of some arguments it reads. Older nodes are not asked.
+    Trial(Trial),
 }
 
 impl Packet {
@@ -176,6 +178,16 @@ pub(crate) enum Answer {
 pub(crate) enum Update {
     Commands { after: u64, commands: Vec<Vec<u8>> },
     Snapshot { index: u64, offset: u64, part: Vec<u8>, is_last: bool },
+}
+
+/// Both forms of an actor's arguments. The [`Answer`] is `Refused` if they need names, `Done` if they do not, and
+/// `NotExecuted` if the node lacks the kind.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Trial {
+    pub(crate) id: u64,
+    pub(crate) kind: Kind,
+    pub(crate) plain: Vec<u8>,
+    pub(crate) named: Vec<u8>,
 }
 
 /// A request to look for a mark in the database of a kind.

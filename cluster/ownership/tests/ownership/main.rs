@@ -2,6 +2,7 @@
 //! real ones.
 
 mod actors;
+mod arguments;
 mod cluster;
 mod deadlines;
 mod endings;

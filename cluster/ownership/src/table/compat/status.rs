@@ -13,7 +13,7 @@ pub(crate) enum Version {
     V1,
     /// Commit 0ac809c, which adds relays and loans.
     V2,
-    /// Adds lookups, and the layouts of states that move by order. Later releases differ by [`Status::format_max`].
+    /// Adds lookups, trials, and the layouts of states that move by order. Later releases differ by [`Status::format_max`].
     V3,
 }
 

@@ -1,0 +1,58 @@
+//! The arguments of an actor that a node spawns without offering its kind.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use umbel_ownership::{Kind, Placed};
+
+use crate::actors::{Order, SCOUT, Scout};
+use crate::cluster::{Cluster, Member};
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+enum Task {
+    Rest,
+    Run(Value),
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type")]
+struct Log {
+    level: u8,
+    text: String,
+}
+
+/// Spawns an actor that starts only if it gets these very arguments.
+async fn spawn<A>([_, b, c]: &[Member; 3], name: &'static str, arguments: A)
+where
+    A: Clone + PartialEq + Serialize + DeserializeOwned + Send + Sync + 'static,
+{
+    let kind = Kind::<A, Order>::new(name);
+    let expected = arguments.clone();
+    b.owned.offer(&kind, move |it| Scout(it != expected)).await.unwrap();
+    let scout = c.owned.spawn(&kind, arguments, Placed::named(name)).await.unwrap();
+    assert_eq!(scout.ask(Order::Where).await.expect(name).0, "b");
+}
+
+#[tokio::test(start_paused = true)]
+async fn arguments_that_need_names_arrive_in_each_format_and_do_not_raise_it() {
+    for format in [1, 2] {
+        let (_cluster, members) = Cluster::of_three().await;
+        members[0].owned.raise_format(format).await.unwrap();
+        spawn(&members, "plain", Task::Rest).await;
+        spawn(&members, "value", Task::Run(json!({ "laps": 3 }))).await;
+        spawn(&members, "too long for both forms", json!("x".repeat(3000))).await;
+        // At this length, the bytes by position are those of another value.
+        spawn(&members, "tagged", Log { level: 1, text: "x".repeat(72) }).await;
+        assert_eq!(members[2].owned.format(), format);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spawn_succeeds_although_no_node_with_the_kind_answers() {
+    let (_cluster, [a, b, c]) = Cluster::of_three().await;
+    b.owned.offer(&SCOUT, Scout).await.unwrap();
+    b.crash().await;
+    let scout = c.owned.spawn(&SCOUT, false, Placed::named("scout")).await.unwrap();
+    a.owned.offer(&SCOUT, Scout).await.unwrap();
+    assert_eq!(scout.ask(Order::Where).await.unwrap().0, "a");
+}
