@@ -25,6 +25,8 @@ const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
 
 /// The words by which an older node refuses [`ToShard::RequestAfter`]. `Undecodable` alone could also be
 /// about the answer, and a repetition would then run the turn twice.
+///
+/// The format that the holder announces cannot replace this: the shard can move while the request waits for it.
 const LACKS_REQUEST_AFTER: &str = "integer `2`, expected variant index 0 <= i < 2";
 
 /// The form in which an `Ownership` is a [`Home`] of durable actors.
@@ -146,18 +148,20 @@ impl Cluster for Nodes {
             };
             let (key, left) =
                 (self.keys.of(shard_of(&request.key)), within.saturating_sub(began.elapsed()));
+            let unordered = request.after.map(|_| Request { after: None, ..request.clone() });
             let message = |reply| match request.after {
-                Some(id) => ToShard::RequestAfter(id, request.clone(), left, reply),
-                None => ToShard::Request(request.clone(), left, reply),
+                Some(id) => ToShard::RequestAfter(id, request, left, reply),
+                None => ToShard::Request(request, left, reply),
             };
             match shards.ask_within(left, key, message).await {
                 Ok(outcome) => outcome,
                 // The shard has moved to an older node since the tell, and that node keeps no order.
                 Err(AskError::Undecodable(why))
-                    if request.after.is_some() && why.contains(LACKS_REQUEST_AFTER) =>
+                    if let Some(request) = unordered
+                        && why.contains(LACKS_REQUEST_AFTER) =>
                 {
                     let left = within.saturating_sub(began.elapsed());
-                    self.send(kind, Request { after: None, ..request }, left).await
+                    self.send(kind, request, left).await
                 }
                 // These errors name the time of this attempt, which is not the caller's deadline.
                 Err(AskError::TimedOut(_)) => {
