@@ -41,13 +41,15 @@ const FOLLOWED: Sql = Sql::Query(
     WHERE followed <> 0 ORDER BY error IS NULL, kind, name LIMIT $1",
 );
 /// `OFFSET` and `IS TRUE` rule out joins. PostgreSQL uses a range of the index for each shard, and a hash of the ids.
+/// No index has the ids. SQLite begins with the newest mail of a shard, and stops when it has found all.
 const WAITING: Sql = Sql::Query(
     "SELECT m.id::text FROM json_array_elements_text($2::json) s, LATERAL (
         SELECT id FROM umbel_mail WHERE kind = $1 AND shard = s.value::int AND due = 0 ORDER BY n OFFSET 0) m
     WHERE (m.id IN (SELECT value::bigint FROM json_array_elements_text($3::json))) IS TRUE",
-    "SELECT CAST(id AS TEXT) FROM umbel_mail
+    "SELECT DISTINCT CAST(id AS TEXT) FROM umbel_mail INDEXED BY umbel_mail_due
     WHERE kind = $1 AND shard IN (SELECT value FROM json_each($2)) AND due = 0
-        AND id IN (SELECT value FROM json_each($3))",
+        AND id IN (SELECT value FROM json_each($3))
+    ORDER BY shard DESC, n DESC LIMIT json_array_length($3)",
 );
 
 impl SqlStore {

@@ -1,5 +1,7 @@
 //! The search for mail by its id.
 
+use std::time::{Duration, Instant};
+
 use umbel::durable::store::{Commit, Lookup, Mail, NEVER, Posted, shard_of};
 
 use crate::calls::{KIND, claim, plain, set};
@@ -22,4 +24,30 @@ async fn a_lookup_finds_only_the_mail_of_its_kind_that_is_due_at_once(site: &Sit
     let mut found = store.waiting(&lookup).await.unwrap();
     found.sort_unstable();
     assert_eq!(found, [i64::MIN, 100, i64::MAX]);
+}
+
+on!(sqlite: a_lookup_finds_recent_mail_without_reading_the_backlog);
+async fn a_lookup_finds_recent_mail_without_reading_the_backlog(site: &Site) {
+    let store = site.store().await;
+    site.execute(
+        "WITH RECURSIVE ids (id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM ids WHERE id < 100000)
+        INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
+        SELECT 'Job', 0, 0, id, 0, 0, 'a', '0' FROM ids",
+    )
+    .await;
+    let shortest = async |id, attempts| {
+        let mut lookup = Lookup::default();
+        lookup.kind = "Job";
+        lookup.shards = [0].into();
+        lookup.ids = [id].into();
+        let mut shortest = Duration::MAX;
+        for _ in 0..attempts {
+            let since = Instant::now();
+            assert_eq!(store.waiting(&lookup).await.unwrap(), [id]);
+            shortest = shortest.min(since.elapsed());
+        }
+        shortest
+    };
+    let (oldest, newest) = (shortest(1, 3).await, shortest(100_000, 50).await);
+    assert!(newest * 4 < oldest, "{newest:?} against {oldest:?}");
 }
