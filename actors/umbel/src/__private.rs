@@ -158,6 +158,9 @@ where
     future
 }
 
+/// A type that has a block with the attribute. The compiler prints this name if it has two.
+pub trait MergeTheActorBlocksIntoOne {}
+
 /// The parameter of a function that a handle does not have. No type implements it.
 #[diagnostic::on_unimplemented(
     message = "other nodes cannot call this actor",

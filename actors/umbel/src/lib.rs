@@ -237,6 +237,7 @@ pub use tokio;
 /// | `service` | the methods are those of a service | `services` |
 /// | `tools` | agents can call the methods, and read their documentation; implies `service` | `agents` |
 /// | `name = "Account"` | sets the name for other nodes and logs | |
+/// | `crate = "actors"` | sets the path of `umbel`, if that is renamed or re-exported | |
 ///
 /// # Generated items
 /// For `Account`, the handle is `AccountRef`. It has `start`, `of` for an [`Address`], and `address`. `remote` adds

@@ -96,6 +96,7 @@ fn a_mistake_in_a_durable_actor_gets_advice() {
 #[test]
 fn a_second_block_for_a_type_is_explained() {
     check(&Rustc::new(), "mistakes/twice.rs", &UNUSED);
+    check(&Rustc::new(), "mistakes/apart.rs", &UNUSED);
 }
 
 #[test]
@@ -123,4 +124,9 @@ fn an_interface_needs_no_feature_and_another_crate_can_implement_it() {
 #[test]
 fn a_renamed_dependency_needs_one_line() {
     check(&Rustc::new().renamed("actors"), "programs/renamed.rs", &UNUSED);
+}
+
+#[test]
+fn the_option_crate_names_a_renamed_or_reexported_dependency() {
+    check(&Rustc::new().renamed("actors"), "programs/renamed_by_option.rs", &UNUSED);
 }

@@ -23,6 +23,7 @@ use quote::{ToTokens, quote};
 use syn::Item;
 
 use self::block::{Block, Form};
+use crate::crate_path;
 
 /// The mistakes in a block. The rest of the block is still expanded, so that each causes only one error.
 #[derive(Default)]
@@ -42,15 +43,20 @@ impl Mistakes {
 pub(crate) fn expand(options: TokenStream, input: TokenStream) -> TokenStream {
     // The compiler reports a syntax error better, and an editor still completes the rest.
     let Ok(mut item) = syn::parse2::<Item>(input.clone()) else { return input };
-    if let Some(versions) = conditions::branch(&options, &item) {
-        return versions;
-    }
+    let versions = conditions::branch(&options, &item);
     let mut mistakes = Mistakes::default();
-    let options = options::read(options, &mut mistakes);
-    let warning = hooks::Hook::warning(&item, &options);
-    let generated = Block::read(&mut item, options, &mut mistakes).map(generate);
-    let errors = mistakes.0.into_iter().map(syn::Error::into_compile_error);
-    quote!(#item #generated #warning #(#errors)*)
+    let mut options = options::read(options, &mut mistakes);
+    let path = options.crate_path.take();
+    let output = versions.unwrap_or_else(|| {
+        let warning = hooks::Hook::warning(&item, &options);
+        let generated = Block::read(&mut item, options, &mut mistakes).map(generate);
+        let errors = mistakes.0.into_iter().map(syn::Error::into_compile_error);
+        quote!(#item #generated #warning #(#errors)*)
+    });
+    match path {
+        Some(path) => crate_path::replace(output, &path),
+        None => output,
+    }
 }
 
 fn generate(mut block: Block) -> TokenStream {

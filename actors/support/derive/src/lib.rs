@@ -2,13 +2,14 @@
 //! `Message`, and `DebugAsDisplay` for the errors of its crates.
 
 mod actor;
+mod crate_path;
 mod representation;
 mod since;
 
 use proc_macro::TokenStream;
 use proc_macro2::{Delimiter, TokenStream as Tokens, TokenTree};
 use quote::{ToTokens, quote, quote_spanned};
-use syn::{Attribute, Data, DeriveInput, Fields, LitStr, parse_macro_input};
+use syn::{Attribute, Data, DeriveInput, Fields, LitStr, Path, parse_macro_input};
 
 /// Makes the methods of an `impl` block or of a trait the messages of an actor, and generates a handle.
 #[proc_macro_attribute]
@@ -21,6 +22,7 @@ pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
 /// With `#[message(remote)]`, the message can be sent to other nodes. It must then also derive
 /// serde's `Serialize` and `Deserialize`. `#[message(name = "..")]` sets the name by which both
 /// ends of a link identify the type. The default is the type's own name.
+/// `#[message(crate = "..")]` sets the path of a dependency that the manifest has renamed.
 ///
 /// An enum can grow while older nodes run: append a variant and mark it with
 /// `#[message(since = "1.2")]`. Older nodes still understand all other variants.
@@ -30,7 +32,7 @@ pub fn actor(options: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_derive(Message, attributes(message))]
 pub fn derive_message(input: TokenStream) -> TokenStream {
     let input = parse_macro_input!(input as DeriveInput);
-    message(&input, &quote!(::umbel_actors))
+    message(&input, quote!(::umbel_actors), &Tokens::new())
 }
 
 /// Implements `Message` as the derive of that name does, for programs that depend on the package
@@ -38,7 +40,7 @@ pub fn derive_message(input: TokenStream) -> TokenStream {
 #[proc_macro_derive(UmbelMessage, attributes(message))]
 pub fn derive_message_of_umbel(input: TokenStream) -> TokenStream {
     let input = parse_macro_input!(input as DeriveInput);
-    message(&input, &quote!(::umbel::actors))
+    message(&input, quote!(::umbel), &quote!(::actors))
 }
 
 /// Implements `Debug` for an error as its `Display`, followed by the causes that are not part of
@@ -76,6 +78,7 @@ pub fn derive_debug_as_display(input: TokenStream) -> TokenStream {
 struct Options {
     remote: bool,
     name: Option<LitStr>,
+    crate_path: Option<Path>,
 }
 
 fn options(input: &DeriveInput) -> syn::Result<Options> {
@@ -90,7 +93,11 @@ fn options(input: &DeriveInput) -> syn::Result<Options> {
                 options.name = Some(meta.value()?.parse()?);
                 return Ok(());
             }
-            Err(meta.error("expected `remote` or `name = \"...\"`"))
+            if meta.path.is_ident("crate") {
+                options.crate_path = Some(crate_path::read(&meta)?);
+                return Ok(());
+            }
+            Err(meta.error("expected `remote`, `name = \"...\"` or `crate = \"...\"`"))
         })?;
     }
     if let Some(name) = &options.name {
@@ -102,13 +109,15 @@ fn options(input: &DeriveInput) -> syn::Result<Options> {
     Ok(options)
 }
 
-/// Implements `Message`. `actors` is the path of `umbel_actors` in the program.
-fn message(input: &DeriveInput, actors: &Tokens) -> TokenStream {
-    expand(input, actors).unwrap_or_else(syn::Error::into_compile_error).into()
+/// Implements `Message`. `module` is the path of `umbel_actors` within the dependency `root`.
+fn message(input: &DeriveInput, root: Tokens, module: &Tokens) -> TokenStream {
+    expand(input, root, module).unwrap_or_else(syn::Error::into_compile_error).into()
 }
 
-fn expand(input: &DeriveInput, actors: &Tokens) -> syn::Result<Tokens> {
+fn expand(input: &DeriveInput, root: Tokens, module: &Tokens) -> syn::Result<Tokens> {
     let options = options(input)?;
+    let root = options.crate_path.map_or(root, Path::into_token_stream);
+    let actors = quote!(#root #module);
     if let Data::Union(data) = &input.data {
         return Err(syn::Error::new(data.union_token.span, "a union cannot be a message"));
     }

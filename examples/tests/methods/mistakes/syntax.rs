@@ -110,6 +110,6 @@ mod hooks {
 
 mod renamed {
     struct Counter;
-    #[umbel::actor(crate = actors)] //~ `extern crate its_name as umbel;`
+    #[umbel::actor(crate = actors)] //~ expected string literal
     impl Counter {}
 }

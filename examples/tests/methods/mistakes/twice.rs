@@ -8,6 +8,6 @@ impl Counter { //~
 }
 
 #[umbel::actor] //~
-impl Counter { //~ takes_all_its_methods_in_one_block
+impl Counter { //~ merge_the_actor_blocks_of_Counter_into_one
     pub fn add(&mut self) {} //~
 }

@@ -67,9 +67,14 @@ pub(super) fn checks(block: &Block) -> TokenStream {
         checks.extend(has_serde.then(|| check(encoded, answer)));
         quote!(const _: () = { fn check #of (#checks) #such {} };)
     });
-    // The compiler cannot explain a second block, but it prints the name that both define.
-    let once = format_ident!("__{}_takes_all_its_methods_in_one_block", block.ident.unraw());
-    quote_spanned!(block.ident.span()=> #quiet const #once: () = { #(#methods)* };)
+    // A macro cannot see a second block. The compiler first prints the name that both define in one module, or
+    // else the trait that both implement.
+    let once = format_ident!("__merge_the_actor_blocks_of_{}_into_one", block.ident.unraw());
+    let subject = &block.subject;
+    quote_spanned! {block.ident.span()=>
+        #quiet impl #of ::umbel::__private::MergeTheActorBlocksIntoOne for #subject #such {}
+        #quiet const #once: () = { #(#methods)* };
+    }
 }
 
 /// Returns the check that an actor can move between threads.

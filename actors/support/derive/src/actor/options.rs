@@ -4,9 +4,10 @@ use proc_macro2::{Span, TokenStream, TokenTree};
 use syn::meta::ParseNestedMeta;
 use syn::parse::Parser;
 use syn::spanned::Spanned;
-use syn::{LitStr, Type, token};
+use syn::{LitStr, Path, Type, token};
 
 use super::Mistakes;
+use crate::crate_path;
 
 /// Maximum length of the name of an interface, which the registry sets.
 const NAME_BYTES_MAX: usize = 255;
@@ -20,6 +21,7 @@ pub(super) struct Options {
     pub(super) entity: Option<Entity>,
     pub(super) durable: Option<Span>,
     pub(super) name: Option<LitStr>,
+    pub(super) crate_path: Option<Path>,
     /// The place of the first option that describes the interface, and not its implementation.
     pub(super) of_interface: Option<Span>,
 }
@@ -57,14 +59,10 @@ impl Options {
             Some("service") => self.service = Some(meta.path.span()),
             Some("tools") => self.tools = Some(meta.path.span()),
             Some("name") => self.name = Some(name(meta.value()?.parse()?)?),
-            Some("crate") => {
-                return Err(meta.error(
-                    "for a renamed dependency, write `extern crate its_name as umbel;` in the root of the crate",
-                ));
-            }
+            Some("crate") => return crate_path::read(meta).map(|it| self.crate_path = Some(it)),
             _ => {
                 return Err(meta.error(
-                    "expected `remote`, `entity(key = Type)`, `durable`, `service`, `tools` or `name = \"..\"`",
+                    "expected `remote`, `entity(key = Type)`, `durable`, `service`, `tools`, `name = \"..\"` or `crate = \"..\"`",
                 ));
             }
         }
