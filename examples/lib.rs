@@ -153,4 +153,6 @@ pub mod pages {
     pub mod voters {}
     #[doc = include_str!("../docs/operations/without-disks.md")]
     pub mod without_disks {}
+    #[doc = include_str!("../docs/reference/methods.md")]
+    pub mod methods {}
 }
