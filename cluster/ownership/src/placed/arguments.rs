@@ -48,8 +48,8 @@ pub(super) fn decode<A: DeserializeOwned>(bytes: &[u8]) -> Result<A, DecodeError
     // Arguments in one form can end like both by chance, so that reading comes first.
     decode(bytes).or_else(|why| {
         let (plain, named) = split(bytes).ok_or(why)?;
-        // A type that needs names can read the other form by chance, as another value.
-        decode(named).or_else(|_| decode(plain))
+        // A type can read the wrong form without an error, as another value.
+        decode(if Reader::of::<A>().needs_names(plain, named) { named } else { plain })
     })
 }
 
@@ -90,6 +90,21 @@ mod tests {
             let log = Log { level: 1, text: "x".repeat(len) };
             assert_eq!(decode(&encode(&log, None, 2).unwrap()), Ok(log));
         }
+    }
+
+    #[test]
+    fn plain_arguments_in_both_forms_survive_the_renaming_of_a_variant() {
+        #[derive(Serialize)]
+        enum Before {
+            Quick,
+        }
+        #[derive(Debug, PartialEq, Deserialize)]
+        enum After {
+            Fast,
+            #[serde(other)]
+            Unknown,
+        }
+        assert_eq!(decode(&encode(&Before::Quick, None, 2).unwrap()), Ok(After::Fast));
     }
 
     #[test]
