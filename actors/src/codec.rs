@@ -23,6 +23,7 @@
 //! [`encode`] applies the same limits. So a message that the receiver would reject is an error for
 //! the sender, which can react to it.
 
+mod choice;
 mod containers;
 mod decoder;
 mod encoder;
@@ -73,10 +74,13 @@ mod tests;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+#[doc(hidden)]
+pub use choice::{encode_for, encode_message, encode_with_names};
 pub use error::{DecodeError, EncodeError};
 #[doc(hidden)]
-pub use form::{Reader, decode_message, encode_for, encode_message, encode_with_names};
+pub use form::{Reader, decode_message, decode_named_state};
 
+pub(crate) use choice::encode_answer;
 use decoder::Decoder;
 use encoder::Encoder;
 use fault::Fault;

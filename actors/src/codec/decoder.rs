@@ -324,12 +324,15 @@ impl<'de> Deserializer<'de> for Decoder<'_, 'de> {
         visitor.visit_str(self.field()?)
     }
 
-    /// Skips only a null. Any other value would be lost without an error.
+    /// In a message, skips only a null. Any other value would be lost without an error.
     fn deserialize_ignored_any<V: Visitor<'de>>(
         mut self,
         visitor: V,
     ) -> Result<V::Value, Fault<DecodeError>> {
         self.need_names("asks to skip a value")?;
+        if self.input.skips_unknown {
+            return self.deserialize_any(visitor);
+        }
         match Token::read(self.input)? {
             Token::Null => visitor.visit_unit(),
             _ => Err(Fault::custom(format_args!("unknown field `{}`", self.input.field))),

@@ -174,11 +174,14 @@ impl<'a, 'o> Serializer for Encoder<'a, 'o> {
     #[inline]
     fn serialize_unit_variant(
         self,
-        _name: &'static str,
+        name: &'static str,
         index: u32,
         variant: &'static str,
     ) -> Result<(), Fault<EncodeError>> {
         let Self { output, level } = self.descend()?;
+        // Behind a variant with serde's `skip`, the index is read as another variant.
+        output.sites.enter(name, index);
+        output.sites.reach(output.sites.current);
         if level.has_names() { output.token(tag::TEXT, variant) } else { output.write(&index) }
     }
 

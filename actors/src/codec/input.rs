@@ -18,6 +18,8 @@ pub(super) struct Input<'de> {
     pub(super) lacks_names: bool,
     /// True if the tag of a struct was skipped.
     pub(super) has_tag: bool,
+    /// True if a field that the type lacks is no error.
+    pub(super) skips_unknown: bool,
     /// The name of the latest field, for errors.
     pub(super) field: &'de str,
 }
@@ -33,6 +35,7 @@ impl<'de> Input<'de> {
             has_names: false,
             lacks_names: false,
             has_tag: false,
+            skips_unknown: false,
             field: "",
         }
     }

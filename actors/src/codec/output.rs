@@ -28,6 +28,10 @@ pub(super) struct Output<'o> {
     pub(super) may_have_tag: bool,
     /// The number of `Some` around the next token.
     pub(super) somes: usize,
+    /// True if `Some` is left out before a null, too.
+    pub(super) omits_some: bool,
+    /// True if a `Some` was written.
+    pub(super) has_some: bool,
 }
 
 impl<'o> Output<'o> {
@@ -46,6 +50,8 @@ impl<'o> Output<'o> {
             lacks_names: false,
             may_have_tag: false,
             somes: 0,
+            omits_some: false,
+            has_some: false,
         }
     }
 
@@ -87,7 +93,8 @@ impl<'o> Output<'o> {
     #[inline(never)]
     pub(super) fn token<T: Encode>(&mut self, tag: u8, value: T) -> Result<(), Fault<EncodeError>> {
         let somes = std::mem::take(&mut self.somes);
-        if tag == tag::NULL {
+        if tag == tag::NULL && !self.omits_some {
+            self.has_some |= somes > 0;
             (0..somes).try_for_each(|_| self.write(&tag::SOME))?;
         }
         self.write(&(tag, value))

@@ -1,3 +1,4 @@
+mod asymmetric;
 mod golden;
 mod hostile;
 mod names;

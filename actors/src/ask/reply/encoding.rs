@@ -47,7 +47,7 @@ thread_local! {
 impl<T: DeserializeOwned + Send + 'static> Serialize for Reply<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if let Right::Remote(right) = &self.right {
-            right.reader.learn(TypeId::of::<T>(), Reader::of::<T>());
+            right.reader.learn(TypeId::of::<T>(), Reader::of_answer::<T>());
         }
         write(serializer, self.right.spent(), &|| match &self.right {
             Right::Local(cell) => cell.clone(),
@@ -67,7 +67,7 @@ impl<'de, T: Serialize + Send + 'static> Deserialize<'de> for Reply<T> {
             spent: AtomicBool::new(false),
             claim: Claim::default(),
             reader: AnswerReader::of(TypeId::of::<T>()),
-            encode: codec::encode_for::<T>,
+            encode: codec::encode_answer::<T>,
         });
         collect(right.clone());
         Ok(Self { right: Right::Remote(right) })

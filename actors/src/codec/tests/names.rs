@@ -104,14 +104,14 @@ fn any_mixed() -> BoxedStrategy<Mixed> {
     leaf.prop_recursive(3, 6, 2, |mixed| vec(mixed, 0..3).prop_map(Mixed::Many)).boxed()
 }
 
-fn sent<T: Serialize + DeserializeOwned>(value: &T) -> Vec<u8> {
+pub(super) fn sent<T: Serialize + DeserializeOwned>(value: &T) -> Vec<u8> {
     let mut bytes = vec![9];
     encode_message(value, &mut bytes, usize::MAX).expect("the value is encodable");
     assert_eq!(bytes.remove(0), 9);
     bytes
 }
 
-fn received<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
+pub(super) fn received<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     decode_message(bytes, Limits::default())
 }
 
