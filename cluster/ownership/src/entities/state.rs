@@ -3,12 +3,14 @@
 //! A state travels as RON, so that a new version can change its fields. But RON takes only identifiers
 //! as names, and serde can write a field under another name than it reads. So the sender reads its own
 //! text. If that does not restore the state, the state travels *by order*, in the encoding of messages.
+//! If it has names there, a new version can still change its fields.
 
 mod digest;
 mod renames;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use umbel_actors::codec;
 use umbel_actors::supervision::__private::contained;
 
 use super::encoding::{self, VALUE_BYTES_MAX, guarded};
@@ -90,6 +92,9 @@ fn write_by_order<T: Serialize + DeserializeOwned>(state: &T) -> Option<(String,
 
 fn read<T: Serialize + DeserializeOwned>(state: &str) -> Result<T, String> {
     let Some((layout, bytes, text)) = split(state) else { return read_by_name(state) };
+    if let Some(state) = codec::decode_named_state(&bytes) {
+        return state.map_err(|why| why.to_string());
+    }
     if let Ok(state) = encoding::decode(&bytes)
         && digest::of_layout(&state) == Some(layout)
     {

@@ -1,4 +1,5 @@
 use std::collections::{HashMap, HashSet};
+use std::fmt::Debug;
 use std::net::{Ipv6Addr, SocketAddrV6};
 
 use serde::{Deserialize, Deserializer};
@@ -134,4 +135,22 @@ fn a_field_that_is_only_read_does_not_get_the_value_of_one_that_is_only_written(
     for total in [0, 900] {
         assert_eq!(moved(&Cart { discount: 10, total }), Cart { discount: 10, total: 0 });
     }
+}
+
+#[test]
+fn a_state_that_ron_misreads_survives_a_new_field_and_a_rollback() {
+    states! {
+        struct Cents(u64);
+        #[serde(tag = "type")] enum Payment { Card { sum: Cents } }
+        #[serde(untagged)] enum Price { One(Cents), Many(Vec<u64>) }
+        struct Old<T> { value: T }
+        struct New<T> { #[serde(default)] coupons: Vec<u8>, value: T }
+    }
+    fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: fn() -> T) {
+        let (old, new) = (Old { value: value() }, |coupons| New { coupons, value: value() });
+        assert_eq!(read(&write(&old).unwrap()), Ok(new(vec![])));
+        assert_eq!(read(&write(&new(vec![1])).unwrap()), Ok(old));
+    }
+    check(|| Payment::Card { sum: Cents(5) });
+    check(|| Price::One(Cents(5)));
 }
