@@ -130,8 +130,8 @@ impl Ownership {
         if reader.is_none()
             && let Some(named) = arguments::alternative(&arguments, &encoded)
         {
-            let chosen = trial::choose(&self.shared, &offered, encoded, named);
-            encoded = self.in_time(chosen, OwnershipError::NoQuorum).await?;
+            let chosen = trial::choose(&self.shared, &name, &offered, encoded, named);
+            encoded = self.in_time(chosen, OwnershipError::NoQuorum).await??;
         }
         let spawn = Command::Spawn { name: name.clone(), kind, arguments: encoded, policy };
         let index = self.create(&name, spawn).await?;

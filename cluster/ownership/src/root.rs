@@ -66,12 +66,12 @@ pub(crate) async fn run(
         };
         let keep_table = async {
             tokio::select! {
-                            biased;
-                            why = shared_log::refused(&shared) => Some(why),
-                            () = database::serve(&shared) => None,
-                            () = vote => None,
-            () = trial::serve(&shared) => None,
-                        }
+                biased;
+                why = shared_log::refused(&shared) => Some(why),
+                () = database::serve(&shared) => None,
+                () = vote => None,
+                () = trial::serve(&shared) => None,
+            }
         };
         let mut refusal = None;
         // In random order: a busy part could use up the task's budget before each later one.

@@ -34,13 +34,17 @@ pub(crate) fn encode(
     Ok(bytes)
 }
 
-/// Returns the form with names, unless `encoded` has both forms or that one is too long.
-pub(crate) fn alternative(arguments: &impl Serialize, encoded: &[u8]) -> Option<Vec<u8>> {
+/// Returns the form with names, unless `encoded` has it.
+pub(crate) fn alternative(
+    arguments: &impl Serialize,
+    encoded: &[u8],
+) -> Option<Result<Vec<u8>, EncodeError>> {
     if split(encoded).is_some() {
         return None;
     }
     let mut named = Vec::new();
-    codec::encode_with_names(arguments, &mut named, ARGUMENT_BYTES_MAX).ok().map(|()| named)
+    let written = codec::encode_with_names(arguments, &mut named, ARGUMENT_BYTES_MAX);
+    (written.is_err() || named != encoded).then(|| written.map(|()| named))
 }
 
 pub(super) fn decode<A: DeserializeOwned>(bytes: &[u8]) -> Result<A, DecodeError> {

@@ -8,10 +8,11 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
-use umbel_actors::codec::Reader;
-use umbel_grants::{Kind, Refusal};
+use umbel_actors::codec::{EncodeError, Reader};
+use umbel_grants::{Kind, Name, Refusal};
 use umbel_protocol::NodeId;
 
+use crate::error::OwnershipError;
 use crate::holding::shared::Shared;
 use crate::table::compat::Version;
 use crate::table::packet::{Answer, Packet, Path, Trial};
@@ -37,21 +38,35 @@ pub(crate) fn reader(shared: &Shared, kind: &Kind) -> Option<Reader> {
 /// Returns the form that the nodes with the kind read. If none answers, that is `plain`.
 pub(crate) async fn choose(
     shared: &Shared,
+    name: &Name,
     kind: &Kind,
     plain: Vec<u8>,
-    named: Vec<u8>,
-) -> Vec<u8> {
-    if offering(shared, kind).is_empty() {
-        // This node's copy may lack a recent offer. After a refusal, the spawn reports its own.
-        let _ = shared.refresh().await;
+    named: Result<Vec<u8>, EncodeError>,
+) -> Result<Vec<u8>, OwnershipError> {
+    // This node's copy may lack a recent offer. An even later one must not get arguments without a trial.
+    if offering(shared, kind).is_empty()
+        && shared.refresh().await.is_ok()
+        && offering(shared, kind).is_empty()
+        && !shared.state.lock().table.rows().contains_key(&name.clone().into())
+    {
+        return Err(OwnershipError::refused(name, Refusal::NotOffered));
     }
-    match timeout(TRIAL_TIMEOUT, needs_names(shared, kind, &plain, &named)).await {
-        Ok(true) => named,
-        Ok(false) | Err(_) => plain,
+    let trial = needs_names(shared, kind, &plain, named.as_deref().unwrap_or_default());
+    match timeout(TRIAL_TIMEOUT, trial).await {
+        Ok(Some(true)) => named.map_err(|why| OwnershipError::invalid("arguments", why)),
+        Ok(Some(false)) => Ok(plain),
+        Ok(None) | Err(_) => {
+            tracing::warn!(
+                target: "umbel", actor = %name,
+                "no node with the kind has checked the arguments: if they need names, spawn the actor again"
+            );
+            Ok(plain)
+        }
     }
 }
 
-async fn needs_names(shared: &Shared, kind: &Kind, plain: &[u8], named: &[u8]) -> bool {
+/// Returns `None` if all nodes with the kind are lost.
+async fn needs_names(shared: &Shared, kind: &Kind, plain: &[u8], named: &[u8]) -> Option<bool> {
     let links = &shared.links;
     let ask = |node: NodeId| {
         links.requests.call(move |id| {
@@ -61,17 +76,22 @@ async fn needs_names(shared: &Shared, kind: &Kind, plain: &[u8], named: &[u8]) -
     };
     loop {
         let mut nodes = offering(shared, kind);
-        // The version of a node is known only when it is present.
-        nodes.retain(|it| !links.has(it) || links.version(&it.name) >= Version::V3);
+        nodes.retain(|it| !links.has_lost(it));
         if nodes.is_empty() {
-            return false;
+            return None;
         }
+        // The version of a node is known only when it is present.
         nodes.retain(|it| links.has(it));
+        let (nodes, older): (Vec<_>, Vec<_>) =
+            nodes.into_iter().partition(|it| links.version(&it.name) >= Version::V3);
+        if nodes.is_empty() && !older.is_empty() {
+            return Some(false);
+        }
         let mut answers: FuturesUnordered<_> = nodes.into_iter().take(ASKED_MAX).map(ask).collect();
         while let Ok(Some(answer)) = timeout(ANSWER_TIMEOUT, answers.next()).await {
             match answer {
-                Some(Answer::Done(_)) => return false,
-                Some(Answer::Refused(_)) => return true,
+                Some(Answer::Done(_)) => return Some(false),
+                Some(Answer::Refused(_)) => return Some(true),
                 Some(Answer::NotExecuted | Answer::Unknown) | None => {}
             }
         }

@@ -3,7 +3,7 @@
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use umbel_ownership::{Kind, Placed};
+use umbel_ownership::{Kind, OwnershipError, Placed};
 
 use crate::actors::{Order, SCOUT, Scout};
 use crate::cluster::{Cluster, Member};
@@ -55,4 +55,35 @@ async fn a_spawn_succeeds_although_no_node_with_the_kind_answers() {
     let scout = c.owned.spawn(&SCOUT, false, Placed::named("scout")).await.unwrap();
     a.owned.offer(&SCOUT, Scout).await.unwrap();
     assert_eq!(scout.ask(Order::Where).await.unwrap().0, "a");
+}
+
+#[tokio::test(start_paused = true)]
+async fn arguments_that_are_too_long_only_with_their_names_are_refused() {
+    let (_cluster, [_a, b, c]) = Cluster::of_three().await;
+    let kind = Kind::<Value, Order>::new("long");
+    b.owned.offer(&kind, |_| Scout(false)).await.unwrap();
+    let spawned = c.owned.spawn(&kind, json!("x".repeat(4000)), Placed::named("long")).await;
+    assert!(spawned.unwrap_err().to_string().contains("4096"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_spawn_that_races_with_the_first_offer_gets_its_names() {
+    for (offering, spawning) in [(0, 1), (1, 0), (1, 2), (2, 1), (2, 0), (0, 2)] {
+        let (_cluster, members) = Cluster::of_three().await;
+        let kind = Kind::<Value, Order>::new("early");
+        let spawn = async {
+            loop {
+                match members[spawning].owned.spawn(&kind, json!(1), Placed::named("early")).await {
+                    Err(OwnershipError::NotOffered(_)) => {
+                        tokio::time::sleep(std::time::Duration::from_millis(1)).await
+                    }
+                    spawned => break spawned.unwrap(),
+                }
+            }
+        };
+        let (scout, offered) =
+            tokio::join!(spawn, members[offering].owned.offer(&kind, |_| Scout(false)));
+        offered.unwrap();
+        scout.ask(Order::Where).await.unwrap();
+    }
 }
