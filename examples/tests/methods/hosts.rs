@@ -223,10 +223,11 @@ fn a_plain_value_arrives_unchanged() {
 
 #[test]
 fn a_value_that_needs_names_arrives_unchanged() {
-    assert_everywhere([true; 6], async |site| {
+    assert_everywhere([true; 7], async |site| {
         [
             echoes(site, Form::Value(json!({ "x": [1, -2.5, null, "y"] }))).await,
             echoes(site, Form::Tagged(Tagged::Dot { x: 1 })).await,
+            echoes(site, Form::Status(subject::Status::Paid)).await,
             echoes(site, Form::Adjacent(Adjacent::Ip([192, 0, 2, 1].into()))).await,
             echoes(site, Form::Untagged(Untagged::Text("one".into()))).await,
             echoes(site, Form::Flattened(Flattened { rest: [("x".into(), 1)].into() })).await,

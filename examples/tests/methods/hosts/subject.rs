@@ -59,10 +59,20 @@ pub(super) struct Sparse {
     pub(super) colour: Option<String>,
 }
 
+/// By position, serde reads `Paid` as `Refunded`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) enum Status {
+    #[serde(skip)]
+    _Draft,
+    Paid,
+    Refunded,
+}
+
 /// A value in one of the forms that need the names of fields in their encoding.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) enum Form {
     Value(Value),
+    Status(Status),
     Tagged(Tagged),
     Adjacent(Adjacent),
     Untagged(Untagged),
