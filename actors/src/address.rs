@@ -408,10 +408,6 @@ impl<M: Message> fmt::Debug for Address<M> {
 
 impl<M: RemoteMessage> Serialize for Address<M> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if crate::codec::pass::is_trial() {
-            // The copy of a trial leads nowhere, and must still equal its original.
-            return serializer.serialize_u8(0);
-        }
         let path = match &self.target {
             Target::Remote(remote) => remote.path.clone(),
             Target::Owned(owned) => owned.path(),

@@ -130,18 +130,22 @@ impl Encoding<'_> {
     fn after_trial(&self, output: &Output<'_>) -> Result<Option<Vec<u8>>, Fault<EncodeError>> {
         let Some(reader) = self.reader else { return Ok(None) };
         let mut named = Vec::new();
-        let try_names = |named: &mut Vec<u8>| {
-            named.clear();
-            self.with_names(named).ok().and_then(|()| reader.try_names(named))
-        };
-        let mut differs = false;
-        match reader.inspect_positions(output.bytes(), &mut |copy| differs = !self.equals(copy)) {
-            // The bytes of a tag can pass for the fields behind it.
-            Trial::Passed if output.may_have_tag && try_names(&mut named) == Some(true) => {
-                Ok(Some(named))
+        let mut try_names =
+            || self.with_names(&mut named).ok().and_then(|()| reader.try_names(&named));
+        let (plain, mut again) = (output.bytes(), None);
+        match reader
+            .inspect_positions(plain, &mut |copy| again = self.rewrite(copy, Encoding::plain))
+        {
+            // A value that contains its age can differ once by chance.
+            Trial::Passed
+                if again.is_some_and(|it| {
+                    !are_alike(plain, &it) && (0..3).all(|_| self.is_misread(reader, plain, &it))
+                }) =>
+            {
+                self.with_names(&mut named).map(|()| Some(named))
             }
-            // Some types change each value that they read. Names would only shut out older nodes.
-            Trial::Passed if differs && self.names_help(&mut named) => Ok(Some(named)),
+            // The bytes of a tag can pass for the fields behind it.
+            Trial::Passed if output.may_have_tag && try_names() == Some(true) => Ok(Some(named)),
             Trial::Passed => {
                 output.sites.remember();
                 Ok(None)
@@ -149,47 +153,79 @@ impl Encoding<'_> {
             Trial::NeedsNames => self.with_names(&mut named).map(|()| Some(named)),
             // Names help if the type reads other fields than it writes. If it rejects the value itself,
             // the receiver decides: its version of the type may differ.
-            Trial::Truncated | Trial::Failed => Ok(try_names(&mut named).map(|_| named)),
+            Trial::Truncated | Trial::Failed => Ok(try_names().map(|_| named)),
         }
     }
 
-    /// Writes the named form. Returns whether it restores the value, or makes the receiver refuse a
-    /// `Some(None)` that the type would misread.
-    fn names_help(&self, named: &mut Vec<u8>) -> bool {
-        named.clear();
-        self.with_best_names(named).is_ok_and(|is_refused| is_refused || self.restores(named))
+    /// Returns whether the copy from `plain`, whose bytes are `again`, survives a round trip only with names.
+    ///
+    /// This writes only copies, each once: the original may change meanwhile, and has other addresses.
+    fn is_misread(&self, reader: Reader, plain: &[u8], again: &[u8]) -> bool {
+        let is_same = |copy: Decoded<'_>| {
+            self.rewrite(copy, Encoding::plain).is_some_and(|it| are_alike(&it, again))
+        };
+        let (mut survives, mut named) = (false, Vec::new());
+        if reader.inspect_positions(again, &mut |copy| survives = is_same(copy)) == Trial::Passed
+            && survives
+        {
+            return false;
+        }
+        reader.inspect_positions(plain, &mut |copy| {
+            self.rewrite(copy, |it| it.with_names(&mut named));
+        });
+        reader.inspect_names(&named, &mut |copy| survives = is_same(copy)).is_some() && survives
     }
 
-    fn with_names(&self, into: &mut Vec<u8>) -> Result<(), Fault<EncodeError>> {
-        self.with_best_names(into).map(drop)
+    /// Encodes the copy of a trial.
+    fn rewrite<R>(
+        &self,
+        copy: Decoded<'_>,
+        encode: impl FnOnce(&Encoding<'_>) -> Result<R, Fault<EncodeError>>,
+    ) -> Option<R> {
+        let write: Write<'_> = &|_, encoder| match copy {
+            Decoded::Message(write) => write(encoder),
+            Decoded::Answer(answer) => (self.write)(Some(answer), encoder),
+        };
+        pass::trial(|| encode(&Encoding { write, ..*self }).ok())?
     }
 
-    /// Writes the named form. Returns whether the type refuses it, and would read JSON as another value.
+    fn plain(encoding: &Encoding<'_>) -> Result<Vec<u8>, Fault<EncodeError>> {
+        let (mut bytes, limits) = (Vec::new(), Limits::default());
+        let mut output = Output::new(&mut bytes, encoding.bytes_max, &limits);
+        (encoding.write)(None, Encoder::new(&mut output))?;
+        output.keep();
+        drop(output);
+        Ok(bytes)
+    }
+
     #[cold]
     #[inline(never)]
-    fn with_best_names(&self, into: &mut Vec<u8>) -> Result<bool, Fault<EncodeError>> {
+    fn with_names(&self, into: &mut Vec<u8>) -> Result<(), Fault<EncodeError>> {
         let start = into.len();
-        let has_some = self.write_names(into, false)?;
-        let Some(reader) = self.reader.filter(|_| has_some) else { return Ok(false) };
-        // A type that is made for JSON reads `Some(None)` from a bare null.
-        let mut bare = Vec::new();
-        if reader.try_names(&into[start..]).is_some() || self.write_names(&mut bare, true).is_err()
+        let somes = self.write_names(into, false)?;
+        // A type that is made for JSON reads `Some(None)` only from a bare null. Others would lose the `Some`.
+        if let Some(reader) = self.reader
+            && somes > 0
+            && reader.try_names(&into[start..]).is_none()
         {
-            return Ok(false);
+            let (whole, mut kept) = (into.split_off(start), None);
+            self.write_names(into, true)?;
+            reader.inspect_names(&into[start..], &mut |copy| {
+                kept = self.rewrite(copy, |it| it.write_names(&mut Vec::new(), false));
+            });
+            if kept != Some(somes) {
+                into.splice(start.., whole);
+            }
         }
-        if !self.restores(&bare) {
-            return Ok(reader.try_names(&bare).is_some());
-        }
-        into.splice(start.., bare);
-        Ok(false)
+        Ok(())
     }
 
-    /// Returns whether the form has a `Some` before a null.
+    /// Returns the number of `Some` that the form has before nulls.
     fn write_names(
         &self,
         into: &mut Vec<u8>,
         omits_some: bool,
-    ) -> Result<bool, Fault<EncodeError>> {
+    ) -> Result<usize, Fault<EncodeError>> {
         let escapes = self.reader.map_or(ESCAPES_UNTRIED, |it| it.escapes(self.bytes_max));
         let mut limits = Limits::default();
         if pass::is_trial() {
@@ -204,39 +240,16 @@ impl Encoding<'_> {
         }
         pass::with_names(|| (self.write)(None, Encoder::new(&mut output)))?;
         output.keep();
-        Ok(output.has_some)
+        Ok(output.somes_written)
     }
+}
 
-    /// Returns whether a receiver is known to get the value from this named form.
-    fn restores(&self, named: &[u8]) -> bool {
-        let mut is_same = false;
-        let tried = self
-            .reader
-            .and_then(|it| it.inspect_names(named, &mut |copy| is_same = self.equals(copy)));
-        tried.is_some() && is_same
-    }
-
-    /// Compares the value with its copy, within a trial.
-    fn equals(&self, copy: Decoded<'_>) -> bool {
-        let write: Write<'_> = &|_, encoder| match copy {
-            Decoded::Message(write) => write(encoder),
-            Decoded::Answer(answer) => (self.write)(Some(answer), encoder),
-        };
-        // A `Serialize` that works only once must not fail the trial.
-        pass::trial(|| Encoding { write, ..*self }.digest() == self.digest()).unwrap_or(true)
-    }
-
-    /// Returns how often each byte occurs in an encoding. Their order differs between equal hash maps.
-    fn digest(&self) -> Option<Vec<usize>> {
-        let (mut bytes, limits) = (Vec::new(), Limits::default());
-        let mut output = Output::new(&mut bytes, self.bytes_max, &limits);
-        let by_position = (self.write)(None, Encoder::new(&mut output)).map(|()| output.keep());
-        drop(output);
-        if by_position.is_err() {
-            self.write_names(&mut bytes, false).ok()?;
-        }
-        let mut counts = vec![0; 256];
+/// Returns whether two encodings have the same bytes in any order, as those of equal hash maps do.
+fn are_alike(one: &[u8], other: &[u8]) -> bool {
+    let counts = |bytes: &[u8]| {
+        let mut counts = [0_usize; 256];
         bytes.iter().for_each(|byte| counts[usize::from(*byte)] += 1);
-        Some(counts)
-    }
+        counts
+    };
+    one == other || counts(one) == counts(other)
 }

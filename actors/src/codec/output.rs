@@ -30,8 +30,8 @@ pub(super) struct Output<'o> {
     pub(super) somes: usize,
     /// True if `Some` is left out before a null, too.
     pub(super) omits_some: bool,
-    /// True if a `Some` was written.
-    pub(super) has_some: bool,
+    /// The number of `Some` that were not left out.
+    pub(super) somes_written: usize,
 }
 
 impl<'o> Output<'o> {
@@ -51,7 +51,7 @@ impl<'o> Output<'o> {
             may_have_tag: false,
             somes: 0,
             omits_some: false,
-            has_some: false,
+            somes_written: 0,
         }
     }
 
@@ -94,7 +94,7 @@ impl<'o> Output<'o> {
     pub(super) fn token<T: Encode>(&mut self, tag: u8, value: T) -> Result<(), Fault<EncodeError>> {
         let somes = std::mem::take(&mut self.somes);
         if tag == tag::NULL && !self.omits_some {
-            self.has_some |= somes > 0;
+            self.somes_written += somes;
             (0..somes).try_for_each(|_| self.write(&tag::SOME))?;
         }
         self.write(&(tag, value))

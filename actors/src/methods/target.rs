@@ -182,10 +182,6 @@ impl<A: Interface> fmt::Debug for Target<A> {
 
 impl<A: Remote> Serialize for Target<A> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        if pass::is_trial() {
-            // All targets are equal there, as all addresses are.
-            return to.serialize_u8(0);
-        }
         wire::with(|_| ())
             .ok_or_else(|| S::Error::custom("a handle can travel only in a message to an actor"))?;
         match self.0.address() {

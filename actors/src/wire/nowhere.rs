@@ -8,8 +8,8 @@ use super::{ActorPath, Answers, Deliver, Encode, Imported, Pending, Unanswered, 
 pub(crate) struct Nowhere;
 
 impl Wire for Nowhere {
-    fn export(&self, actor: Arc<dyn Deliver>) -> ActorPath {
-        ActorPath { node: "".into(), incarnation: 0, actor: actor.id() }
+    fn export(&self, _: Arc<dyn Deliver>) -> ActorPath {
+        ActorPath { node: "".into(), incarnation: 0, actor: 0 }
     }
 
     fn import(&self, _: &ActorPath) -> Result<Imported, WireError> {

@@ -1,8 +1,9 @@
 //! Types that read their own bytes by position without an error, but as another value.
 
+use std::cell::Cell;
 use std::collections::HashSet;
 
-use serde::Deserializer;
+use serde::{Deserializer, Serializer};
 
 use super::names::{received, sent};
 use super::*;
@@ -65,4 +66,17 @@ fn a_value_that_its_type_corrects_keeps_its_bytes() {
         u8::deserialize(from).map(|percent| percent.min(100))
     }
     assert_eq!(sent(&Percent(200)), [200]);
+    let (variant, _): (Skipping, Percent) =
+        received(&sent(&(Skipping::First, Percent(200)))).unwrap();
+    assert_eq!(variant, Skipping::First);
+}
+
+#[test]
+fn a_plain_value_is_written_once() {
+    #[derive(Serialize, Deserialize)]
+    struct Count(#[serde(serialize_with = "drained")] Cell<u8>);
+    fn drained<S: Serializer>(count: &Cell<u8>, to: S) -> Result<S::Ok, S::Error> {
+        count.take().serialize(to)
+    }
+    assert_eq!(sent(&Count(7.into())), [7]);
 }

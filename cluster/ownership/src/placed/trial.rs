@@ -44,12 +44,11 @@ pub(crate) async fn choose(
     named: Result<Vec<u8>, EncodeError>,
 ) -> Result<Vec<u8>, OwnershipError> {
     // This node's copy may lack a recent offer. An even later one must not get arguments without a trial.
-    if offering(shared, kind).is_empty()
-        && shared.refresh().await.is_ok()
-        && offering(shared, kind).is_empty()
-        && !shared.state.lock().table.rows().contains_key(&name.clone().into())
-    {
-        return Err(OwnershipError::refused(name, Refusal::NotOffered));
+    if offering(shared, kind).is_empty() {
+        shared.refresh().await.map_err(|why| OwnershipError::refused(name, why))?;
+        if offering(shared, kind).is_empty() {
+            return Err(OwnershipError::refused(name, Refusal::NotOffered));
+        }
     }
     let trial = needs_names(shared, kind, &plain, named.as_deref().unwrap_or_default());
     match timeout(TRIAL_TIMEOUT, trial).await {
