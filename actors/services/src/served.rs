@@ -8,10 +8,11 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use umbel_actors::__private::methods::{Asking, EntityPath, Route, name_of};
+use umbel_actors::__private::methods::{Asking, EntityPath, ErrorReport, Route, name_of};
 use umbel_actors::System;
 use umbel_actors::methods::{
-    self, Call, Error, ErrorChain, Interface, Invocation, Responder, Returns, ServiceError, Target,
+    self, Call, ErrOf, Error, ErrorChain, Interface, Invocation, Responder, Returns, ServiceError,
+    Target,
 };
 
 use crate::call::CallContext;
@@ -50,7 +51,7 @@ pub trait ServedMethod<A: Interface>:
     /// # Errors
     /// Returns the error of the method.
     fn outcome(answer: <Self::Returns as Returns>::Answer) -> Result<Self::Answer, Failure> {
-        Self::Returns::split(answer).map_err(failure)
+        Self::Returns::split(answer).map_err(failure::<A, Self>)
     }
 }
 
@@ -103,7 +104,7 @@ impl<A: Serve, M: ServedMethod<A>> Handle<M> for Served<A> {
         let target = self.0(call);
         let within = call.remaining().min(target.deadline().unwrap_or(Duration::MAX));
         Call::new(&target, request).within(within).await.map_err(|why| match why {
-            Error::Failed(why) => failure(why),
+            Error::Failed(why) => failure::<A, M>(why),
             why if why.was_not_handled() => Failure::new(why.to_string()).transient(),
             why => Failure::unexpected(why),
         })
@@ -173,16 +174,24 @@ impl<A: Serve> Route<Invocation<A>> for Through {
     }
 }
 
-/// Converts the error of a method. An error of any type has the same effect as after `?` into a [`Failure`].
-fn failure<E: Serialize + fmt::Display + 'static>(why: E) -> Failure {
+/// Converts the error of a method. One that may be an outage has the same effect as after `?` into a [`Failure`].
+fn failure<A: Interface, M: ServedMethod<A>>(why: ErrOf<A, M>) -> Failure {
     let any: &dyn Any = &why;
     if let Some(failure) = any.downcast_ref::<Failure>() {
         return failure.clone();
     }
     let answer = Failure::new(why.to_string()).with_details(&why);
-    match any.downcast_ref().is_some_and(ErrorChain::is_unexpected) {
-        true => Failure { code: answer.code, ..Failure::unexpected(format!("{why:#}")) },
-        false => answer,
+    if !any.downcast_ref().is_none_or(ErrorChain::is_unexpected) {
+        return answer;
+    }
+    unexpected_if_retryable(answer, M::error_in(M::Returns::join(Err(why))))
+}
+
+/// The failure is not marked as transient: unlike a turn, the method is not undone.
+fn unexpected_if_retryable(answer: Failure, report: Option<ErrorReport>) -> Failure {
+    match report {
+        Some(why) if why.is_retryable => Failure { code: answer.code, ..Failure::unexpected(why) },
+        _ => answer,
     }
 }
 

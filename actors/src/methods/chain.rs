@@ -65,7 +65,10 @@ impl ErrorChain {
 }
 
 fn texts(why: &(dyn Error + 'static)) -> Vec<String> {
-    causes(Some(why)).map(ToString::to_string).collect()
+    let mut texts: Vec<_> = causes(Some(why)).map(ToString::to_string).collect();
+    // `Error::Ask` and `Error::Durable` have the same text as their source.
+    texts.dedup();
+    texts
 }
 
 impl Error for ErrorChain {
