@@ -7,7 +7,7 @@ use futures_util::future::LocalBoxFuture;
 use umbel_observe::schema::Request;
 use umbel_observe::text::clean;
 
-use crate::client::Stop;
+use crate::client::{Stop, is_unknown_request};
 use crate::tool::{Listing, Target};
 
 /// A command for entities or for their balancing.
@@ -188,7 +188,7 @@ impl Consent {
 
 /// Explains the refusal of a node that does not know the request. These commands send only valid ones.
 fn explain(stop: Stop) -> Stop {
-    match ["`get` must be", "`change` must be"].iter().any(|it| stop.message.starts_with(it)) {
+    match is_unknown_request(&stop.message) {
         true => Stop::usage(
             "the node that was asked is too old for this command; ask one of a later release",
         ),
