@@ -42,6 +42,7 @@ const FOLLOWED: Sql = Sql::Query(
 );
 /// `OFFSET` and `IS TRUE` rule out joins. PostgreSQL uses a range of the index for each shard, and a hash of the ids.
 /// No index has the ids. SQLite begins with the newest mail of a shard, and stops when it has found all.
+/// A lookup does not say which shard has which id, so only the last shard can end early.
 const WAITING: Sql = Sql::Query(
     "SELECT m.id::text FROM json_array_elements_text($2::json) s, LATERAL (
         SELECT id FROM umbel_mail WHERE kind = $1 AND shard = s.value::int AND due = 0 ORDER BY n OFFSET 0) m

@@ -1,7 +1,5 @@
 //! The search for mail by its id.
 
-use std::time::{Duration, Instant};
-
 use umbel::durable::store::{Commit, Lookup, Mail, NEVER, Posted, shard_of};
 
 use crate::calls::{KIND, claim, plain, set};
@@ -29,25 +27,20 @@ async fn a_lookup_finds_only_the_mail_of_its_kind_that_is_due_at_once(site: &Sit
 on!(sqlite: a_lookup_finds_recent_mail_without_reading_the_backlog);
 async fn a_lookup_finds_recent_mail_without_reading_the_backlog(site: &Site) {
     let store = site.store().await;
+    // The id of the second row overflows, so a query fails if it reads that row.
     site.execute(
-        "WITH RECURSIVE ids (id) AS (SELECT 1 UNION ALL SELECT id + 1 FROM ids WHERE id < 100000)
-        INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-        SELECT 'Job', 0, 0, id, 0, 0, 'a', '0' FROM ids",
+        "INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
+        SELECT 'Job', 0, 0, column1, 0, 0, 'a', '0' FROM (VALUES (1), (-9223372036854775808), (3), (4));
+        ALTER TABLE umbel_mail RENAME id TO stored_id;
+        ALTER TABLE umbel_mail ADD id ANY AS (abs(stored_id))",
     )
     .await;
-    let shortest = async |id, attempts| {
-        let mut lookup = Lookup::default();
-        lookup.kind = "Job";
-        lookup.shards = [0].into();
-        lookup.ids = [id].into();
-        let mut shortest = Duration::MAX;
-        for _ in 0..attempts {
-            let since = Instant::now();
-            assert_eq!(store.waiting(&lookup).await.unwrap(), [id]);
-            shortest = shortest.min(since.elapsed());
-        }
-        shortest
-    };
-    let (oldest, newest) = (shortest(1, 3).await, shortest(100_000, 50).await);
-    assert!(newest * 4 < oldest, "{newest:?} against {oldest:?}");
+    let mut lookup = Lookup::default();
+    lookup.kind = "Job";
+    lookup.shards = [0].into();
+    lookup.ids = [3].into();
+    assert_eq!(store.waiting(&lookup).await.unwrap(), [3]);
+    lookup.ids = [1].into();
+    let why = store.waiting(&lookup).await.unwrap_err();
+    assert!(why.to_string().contains("integer overflow"), "{why}");
 }
