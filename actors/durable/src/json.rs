@@ -13,6 +13,9 @@ use umbel_actors::__private::rendezvous::{mixed, place};
 
 use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
 
+/// The decoder cannot distinguish a field that is only written from one of another version.
+const ADVICE: &str = "if it has serde's `skip_deserializing`, use `skip` instead";
+
 /// The fields of a stored state that this program does not know. They are written back as they are.
 #[derive(Default)]
 pub(crate) struct Unknown(BTreeMap<String, Box<RawValue>>);
@@ -122,7 +125,7 @@ impl Ignored {
     fn deny(mut self) -> Result<(), String> {
         self.deep
             .or(self.top.pop_first())
-            .map_or(Ok(()), |path| Err(format!("unknown field `{path}`")))
+            .map_or(Ok(()), |path| Err(format!("unknown field `{path}`; {ADVICE}")))
     }
 
     /// Returns the values of the fields, if all of them can be written back.
@@ -133,7 +136,7 @@ impl Ignored {
             unknown.0.retain(|name, _| self.top.remove(name));
         }
         match self.deep.or(self.top.pop_first()) {
-            Some(path) => Err(format!("this program would lose its field `{path}`")),
+            Some(path) => Err(format!("this program would lose its field `{path}`; {ADVICE}")),
             None => Ok(unknown),
         }
     }

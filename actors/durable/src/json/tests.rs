@@ -63,6 +63,22 @@ fn an_unknown_field_below_the_top_makes_a_state_or_a_message_unreadable() {
 }
 
 #[test]
+fn a_field_that_is_written_but_not_read_is_refused_with_advice() {
+    #[derive(Debug, Serialize, Deserialize)]
+    struct Bill {
+        #[serde(skip_deserializing)]
+        total: u8,
+    }
+    let json = encode("value", &[Bill { total: 7 }]).unwrap();
+    for why in [
+        decode_message::<Vec<Bill>>(&json).unwrap_err(),
+        rewritten::<Vec<Bill>>(&json).unwrap_err(),
+    ] {
+        assert!(why.contains("`0.total`") && why.contains("use `skip`"), "{why}");
+    }
+}
+
+#[test]
 fn a_value_that_would_come_back_as_another_is_refused() {
     assert!(encode("value", &[Some(f32::INFINITY)]).unwrap_err().contains("no number inf"));
     assert!(encode("value", &(1, Some(None::<u8>))).unwrap_err().contains("`Some` of nothing"));
