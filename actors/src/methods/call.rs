@@ -19,6 +19,7 @@ use crate::ask::reply::Reply;
 /// A call of the method `M` that was not sent yet. Await it for the answer, or [`tell`](Call::tell) it.
 ///
 /// The calls of one caller to one actor or entity run in the order in which they were sent.
+/// Calls that are in progress together, as in `join_all`, have no order.
 #[must_use = "a call is not sent until you write `.await` for its answer, or `.tell().await`"]
 pub struct Call<'a, A: Interface, M: Method<A>> {
     pub(super) target: &'a Target<A>,
@@ -85,6 +86,7 @@ impl<'a, A: Interface, M: Method<A>> Call<'a, A, M> {
     }
 
     /// Returns the future of [`Call::tell`] with a clone of the handle, so that it can be spawned or collected.
+    /// Tells that are in progress together have no order, even in one task.
     ///
     /// # Errors
     /// Returns an [`Error`] if the call was not sent.

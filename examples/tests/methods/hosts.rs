@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use umbel::methods::Error;
 
 use self::manual::{BOTH, assert_everywhere, assert_row};
-use self::site::Site;
+use self::site::{Caller, Site};
 use self::subject::{Adjacent, Flattened, Form, Handle, Sparse, Tagged, Untagged, declined, on};
 use crate::nodes::SECOND;
 
@@ -234,4 +234,23 @@ fn a_value_that_needs_names_arrives_unchanged() {
             echoes(site, Form::Sparse(Sparse { colour: None })).await,
         ]
     });
+}
+
+#[test]
+fn a_value_that_json_cannot_restore_arrives_unchanged_or_is_refused() {
+    for (node, caller) in [("the same", Caller::SameNode), ("another", Caller::OtherNode)] {
+        let row = format!("an argument that JSON cannot restore, from {node} node");
+        assert_row(&row, &[caller], async |site| {
+            let echoed = [
+                echoes(site, Form::Tagged(Tagged::Row { seats: [(1, true)].into() })).await,
+                echoes(site, Form::Optional(Some(json!(null)))).await,
+                echoes(site, Form::Grid([((1, 2), json!(3))].into())).await,
+            ];
+            match echoed {
+                [true, true, true] => "arrives",
+                [false, false, false] => "is refused",
+                other => panic!("{other:?}"),
+            }
+        });
+    }
 }

@@ -32,6 +32,7 @@ pub(super) use on;
 #[serde(tag = "type")]
 pub(super) enum Tagged {
     Dot { x: u32 },
+    Row { seats: BTreeMap<u32, bool> },
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -78,6 +79,8 @@ pub(super) enum Form {
     Untagged(Untagged),
     Flattened(Flattened),
     Sparse(Sparse),
+    Optional(Option<Value>),
+    Grid(BTreeMap<(u8, u8), Value>),
     /// The control, which needs no names.
     Plain(BTreeMap<String, Option<(i64, char)>>),
 }
