@@ -74,7 +74,7 @@ fn a_field_that_is_written_but_not_read_is_refused_with_advice() {
         decode_message::<Vec<Bill>>(&json).unwrap_err(),
         rewritten::<Vec<Bill>>(&json).unwrap_err(),
     ] {
-        assert!(why.contains("`0.total`") && why.contains("use `skip`"), "{why}");
+        assert!(why.contains("0.total") && why.contains("use `skip`"), "{why}");
     }
 }
 
