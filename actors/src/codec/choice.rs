@@ -139,7 +139,7 @@ impl Encoding<'_> {
             // A value that contains its age can differ once by chance.
             Trial::Passed
                 if again.is_some_and(|it| {
-                    !are_alike(plain, &it) && (0..3).all(|_| self.is_misread(reader, plain, &it))
+                    !are_alike(plain, &it) && (0..3).all(|_| self.is_misread(reader, plain))
                 }) =>
             {
                 self.with_names(&mut named).map(|()| Some(named))
@@ -157,10 +157,13 @@ impl Encoding<'_> {
         }
     }
 
-    /// Returns whether the copy from `plain`, whose bytes are `again`, survives a round trip only with names.
+    /// Returns whether the copy from `plain` survives a round trip only with names.
     ///
     /// This writes only copies, each once: the original may change meanwhile, and has other addresses.
-    fn is_misread(&self, reader: Reader, plain: &[u8], again: &[u8]) -> bool {
+    fn is_misread(&self, reader: Reader, plain: &[u8]) -> bool {
+        let mut again = None;
+        reader.inspect_positions(plain, &mut |copy| again = self.rewrite(copy, Encoding::plain));
+        let Some(again) = &again else { return false };
         let is_same = |copy: Decoded<'_>| {
             self.rewrite(copy, Encoding::plain).is_some_and(|it| are_alike(&it, again))
         };
