@@ -1,7 +1,6 @@
 //! The errors of methods, in the types that programs use for them.
 
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
-use std::time::Duration;
 
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
