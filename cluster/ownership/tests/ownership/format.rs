@@ -85,11 +85,13 @@ async fn a_raise_is_refused_while_a_voter_or_a_node_with_a_lease_is_away() {
 
 #[tokio::test(start_paused = true)]
 async fn a_failed_raise_that_stays_in_a_journal_says_so() {
+    let (file, _second) = (NamedTempFile::new().unwrap(), Dispatch::new(NoSubscriber::new()));
+    let _log = set_default(tracing_subscriber::fmt().with_writer(file.reopen().unwrap()).finish());
     let mut fleet = Fleet::of("abc").await;
     let leader = fleet.leader().await;
     let owned = fleet.on(leader).clone();
     let (raised, ()) = tokio::join!(owned.raise_format(2), async {
-        sleep(SECOND / 20).await;
+        until(async || std::fs::read_to_string(&file).unwrap().contains("proposes to raise")).await;
         fleet.crash(&"abc".replace(leader, "")).await;
     });
     fleet.crash(&leader.to_string()).await;
