@@ -8,7 +8,7 @@ use crate::facts::Facts;
 use crate::grants::Grants;
 use crate::row::Name;
 
-/// The beginning of the names of notes and labels. [`Key::is_note`] decides which ones these are.
+/// The beginning of the names of notes and labels. [`crate::Key::is_note`] decides which ones these are.
 pub const RESERVED: &str = "$umbel/";
 
 /// The reserved families of names after [`RESERVED`]. Programs may use all others, so this list never grows.
