@@ -118,7 +118,14 @@ fn a_raise_under_faults_keeps_the_copies_equal_the_types_apart_and_the_settings(
     for seed in sweep::seeds(30) {
         let world = World::new(seed).nodes(3, move |host: Host| async move {
             let node = host.node().start().await?;
-            tokio::spawn(compete(host, node.clone(), seed));
+            let (system, competing) = (node.system().clone(), compete(host, node.clone(), seed));
+            tokio::spawn(async move {
+                tokio::select! {
+                    biased;
+                    () = system.stopped() => {}
+                    () = competing => {}
+                }
+            });
             Checked::Ok(node)
         });
         let world =

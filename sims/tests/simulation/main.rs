@@ -14,6 +14,7 @@ mod disk;
 #[cfg(feature = "command")]
 mod every_state;
 mod following;
+#[cfg(feature = "command")]
 mod format;
 mod journal;
 mod leases;
