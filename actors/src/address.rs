@@ -96,6 +96,8 @@ impl<M: Message> Address<M> {
         if tell_takes_budget() {
             tokio::task::coop::consume_budget().await;
         }
+        #[cfg(feature = "simulation")]
+        std::future::poll_fn(crate::simulation::poll_yield).await;
         let Some(waiting) = self.begin_tell(message, None) else { return Ok(()) };
         waiting.await
     }
@@ -118,6 +120,8 @@ impl<M: Message> Address<M> {
         if deadline.is_some() || tell_takes_budget() {
             tokio::task::coop::consume_budget().await;
         }
+        #[cfg(feature = "simulation")]
+        std::future::poll_fn(crate::simulation::poll_yield).await;
         let Some(waiting) = self.begin_tell(message, deadline) else { return Ok(()) };
         waiting.await
     }

@@ -76,6 +76,7 @@ mod rendezvous;
 mod sampler;
 mod signal;
 pub mod simple;
+mod simulation;
 mod slot;
 pub mod storage;
 mod sync;
@@ -164,6 +165,9 @@ pub mod __private {
     }
     pub mod sampler {
         pub use crate::sampler::Sampler;
+    }
+    pub mod simulation {
+        pub use crate::simulation::*;
     }
     pub mod task {
         pub use crate::task::{spawn, spawn_on};

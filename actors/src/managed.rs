@@ -98,7 +98,10 @@ impl<A: Actor<Msg: Message>> Managed<A> {
             if let Some((message, turn)) = take(incarnation, next) {
                 lifecycle.progress.begin();
                 let myself = ractor.actor.clone();
-                let mut hook = pin!(turn.in_span(|| self.actor.handle(myself, message, state)));
+                let mut hook = pin!(crate::__simulated!(
+                    About::of::<A>(context.slot.head().label(), crate::message::name_of(&message)),
+                    turn.in_span(|| self.actor.handle(myself, message, state)),
+                ));
                 poll_fn(move |cx| {
                     record(context, lifecycle, turn.in_span(|| hook.as_mut().poll(cx)))
                 })
@@ -199,7 +202,15 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
             }
             _ => match within(context, || take(incarnation, envelope)) {
                 Some((message, turn)) => Work::One {
-                    hook: self.begin(turn, || self.actor.handle(myself, message, state)),
+                    hook: self.begin(turn, || {
+                        crate::__simulated!(
+                            About::of::<A>(
+                                context.slot.head().label(),
+                                crate::message::name_of(&message)
+                            ),
+                            self.actor.handle(myself, message, state)
+                        )
+                    }),
                 },
                 None => Work::Skipped,
             },

@@ -44,7 +44,14 @@ pub(crate) fn attempt<A: Durable>(setting: Arc<Setting>, start: Start) -> Attemp
         let is_watched = only_reads && start.turn.is_multiple_of(WATCH_ONE_IN);
         let seen = if is_watched { actor.encode(&unknown).ok() } else { None };
         let mut turn = Turn::new(setting, start);
-        let answer = match actor.handle(message, &mut turn).await {
+        let answer = umbel_actors::__simulated!(
+            About {
+                stored: Some(turn.record.start.turn),
+                ..About::of::<A>(format!("{}/{:?}", A::KIND, turn.record.start.key), A::KIND)
+            },
+            actor.handle(message, &mut turn),
+        );
+        let answer = match answer.await {
             Ok(answer) => json::encode("answer", &answer),
             Err(why) => Err(why.to_string()),
         };

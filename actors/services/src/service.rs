@@ -204,7 +204,13 @@ fn execute_one<S: Handle<M>, M: Method>(
 ) -> BoxFuture<'_, Outcome> {
     Box::pin(async move {
         let request = request.take::<M>().map_err(bad_request::<M>)?;
-        to_outcome::<M>(service.handle(request, &context).await)
+        to_outcome::<M>(
+            umbel_actors::__simulated!(
+                About::of::<S>(std::any::type_name::<S>(), M::NAME),
+                service.handle(request, &context)
+            )
+            .await,
+        )
     })
 }
 

@@ -227,7 +227,11 @@ impl<A: Interface, M: Method<A>> Future for CallFuture<'_, A, M> {
             Way::Direct(ask) if const { !A::IS_ALWAYS_ROUTED } => {
                 Poll::Ready(match ready!(Pin::new(ask).poll(cx)) {
                     Ok(answer) => M::Returns::split(answer).map_err(Error::Failed),
-                    Err(why) => Err(why.into()),
+                    Err(why) => {
+                        #[cfg(feature = "simulation")]
+                        crate::simulation::failed(name::<A, M>(), &why);
+                        Err(why.into())
+                    }
                 })
             }
             way => Poll::Ready(result::<M::Returns>(ready!(way.poll_routed(cx)))),
@@ -245,6 +249,10 @@ impl<A: Interface, M: Method<A>> Way<'_, A, M> {
         let Self::Routed(ask) = self else { panic!("a call is not polled after it has completed") };
         let outcome = ready!(Pin::new(ask).poll(cx));
         *self = Self::Done;
+        #[cfg(feature = "simulation")]
+        if let Err(why) = &outcome {
+            crate::simulation::failed(name::<A, M>(), why);
+        }
         Poll::Ready(outcome)
     }
 }

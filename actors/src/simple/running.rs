@@ -147,7 +147,10 @@ async fn serve<A: Actor>(
     while let Some((message, turn)) = poll_fn(|cx| context.inbox.poll_next(cx)).await {
         context.inbox.incarnation.lifecycle.progress.begin();
         {
-            let mut hook = pin!(turn.in_span(|| actor.handle(message, context)));
+            let mut hook = pin!(crate::__simulated!(
+                About::of::<A>(hooks.slot.head().label(), crate::message::name_of(&message)),
+                turn.in_span(|| actor.handle(message, context)),
+            ));
             poll_fn(move |cx| turn.in_span(|| hook.as_mut().poll(cx))).await?;
         }
         context.inbox.incarnation.lifecycle.progress.end();

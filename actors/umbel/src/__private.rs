@@ -9,6 +9,7 @@ use std::marker::PhantomData;
 pub use umbel_actors::__private::methods::{
     Answered, Declared, ErrorReport, HasNoCarrier, Inspect, Portable, Survey,
 };
+pub use umbel_actors::__report as report;
 
 pub use self::stored::{IsHandle, IsNoHandle, Stored};
 use crate::methods::serde::Serialize;

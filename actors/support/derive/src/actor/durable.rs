@@ -105,7 +105,7 @@ fn dispatch(block: &Block, owner: &TokenStream) -> Dispatch {
                 false => quote!(actor),
             };
         let (variant, returns, span) = (method.variant(), method.returns(), method.answer.span());
-        let call = method.call(owner, &actor);
+        let call = method.call(block, owner, &actor);
         let pattern = at(span, quote!(#stored::#variant(arguments)));
         let answer = at(span, quote!(::umbel::durable::answer_by::<#returns, _>));
         let error = at(span, error_in_answer());

@@ -45,7 +45,7 @@ fn dispatch(block: &Block) -> TokenStream {
             method.is_async && !method.is_mutable && matches!(block.form, Form::Inherent);
         let actor =
             if is_shared { quote!(::umbel::__private::shared(actor)) } else { quote!(actor) };
-        let (call, span) = (method.call(&owner, &actor), method.output.span());
+        let (call, span) = (method.call(block, &owner, &actor), method.output.span());
         let arguments = at(span, arguments);
         let run = match (method.takes_reply(), spelling::is_result(&method.output)) {
             (false, _) => quote_spanned!(span=> { let answer = #call; responder.send(answer) }),

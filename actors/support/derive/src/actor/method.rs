@@ -9,6 +9,7 @@ use syn::{
     Visibility, parse_quote_spanned,
 };
 
+use super::block::Block;
 use super::marks::Marks;
 use super::options;
 use super::spans::at;
@@ -149,7 +150,12 @@ impl Method {
     }
 
     /// Returns a call of the method on `actor`, in a scope with `arguments`, `responder` and `context`.
-    pub(super) fn call(&self, owner: &TokenStream, actor: &TokenStream) -> TokenStream {
+    pub(super) fn call(
+        &self,
+        block: &Block,
+        owner: &TokenStream,
+        actor: &TokenStream,
+    ) -> TokenStream {
         let values = self.parameters.iter().map(|parameter| match parameter {
             Parameter::Argument(argument) => {
                 let field = &argument.ident;
@@ -163,10 +169,23 @@ impl Method {
         let actor = at(span, actor);
         let call =
             awaited(self.is_async, span, quote_spanned!(span=> #function(#actor, #(#values),*)));
-        match &self.conversion {
+        let call = match &self.conversion {
             Some(convert) => quote_spanned!(span=> #convert(#call)),
             None => call,
-        }
+        };
+        let (subject, Self { is_mutable, is_async, .. }) = (&block.subject, self);
+        let index = block.methods.iter().position(|it| std::ptr::eq(it, self));
+        let fields = self.arguments().map(|it| &it.ident);
+        let before = at(
+            span,
+            quote! {
+                ::umbel::__private::report!(call #subject, #index, #is_mutable, #is_async #(, arguments.#fields)*);
+            },
+        );
+        let after = (!self.takes_reply())
+            .then(|| at(span, quote!(::umbel::__private::report!(answer answer);)));
+        let answer = at(span, quote!(answer));
+        quote_spanned!(span=> { #before let #answer = #call; #after #answer })
     }
 }
 

@@ -131,7 +131,7 @@ fn concurrent(block: &Block, additions: &TokenStream) -> TokenStream {
     });
     let handlers = block.methods.iter().filter(|method| block.serves(method)).map(|method| {
         let (arguments, call) =
-            (block.arguments(method), method.call(&quote!(Self), &quote!(self)));
+            (block.arguments(method), method.call(block, &quote!(Self), &quote!(self)));
         let handler = quote! {
             #quiet
             impl #of #services::Handle<#arguments> for #subject #such {

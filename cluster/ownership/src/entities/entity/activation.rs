@@ -62,8 +62,16 @@ impl<E: AsyncEntity> Activation<E> {
     /// Has the entity handle a message.
     pub(in crate::entities) async fn run(mut self: Box<Self>, message: E::Message) -> Outcome {
         let mut effects = Effects::default();
-        let (state, mut context) = self.split(&mut effects);
-        let result = state.handle(message, &mut context).await;
+        let Self { environment, key, epoch, state } = &mut *self;
+        let mut context = EntityContext::<E>::new(environment, key, *epoch, &mut effects);
+        let result = umbel_actors::__simulated!(
+            lazy: About::of::<E>(
+                format!("{}/{}", environment.host.name(), key.describe()),
+                umbel_actors::__private::methods::name_of(&message),
+            ),
+            state.as_mut().expect(STARTED).handle(message, &mut context)
+        )
+        .await;
         if result.is_ok() && !effects.prolong_turn() {
             return effects.into_outcome(self);
         }

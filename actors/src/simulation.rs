@@ -1,0 +1,52 @@
+//! The places at which a simulation delays and records the turns of all kinds of actors.
+//!
+//! `umbel-sims` switches on the feature `simulation`. Without it, these places compile to nothing.
+
+#[cfg(feature = "simulation")]
+mod text;
+#[cfg(feature = "simulation")]
+mod turn;
+
+#[cfg(feature = "simulation")]
+pub use self::{text::*, turn::*};
+
+/// The description of a turn that is about to begin.
+#[derive(Clone, Debug, Default)]
+pub struct About {
+    /// The full name of the actor's type.
+    pub of_type: &'static str,
+    /// The name of the actor or of its kind, with the key if it has one.
+    pub actor: String,
+    /// The name of the message.
+    pub message: &'static str,
+    /// The number under which a durable turn is committed.
+    pub stored: Option<u64>,
+}
+
+impl About {
+    /// Describes a turn of the type `A`.
+    pub fn of<A>(actor: impl Into<String>, message: &'static str) -> Self {
+        Self { of_type: std::any::type_name::<A>(), actor: actor.into(), message, stored: None }
+    }
+}
+
+/// Lets a simulation delay and record the future of a turn. It evaluates the [`About`] first, and only there.
+#[cfg(not(feature = "simulation"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __simulated {
+    (lazy: $about:expr, $future:expr) => {
+        $future
+    };
+    ($about:expr, $future:expr $(,)?) => {
+        $future
+    };
+}
+
+/// Reports the arguments or the answer of a method to a simulation.
+#[cfg(not(feature = "simulation"))]
+#[doc(hidden)]
+#[macro_export]
+macro_rules! __report {
+    ($($anything:tt)*) => {};
+}
