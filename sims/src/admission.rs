@@ -8,6 +8,7 @@ use crate::fault::Fault;
 use crate::network_fault::NetworkFault;
 use crate::operation::Operation;
 use crate::plan::{AnyFault, Plan};
+use crate::process_fault::ProcessFault;
 use crate::store_fault::StoreFault;
 
 /// Maximum error of a clock's rate: 1 %. The limits of the invariants allow for it.
@@ -112,6 +113,18 @@ pub enum NotAdmitted {
         /// The number of the last machine that faults can affect.
         last: usize,
     },
+    /// A [`ProcessFault`] has a number that is too large, or names a method at a sync.
+    #[error(
+        "fault {number}, {fault:?}, cannot occur: the limits are 95 % for `Reorder`, otherwise 100 % and \
+         {LONGEST_MS_MAX} ms, and a sync has no method"
+    )]
+    #[non_exhaustive]
+    Process {
+        /// The number of the fault in the list, from 1.
+        number: usize,
+        /// The fault.
+        fault: ProcessFault,
+    },
 }
 
 /// Checks whether these faults can occur in a world with this many nodes, whose faults end at
@@ -135,6 +148,8 @@ pub(crate) fn admit(plan: &Plan, nodes: usize, lasts: Duration) -> Result<(), No
                     Err(NotAdmitted::Network { number, fault, last })
                 };
             }
+            AnyFault::Process(fault) if fault.fits(LONGEST_MS_MAX) => return in_time,
+            AnyFault::Process(fault) => return Err(NotAdmitted::Process { number, fault }),
             AnyFault::Store(fault) => {
                 let fits = fault.machine() <= Some(last) && fault.longest_ms() <= LONGEST_MS_MAX;
                 return if fits {

@@ -88,6 +88,7 @@ pub(crate) struct Ambient {
     monotonic: Duration,
     /// The time by which the clocks have advanced since the start.
     now: Duration,
+    is_perturbed: bool,
 }
 
 impl Ambient {
@@ -100,7 +101,7 @@ impl Ambient {
     /// either.
     pub(crate) fn perturbed(seed: u64) -> Self {
         let mut apart = Chance::new(!seed);
-        Self::drawn_from(Chance::new(apart.next()))
+        Self { is_perturbed: true, ..Self::drawn_from(Chance::new(apart.next())) }
     }
 
     fn drawn_from(mut chance: Chance) -> Self {
@@ -115,6 +116,7 @@ impl Ambient {
             wall: after(WALL_LEAST, WALL_SPAN_SECONDS),
             monotonic: after(MONOTONIC_LEAST, MONOTONIC_SPAN_SECONDS),
             now: Duration::ZERO,
+            is_perturbed: false,
         }
     }
 
@@ -172,6 +174,13 @@ pub(crate) fn set_now(since_start: Duration) {
     }
 }
 
+/// Sets the wall clock of this thread to that of a machine. A perturbed thread keeps its own.
+pub(crate) fn set_wall(wall: Duration) {
+    if let Some(ambient) = AMBIENT.get().filter(|it| !it.is_perturbed) {
+        AMBIENT.set(Some(Ambient { wall: wall.saturating_sub(ambient.now), ..ambient }));
+    }
+}
+
 /// Runs `work` with the operating system's own time, randomness and threads, on any thread. For
 /// measurements and for writing files.
 pub(crate) fn real<T>(work: impl FnOnce() -> T) -> T {
@@ -187,8 +196,7 @@ pub(crate) enum Breach {
         /// The number of calls.
         times: u64,
     },
-    /// The code read the machine's wall clock instead of its node's. It got the simulation's, which
-    /// ignores the faults of the node.
+    /// The code read the machine's wall clock instead of its node's.
     WallClock {
         /// The number of calls.
         reads: u64,

@@ -34,6 +34,12 @@ impl Chance {
         (self.next() % bound.max(1) as u64) as usize
     }
 
+    /// Returns a number from 1 to `most`, or 0 if that is 0. Each number of binary digits is equally likely.
+    pub(crate) fn logarithmic(&mut self, most: u64) -> u64 {
+        let least = 1 << self.below(most.max(1).ilog2() as usize + 1);
+        (least + self.next() % least).min(most)
+    }
+
     pub(crate) fn one_in(&mut self, bound: usize) -> bool {
         self.below(bound) == 0
     }

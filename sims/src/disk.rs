@@ -12,7 +12,9 @@ use umbel_actors::storage::StoragePath;
 mod content;
 mod names;
 mod storage;
+mod syncs;
 
+pub(crate) use self::syncs::Syncs;
 use content::Content;
 use names::{Inode, Names};
 pub use storage::SimStorage;

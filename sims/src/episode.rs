@@ -60,7 +60,7 @@ impl Episode {
             AnyFault::Basic(fault) => fault,
             AnyFault::Network(fault) => return self.affect(fault.machines()),
             // An operation affects its machines when it begins.
-            AnyFault::Operation(_) | AnyFault::Store(_) => return,
+            AnyFault::Operation(_) | AnyFault::Store(_) | AnyFault::Process(_) => return,
         };
         match *fault {
             Fault::Kill { node, .. }

@@ -134,8 +134,8 @@ impl Host {
     }
 
     /// Returns the world's time, which no fault affects.
-    #[cfg(feature = "command")]
-    pub(crate) fn now(&self) -> Duration {
+    #[must_use]
+    pub fn now(&self) -> Duration {
         self.shared.now()
     }
 

@@ -26,6 +26,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use umbel_actors::supervision::__private::contained;
+
 pub(crate) use self::agreement::disagreement;
 use self::asks_end::AsksEnd;
 use self::bounds::Bounds;
@@ -48,6 +50,7 @@ use self::once_in_order::OnceInOrder;
 use self::silence::Silence;
 use self::sure_calls::SureCalls;
 use self::tasks_end::TasksEnd;
+use crate::assertions::with_panics;
 use crate::outcome::Violation;
 use crate::record::Recorded;
 use crate::snapshot::Snapshot;
@@ -73,6 +76,9 @@ pub(crate) trait Invariant {
     /// Receives a snapshot, several times a second.
     fn stands(&mut self, _: &Snapshot<'_>, _: &mut Findings<'_>) {}
 
+    /// Receives a snapshot after each commit of the store.
+    fn committed(&mut self, _: &Snapshot<'_>, _: &mut Findings<'_>) {}
+
     /// Receives the last snapshot, when the faults have ended, all nodes agree, and all clients are
     /// done.
     fn settled(&mut self, _: &Snapshot<'_>, _: &mut Findings<'_>) {}
@@ -92,7 +98,6 @@ impl Invariants {
             Box::new(Intensity::default()),
             Box::new(NoOrphans::default()),
             Box::new(LivingEntries::default()),
-            Box::new(TasksEnd),
             Box::new(LifeCycle),
             Box::new(ExecutedAsTold::default()),
             Box::new(ExecutedOnce::default()),
@@ -110,6 +115,17 @@ impl Invariants {
     pub(crate) fn check_network(&mut self) {
         self.0.insert(0, Box::new(MembersStay::default()));
         self.0.insert(1, Box::new(LinksCarry::default()));
+    }
+
+    /// Adds the invariant for programs that have no tasks but Umbel's.
+    pub(crate) fn check_tasks(&mut self) {
+        self.0.push(Box::new(TasksEnd));
+    }
+
+    pub(crate) fn committed(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings<'_>) {
+        for invariant in &mut self.0 {
+            invariant.committed(snapshot, findings);
+        }
     }
 
     pub(crate) fn happened(&mut self, what: &Recorded, findings: &mut Findings<'_>) {
@@ -157,6 +173,15 @@ impl Check {
         Self { in_the_end: true, ..Self::always(name, holds) }
     }
 
+    /// Turns a panic of the check, such as that of an `assert!`, into its error.
+    pub(crate) fn catch_panics(&mut self) {
+        let holds = self.holds.clone();
+        self.holds = Arc::new(move |snapshot| {
+            let (held, mut panics) = with_panics(|| contained::run(|| holds(snapshot)));
+            held.unwrap_or_else(|text| Err(panics.pop().map_or(text, |it| it.to_string())))
+        });
+    }
+
     fn look(&self, snapshot: &Snapshot<'_>, findings: &mut Findings<'_>) {
         if let Err(what) = (self.holds)(snapshot) {
             findings.report(&self.name, what);
@@ -165,6 +190,10 @@ impl Check {
 }
 
 impl Invariant for Check {
+    fn committed(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings<'_>) {
+        self.stands(snapshot, findings);
+    }
+
     fn stands(&mut self, snapshot: &Snapshot<'_>, findings: &mut Findings<'_>) {
         if !self.in_the_end {
             self.look(snapshot, findings);

@@ -46,6 +46,18 @@ impl Judge {
         self.invariants.check_network();
     }
 
+    /// Adds `tasks-end`, which cannot tell the tasks of a user from Umbel's.
+    pub(crate) fn checking_tasks(mut self) -> Self {
+        self.invariants.check_tasks();
+        self
+    }
+
+    /// Passes a snapshot to the user's invariants after a commit.
+    pub(crate) fn committed(&mut self, now: Duration, nodes: &[Standing], shared: &Shared) {
+        let snapshot = Snapshot { now, nodes, deaths: &self.deaths, shared: Some(shared) };
+        self.invariants.committed(&snapshot, &mut Findings { now, found: &mut self.violations });
+    }
+
     /// Passes new records to the invariants, in order.
     pub(crate) fn hear(&mut self, now: Duration, records: &[Recorded]) {
         let mut findings = Findings { now, found: &mut self.violations };

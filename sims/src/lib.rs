@@ -1,7 +1,7 @@
 //! Deterministic simulation of clustered applications. Real nodes run on simulated machines, networks,
 //! clocks and disks. A seed determines the faults, invariants detect failures, and every run can be replayed.
 //!
-//! Start with [`World`]. The [`guide`] explains it with the example of a bank.
+//! Start with [`check()`] and [`World`]. The [`guide`] explains it with the example of a bank.
 //!
 //! ```
 //! use umbel_sims::{Faults, World};
@@ -20,11 +20,13 @@
 //! # Where things are
 //! | type or module | purpose |
 //! |---|---|
+//! | [`check()`], [`sometimes!`] | a test of many seeds, and the cases that it must reach |
 //! | [`World`] | the nodes, faults and invariants of a simulation |
 //! | [`Host`] | a program's access to its machine |
 //! | [`Fault`], [`Faults`] | faults of machines, disks and the network, drawn or listed |
 //! | [`NetworkFault`] | faults of one connection, direction or path, with the retransmissions of TCP |
 //! | [`SimStore`], [`StoreFault`], [`Committed`] | the database of durable actors, its faults and its content |
+//! | [`ProcessFault`] | other orders of turns, stalls, and crashes at a commit, a sync or an answer |
 //! | [`Operation`] | planned changes: rolling restarts, new disks, more and fewer nodes |
 //! | [`Plan`] | a list of faults and operations, which can be replayed and edited |
 //! | [`Snapshot`], [`Standing`] | the state of all nodes, for invariants |
@@ -51,9 +53,11 @@
 
 mod admission;
 mod ambient;
+mod assertions;
 mod chance;
 #[cfg(all(unix, feature = "command"))]
 pub mod chaos;
+mod check;
 pub mod decisions;
 mod disk;
 mod episode;
@@ -62,6 +66,7 @@ mod fleet;
 mod host;
 mod invariants;
 mod judge;
+mod logs;
 mod machine;
 mod mutant;
 mod network;
@@ -69,6 +74,7 @@ mod network_fault;
 mod operation;
 mod outcome;
 mod plan;
+mod process_fault;
 mod progress;
 mod record;
 mod run;
@@ -80,7 +86,9 @@ mod standing;
 mod store;
 mod store_fault;
 mod tap;
+mod theme;
 mod trace;
+mod turns;
 mod twice;
 mod world;
 
@@ -89,6 +97,7 @@ pub mod guide {}
 
 pub use admission::NotAdmitted;
 pub use ambient::{NotInForce, in_force};
+pub use check::check;
 pub use disk::{DISK_BYTES, Disk, FailedSync, Losses, SimStorage};
 pub use fault::{Fault, Faults, NotFaults, Planned};
 pub use host::Host;
@@ -96,6 +105,7 @@ pub use network_fault::{Lane, NetworkFault};
 pub use operation::Operation;
 pub use outcome::{Outcome, Violation};
 pub use plan::{AnyFault, Plan};
+pub use process_fault::{Interruption, Point, ProcessFault};
 pub use record::{Conclusion, Record, Step};
 pub use scenarios::{Options, Scenario, scenarios};
 pub use snapshot::Snapshot;
@@ -107,6 +117,8 @@ pub use world::{MACHINES_MAX, World};
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use crate::assertions::note_condition;
+    pub use crate::check::Test;
     pub use crate::mutant::Mutant;
     pub use crate::record::Recorded;
     pub use crate::scenarios::actors::Recorder;

@@ -16,12 +16,13 @@ use rand::rngs::StdRng;
 use tokio::runtime::Runtime;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
+use umbel_actors::Clock;
 use umbel_actors::supervision::__private::contained;
 use umbel_cluster::Node;
 
 pub(crate) use self::clock::MachineClock;
-use crate::ambient::{Runtimes, set_now};
-use crate::disk::{DISK_BYTES, Disk, FailedSync};
+use crate::ambient::{Runtimes, set_now, set_wall};
+use crate::disk::{DISK_BYTES, Disk, FailedSync, Syncs};
 use crate::fleet::LEAVES_CLEAN;
 use crate::host::Host;
 use crate::mutant::Mutant;
@@ -59,6 +60,8 @@ pub(crate) struct Machine {
     lives: u32,
     drifts_until: Option<Duration>,
     process: Option<Process>,
+    /// The killed processes whose destructors must not run yet.
+    dead: Vec<Process>,
 }
 
 /// A process on the machine. It has its own runtime, so nothing outlives it.
@@ -108,6 +111,7 @@ impl Machine {
             lives: 0,
             drifts_until: None,
             process: None,
+            dead: Vec::new(),
         }
     }
 
@@ -166,10 +170,12 @@ impl Machine {
         let now = self.shared.now();
         self.shared.network().process_started(place);
         set_now(self.clock.monotonic());
+        set_wall(self.clock.now());
         let seed = self.shared.network().draw(place, RUNTIME);
         let runtime = runtimes.seeded(seed).enable_time().start_paused(true).build();
         let runtime = runtime.expect("a runtime without sockets and threads needs nothing");
-        let host = Host::new(self.shared.clone(), place, self.clock.clone(), self.disk.storage());
+        let storage = self.disk.storage().with_syncs(Syncs::new(self.shared.clone(), place));
+        let host = Host::new(self.shared.clone(), place, self.clock.clone(), storage);
         let node = Arc::new(Mutex::new(Started::NotYet));
         let (program, slot, shared) = (self.program.clone(), node.clone(), self.shared.clone());
         let mutant = shared.mutant();
@@ -204,13 +210,29 @@ impl Machine {
     /// Ends the process at once, and cuts the machine's power if `with_power` is set. None of its
     /// tasks runs again.
     pub(crate) fn kill(&mut self, with_power: bool) {
+        self.stop(with_power).into_iter().for_each(Process::destroy);
+    }
+
+    /// Does the same, but leaves the destructors of the process to [`Machine::destroy`].
+    pub(crate) fn kill_without_destructors(&mut self, with_power: bool) {
+        let process = self.stop(with_power);
+        self.dead.extend(process);
+    }
+
+    /// Drops all processes, at the end of a run.
+    pub(crate) fn destroy(&mut self) {
+        self.kill(true);
+        self.dead.drain(..).for_each(Process::destroy);
+    }
+
+    fn stop(&mut self, with_power: bool) -> Option<Process> {
         let Some(process) = self.process.take() else {
             if with_power {
                 self.shared.network().power_lost(self.number);
                 let place = Place { machine: self.number, life: self.lives };
                 self.lose_unsynced(place);
             }
-            return;
+            return None;
         };
         let mut network = self.shared.network();
         network.process_ended(process.place, with_power);
@@ -221,10 +243,7 @@ impl Machine {
             self.disk.process_kill();
         }
         self.shared.audits().close(self.number);
-        // Drop the node before the runtime, so that no task drops the last handle of the node.
-        drop(process.node);
-        // Does not wait for threads that the process may have started.
-        process.runtime.shutdown_background();
+        Some(process)
     }
 
     /// Decides at random which unsynced data the disk keeps, loses or tears.
@@ -314,6 +333,7 @@ impl Machine {
     pub(crate) fn work(&mut self, now: Duration, end: Duration) -> bool {
         self.clock.set_world(now);
         set_now(self.clock.monotonic());
+        set_wall(self.clock.now());
         if self.drifts_until.take_if(|until| *until <= now).is_some() {
             self.clock.drift(0);
         }
@@ -369,6 +389,13 @@ impl Ailments {
 }
 
 impl Process {
+    fn destroy(self) {
+        // Drop the node before the runtime, so that no task drops the last handle of the node.
+        drop(self.node);
+        // Does not wait for threads that the process may have started.
+        self.runtime.shutdown_background();
+    }
+
     /// Returns whether the process gets no time at the moment.
     fn rests(&mut self, now: Duration, step: Duration) -> bool {
         if self.paused_until.is_some_and(|until| until > now) {

@@ -9,6 +9,7 @@ use crate::decisions::Decisions;
 use crate::fault::Planned;
 use crate::plan::Plan;
 use crate::trace::Trace;
+use crate::turns::{CALL, LOG, SUSPECT};
 use crate::twice::SAME_EVERY_TIME;
 
 /// A violation of an invariant.
@@ -52,7 +53,7 @@ pub struct Outcome {
     pub replay: Option<String>,
 }
 
-/// Number of last lines of each machine that are printed for a failed run.
+/// Number of last calls and of other lines of each machine that are printed for a failed run. Logs get half.
 const LAST_LINES: usize = 10;
 
 /// Maximum length of each of these lines. A replay with its trace prints them in full.
@@ -92,11 +93,13 @@ impl Outcome {
             .lines
             .iter()
             .rev()
-            .filter(|line| !Trace::is_of_network(line))
+            .filter(|line| !Trace::is_of_network(line) && !line.starts_with(SUSPECT))
+            .filter(|line| !line.ends_with("store: commit"))
             .filter(|line| {
-                let told = told.entry(machine(line)).or_default();
+                let kind = line.split_whitespace().nth(2).filter(|it| [CALL, LOG].contains(it));
+                let told = told.entry((machine(line), kind)).or_default();
                 *told += 1;
-                *told <= LAST_LINES
+                *told <= if kind == Some(LOG) { LAST_LINES / 2 } else { LAST_LINES }
             })
             .map(String::as_str)
             .collect();
@@ -120,7 +123,13 @@ impl fmt::Display for Outcome {
         if ![Decisions::NAME, "leases"].contains(&scenario.as_str()) {
             writeln!(f, "faults: {}", self.plan())?;
         }
-        for line in self.last_lines() {
+        let mut suspects: Vec<_> =
+            self.lines.iter().filter_map(|it| it.strip_prefix(SUSPECT)).collect();
+        if !suspects.is_empty() {
+            suspects.insert(0, "calls that ran twice or were cut:");
+            suspects.push("last events:");
+        }
+        for line in suspects.into_iter().chain(self.last_lines()) {
             match line.char_indices().nth(LINE_CHARS_MAX) {
                 Some((end, _)) => writeln!(f, "  {}…", &line[..end])?,
                 None => writeln!(f, "  {line}")?,

@@ -10,6 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::fault::{Fault, NotFaults, Planned};
 use crate::network_fault::NetworkFault;
 use crate::operation::Operation;
+use crate::process_fault::ProcessFault;
 use crate::store_fault::StoreFault;
 
 /// A list of faults of all kinds, with their times. [`World::plan`](crate::World::plan) takes it.
@@ -50,6 +51,8 @@ pub enum AnyFault {
     Operation(Operation),
     /// A fault of the database of durable actors.
     Store(StoreFault),
+    /// A fault within processes.
+    Process(ProcessFault),
 }
 
 impl Plan {
@@ -59,8 +62,8 @@ impl Plan {
         Self::default()
     }
 
-    /// Adds a [`Fault`], a [`NetworkFault`], a [`StoreFault`] or an [`Operation`], `at_ms` milliseconds
-    /// after the start.
+    /// Adds a [`Fault`], a [`NetworkFault`], a [`StoreFault`], a [`ProcessFault`] or an [`Operation`],
+    /// `at_ms` milliseconds after the start.
     #[must_use]
     pub fn at(mut self, at_ms: u64, fault: impl Into<AnyFault>) -> Self {
         self.0.push(Entry { at_ms, fault: fault.into() });
@@ -76,7 +79,7 @@ impl Plan {
     pub(crate) fn basic(&self) -> Vec<Planned> {
         let basic = |(at_ms, fault): (u64, &AnyFault)| match fault {
             AnyFault::Basic(fault) => Some(Planned { at_ms, fault: fault.clone() }),
-            AnyFault::Network(_) | AnyFault::Operation(_) | AnyFault::Store(_) => None,
+            _ => None,
         };
         self.faults().filter_map(basic).collect()
     }
@@ -117,6 +120,7 @@ impl AnyFault {
             Self::Basic(fault) => fault.milder().into_iter().map(Self::Basic).collect(),
             Self::Network(fault) => fault.milder().into_iter().map(Self::Network).collect(),
             Self::Operation(it) => it.milder().into_iter().map(Self::Operation).collect(),
+            Self::Process(fault) => fault.milder().into_iter().map(Self::Process).collect(),
             Self::Store(fault) => fault.milder().into_iter().map(Self::Store).collect(),
         }
     }
@@ -140,6 +144,12 @@ impl From<Operation> for AnyFault {
     }
 }
 
+impl From<ProcessFault> for AnyFault {
+    fn from(fault: ProcessFault) -> Self {
+        Self::Process(fault)
+    }
+}
+
 impl From<StoreFault> for AnyFault {
     fn from(fault: StoreFault) -> Self {
         Self::Store(fault)
@@ -153,6 +163,7 @@ impl fmt::Debug for AnyFault {
             Self::Basic(fault) => fault.fmt(f),
             Self::Network(fault) => fault.fmt(f),
             Self::Operation(operation) => operation.fmt(f),
+            Self::Process(fault) => fault.fmt(f),
             Self::Store(fault) => f.write_str("Store").and_then(|()| fault.fmt(f)),
         }
     }
@@ -182,6 +193,8 @@ impl<'de> Visitor<'de> for ByName {
             NetworkFault::deserialize(fault).map(AnyFault::Network)
         } else if Operation::NAMES.contains(&name.as_str()) {
             Operation::deserialize(fault).map(AnyFault::Operation)
+        } else if ProcessFault::NAMES.contains(&name.as_str()) {
+            ProcessFault::deserialize(fault).map(AnyFault::Process)
         } else if StoreFault::NAMES.contains(&name.as_str()) {
             StoreFault::deserialize(fault).map(AnyFault::Store)
         } else {
@@ -204,7 +217,13 @@ impl<'de, A: MapAccess<'de>> MapAccess<'de> for Named<'_, A> {
         seed: K,
     ) -> Result<Option<K::Value>, A::Error> {
         let unknown = |why: de::value::Error| {
-            let others = [&NetworkFault::NAMES[..], &Operation::NAMES, &StoreFault::NAMES].concat();
+            let others = [
+                &NetworkFault::NAMES[..],
+                &Operation::NAMES,
+                &StoreFault::NAMES,
+                &ProcessFault::NAMES,
+            ]
+            .concat();
             de::Error::custom(format_args!("{why}, `{}`", others.join("`, `")))
         };
         let name = self.name.take().map(|name| seed.deserialize(name.into_deserializer()));

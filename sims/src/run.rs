@@ -1,33 +1,38 @@
 //! A running world.
 
 mod durable;
+mod faults;
 mod operator;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;
+use std::rc::Rc;
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use umbel_actors::__private::simulation::{Simulator, simulate};
 
 use self::operator::Operator;
 use crate::ambient::{Breach, Runtimes, take_breaches};
+use crate::assertions::{Conditions, Panic, take_conditions, with_panics};
 use crate::chance::Chance;
 use crate::episode::Episode;
-use crate::fault::Fault;
 use crate::fleet::Fleet;
 use crate::host::Host;
 use crate::invariants::WAITS_END;
 use crate::judge::Judge;
+use crate::logs;
 use crate::machine::{Machine, Program, panicked};
-use crate::mutant::Mutant;
-use crate::network::{Condition, Network};
+use crate::network::Network;
 use crate::outcome::Outcome;
 use crate::plan::{AnyFault, Plan};
 use crate::progress::Progress;
 use crate::shared::Shared;
 use crate::standing::Standing;
 use crate::store::Server;
+use crate::turns::{History, Observer, Scheduler};
 use crate::world::{Workload, World};
 
 /// Interval between two checks of the invariants.
@@ -36,11 +41,17 @@ const LOOK: Duration = Duration::from_millis(100);
 /// Time after which a program that did not start is started again, as a process manager does.
 const STARTS_AGAIN: Duration = Duration::from_secs(1);
 
-/// Maximum time for a node to leave in [`Fault::Leave`].
-const LEAVE_WITHIN: Duration = Duration::from_secs(5);
-
 /// Time for which everything must stay healthy.
 const STAYS: Duration = Duration::from_secs(1);
+
+/// The observations of a run for which its [`Outcome`] has no field.
+#[derive(Default)]
+pub(crate) struct Seen {
+    pub(crate) history: History,
+    pub(crate) conditions: Conditions,
+    /// The reason why a program last failed to start.
+    pub(crate) failed_start: Option<String>,
+}
 
 /// A running world.
 pub(crate) struct Run<'a> {
@@ -49,6 +60,7 @@ pub(crate) struct Run<'a> {
     progress: Progress,
     shared: Arc<Shared>,
     now: Duration,
+    faults_end: Duration,
     /// The machines under faults, followed by the machines of the clients.
     machines: Vec<Machine>,
     plan: Plan,
@@ -83,6 +95,11 @@ impl<'a> Run<'a> {
         if world.checks_network {
             judge.check_network();
         }
+        if world.is_strict {
+            judge = judge.checking_tasks();
+        }
+        shared.turns().scheduler = Scheduler::new(world.seed, world.programs.len());
+        shared.turns().history.has_texts = world.tells_story;
         *shared.oracle().lock() = Episode::new(machines.len());
         Self {
             world,
@@ -90,6 +107,7 @@ impl<'a> Run<'a> {
             progress,
             shared: shared.clone(),
             now: Duration::ZERO,
+            faults_end: world.lasts,
             machines,
             plan,
             operator: Operator::default(),
@@ -101,13 +119,26 @@ impl<'a> Run<'a> {
         }
     }
 
+    /// Runs the world, and observes its turns and its log if anything needs them.
+    pub(crate) fn finish(self) -> (Outcome, Seen) {
+        let turns: Rc<dyn Simulator> = Rc::new(Observer(self.shared.clone()));
+        let schedules = self.plan.faults().any(|(_, it)| matches!(it, AnyFault::Process(_)));
+        if self.world.tells_story {
+            logs::record(Observer(self.shared.clone()), || simulate(&turns, || self.run()))
+        } else if self.world.is_checked || schedules {
+            simulate(&turns, || self.run())
+        } else {
+            self.run()
+        }
+    }
+
     /// Runs the world: first with faults, then without. Then everything must become healthy in
     /// time.
-    pub(crate) fn finish(mut self) -> Outcome {
+    fn run(mut self) -> (Outcome, Seen) {
         (0..self.machines.len()).for_each(|machine| self.start(machine));
         let plan = self.plan.clone();
         let mut plan = plan.0.iter().peekable();
-        while (self.now < self.world.lasts || self.operator.is_busy())
+        while (self.now < self.faults_end || self.operator.is_busy())
             && self.judge.violations().is_empty()
         {
             self.shared.network().set_now(self.now);
@@ -161,14 +192,15 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn end(mut self, settled_after: Option<Duration>) -> Outcome {
+    fn end(mut self, settled_after: Option<Duration>) -> (Outcome, Seen) {
+        let history = std::mem::take(&mut self.shared.turns().history);
+        let failed_start = self.failure.take().map(|(_, why)| why);
+        let seen = Seen { history, conditions: take_conditions(), failed_start };
         // A process whose machine ends reports nothing more.
-        for machine in &mut self.machines {
-            machine.kill(true);
-        }
+        self.machines.iter_mut().for_each(Machine::destroy);
         let mut network = self.shared.network();
         let trace = network.trace();
-        Outcome {
+        let mut outcome = Outcome {
             scenario: self.world.name.clone(),
             seed: self.world.seed,
             ok: self.judge.violations().is_empty(),
@@ -180,7 +212,11 @@ impl<'a> Run<'a> {
             replay: self.world.replay_line(&self.plan),
             faults: self.plan.basic(),
             lines: trace.take_lines(),
+        };
+        if self.world.tells_story {
+            seen.history.tell(&mut outcome.lines);
         }
+        (outcome, seen)
     }
 
     /// Runs one step: each machine in turn, then the invariants.
@@ -192,12 +228,15 @@ impl<'a> Run<'a> {
             self.restarts.pop_first();
             self.start(machine);
         }
-        self.shared.store().advance(self.now, &mut self.shared.network());
-        let end = self.now + self.world.step;
+        self.shared.turns().now = self.now;
+        let woken = self.shared.turns().scheduler.woken(self.now);
+        woken.into_iter().for_each(Waker::wake);
+        self.advance_store();
+        let (now, end) = (self.now, self.now + self.world.step);
         for number in 0..self.machines.len() {
             self.progress.begins(self.now, number);
-            if self.machines[number].work(self.now, end) {
-                self.machines[number].kill(false);
+            if self.on(number, |it| it.work(now, end)) {
+                self.on(number, |it| it.kill(false));
                 let down = self.leaving.remove(&number).unwrap_or_default();
                 self.restarts.insert((end + down, number));
             }
@@ -205,9 +244,10 @@ impl<'a> Run<'a> {
                 let why = format!("the program on machine {number} did not start: {why}");
                 self.shared.network().note(format_args!("m{number} {why}"));
                 self.failure = Some((number, why));
-                self.machines[number].kill(false);
+                self.on(number, |it| it.kill(false));
                 self.restarts.insert((end + STARTS_AGAIN, number));
             }
+            self.interrupt();
         }
         self.now = end;
         for breach in take_breaches() {
@@ -233,6 +273,21 @@ impl<'a> Run<'a> {
             self.hear_ledger();
             self.judge.look(self.now, &nodes, Some(&self.shared));
         }
+    }
+
+    /// Runs code of a machine's process, and reports its panics.
+    fn on<R>(&mut self, number: usize, work: impl FnOnce(&mut Machine) -> R) -> R {
+        self.shared.turns().machine = Some(number);
+        let work = || work(&mut self.machines[number]);
+        let (result, panics) =
+            if self.world.is_checked { with_panics(work) } else { (work(), Vec::new()) };
+        self.shared.turns().machine = None;
+        let is_allowed =
+            |panic: &Panic| self.world.allowed_panics.iter().any(|it| panic.text.contains(it));
+        if let Some(panic) = panics.into_iter().find(|it| !is_allowed(it)) {
+            self.report("no-panic", format!("machine {number} {panic}"));
+        }
+        result
     }
 
     fn update_episode(&self, nodes: &[Standing]) {
@@ -278,127 +333,6 @@ impl<'a> Run<'a> {
             return Some(format!("{up} of {all} nodes are up; {why}"));
         }
         crate::invariants::disagreement(&nodes)
-    }
-
-    // --- Faults -----------------------------------------------------------------------------------
-
-    fn befall(&mut self, fault: &AnyFault) {
-        self.shared.network().note(format_args!("{fault:?}"));
-        self.shared.oracle::<Episode>().lock().befell(fault);
-        self.shared.fleet().is_disturbed |=
-            !matches!(fault, AnyFault::Operation(_) | AnyFault::Basic(Fault::DiskSlow { .. }));
-        let fault = match fault {
-            AnyFault::Operation(it) => return self.operator.add(self.now, it.clone()),
-            AnyFault::Basic(fault) => fault,
-            AnyFault::Network(fault) => return self.shared.network().befall(fault),
-            AnyFault::Store(fault) => return self.shared.store().befall(self.now, fault),
-        };
-        let until = |ms: &u64| self.now + Duration::from_millis(*ms);
-        match fault {
-            Fault::Kill { node, down_ms } => {
-                let up = until(down_ms);
-                self.end_process(*node, false, up);
-            }
-            Fault::PowerLoss { node, down_ms } => {
-                let up = until(down_ms);
-                self.end_process(*node, true, up);
-            }
-            Fault::Leave { node, down_ms } => {
-                let up = until(down_ms);
-                if self.machines[*node].leave(LEAVE_WITHIN) {
-                    self.leaving.insert(*node, Duration::from_millis(*down_ms));
-                } else {
-                    self.end_process(*node, false, up);
-                }
-            }
-            Fault::Pause { node, ms } => self.machines[*node].pause(until(ms)),
-            Fault::Slow { node, turn_ms, ms } => {
-                let until = until(ms);
-                self.machines[*node].slow_down(Duration::from_millis(*turn_ms), until);
-            }
-            Fault::ClockJump { node, by_ms } => self.machines[*node].clock().jump(*by_ms),
-            Fault::ClockDrift { node, millionths, ms } => {
-                let until = until(ms);
-                self.machines[*node].drift(*millionths, until);
-            }
-            Fault::DiskFull { node, ms } => {
-                let until = until(ms);
-                self.machines[*node].fill_disk(until);
-            }
-            Fault::DiskFails { node, writes, syncs, ms } => {
-                let until = until(ms);
-                self.machines[*node].fail_disk(*writes, *syncs, until);
-            }
-            Fault::DiskSlow { node, extra_ms, ms } => {
-                let (extra, until) = (Duration::from_millis(*extra_ms), until(ms));
-                self.machines[*node].slow_disk(extra, until);
-            }
-            Fault::Cut { from, to, ms } => {
-                let until = until(ms);
-                self.shared.network().spoil(*from, *to, Condition::Cut { until });
-            }
-            Fault::Partition { side, ms } => {
-                let until = until(ms);
-                let mut network = self.shared.network();
-                // The clients are on the other side.
-                for from in 0..self.machines.len() {
-                    for to in 0..self.machines.len() {
-                        if side.contains(&from) != side.contains(&to) {
-                            network.spoil(from, to, Condition::Cut { until });
-                        }
-                    }
-                }
-            }
-            Fault::Stall { from, to, ms } => self.shared.network().stall(*from, *to, until(ms)),
-            Fault::HalfOpen { from, to, ms } => {
-                let until = until(ms);
-                self.shared.network().spoil(*from, *to, Condition::HalfOpen { until });
-            }
-            Fault::Reset { a, b } => self.shared.network().reset(*a, *b),
-            Fault::Blackhole { a, b } => self.shared.network().swallow(*a, *b),
-            Fault::Delay { from, to, extra_ms, ms } => {
-                let (extra, until) = (Duration::from_millis(*extra_ms), until(ms));
-                self.shared.network().spoil(*from, *to, Condition::Delay { extra, until });
-            }
-            Fault::SlowLink { from, to, bytes_per_second, ms } => {
-                let (bytes_per_second, until) = (*bytes_per_second, until(ms));
-                self.shared.network().spoil(
-                    *from,
-                    *to,
-                    Condition::Slow { bytes_per_second, until },
-                );
-            }
-        }
-    }
-
-    fn end_process(&mut self, machine: usize, with_power: bool, up_again: Duration) {
-        if !self.machines[machine].is_up() && !with_power {
-            // No process is running, and its start is already planned.
-            return;
-        }
-        if let Some(node) = self.machines[machine].node() {
-            self.judge.died(node.id(), self.now);
-        }
-        if self.world.mutant == Some(Mutant::Undead) {
-            return;
-        }
-        self.machines[machine].kill(with_power);
-        self.leaving.remove(&machine);
-        self.restarts.retain(|(_, other)| *other != machine);
-        self.restarts.insert((up_again, machine));
-    }
-
-    fn heal(&mut self) {
-        self.shared.network().note(format_args!("the faults are over"));
-        self.shared.network().mend();
-        if self.world.mutant == Some(Mutant::NeverMends) {
-            self.shared.network().spoil(0, 1, Condition::Cut { until: Duration::MAX });
-        }
-        self.shared.store().heal();
-        self.machines.iter_mut().for_each(Machine::heal);
-        let down = (0..self.machines.len()).filter(|machine| !self.machines[*machine].is_up());
-        self.restarts = down.map(|machine| (self.now, machine)).collect();
-        self.shared.end_faults();
     }
 }
 

@@ -202,7 +202,7 @@ impl Scenario {
         let Kind::World { world, planted, .. } = self.kind else {
             return Err(NotAdmitted::Drawn { scenario: self.name });
         };
-        Ok(planted.into_iter().fold(world(seed), World::mutant))
+        Ok(planted.into_iter().fold(world(seed).strict(), World::mutant))
     }
 
     /// Runs one seed. If it fails, reduces its faults to the fewest and mildest that still fail.

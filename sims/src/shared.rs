@@ -14,6 +14,7 @@ use crate::mutant::Mutant;
 use crate::network::{Network, Place};
 use crate::record::{Record, Recorded};
 use crate::store::Server;
+use crate::turns::Turns;
 
 /// The state that a world shares with its processes. Only one thread uses it, so no lock is ever
 /// contended.
@@ -26,6 +27,7 @@ pub(crate) struct Shared {
     faults_over: AtomicBool,
     audits: Audits,
     fleet: Mutex<Fleet>,
+    turns: Mutex<Turns>,
 }
 
 impl Shared {
@@ -39,6 +41,7 @@ impl Shared {
             faults_over: AtomicBool::new(false),
             audits: Audits::default(),
             fleet: Mutex::default(),
+            turns: Mutex::default(),
         })
     }
 
@@ -58,12 +61,24 @@ impl Shared {
         self.fleet.lock()
     }
 
+    pub(crate) fn turns(&self) -> MutexGuard<'_, Turns> {
+        self.turns.lock()
+    }
+
     pub(crate) fn audits(&self) -> &Audits {
         &self.audits
     }
 
     pub(crate) fn now(&self) -> Duration {
         self.network().now()
+    }
+
+    /// Waits until the world has made its next step, before which an interruption strikes.
+    pub(crate) async fn next_step(&self) {
+        let now = self.now();
+        while self.now() == now {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
     }
 
     /// Records an event. Events of ended processes are ignored.

@@ -16,13 +16,14 @@ pub(crate) fn shrink(world: &World, mut failed: Outcome) -> Outcome {
     let Some(violated) = failed.violations.first().map(|one| one.invariant.clone()) else {
         return failed;
     };
-    let fails = |plan: &[Entry]| {
-        let outcome = world.clone().plan(Plan(plan.to_vec())).run_once();
-        outcome.violations.first().is_some_and(|one| one.invariant == violated)
-    };
+    let is_alike =
+        |it: &Outcome| it.violations.first().is_some_and(|one| one.invariant == violated);
+    let fails = |plan: &[Entry]| is_alike(&world.clone().plan(Plan(plan.to_vec())).run_once());
     let smallest = smallest(world.all_planned().0, RUNS_MAX, fails);
-    let told = world.clone().plan(Plan(smallest)).keep_lines().run_once();
-    if !told.ok {
+    let world = world.clone().plan(Plan(smallest));
+    // A `Debug` or a log with side effects can change the run.
+    let worlds = [world.clone().with_story(), world.keep_lines()];
+    if let Some(told) = worlds.iter().map(World::run_once).find(is_alike) {
         return told;
     }
     // The violation of the first run is the better evidence.

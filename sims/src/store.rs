@@ -22,6 +22,7 @@ pub(crate) use self::server::Server;
 use self::server::{Access, Call};
 use crate::machine::MachineClock;
 use crate::network::Place;
+use crate::process_fault::Point;
 use crate::shared::Shared;
 
 /// One process's connection to the store of a world, which [`Host::store`](crate::Host::store) returns.
@@ -91,8 +92,13 @@ impl Store for SimStore {
     }
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, store::Committed> {
-        let commit = commit.clone();
-        self.call(("commit", Access::Write), move |it| it.commit(&commit))
+        let (commit, machine) = (commit.clone(), self.place.machine);
+        Box::pin(async move {
+            if self.shared.turns().commit_reaches(Point::BeforeCommit, machine, &commit.turns) {
+                self.shared.next_step().await;
+            }
+            self.call(("commit", Access::Write), move |it| it.commit(machine, &commit)).await
+        })
     }
 
     fn events<'a>(

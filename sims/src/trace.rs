@@ -38,7 +38,7 @@ impl Trace {
         self.events += 1;
         writeln!(self.hash, "{} {what}", at.as_micros()).expect("hashing does not fail");
         if let Some(lines) = &mut self.lines {
-            lines.push(format!("{:>11.6}s {what}", at.as_secs_f64()));
+            lines.push(line(at, what));
         }
     }
 
@@ -64,4 +64,14 @@ impl Trace {
     pub(crate) fn take_lines(&mut self) -> Vec<String> {
         self.lines.take().unwrap_or_default()
     }
+}
+
+pub(crate) fn line(at: Duration, what: fmt::Arguments<'_>) -> String {
+    format!("{:>11.6}s {what}", at.as_secs_f64())
+}
+
+/// Returns the time of a line.
+pub(crate) fn at_seconds(line: &str) -> f64 {
+    let seconds = line.split_once("s ").map(|(seconds, _)| seconds);
+    seconds.and_then(|seconds| seconds.trim().parse().ok()).unwrap_or_default()
 }

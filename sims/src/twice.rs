@@ -1,6 +1,7 @@
 //! Runs a seed twice. If the two runs differ, something in them depends on more than the seed.
 
 use crate::outcome::{Outcome, Violation};
+use crate::trace::at_seconds;
 
 /// The invariant that is violated if two runs of one seed differ.
 pub(crate) const SAME_EVERY_TIME: &str = "same-every-time";
@@ -12,7 +13,7 @@ const COMPARISONS_MAX: usize = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Take {
     First,
-    /// The run in which the operating system returns other values, on which no run may depend.
+    /// In a strict world, the operating system returns other values in this run.
     Second,
 }
 
@@ -78,12 +79,6 @@ fn parting<'a>(one: &'a [String], other: &'a [String]) -> Option<(usize, &'a str
     let events = 0..one.len().max(other.len());
     let differs = events.map(|index| (index + 1, line(one, index), line(other, index)));
     differs.into_iter().find(|(_, one, other)| one != other)
-}
-
-/// Returns the time of a line.
-fn at_seconds(line: &str) -> f64 {
-    let seconds = line.split_once("s ").map(|(seconds, _)| seconds);
-    seconds.and_then(|seconds| seconds.parse().ok()).unwrap_or_default()
 }
 
 #[cfg(test)]

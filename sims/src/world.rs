@@ -1,33 +1,26 @@
 //! A simulated world for tests of a clustered application.
 
+mod drawing;
+mod running;
+
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use umbel_actors::System;
 use umbel_cluster::Node;
 
-use crate::admission::{NotAdmitted, admit};
-use crate::ambient::{Ambient, Runtimes, in_force};
-use crate::chance::Chance;
-use crate::fault::{Faults, Planned};
+use crate::fault::Faults;
 use crate::fleet::{LEASES_KEPT, LEAVES_CLEAN};
 use crate::host::Host;
 use crate::invariants::{Check, Limits};
 use crate::machine::Program;
 use crate::mutant::Mutant;
-use crate::network_fault::NetworkFault;
-use crate::outcome::{Outcome, Violation};
-use crate::plan::{Entry, Plan};
-use crate::progress::Progress;
-use crate::run::Run;
-use crate::shrink;
+use crate::plan::Plan;
 use crate::snapshot::Snapshot;
-use crate::store_fault::StoreFault;
-use crate::twice::{self, Take};
 
 /// Maximum number of machines in a world, including those of clients.
 pub const MACHINES_MAX: usize = 64;
@@ -54,6 +47,8 @@ pub struct World {
     pub(crate) spares: BTreeSet<usize>,
     pub(crate) clients: Vec<Workload>,
     faults: Faults,
+    /// True if drawn faults have a schedule, a theme and interruptions.
+    explores: bool,
     network_faults: usize,
     store_faults: usize,
     /// The faults that replace all others.
@@ -69,6 +64,15 @@ pub struct World {
     pub(crate) mutant: Option<Mutant>,
     pub(crate) keep_lines: bool,
     pub(crate) replay: Option<String>,
+    /// True if the lines include calls and logs.
+    pub(crate) tells_story: bool,
+    /// True under [`check`](crate::check()).
+    pub(crate) is_checked: bool,
+    pub(crate) is_strict: bool,
+    /// True if killed processes run no destructors, whatever the plan says.
+    pub(crate) skips_destructors: bool,
+    pub(crate) seeds: u64,
+    pub(crate) allowed_panics: Vec<String>,
 }
 
 /// The work of a client.
@@ -100,6 +104,13 @@ impl World {
             mutant: None,
             keep_lines: false,
             replay: None,
+            explores: true,
+            tells_story: false,
+            is_checked: false,
+            is_strict: false,
+            skips_destructors: false,
+            seeds: 100,
+            allowed_panics: Vec::new(),
         }
     }
 
@@ -152,14 +163,37 @@ impl World {
         world
     }
 
+    /// Adds a machine for a program without a cluster. `start` gets a new system after each end of the
+    /// process, starts the program's actors and tasks, and returns. After an error, the process restarts.
+    ///
+    /// # Panics
+    /// Panics if there would be more machines than [`MACHINES_MAX`].
+    pub fn system<F, E>(self, start: impl Fn(Host, System) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<(), E>> + Send + 'static,
+        E: Display,
+    {
+        let start = Arc::new(start);
+        self.nodes(1, move |host| {
+            let start = start.clone();
+            async move {
+                let node = host.node().start().await.map_err(|why| why.to_string())?;
+                start(host, node.system().clone())
+                    .await
+                    .map(|()| node)
+                    .map_err(|why| why.to_string())
+            }
+        })
+    }
+
     fn has_room_for(&self, more: usize) {
         let machines = self.programs.len() + self.clients.len();
         let room = MACHINES_MAX - machines;
         assert!(more <= room, "a world has {MACHINES_MAX} machines at most, clients' too");
     }
 
-    /// Adds a client: a node on a machine of its own, and the work that it does there. The only
-    /// faults that affect it are partitions and cuts of a host, in which it is on the side that is
+    /// Adds a client: a node on a machine of its own, and the work that it does there. Its process
+    /// is never ended or paused. In partitions and cuts of a host, it is on the side that is
     /// not named. The run ends when all clients are done, and fails if one of them fails.
     ///
     /// # Panics
@@ -176,24 +210,28 @@ impl World {
         self
     }
 
-    /// Sets the faults. Default: four, drawn from the seed. If a fault cannot occur in this world,
-    /// nothing is run, and the outcome has the violation `faults`: see [`NotAdmitted`].
+    /// Sets the faults. By default, each seed *explores*: it draws a schedule, four faults of one theme, and
+    /// interruptions. After any setting of faults, or [`World::replayed_by`], a world explores only under
+    /// [`check`](crate::check()). There, `Faults::Random(0)` leaves just the schedule.
+    ///
+    /// If a fault cannot occur in this world,
+    /// nothing is run, and the outcome has the violation `faults`: see [`NotAdmitted`](crate::NotAdmitted).
     pub fn faults(mut self, faults: Faults) -> Self {
-        (self.faults, self.plan) = (faults, None);
+        (self.faults, self.plan, self.explores) = (faults, None, false);
         self
     }
 
-    /// Sets the number of [`NetworkFault`]s that are drawn from the seed, in addition to
+    /// Sets the number of [`NetworkFault`](crate::NetworkFault)s that are drawn from the seed, in addition to
     /// [`World::faults`]. Default: none. A world with only one machine for nodes has none.
     pub fn network_faults(mut self, count: usize) -> Self {
-        (self.network_faults, self.plan) = (count, None);
+        (self.network_faults, self.plan, self.explores) = (count, None, false);
         self
     }
 
-    /// Sets the number of [`StoreFault`]s that are drawn from the seed, in addition to
+    /// Sets the number of [`StoreFault`](crate::StoreFault)s that are drawn from the seed, in addition to
     /// [`World::faults`]. They affect [`Host::store`]. Default: none.
     pub fn store_faults(mut self, count: usize) -> Self {
-        (self.store_faults, self.plan) = (count, None);
+        (self.store_faults, self.plan, self.explores) = (count, None, false);
         self
     }
 
@@ -226,7 +264,8 @@ impl World {
         self
     }
 
-    /// Adds an invariant, which is checked ten times a second. An error is reported as a violation.
+    /// Adds an invariant, which is checked ten times a second and after each commit of the store.
+    /// An error is reported as a violation.
     pub fn invariant(
         mut self,
         name: impl Into<String>,
@@ -276,6 +315,42 @@ impl World {
         })
     }
 
+    /// Sets the number of seeds that [`check`](crate::check()) runs. Default: 100.
+    pub fn seeds(mut self, count: u64) -> Self {
+        self.seeds = count;
+        self
+    }
+
+    /// Lets [`check`](crate::check()) accept the panics whose message contains `text`, for a test of supervision.
+    pub fn allow_panics(mut self, text: impl Into<String>) -> Self {
+        self.allowed_panics.push(text.into());
+        self
+    }
+
+    /// Applies the rules for Umbel's own code: no task outlives its node, and nothing depends on the time or
+    /// the random numbers of the operating system.
+    #[doc(hidden)]
+    pub fn strict(mut self) -> Self {
+        self.is_strict = true;
+        self
+    }
+
+    /// Lets [`Faults::Random`] explore outside [`check`](crate::check()).
+    #[doc(hidden)]
+    pub fn exploring(mut self) -> Self {
+        self.explores = true;
+        self
+    }
+
+    pub(crate) fn checked(mut self) -> Self {
+        self.checks.iter_mut().for_each(Check::catch_panics);
+        Self { is_checked: true, skips_destructors: !self.draws_faults(), ..self.exploring() }
+    }
+
+    pub(crate) fn with_story(self) -> Self {
+        Self { tells_story: true, ..self.keep_lines() }
+    }
+
     /// Sets the limits of what may accumulate at each node. Default: the limits of every node.
     pub(crate) fn limits(mut self, limits: Limits) -> Self {
         self.limits = limits;
@@ -290,7 +365,7 @@ impl World {
         self
     }
 
-    /// Keeps all events in [`Outcome::lines`], which costs memory.
+    /// Keeps all events in [`Outcome::lines`](crate::Outcome::lines), which costs memory.
     pub fn keep_lines(mut self) -> Self {
         self.keep_lines = true;
         self
@@ -298,158 +373,9 @@ impl World {
 
     /// Sets the command that replays a seed, for reports of failures. The seed and, in single
     /// quotes, the faults as JSON are appended. [`Plan`] parses them, and so does [`Faults`] if
-    /// the world has no [`NetworkFault`] and no [`StoreFault`].
+    /// all of them have the type [`Fault`](crate::Fault).
     pub fn replayed_by(mut self, command: impl Into<String>) -> Self {
-        self.replay = Some(command.into());
+        (self.replay, self.explores) = (Some(command.into()), false);
         self
-    }
-
-    pub(crate) fn replay_line(&self, plan: &Plan) -> Option<String> {
-        let seed = self.seed;
-        match &self.replay {
-            Some(command) => Some(format!("{command} {seed} '{plan}'")),
-            // `Outcome::faults` has the whole plan.
-            None if plan.basic().len() == plan.0.len() => None,
-            None => Some(format!("the same World::new({seed}) with .plan(r#\"{plan}\"#.parse()?)")),
-        }
-    }
-
-    /// Runs the world.
-    ///
-    /// If something fails, the run is repeated some dozens of times with fewer and milder faults.
-    /// The outcome is that of the smallest run that still fails, with its faults and last events.
-    ///
-    /// # Panics
-    /// Panics if a check panics, if simulated code does not yield for a minute, and if simulation
-    /// is not possible: see [`in_force`].
-    #[must_use]
-    pub fn run(&self) -> Outcome {
-        in_force().unwrap_or_else(|why| panic!("{why}"));
-        let outcome = self.run_once();
-        if outcome.ok || self.admits().is_err() { outcome } else { shrink::shrink(self, outcome) }
-    }
-
-    /// Runs the world on a thread of its own, without reducing a failure and without the check
-    /// whether everything that simulated code reads comes from the simulation. Make that check
-    /// once, with [`in_force`].
-    ///
-    /// # Panics
-    /// Panics in the same cases as [`World::run`].
-    #[must_use]
-    pub fn run_once(&self) -> Outcome {
-        self.take(Take::First)
-    }
-
-    /// Runs the world twice, without reducing a failure. In the second run, the operating system
-    /// returns other times and random numbers. If the runs differ, something in them depends on
-    /// more than the seed. The violation `same-every-time` names the first event that differs.
-    ///
-    /// ```
-    /// use umbel_sims::{Faults, World};
-    ///
-    /// let world = World::new(7).nodes(2, |host| async move { host.node().start().await });
-    /// let outcome = world.faults(Faults::none()).run_twice();
-    /// assert!(outcome.ok, "{outcome}");
-    /// ```
-    ///
-    /// # Panics
-    /// Panics in the same cases as [`World::run`].
-    #[must_use]
-    pub fn run_twice(&self) -> Outcome {
-        twice::twice(self.keep_lines, |taking| {
-            let mut world = self.clone();
-            world.keep_lines = taking.keep_lines;
-            world.take(taking.take)
-        })
-    }
-
-    /// Checks whether the faults can occur in this world.
-    ///
-    /// # Errors
-    /// Returns the first fault that cannot occur, and the reason.
-    pub fn admits(&self) -> Result<(), NotAdmitted> {
-        let listed = match (&self.plan, &self.faults) {
-            (Some(plan), _) => plan.clone(),
-            (None, Faults::Planned(faults)) => faults.clone().into(),
-            (None, Faults::Random(1..)) if self.programs.is_empty() => {
-                return Err(NotAdmitted::NoNodes);
-            }
-            // Drawn faults always fit.
-            (None, Faults::Random(_)) => Plan::new(),
-        };
-        admit(&listed, self.programs.len(), self.lasts)
-    }
-
-    /// Returns the outcome of a run that is not possible.
-    fn refused(&self, why: &NotAdmitted) -> Outcome {
-        let violation =
-            Violation { invariant: "faults".to_owned(), at_seconds: 0.0, what: why.to_string() };
-        let plan = self.all_planned();
-        Outcome {
-            scenario: self.name.clone(),
-            seed: self.seed,
-            ok: false,
-            trace: format!("{:016x}", 0),
-            events: 0,
-            sim_seconds: 0.0,
-            settled_after_seconds: None,
-            violations: vec![violation],
-            replay: self.replay_line(&plan),
-            faults: plan.basic(),
-            lines: Vec::new(),
-        }
-    }
-
-    fn take(&self, take: Take) -> Outcome {
-        if let Err(why) = self.admits() {
-            return self.refused(&why);
-        }
-        let world = self.clone();
-        let mut runtimes = Runtimes::new().unwrap_or_else(|why| panic!("{why}"));
-        let ambient = match take {
-            Take::First => Ambient::new(self.seed),
-            Take::Second => Ambient::perturbed(self.seed),
-        };
-        // Futures are deep in debug builds.
-        let thread = std::thread::Builder::new().name(take.thread()).stack_size(16 << 20);
-        let (progress, (end, ends)) = (Progress::default(), channel());
-        let come = progress.clone();
-        let run = thread.spawn(move || {
-            let _end = end;
-            ambient.enter(|| Run::new(&world, &mut runtimes, come).finish())
-        });
-        progress.wait(run.expect("the system has a thread to give"), &ends)
-    }
-
-    /// Returns the faults of a run of this world that have the type [`Fault`](crate::Fault).
-    #[must_use]
-    pub fn planned(&self) -> Vec<Planned> {
-        self.all_planned().basic()
-    }
-
-    /// Returns all faults of a run of this world, in the order of their times.
-    #[must_use]
-    pub fn all_planned(&self) -> Plan {
-        let mut plan = self.plan.clone().unwrap_or_else(|| self.draw());
-        plan.0.sort_by_key(|entry| entry.at_ms);
-        plan
-    }
-
-    fn draw(&self) -> Plan {
-        // Each kind has its own random numbers, so that a run with given faults equals the run in
-        // which they were drawn.
-        let (mut chance, nodes) = (Chance::of(self.seed, &[u64::MAX]), self.programs.len());
-        let mut plan = Plan::from(self.faults.plan(&mut chance, nodes, self.lasts));
-        let mut chance = Chance::of(self.seed, &[u64::MAX - 1]);
-        plan.0.extend((0..self.network_faults).take_while(|_| nodes > 1).map(|_| Entry {
-            at_ms: chance.below(self.lasts.as_millis() as usize) as u64,
-            fault: NetworkFault::draw(&mut chance, nodes).into(),
-        }));
-        let mut chance = Chance::of(self.seed, &[u64::MAX - 2]);
-        plan.0.extend((0..self.store_faults).take_while(|_| nodes > 0).map(|_| Entry {
-            at_ms: chance.below(self.lasts.as_millis() as usize) as u64,
-            fault: StoreFault::draw(&mut chance, nodes).into(),
-        }));
-        plan
     }
 }

@@ -104,7 +104,9 @@ impl Run {
             )),
             orders: 0,
             trouble_told_at: Duration::ZERO,
-            judge: Judge::new(&[], Limits { entries_per_life, ..actors::LIMITS }).slack(SLACK),
+            judge: Judge::new(&[], Limits { entries_per_life, ..actors::LIMITS })
+                .checking_tasks()
+                .slack(SLACK),
             owned,
             tally: Tally { scenario: super::NAME, seed, nodes, ..Tally::default() },
             screen,

@@ -13,18 +13,31 @@ use umbel_actors::storage::{
 };
 
 use super::names::Inode;
-use super::{Disk, State};
+use super::{Disk, State, Syncs};
 
 /// The storage through which one incarnation of a machine writes its files: see [`Disk::storage`].
 #[derive(Clone, Debug)]
 pub struct SimStorage {
     disk: Disk,
     life: u64,
+    /// `None` outside a world, where a sync takes no time.
+    syncs: Option<Arc<Syncs>>,
 }
 
 impl SimStorage {
     pub(super) fn new(disk: Disk, life: u64) -> Self {
-        Self { disk, life }
+        Self { disk, life, syncs: None }
+    }
+
+    pub(crate) fn with_syncs(self, syncs: Syncs) -> Self {
+        Self { syncs: Some(syncs.into()), ..self }
+    }
+
+    async fn sync<T>(self, work: impl FnOnce(&mut State) -> T) -> T {
+        match self.syncs.clone() {
+            Some(syncs) => syncs.run(self.run(work)).await,
+            None => self.run(work).await,
+        }
     }
 
     /// Runs an operation after the disk's delay. In an ended incarnation it never completes.
@@ -110,7 +123,7 @@ impl Storage for SimStorage {
 
     fn sync_directory(&self, path: &StoragePath) -> BoxFuture<'static, Result<(), StorageError>> {
         let path = path.clone();
-        self.boxed(move |state| {
+        Box::pin(self.clone().sync(move |state| {
             let directory = state.names.find_directory(&path)?;
             if due(&mut state.faults.syncs) {
                 return Err(StorageError::SyncFailed { path: path.to_string(), source: broken() });
@@ -118,7 +131,7 @@ impl Storage for SimStorage {
             state.names.sync(directory);
             state.forget_unnamed();
             Ok(())
-        })
+        }))
     }
 }
 
@@ -182,13 +195,13 @@ impl Drop for Handle {
 impl SimFile {
     fn run<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Handle, &mut State, &mut bool) -> Result<T, StorageError> + Send + 'static,
+        work: impl FnOnce(&Handle, &mut State) -> Result<T, StorageError> + Send + 'static,
     ) -> BoxFuture<'static, Result<T, StorageError>> {
         let handle = self.0.clone();
         async move {
-            let mut sync_failed = handle.sync_failed.lock().await;
+            let _running = handle.sync_failed.lock().await;
             let storage = handle.storage.clone();
-            storage.run(|state| work(&handle, state, &mut sync_failed)).await
+            storage.run(|state| work(&handle, state)).await
         }
         .boxed()
     }
@@ -200,7 +213,7 @@ impl StorageFile for SimFile {
         offset_bytes: u64,
         length_bytes: usize,
     ) -> BoxFuture<'static, Result<Vec<u8>, StorageError>> {
-        self.run(move |handle, state, _| {
+        self.run(move |handle, state| {
             if due(&mut state.faults.reads) {
                 return Err(handle.failed("read", Fate::Unchanged));
             }
@@ -213,22 +226,22 @@ impl StorageFile for SimFile {
         offset_bytes: u64,
         bytes: Vec<u8>,
     ) -> BoxFuture<'static, Result<(), StorageError>> {
-        self.run(move |handle, state, _| handle.write(state, offset_bytes, bytes))
+        self.run(move |handle, state| handle.write(state, offset_bytes, bytes))
     }
 
     fn append(&self, bytes: Vec<u8>) -> BoxFuture<'static, Result<u64, StorageError>> {
-        self.run(move |handle, state, _| {
+        self.run(move |handle, state| {
             let end = state.contents.entry(handle.inode).or_default().length();
             handle.write(state, end, bytes).map(|()| end)
         })
     }
 
     fn length(&self) -> BoxFuture<'static, Result<u64, StorageError>> {
-        self.run(|handle, state, _| Ok(state.contents.entry(handle.inode).or_default().length()))
+        self.run(|handle, state| Ok(state.contents.entry(handle.inode).or_default().length()))
     }
 
     fn truncate(&self, length_bytes: u64) -> BoxFuture<'static, Result<(), StorageError>> {
-        self.run(move |handle, state, _| {
+        self.run(move |handle, state| {
             if due(&mut state.faults.writes) {
                 return Err(handle.failed("truncated", Fate::Unknown));
             }
@@ -243,21 +256,26 @@ impl StorageFile for SimFile {
     }
 
     fn sync(&self) -> BoxFuture<'static, Result<(), StorageError>> {
-        self.run(|handle, state, sync_failed| {
-            let path = handle.path.to_string();
-            if *sync_failed {
-                let source = io::Error::other("an earlier sync of it failed");
-                return Err(StorageError::SyncFailed { path, source });
-            }
-            let fails = due(&mut state.faults.syncs);
-            let content = state.contents.entry(handle.inode).or_default();
-            if fails {
-                *sync_failed = true;
-                content.fail_sync(state.faults.failed_sync);
-                return Err(StorageError::SyncFailed { path, source: broken() });
-            }
-            content.sync();
-            Ok(())
+        let handle = self.0.clone();
+        Box::pin(async move {
+            let mut sync_failed = handle.sync_failed.lock().await;
+            let sync = |state: &mut State| {
+                let path = handle.path.to_string();
+                if *sync_failed {
+                    let source = io::Error::other("an earlier sync of it failed");
+                    return Err(StorageError::SyncFailed { path, source });
+                }
+                let fails = due(&mut state.faults.syncs);
+                let content = state.contents.entry(handle.inode).or_default();
+                if fails {
+                    *sync_failed = true;
+                    content.fail_sync(state.faults.failed_sync);
+                    return Err(StorageError::SyncFailed { path, source: broken() });
+                }
+                content.sync();
+                Ok(())
+            };
+            handle.storage.clone().sync(sync).await
         })
     }
 }

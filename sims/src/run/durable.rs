@@ -4,10 +4,26 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{LOOK, Run};
 use crate::invariants::disagreement;
+use crate::process_fault::Point;
 use crate::standing::Standing;
 use crate::store::wall_ms;
 
 impl Run<'_> {
+    /// Lets the store carry out its calls, and checks the user's invariants after each commit.
+    pub(super) fn advance_store(&mut self) {
+        let (shared, now, mut nodes) = (self.shared.clone(), self.now, None);
+        for (machine, turns) in
+            std::iter::from_fn(|| shared.store().advance(now, &mut shared.network()))
+        {
+            shared.turns().commit_reaches(Point::Commit, machine, &turns);
+            if !self.world.checks.is_empty() && self.judge.violations().is_empty() {
+                let nodes = nodes.get_or_insert_with(|| self.standings());
+                self.judge.committed(now, nodes, &shared);
+            }
+        }
+        self.interrupt();
+    }
+
     /// Checks the stored mail, once in each [`LOOK`].
     pub(super) fn look_at_mail(&self, nodes: &[Standing]) {
         self.shared.store().data.compare_mail();

@@ -23,7 +23,11 @@ const REMEMBERING: [&str; 2] = ["lane_stalled", "link_flaps"];
 struct Verdicts(BTreeMap<usize, String>);
 
 pub(super) fn world(seed: u64) -> World {
-    World::new(seed).named(NAME).nodes(NODES, observed).workload(judge)
+    World::new(seed)
+        .named(NAME)
+        .nodes(NODES, observed)
+        .workload(judge)
+        .faults(crate::Faults::Random(4))
 }
 
 async fn observed(host: Host) -> Result<Node, StartError> {

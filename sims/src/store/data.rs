@@ -19,6 +19,8 @@ pub(crate) struct Data {
     /// An event that the store rejects, as a constraint of a user's database would.
     pub(crate) forbidden_event: Option<&'static str>,
     pub(crate) restores: usize,
+    /// The machine and the turns of the latest commit, until the run has seen it.
+    pub(super) written: Option<(usize, Vec<u64>)>,
 }
 
 /// The content of the store at an earlier moment.
@@ -55,13 +57,20 @@ impl Data {
         self.bugs.read(&self.tables, read)
     }
 
-    pub(super) fn commit(&mut self, commit: &Commit) -> Result<Committed, StoreError> {
+    pub(super) fn commit(
+        &mut self,
+        machine: usize,
+        commit: &Commit,
+    ) -> Result<Committed, StoreError> {
         if commit.events.iter().any(|it| Some(&*it.json) == self.forbidden_event) {
             return Err(StoreError::Rejected("a constraint forbids the event".into()));
         }
         let result = self.bugs.commit(&mut self.tables, commit);
         match result {
-            Ok(Committed::Done) => self.ledger.committed(commit, &self.tables),
+            Ok(Committed::Done) => {
+                self.ledger.committed(commit, &self.tables);
+                self.written = Some((machine, commit.turns.clone()));
+            }
             Err(StoreError::Rejected(_)) => self.ledger.check_ids(commit),
             _ => {}
         }

@@ -117,13 +117,20 @@ impl Server {
     }
 
     /// Carries out the calls that have arrived by `now`, and passes on the answers that have.
-    pub(crate) fn advance(&mut self, now: Duration, network: &mut Network) {
+    /// Stops after a commit, and returns its machine and its turns.
+    pub(crate) fn advance(
+        &mut self,
+        now: Duration,
+        network: &mut Network,
+    ) -> Option<(usize, Vec<u64>)> {
         self.now = now;
         self.faults.retain(|(_, until)| *until > now);
         for (_, backup) in self.backups.iter_mut().filter(|(at, _)| *at <= now) {
             backup.get_or_insert_with(|| self.data.backup());
         }
-        while let Some(next) = self.transit.first_entry().filter(|it| it.key().0 <= now) {
+        while self.data.written.is_none()
+            && let Some(next) = self.transit.first_entry().filter(|it| it.key().0 <= now)
+        {
             match next.remove_entry() {
                 ((at, _), Packet::Call(call, caller)) => self.serve(at, call, caller, network),
                 (_, Packet::Answer(machine, caller, answer)) => {
@@ -133,6 +140,7 @@ impl Server {
                 }
             }
         }
+        self.data.written.take()
     }
 
     pub(super) fn send(&mut self, call: Call, caller: oneshot::Sender<Answer>) {

@@ -88,6 +88,7 @@ fn under(faults: &[Fault], voters: &'static [&str]) -> Vec<(u64, Finding)> {
     let faults =
         faults.iter().map(|fault| Planned { at_ms: FAULT_AT, fault: fault.clone() }).collect();
     let outcome = World::new(1)
+        .strict()
         .nodes(4, program)
         .lasts(SECOND * 14)
         .faults(Faults::Planned(faults))

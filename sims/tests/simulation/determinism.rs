@@ -24,7 +24,7 @@ where
         plant(host, node.clone()).await;
         Ok::<_, StartError>(node)
     };
-    World::new(5).nodes(2, program).faults(Faults::none()).run_twice()
+    World::new(5).nodes(2, program).faults(Faults::none()).strict().run_twice()
 }
 
 fn assert_parts(outcome: &Outcome, at: &str) {

@@ -105,7 +105,8 @@ fn check(books: &Books) -> Result<(), String> {
 #[test]
 fn under_faults_no_message_is_handled_twice_and_the_address_works_again_afterwards() {
     for seed in sweep::seeds(8) {
-        let world = World::new(seed).nodes(3, serve).workload(call).faults(Faults::Random(6));
+        let world =
+            World::new(seed).strict().nodes(3, serve).workload(call).faults(Faults::Random(6));
         let world = world.finally("once-and-truthful", |it| check(&it.oracle::<Books>().lock()));
         let outcome = if seed == 0 { world.run_twice() } else { world.run() };
         assert!(outcome.ok, "{outcome}");

@@ -117,7 +117,7 @@ impl Trial {
             });
             Checked::Ok(node)
         };
-        let world = World::new(self.seed).nodes(OTHER + 1, program);
+        let world = World::new(self.seed).strict().nodes(OTHER + 1, program);
         let world = world.lasts(Duration::from_millis(self.ends_ms + 500));
         let world = world.finally("leases-are-kept", |snapshot| {
             let results = snapshot.oracle::<Results>().lock().0.clone();

@@ -55,7 +55,7 @@ async fn worker(system: &System) -> Address<Job> {
 }
 
 fn world() -> World {
-    let world = World::new(1).faults(Faults::none()).lasts(Duration::from_secs(1));
+    let world = World::new(1).strict().faults(Faults::none()).lasts(Duration::from_secs(1));
     world.settles_within(Duration::from_secs(10))
 }
 

@@ -7,12 +7,14 @@ mod approvals;
 mod attention;
 #[cfg(all(feature = "command", unix))]
 mod chaos;
+mod checking;
 #[cfg(feature = "command")]
 mod command;
 mod determinism;
 mod disk;
 #[cfg(feature = "command")]
 mod every_state;
+mod exploring;
 mod following;
 #[cfg(feature = "command")]
 mod format;

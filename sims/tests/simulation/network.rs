@@ -6,7 +6,7 @@ use umbel_sims::__private::Mutant;
 use umbel_sims::{Fault, Lane, NetworkFault, Plan, World};
 
 fn three(seed: u64) -> World {
-    World::new(seed).nodes(3, |host| async move { host.node().start().await })
+    World::new(seed).strict().nodes(3, |host| async move { host.node().start().await })
 }
 
 #[test]

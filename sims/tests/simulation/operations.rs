@@ -49,7 +49,8 @@ fn an_ownership_without_settings_has_the_first_machines_as_its_voters() {
             assert_eq!(owned.voters(), voters);
             Checked::Ok(())
         };
-        let world = World::new(1).nodes(nodes, owner).workload(client).faults(Faults::none());
+        let world =
+            World::new(1).strict().nodes(nodes, owner).workload(client).faults(Faults::none());
         let outcome = world.lasts(Duration::from_secs(1)).run_once();
         assert!(outcome.ok, "{outcome}");
     }
@@ -74,7 +75,7 @@ fn operations_run_one_after_the_other_and_outlast_the_time_of_faults() {
         Operation::RollingRestart { down_ms: 100 },
         Operation::ReplaceDisk { node: 1, down_ms: 100 },
     ]);
-    let world = World::new(1).nodes(2, program).spares(2, program).plan(plan);
+    let world = World::new(1).strict().nodes(2, program).spares(2, program).plan(plan);
     let world = world.finally("starts", |snapshot| {
         let expected = [(0, true), (1, true), (2, true), (1, false), (2, false), (1, true)];
         assert_eq!(snapshot.oracle::<Starts>().lock().0, expected);
@@ -96,7 +97,7 @@ fn an_operation_whose_node_never_starts_fails_the_run() {
 #[test]
 fn a_lost_lease_is_found_unless_a_fault_excuses_it() {
     let client = |_, node: Node| async move { Ownership::start(&node).await.map(drop) };
-    let world = World::new(1).nodes(1, owner).workload(client).check_operations();
+    let world = World::new(1).strict().nodes(1, owner).workload(client).check_operations();
     let plan = Plan::new().at(6_000, Operation::Restart { node: 0, down_ms: 6_000 });
     let outcome = world.clone().plan(plan.clone()).run_once();
     assert_eq!(violated(&outcome), Some("leases-kept"), "{outcome}");
@@ -126,7 +127,8 @@ fn an_actor_that_fails_while_its_node_leaves_is_found() {
         node.register("sore", &sore).await?;
         Checked::Ok(node)
     };
-    let world = World::new(1).nodes(1, program).plan(at_once([Operation::Remove { node: 0 }]));
+    let world =
+        World::new(1).strict().nodes(1, program).plan(at_once([Operation::Remove { node: 0 }]));
     let outcome = world.check_operations().run_once();
     assert_eq!(violated(&outcome), Some("leaves-clean"), "{outcome}");
 }

@@ -53,7 +53,7 @@ impl Job {
 fn jobs(seed: u64, count: usize, time: Duration) -> (World, Arc<Mutex<usize>>) {
     let executions = Arc::new(Mutex::new(0));
     let options = Options::new().concurrency(1).resource(executions.clone());
-    let world = World::new(seed).nodes(1, move |host| {
+    let world = World::new(seed).strict().nodes(1, move |host| {
         let options = options.clone();
         async move {
             let node = host.node().start().await?;
@@ -83,7 +83,7 @@ async fn bank(host: Host) -> Result<Node, Failure> {
 }
 
 fn world(seed: u64) -> World {
-    let world = World::new(seed).nodes(1, bank).lasts(Duration::from_secs(3));
+    let world = World::new(seed).strict().nodes(1, bank).lasts(Duration::from_secs(3));
     world.invariant("sum", |snapshot| {
         let accounts = snapshot.durable::<Account>();
         let held = accounts.states.values().map(|it| it.cents);
@@ -105,7 +105,7 @@ where
         work(host.clone()).await;
         host.node().start().await
     };
-    let world = World::new(1).nodes(1, program).plan(Plan::new().at(0, fault));
+    let world = World::new(1).strict().nodes(1, program).plan(Plan::new().at(0, fault));
     let outcome = world.lasts(Duration::from_secs(3)).settles_within(Duration::ZERO).run_once();
     assert!(outcome.ok, "{outcome}");
 }
@@ -203,7 +203,7 @@ fn a_state_that_a_program_has_written_itself_violates_nothing() {
             .await?;
         bank(host).await
     };
-    let world = World::new(0).nodes(1, program).faults(Faults::none());
+    let world = World::new(0).strict().nodes(1, program).faults(Faults::none());
     let world = world.finally("sum", |snapshot| {
         match snapshot.durable::<Account>().states.values().map(|it| it.cents).sum::<u64>() {
             sum if sum == CENTS + 7 => Ok(()),
@@ -264,7 +264,7 @@ fn nodes_start_while_they_cannot_compare_their_databases_and_then_take_shards() 
             durables.run::<Account>().await?.get("a").deposit(1).await?;
             Ok::<_, Failure>(node)
         };
-        let world = World::new(0).nodes(3, program).plan(Plan::new().at(0, fault));
+        let world = World::new(0).strict().nodes(3, program).plan(Plan::new().at(0, fault));
         let world = world.finally("sum", |snapshot| {
             match snapshot.durable::<Account>().states.values().map(|it| it.cents).sum::<u64>() {
                 3 => Ok(()),

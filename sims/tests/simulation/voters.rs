@@ -35,7 +35,8 @@ fn decide_at(seconds: &'static [u64], voters: usize, faults: Vec<(u64, Fault)>) 
         Checked::Ok(())
     };
     let faults = faults.into_iter().map(|(at_ms, fault)| Planned { at_ms, fault }).collect();
-    let world = World::new(1).nodes(voters, voter).workload(client).lasts(Duration::from_secs(20));
+    let world =
+        World::new(1).strict().nodes(voters, voter).workload(client).lasts(Duration::from_secs(20));
     let outcome = world.faults(Faults::Planned(faults)).run_once();
     assert!(outcome.ok, "{outcome}");
 }

@@ -10,7 +10,7 @@ use umbel_sims::{Fault, Faults, Host, MACHINES_MAX, Options, Planned, Scenario, 
 use crate::sweep;
 
 fn three(seed: u64) -> World {
-    World::new(seed).nodes(3, |host| async move { host.node().start().await })
+    World::new(seed).strict().nodes(3, |host| async move { host.node().start().await })
 }
 
 #[test]
@@ -32,7 +32,7 @@ fn equal_seeds_give_equal_runs_and_other_seeds_other_ones() {
 #[test]
 fn a_run_in_which_the_faults_are_given_is_the_run_in_which_they_were_drawn() {
     for seed in sweep::seeds(3) {
-        let drawn = three(seed).run_once();
+        let drawn = three(seed).faults(Faults::Random(4)).run_once();
         let given = three(seed).faults(Faults::Planned(drawn.faults.clone())).run_once();
         assert_eq!(drawn.trace, given.trace);
     }
@@ -125,7 +125,7 @@ fn a_panic_is_reported_with_its_text() {
         assert!(host.life() == 0, "it begins with one");
         node
     };
-    let world = World::new(1).nodes(1, program).faults(Faults::none());
+    let world = World::new(1).strict().nodes(1, program).faults(Faults::none());
     let told = world.settles_within(Duration::from_secs(5)).run().to_string();
     assert!(told.contains("did not start: it panicked: it begins with one"), "{told}");
 }
@@ -158,7 +158,8 @@ fn faults_in_a_world_without_nodes_are_reported() {
 #[test]
 #[should_panic(expected = "64 machines at most, clients' too")]
 fn clients_count_as_machines() {
-    let full = World::new(1).nodes(MACHINES_MAX, |host| async move { host.node().start().await });
+    let full =
+        World::new(1).strict().nodes(MACHINES_MAX, |host| async move { host.node().start().await });
     drop(full.workload(|_, _| async { Ok::<_, String>(()) }));
 }
 
@@ -182,7 +183,8 @@ fn nodes_with_a_longer_silence_max_cause_no_violation() {
     };
     let power_loss = Fault::PowerLoss { node: 2, down_ms: 18_000 };
     let faults = Faults::Planned(vec![Planned { at_ms: 3_000, fault: power_loss }]);
-    let world = World::new(1).nodes(3, program).lasts(Duration::from_secs(25)).faults(faults);
+    let world =
+        World::new(1).strict().nodes(3, program).lasts(Duration::from_secs(25)).faults(faults);
     let outcome = world.run();
     assert!(outcome.ok, "{outcome}");
 }

@@ -32,7 +32,7 @@ fn under(plan: Plan, seconds: u32, subject: &'static str) -> (Vec<(u64, Finding)
             Ok::<_, Box<dyn Error + Send + Sync>>(node)
         }
     };
-    let world = World::new(1).nodes(3, program).lasts(SECOND * (seconds + 3));
+    let world = World::new(1).strict().nodes(3, program).lasts(SECOND * (seconds + 3));
     let outcome = world.plan(plan).run_once();
     assert!(outcome.ok, "{outcome}");
     result.lock().take().unwrap()

@@ -1,0 +1,52 @@
+//! The time that a sync takes on a machine of a world, and the points around it.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use crate::chance::Chance;
+use crate::network::Place;
+use crate::process_fault::Point;
+use crate::shared::Shared;
+
+/// The purpose of the random numbers of the syncs.
+const SYNCS: u64 = u64::MAX - 2;
+
+/// The syncs of one process.
+pub(crate) struct Syncs {
+    shared: Arc<Shared>,
+    machine: usize,
+    chance: Mutex<Chance>,
+}
+
+impl Syncs {
+    pub(crate) fn new(shared: Arc<Shared>, place: Place) -> Self {
+        let chance = Chance::new(shared.network().draw(place, SYNCS)).into();
+        Self { shared, machine: place.machine, chance }
+    }
+
+    /// Runs a sync, which takes one or two milliseconds.
+    pub(super) async fn run<T>(&self, sync: impl Future<Output = T>) -> T {
+        let ms = 1 + u64::from(self.chance.lock().one_in(4));
+        sleep(Duration::from_millis(ms)).await;
+        self.reach(Point::BeforeSync).await;
+        let synced = sync.await;
+        self.reach(Point::Sync).await;
+        synced
+    }
+
+    async fn reach(&self, point: Point) {
+        if self.shared.turns().scheduler.reaches(point, self.machine, &[]) {
+            self.shared.next_step().await;
+        }
+    }
+}
+
+impl fmt::Debug for Syncs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Syncs").field("machine", &self.machine).finish_non_exhaustive()
+    }
+}

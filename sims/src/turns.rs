@@ -1,0 +1,164 @@
+//! The shell between the turns of all actors, their [`Scheduler`] and their [`History`].
+
+mod history;
+mod perfetto;
+mod scheduler;
+mod story;
+
+use std::fmt::Display;
+use std::sync::Arc;
+use std::task::Waker;
+use std::time::Duration;
+
+use umbel_actors::__private::simulation::{About, Called, Simulator};
+
+pub(crate) use self::history::{Coverage, History};
+pub(crate) use self::scheduler::Scheduler;
+pub(crate) use self::story::{CALL, LOG, SUSPECT};
+use crate::process_fault::Point;
+use crate::shared::Shared;
+
+/// The number of all turns of Umbel's own actors. They are reordered, but neither stalled nor recorded.
+const INTERNAL: u64 = u64::MAX;
+
+/// The beginnings of the names of Umbel's crates that have actors.
+const INTERNAL_CRATES: [&str; 11] = [
+    "actors",
+    "agents",
+    "cluster",
+    "durable",
+    "hosting",
+    "modules",
+    "observe",
+    "ownership",
+    "services",
+    "supervision",
+    "trail",
+];
+
+/// The turns of a world.
+#[derive(Default)]
+pub(crate) struct Turns {
+    pub(crate) scheduler: Scheduler,
+    pub(crate) history: History,
+    pub(crate) now: Duration,
+    /// The machine whose process is running.
+    pub(crate) machine: Option<usize>,
+    /// The turns that are being polled, the innermost one last.
+    running: Vec<u64>,
+}
+
+/// The way from the turns on the thread of a run to its world.
+pub(crate) struct Observer(pub(crate) Arc<Shared>);
+
+impl Turns {
+    /// Notes that a commit of these durable turns has reached a point. Returns whether it is interrupted.
+    pub(crate) fn commit_reaches(&mut self, point: Point, machine: usize, turns: &[u64]) -> bool {
+        let methods = self.history.commit(turns, point == Point::Commit);
+        !turns.is_empty() && self.scheduler.reaches(point, machine, &methods)
+    }
+}
+
+impl Observer {
+    /// Records a line of the log of the running process.
+    pub(crate) fn log(&self, text: &str) {
+        let Turns { history, now, machine, .. } = &mut *self.0.turns();
+        history.logs.extend(machine.map(|machine| history::Event {
+            at: *now,
+            machine,
+            text: story::one_line(text),
+        }));
+    }
+
+    /// Returns a text if the run needs one. The user's code for it runs without the lock.
+    fn text(&self, text: impl FnOnce() -> String) -> Option<String> {
+        let has_texts = self.0.turns().history.has_texts;
+        has_texts.then(|| story::one_line(&text()))
+    }
+}
+
+impl Simulator for Observer {
+    fn begin(&self, mut about: About) -> u64 {
+        if about.actor == about.of_type {
+            // An actor without a name has the whole path of its type.
+            let path = about.of_type.split('<').next().and_then(|it| it.rfind("::"));
+            about.actor.drain(..path.map_or(0, |end| end + 2));
+        }
+        let Turns { history, now, machine, .. } = &mut *self.0.turns();
+        let of_umbel = about.of_type.strip_prefix("umbel_").unwrap_or_default();
+        let is_internal = INTERNAL_CRATES.iter().any(|it| of_umbel.starts_with(it));
+        machine
+            .filter(|_| !is_internal)
+            .map_or(INTERNAL, |machine| history.begin(about, machine, *now))
+    }
+
+    fn enter(&self, turn: u64, waker: &Waker) -> bool {
+        if self.yields() {
+            waker.wake_by_ref();
+            return false;
+        }
+        let Turns { scheduler, history, now, running, .. } = &mut *self.0.turns();
+        let Some(call) = history.call(turn) else { return true };
+        let (until, is_new) = scheduler.stall(turn, (call.machine, &call.about.actor), *now, waker);
+        call.stalled += (until - *now) * u32::from(is_new);
+        if until == *now {
+            call.has_run = true;
+            running.push(turn);
+        }
+        until == *now
+    }
+
+    fn leave(&self, turn: u64, has_ended: bool) {
+        let Turns { scheduler, history, now, running, .. } = &mut *self.0.turns();
+        let Some(call) = history.call(turn) else { return };
+        running.retain(|it| *it != turn);
+        call.ended = has_ended.then_some(*now);
+        let point = if has_ended { Point::Answer } else { Point::Await };
+        if scheduler.reaches(point, call.machine, &[call.about.message]) && !has_ended {
+            scheduler.hold(turn, *now);
+        }
+    }
+
+    fn dropped(&self, turn: u64) {
+        let Turns { history, now, running, .. } = &mut *self.0.turns();
+        running.retain(|it| *it != turn);
+        history.call(turn).into_iter().for_each(|call| call.cut(*now));
+    }
+
+    fn yields(&self) -> bool {
+        let Turns { scheduler, machine, .. } = &mut *self.0.turns();
+        machine.is_some_and(|machine| scheduler.yields(machine))
+    }
+
+    fn called(&self, method: Called, arguments: &dyn Fn() -> Vec<String>) {
+        let arguments = self.text(|| arguments().join(", "));
+        let Turns { history, running, .. } = &mut *self.0.turns();
+        if let Some(call) = running.last().and_then(|turn| history.call(*turn)) {
+            call.about.message = method.methods[method.index];
+            (call.method, call.arguments) = (Some(method), arguments);
+        }
+    }
+
+    fn answered(&self, answer: &dyn Fn() -> String) {
+        let answer = self.text(answer);
+        let Turns { history, running, .. } = &mut *self.0.turns();
+        if let Some(call) = running.last().and_then(|turn| history.call(*turn)) {
+            call.answer = answer;
+        }
+    }
+
+    fn failed(&self, method: &'static str, why: &dyn Display) {
+        let why = self.text(|| why.to_string());
+        let Turns { history, now, machine, .. } = &mut *self.0.turns();
+        if let Some((machine, why)) = machine.zip(why) {
+            history.failures.push((
+                method,
+                history::Event {
+                    at: *now,
+                    machine,
+                    text: format!("the caller of {method} gets an error: {why}"),
+                },
+            ));
+        }
+    }
+}

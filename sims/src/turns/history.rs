@@ -1,0 +1,121 @@
+//! The turns of a run, and what has happened to them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use umbel_actors::__private::simulation::{About, Called};
+
+/// Time after the end of a turn in which its commit or its answer is usually still in transit.
+const IN_TRANSIT: Duration = Duration::from_millis(5);
+
+/// The turns of a run. It is no part of the trace, so its texts may differ between equal runs.
+#[derive(Default)]
+pub(crate) struct History {
+    /// True if arguments, answers, errors and logs are recorded.
+    pub(crate) has_texts: bool,
+    /// The number of a turn is its position.
+    pub(super) calls: Vec<Call>,
+    /// The position of the latest attempt at each durable turn.
+    stored: BTreeMap<u64, usize>,
+    /// The errors of callers, each with its method.
+    pub(super) failures: Vec<(&'static str, Event)>,
+    pub(super) logs: Vec<Event>,
+    /// The faults that have struck, with their times.
+    pub(crate) faults: Vec<(Duration, String)>,
+}
+
+/// One turn.
+#[derive(Default)]
+pub(super) struct Call {
+    pub(super) about: About,
+    pub(super) machine: usize,
+    /// `None` for a message by hand.
+    pub(super) method: Option<Called>,
+    pub(super) arguments: Option<String>,
+    pub(super) answer: Option<String>,
+    pub(super) began: Duration,
+    pub(super) ended: Option<Duration>,
+    pub(super) stalled: Duration,
+    pub(super) has_run: bool,
+    /// True if a crash, a panic or a cancellation has ended it.
+    pub(super) is_cut: bool,
+    pub(super) is_committed: bool,
+    /// True if its process was killed, paused or reset before it had answered.
+    was_interrupted: bool,
+}
+
+/// A text from a machine.
+pub(super) struct Event {
+    pub(super) at: Duration,
+    pub(super) machine: usize,
+    pub(super) text: String,
+}
+
+/// The parts of a program that runs have exercised.
+#[derive(Default)]
+pub(crate) struct Coverage {
+    /// All methods of the interfaces of which any has run.
+    pub(crate) known: BTreeSet<&'static str>,
+    pub(crate) ran: BTreeSet<&'static str>,
+    pub(crate) interrupted: BTreeSet<&'static str>,
+    /// The number of runs in which no turn ran from the first fault on.
+    pub(crate) idle_runs: u64,
+}
+
+impl Call {
+    /// Ends the turn early, unless it has ended.
+    pub(super) fn cut(&mut self, now: Duration) {
+        self.is_cut |= self.ended.is_none();
+        self.ended.get_or_insert(now);
+    }
+
+    fn lasts_until(&self, time: Duration) -> bool {
+        self.ended.is_none_or(|ended| ended + IN_TRANSIT >= time)
+    }
+}
+
+impl History {
+    pub(super) fn begin(&mut self, about: About, machine: usize, began: Duration) -> u64 {
+        let number = self.calls.len();
+        self.stored.extend(about.stored.map(|turn| (turn, number)));
+        self.calls.push(Call { about, machine, began, ..Call::default() });
+        number as u64
+    }
+
+    pub(super) fn call(&mut self, turn: u64) -> Option<&mut Call> {
+        self.calls.get_mut(turn as usize)
+    }
+
+    /// Returns the methods of the durable turns in a commit, and notes if that is written.
+    pub(super) fn commit(&mut self, turns: &[u64], is_written: bool) -> Vec<&'static str> {
+        let method = |turn| {
+            let call = &mut self.calls[*self.stored.get(turn)?];
+            call.is_committed |= is_written;
+            Some(call.about.message)
+        };
+        turns.iter().filter_map(method).collect()
+    }
+
+    /// Notes that a fault has struck the process of a machine.
+    pub(crate) fn interrupt(&mut self, machine: usize, now: Duration, is_fatal: bool) {
+        for call in self.calls.iter_mut().filter(|it| it.machine == machine && it.lasts_until(now))
+        {
+            call.was_interrupted = true;
+            if is_fatal {
+                call.cut(now);
+            }
+        }
+    }
+
+    pub(crate) fn add_to(&self, coverage: &mut Coverage) {
+        for call in &self.calls {
+            let Some(method) = call.method else { continue };
+            if coverage.ran.insert(call.about.message) {
+                coverage.known.extend(method.methods);
+            }
+            coverage.interrupted.extend(call.was_interrupted.then_some(call.about.message));
+        }
+        let is_met = |(at, _): &(Duration, String)| self.calls.iter().any(|it| it.lasts_until(*at));
+        coverage.idle_runs += u64::from(!self.faults.first().is_some_and(is_met));
+    }
+}

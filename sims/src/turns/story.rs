@@ -1,0 +1,137 @@
+//! The lines of a report about calls: all of them, and those that were cut or ran twice.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fmt::{self, Display};
+use std::time::Duration;
+
+use super::history::{Call, Event, History};
+use crate::trace::{at_seconds, line};
+
+/// The word after the machine in a line about a call.
+pub(crate) const CALL: &str = "call:";
+
+/// The same in a line of the log.
+pub(crate) const LOG: &str = "log:";
+
+/// The beginning of a line that a report prints first.
+pub(crate) const SUSPECT: &str = "! ";
+
+/// Maximum numbers of repeated and of cut calls that a report prints first.
+const REPEATED_MAX: usize = 2;
+const CUT_MAX: usize = 3;
+
+/// Maximum length of a recorded text.
+const TEXT_CHARS_MAX: usize = 2_000;
+
+/// Shortens a text, and escapes its control characters.
+pub(super) fn one_line(text: &str) -> String {
+    let mut shown = String::new();
+    for (at, letter) in text.chars().enumerate() {
+        match letter {
+            _ if at == TEXT_CHARS_MAX => return shown + "…",
+            _ if letter.is_control() => shown.extend(letter.escape_default()),
+            _ => shown.push(letter),
+        }
+    }
+    shown
+}
+
+impl History {
+    /// Sorts the calls and the logs into the lines of a trace, and appends the suspects.
+    pub(crate) fn tell(&self, lines: &mut Vec<String>) {
+        lines.extend(self.calls.iter().filter(|it| it.has_run).map(|it| it.line(CALL)));
+        lines.extend(self.failures.iter().map(|(_, it)| it.line(CALL)));
+        lines.extend(self.logs.iter().map(|it| it.line(LOG)));
+        // The bits of floats that are not negative have their order.
+        lines.sort_by_cached_key(|line| at_seconds(line).to_bits());
+        let cut = self.calls.iter().rev().filter(|it| it.is_cut && it.has_run).take(CUT_MAX);
+        let suspects = self.repeated().into_iter().chain(cut.map(|it| it.line("cut:")));
+        lines.extend(suspects.map(|line| format!("{SUSPECT}{line}")));
+    }
+
+    /// Tells of calls that ran again with the same arguments, after they were cut or a caller got an error.
+    fn repeated(&self) -> Vec<String> {
+        let mut equal = BTreeMap::<_, Vec<_>>::new();
+        for call in self.calls.iter().filter(|it| it.may_have_effects()) {
+            equal
+                .entry((&call.about.actor, call.about.message, &call.arguments))
+                .or_default()
+                .push(call);
+        }
+        let mut pairs = Vec::new();
+        for calls in equal.values() {
+            for (first, second) in calls.iter().zip(&calls[1..]) {
+                let failure = self.failure_between(first, second.began);
+                if failure.is_some()
+                    || first.is_cut
+                    || first.is_uncommitted() && second.is_committed
+                {
+                    // A call that is made all the time says little.
+                    pairs.push((
+                        (calls.len(), !first.is_committed, Reverse(second.began)),
+                        first,
+                        failure,
+                        second,
+                    ));
+                }
+            }
+        }
+        pairs.sort_by_key(|(rank, ..)| *rank);
+        let mut lines = Vec::new();
+        for (_, first, failure, second) in pairs.into_iter().take(REPEATED_MAX) {
+            let fault =
+                self.faults.iter().find(|(at, _)| (first.began..=second.began).contains(at));
+            lines.push(first.line("first:"));
+            lines.extend(fault.map(|(at, text)| line(*at, format_args!("{text}"))));
+            lines.extend(failure.map(|it| it.line("then:")));
+            lines.push(second.line("a second time:"));
+        }
+        lines
+    }
+
+    fn failure_between(&self, call: &Call, until: Duration) -> Option<&Event> {
+        let from = self.failures.partition_point(|(_, it)| it.at < call.began);
+        let mut between = self.failures[from..].iter().take_while(|(_, it)| it.at <= until);
+        between.find(|(method, _)| *method == call.about.message).map(|(_, it)| it)
+    }
+}
+
+impl Call {
+    fn is_uncommitted(&self) -> bool {
+        self.about.stored.is_some() && !self.is_committed
+    }
+
+    fn may_have_effects(&self) -> bool {
+        self.method.is_some_and(|it| it.is_async || it.is_mutable && !self.is_uncommitted())
+    }
+
+    fn line(&self, mark: &str) -> String {
+        line(self.began, format_args!("m{} {mark} {} {self}", self.machine, self.about.actor))
+    }
+}
+
+/// Writes the call without its actor.
+impl Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.about.message.rsplit("::").next().unwrap_or_default())?;
+        self.arguments.iter().try_for_each(|it| write!(f, "({it})"))?;
+        self.answer.iter().filter(|it| *it != "()").try_for_each(|it| write!(f, " = {it}"))?;
+        if !self.stalled.is_zero() {
+            write!(f, ", stalled for {:?}", self.stalled)?;
+        }
+        match self.ended {
+            Some(at) if self.is_cut => write!(f, ", cut at {:.3}s", at.as_secs_f64()),
+            Some(_) if self.is_committed => f.write_str(", committed"),
+            Some(_) if self.is_uncommitted() => f.write_str(", without a commit"),
+            Some(_) => Ok(()),
+            None => f.write_str(", still running"),
+        }
+    }
+}
+
+impl Event {
+    fn line(&self, mark: &str) -> String {
+        line(self.at, format_args!("m{} {mark} {}", self.machine, self.text))
+    }
+}

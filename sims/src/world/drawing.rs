@@ -1,0 +1,85 @@
+//! The plan of a world: the faults that are listed, or those that its seed draws.
+
+use super::World;
+use crate::admission::{NotAdmitted, admit};
+use crate::chance::Chance;
+use crate::fault::{Faults, Planned};
+use crate::network_fault::NetworkFault;
+use crate::plan::{Entry, Plan};
+use crate::store_fault::StoreFault;
+use crate::theme;
+
+impl World {
+    /// Checks whether the faults can occur in this world.
+    ///
+    /// # Errors
+    /// Returns the first fault that cannot occur, and the reason.
+    pub fn admits(&self) -> Result<(), NotAdmitted> {
+        let listed = match (&self.plan, &self.faults) {
+            (Some(plan), _) => plan.clone(),
+            (None, Faults::Planned(faults)) => faults.clone().into(),
+            (None, Faults::Random(1..)) if self.programs.is_empty() => {
+                return Err(NotAdmitted::NoNodes);
+            }
+            // Drawn faults always fit.
+            (None, Faults::Random(_)) => Plan::new(),
+        };
+        admit(&listed, self.programs.len(), self.lasts)
+    }
+
+    /// Returns the faults of a run of this world that have the type [`Fault`](crate::Fault).
+    #[must_use]
+    pub fn planned(&self) -> Vec<Planned> {
+        self.all_planned().basic()
+    }
+
+    /// Returns all faults of a run of this world, in the order of their times.
+    #[must_use]
+    pub fn all_planned(&self) -> Plan {
+        let mut plan = self.plan.clone().unwrap_or_else(|| self.draw());
+        plan.0.sort_by_key(|entry| entry.at_ms);
+        plan
+    }
+
+    fn draw(&self) -> Plan {
+        // Each kind has its own random numbers, so that a run with given faults equals the run in
+        // which they were drawn.
+        let (mut chance, nodes) = (Chance::of(self.seed, &[u64::MAX]), self.programs.len());
+        let mut plan = Plan::from(self.faults.plan(&mut chance, nodes, self.lasts));
+        if self.explores && self.draws_faults() && nodes > 0 {
+            let chance = Chance::of(self.seed, &[u64::MAX - 3]);
+            plan = theme::explore(chance, plan, nodes, self.lasts.as_millis() as u64);
+        }
+        let mut chance = Chance::of(self.seed, &[u64::MAX - 1]);
+        plan.0.extend((0..self.network_faults).take_while(|_| nodes > 1).map(|_| Entry {
+            at_ms: chance.below(self.lasts.as_millis() as usize) as u64,
+            fault: NetworkFault::draw(&mut chance, nodes).into(),
+        }));
+        let mut chance = Chance::of(self.seed, &[u64::MAX - 2]);
+        plan.0.extend((0..self.store_faults).take_while(|_| nodes > 0).map(|_| Entry {
+            at_ms: chance.below(self.lasts.as_millis() as usize) as u64,
+            fault: StoreFault::draw(&mut chance, nodes).into(),
+        }));
+        plan
+    }
+
+    /// Returns whether the test leaves the choice of the faults to the seed.
+    pub(crate) fn draws_faults(&self) -> bool {
+        self.plan.is_none() && matches!(self.faults, Faults::Random(_))
+    }
+
+    /// Returns the world with the plan of a kept failure, unless the test has ruled those faults out.
+    pub(crate) fn with_kept(self, plan: Plan) -> Option<Self> {
+        use crate::{
+            AnyFault::Process,
+            ProcessFault::{Reorder, SlowTurns},
+        };
+        let is_schedule =
+            plan.faults().all(|(_, it)| matches!(it, Process(Reorder { .. } | SlowTurns { .. })));
+        let has_faults =
+            self.faults != Faults::Random(0) || self.network_faults + self.store_faults > 0;
+        (self.draws_faults() && (has_faults || is_schedule))
+            .then(|| self.plan(plan))
+            .filter(|it| it.admits().is_ok())
+    }
+}
