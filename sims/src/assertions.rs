@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
 
 use umbel_actors::__private::simulation::is_trial;
 
@@ -48,10 +49,13 @@ pub(crate) fn take_conditions() -> Conditions {
     CONDITIONS.take()
 }
 
-/// Lets [`with_panics`] see panics. All others go to the previous hook.
-pub(crate) fn add_panic_hook() {
+/// Lets [`with_panics`] see panics. All others go to the previous hook. The result lives as long as this hook.
+pub(crate) fn add_panic_hook() -> Weak<()> {
+    let life = Arc::new(());
+    let hook = Arc::downgrade(&life);
     let previous = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
+        let _ = &life;
         let collected = PANICS.try_with(|panics| {
             let text = (!is_trial()).then(|| Panic {
                 place: panic.location().map(ToString::to_string).unwrap_or_default(),
@@ -63,6 +67,7 @@ pub(crate) fn add_panic_hook() {
             previous(panic);
         }
     }));
+    hook
 }
 
 /// Runs `work`, and returns the panics that were caught within it. They are not printed.

@@ -3,6 +3,7 @@
 mod kept;
 mod summary;
 
+use std::io::Write;
 use std::panic::Location;
 use std::path::{Path, PathBuf};
 use std::{env, fs, thread};
@@ -74,9 +75,9 @@ impl Test {
         };
         // Rust names the thread of a test after the test.
         let test = thread::current().name().unwrap_or("main").to_owned();
-        let program = env::args_os().next().unwrap_or_default();
+        let words = env::args_os().map(|it| format!("'{}'", it.display()));
         let command = if test == "main" {
-            program.display().to_string()
+            words.collect::<Vec<_>>().join(" ")
         } else {
             format!("cargo test {test} -- --nocapture")
         };
@@ -104,18 +105,24 @@ impl Test {
     /// Returns the report of a failure.
     pub fn run(&self, build: &(dyn Fn(World) -> World + Sync)) -> Result<String, String> {
         in_force().map_err(|why| why.to_string())?;
-        add_panic_hook();
+        let hook = add_panic_hook();
+        let summary = self.run_seeds(build)?;
+        let replaced = "FAIL: the panic hook was replaced, so panics were missed: let yours call the one from `take_hook`";
+        hook.upgrade().map(|_| summary).ok_or(replaced.into())
+    }
+
+    fn run_seeds(&self, build: &(dyn Fn(World) -> World + Sync)) -> Result<String, String> {
         let world = |seed| build(World::new(seed)).checked();
         if world(1).seed != 1 || world(0).seed != 0 {
             return Err("all seeds would be equal: build on the world that `check` passes".into());
         }
         for (seed, plan) in self.kept.as_deref().map(kept::read).transpose()?.unwrap_or_default() {
-            let world = world(seed);
-            // A plan of an earlier version of the test may not fit.
-            if let Some(world) =
-                world.with_kept(plan).filter(|_| self.seed.is_none_or(|it| it == seed))
-            {
-                self.judge(&world, world.run_once())?;
+            match world(seed).with_kept(plan) {
+                _ if self.seed.is_some_and(|it| it != seed) => {}
+                Some(world) => self.judge(&world, world.run_once())?,
+                None => println!(
+                    "a kept failure of seed {seed} does not fit this world, and is skipped"
+                ),
             }
         }
         if let Some(seed) = self.seed {
@@ -144,6 +151,9 @@ impl Test {
             return Ok(());
         }
         world.admits().map_err(|why| why.to_string())?;
+        // Cargo holds `eprintln!` back, and the test may be ended before the reduction is done.
+        let _ =
+            writeln!(std::io::stderr(), "seed {} has failed, and is being reduced", outcome.seed);
         let smallest = shrink(world, outcome);
         let (seed, plan, text) = (smallest.seed, smallest.plan(), smallest.to_string());
         let story = text.rsplit_once("\nreplay: ").map_or(&*text, |(story, _)| story);

@@ -51,6 +51,8 @@ pub(crate) struct Seen {
     pub(crate) conditions: Conditions,
     /// The reason why a program last failed to start.
     pub(crate) failed_start: Option<String>,
+    /// True if faults were drawn, and ended before any program had started or any turn had begun.
+    pub(crate) starts_late: bool,
 }
 
 /// A running world.
@@ -148,6 +150,9 @@ impl<'a> Run<'a> {
             self.operate();
             self.step();
         }
+        let is_starting =
+            self.machines[..self.world.programs.len()].iter().all(|it| it.node().is_none());
+        self.shared.turns().history.faults_end = self.now;
         self.heal();
         let healed_at = self.now;
         let deadline = healed_at + self.world.settles_within;
@@ -169,7 +174,7 @@ impl<'a> Run<'a> {
                 break;
             }
         }
-        self.end(well_since.map(|at| at - healed_at))
+        self.end(well_since.map(|at| at - healed_at), is_starting)
     }
 
     /// Starts the program of a machine, unless the machine is spare or removed.
@@ -192,10 +197,11 @@ impl<'a> Run<'a> {
         }
     }
 
-    fn end(mut self, settled_after: Option<Duration>) -> (Outcome, Seen) {
+    fn end(mut self, settled_after: Option<Duration>, was_starting: bool) -> (Outcome, Seen) {
         let history = std::mem::take(&mut self.shared.turns().history);
         let failed_start = self.failure.take().map(|(_, why)| why);
-        let seen = Seen { history, conditions: take_conditions(), failed_start };
+        let starts_late = was_starting && history.begins_late() && self.world.draws_faults();
+        let seen = Seen { history, starts_late, conditions: take_conditions(), failed_start };
         // A process whose machine ends reports nothing more.
         self.machines.iter_mut().for_each(Machine::destroy);
         let mut network = self.shared.network();

@@ -2,6 +2,7 @@
 
 use crate::outcome::Outcome;
 use crate::plan::{Entry, Plan};
+use crate::process_fault::ProcessFault;
 use crate::world::World;
 
 /// Maximum number of runs for a reduction.
@@ -18,9 +19,11 @@ pub(crate) fn shrink(world: &World, mut failed: Outcome) -> Outcome {
     };
     let is_alike =
         |it: &Outcome| it.violations.first().is_some_and(|one| one.invariant == violated);
-    let fails = |plan: &[Entry]| is_alike(&world.clone().plan(Plan(plan.to_vec())).run_once());
-    let smallest = smallest(world.all_planned().0, RUNS_MAX, fails);
-    let world = world.clone().plan(Plan(smallest));
+    // Otherwise a wrong fix by a destructor would pass the reduced plan.
+    let stays = |it: &Entry| world.is_checked && it.fault == ProcessFault::no_destructors().into();
+    let (staying, others): (Vec<_>, _) = world.all_planned().0.into_iter().partition(stays);
+    let with = |plan: &[Entry]| world.clone().plan(Plan([&staying, plan].concat()));
+    let world = with(&smallest(others, RUNS_MAX, |plan| is_alike(&with(plan).run_once())));
     // A `Debug` or a log with side effects can change the run.
     let worlds = [world.clone().with_story(), world.keep_lines()];
     if let Some(told) = worlds.iter().map(World::run_once).find(is_alike) {

@@ -152,7 +152,7 @@ impl Simulator for Observer {
         let Turns { history, now, machine, .. } = &mut *self.0.turns();
         if let Some((machine, why)) = machine.zip(why) {
             history.failures.push((
-                method,
+                (history.calls.len(), method),
                 history::Event {
                     at: *now,
                     machine,

@@ -8,6 +8,7 @@ use crate::turns::Coverage;
 #[derive(Default)]
 pub(super) struct Summary {
     seeds: u64,
+    late_starts: u64,
     coverage: Coverage,
     conditions: Conditions,
     /// The number of seeds in which a program did not start, and the least of the reasons.
@@ -17,6 +18,7 @@ pub(super) struct Summary {
 impl Summary {
     pub(super) fn add(&mut self, seen: Seen) {
         self.seeds += 1;
+        self.late_starts += u64::from(seen.starts_late);
         seen.history.add_to(&mut self.coverage);
         for (name, has_held) in seen.conditions {
             *self.conditions.entry(name).or_default() |= has_held;
@@ -28,6 +30,9 @@ impl Summary {
 
     /// Returns the text of the summary. It is an error if a condition has never held.
     pub(super) fn verdict(&self) -> Result<String, String> {
+        if self.late_starts == self.seeds {
+            return Err("FAIL: in each seed, the faults ended before the program had started: raise `World::lasts`".into());
+        }
         let Coverage { known, ran, interrupted, idle_runs } = &self.coverage;
         let conditions = |has_held| {
             self.conditions.iter().filter(move |it| *it.1 == has_held).map(|it| it.0.as_str())

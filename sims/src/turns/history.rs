@@ -17,16 +17,18 @@ pub(crate) struct History {
     pub(super) calls: Vec<Call>,
     /// The position of the latest attempt at each durable turn.
     stored: BTreeMap<u64, usize>,
-    /// The errors of callers, each with its method.
-    pub(super) failures: Vec<(&'static str, Event)>,
+    /// The errors of callers, each with the number of the next turn and with its method.
+    pub(super) failures: Vec<((usize, &'static str), Event)>,
     pub(super) logs: Vec<Event>,
     /// The faults that have struck, with their times.
     pub(crate) faults: Vec<(Duration, String)>,
+    pub(crate) faults_end: Duration,
 }
 
 /// One turn.
 #[derive(Default)]
 pub(super) struct Call {
+    pub(super) number: usize,
     pub(super) about: About,
     pub(super) machine: usize,
     /// `None` for a message by hand.
@@ -41,7 +43,7 @@ pub(super) struct Call {
     pub(super) is_cut: bool,
     pub(super) is_committed: bool,
     /// True if its process was killed, paused or reset before it had answered.
-    was_interrupted: bool,
+    pub(super) was_interrupted: bool,
 }
 
 /// A text from a machine.
@@ -58,7 +60,7 @@ pub(crate) struct Coverage {
     pub(crate) known: BTreeSet<&'static str>,
     pub(crate) ran: BTreeSet<&'static str>,
     pub(crate) interrupted: BTreeSet<&'static str>,
-    /// The number of runs in which no turn ran from the first fault on.
+    /// The number of runs in which no turn ran between the first fault and the end of all.
     pub(crate) idle_runs: u64,
 }
 
@@ -78,7 +80,7 @@ impl History {
     pub(super) fn begin(&mut self, about: About, machine: usize, began: Duration) -> u64 {
         let number = self.calls.len();
         self.stored.extend(about.stored.map(|turn| (turn, number)));
-        self.calls.push(Call { about, machine, began, ..Call::default() });
+        self.calls.push(Call { number, about, machine, began, ..Call::default() });
         number as u64
     }
 
@@ -107,6 +109,11 @@ impl History {
         }
     }
 
+    /// Returns whether the first turn came after the faults.
+    pub(crate) fn begins_late(&self) -> bool {
+        self.calls.first().is_some_and(|it| it.began >= self.faults_end)
+    }
+
     pub(crate) fn add_to(&self, coverage: &mut Coverage) {
         for call in &self.calls {
             let Some(method) = call.method else { continue };
@@ -115,7 +122,9 @@ impl History {
             }
             coverage.interrupted.extend(call.was_interrupted.then_some(call.about.message));
         }
-        let is_met = |(at, _): &(Duration, String)| self.calls.iter().any(|it| it.lasts_until(*at));
+        let is_met = |(at, _): &(Duration, String)| {
+            self.calls.iter().any(|it| it.began < self.faults_end && it.lasts_until(*at))
+        };
         coverage.idle_runs += u64::from(!self.faults.first().is_some_and(is_met));
     }
 }

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::time::Duration;
 
 use super::history::{Call, Event, History};
 use crate::trace::{at_seconds, line};
@@ -62,9 +61,10 @@ impl History {
         let mut pairs = Vec::new();
         for calls in equal.values() {
             for (first, second) in calls.iter().zip(&calls[1..]) {
-                let failure = self.failure_between(first, second.began);
+                let failure = self.failure_between(first, second);
                 if failure.is_some()
                     || first.is_cut
+                    || first.was_interrupted
                     || first.is_uncommitted() && second.is_committed
                 {
                     // A call that is made all the time says little.
@@ -90,10 +90,11 @@ impl History {
         lines
     }
 
-    fn failure_between(&self, call: &Call, until: Duration) -> Option<&Event> {
-        let from = self.failures.partition_point(|(_, it)| it.at < call.began);
-        let mut between = self.failures[from..].iter().take_while(|(_, it)| it.at <= until);
-        between.find(|(method, _)| *method == call.about.message).map(|(_, it)| it)
+    fn failure_between(&self, call: &Call, next: &Call) -> Option<&Event> {
+        let from = self.failures.partition_point(|((turn, _), _)| *turn <= call.number);
+        let mut between =
+            self.failures[from..].iter().take_while(|((turn, _), _)| *turn <= next.number);
+        between.find(|((_, method), _)| *method == call.about.message).map(|(_, it)| it)
     }
 }
 

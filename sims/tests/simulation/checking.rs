@@ -191,5 +191,13 @@ fn a_test_that_would_try_nothing_is_refused() {
     let refusal = |build: fn(World) -> World| Test::default().run(&build).unwrap_err();
     assert!(refusal(|_| shop(World::new(1))).contains("all seeds would be equal"));
     assert!(refusal(|world| shop(world).seeds(0)).contains("at least one seed"));
+    let slow = |world: World| {
+        let start = |host| async {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            server(host).await
+        };
+        world.seeds(2).nodes(1, start).workload(client).lasts(Duration::from_millis(300))
+    };
+    assert!(refusal(slow).contains("raise `World::lasts`"));
     assert!(refusal(|world| world).contains("World::nodes"));
 }
