@@ -65,10 +65,31 @@ pub struct Signals {
     #[cfg(unix)]
     interrupt: Option<tokio::signal::unix::Signal>,
     #[cfg(unix)]
-    terminate: tokio::signal::unix::Signal,
+    terminate: Terminate,
     /// `None` if the process ignores it.
     #[cfg(unix)]
     hangup: Option<tokio::signal::unix::Signal>,
+}
+
+/// The source of SIGTERM.
+#[cfg(unix)]
+#[derive(Debug)]
+enum Terminate {
+    Real(tokio::signal::unix::Signal),
+    /// The wrapper keeps [`Signals`] from losing a marker trait by a feature.
+    #[cfg(feature = "simulation")]
+    Simulated(std::panic::AssertUnwindSafe<tokio::sync::watch::Receiver<bool>>),
+}
+
+#[cfg(unix)]
+impl Terminate {
+    async fn recv(&mut self) {
+        match self {
+            Self::Real(signal) => _ = signal.recv().await,
+            #[cfg(feature = "simulation")]
+            Self::Simulated(signal) => _ = signal.changed().await,
+        }
+    }
 }
 
 impl Signals {
@@ -83,11 +104,16 @@ impl Signals {
     #[cfg(unix)]
     pub fn new() -> io::Result<Self> {
         use tokio::signal::unix::{SignalKind, signal};
+        #[cfg(feature = "simulation")]
+        if let Some(signals) = crate::simulation::simulator().and_then(|it| it.signals()) {
+            let terminate = Terminate::Simulated(std::panic::AssertUnwindSafe(signals));
+            return Ok(Self { interrupt: None, terminate, hangup: None });
+        }
         let unless_ignored =
             |which: Signal, kind| (!which.is_ignored()).then(|| signal(kind)).transpose();
         Ok(Self {
             interrupt: unless_ignored(Signal::Interrupt, SignalKind::interrupt())?,
-            terminate: signal(SignalKind::terminate())?,
+            terminate: Terminate::Real(signal(SignalKind::terminate())?),
             hangup: unless_ignored(Signal::Hangup, SignalKind::hangup())?,
         })
     }
@@ -108,7 +134,7 @@ impl Signals {
     pub async fn next(&mut self) -> Signal {
         tokio::select! {
             biased;
-            _ = self.terminate.recv() => Signal::Terminate,
+            () = self.terminate.recv() => Signal::Terminate,
             Some(_) = async { self.interrupt.as_mut()?.recv().await } => Signal::Interrupt,
             Some(_) = async { self.hangup.as_mut()?.recv().await } => Signal::Hangup,
         }

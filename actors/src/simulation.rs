@@ -10,6 +10,15 @@ mod turn;
 #[cfg(feature = "simulation")]
 pub use self::{text::*, turn::*};
 
+/// Returns whether this thread runs simulated processes, which must leave the state of the real one alone.
+#[must_use]
+pub fn is_simulated() -> bool {
+    #[cfg(feature = "simulation")]
+    return simulator().is_some();
+    #[cfg(not(feature = "simulation"))]
+    false
+}
+
 /// The description of a turn that is about to begin.
 #[derive(Clone, Debug, Default)]
 pub struct About {

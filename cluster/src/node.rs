@@ -366,6 +366,7 @@ impl Node {
             report.failed.extend(unmoved);
             account(&mut report);
         }
+        self.inner.transport.simulation().inspect(|machine| machine.left(&report));
         report
     }
 }

@@ -14,4 +14,7 @@ pub trait Simulation: Send + Sync {
 
     /// Receives the news that the node's lease has lapsed.
     fn lease_lost(&self);
+
+    /// Receives the report of a node that has left.
+    fn left(&self, report: &umbel_actors::ShutdownReport);
 }

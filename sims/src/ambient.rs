@@ -16,8 +16,8 @@
 //! a fresh thread.
 //!
 //! **Invariant:** All state is thread-local, in cells without a destructor, so that the functions
-//! can be called at any time: before `main`, from an allocator, while a thread ends. They do not
-//! allocate, panic, or call themselves.
+//! can be called at any time: before `main`, from an allocator, while a thread ends. Outside a
+//! [`kernel`](crate::kernel), they do not allocate, panic, or call themselves.
 
 mod force;
 // This relies on libc's functions as they are on 64-bit Linux, and on the dynamic linker, which
@@ -58,6 +58,13 @@ use std::time::Duration;
 use crate::chance::Chance;
 
 pub use force::{NotInForce, in_force};
+#[cfg(all(
+    target_os = "linux",
+    target_env = "gnu",
+    target_pointer_width = "64",
+    not(target_feature = "crt-static")
+))]
+pub(crate) use libc_names::unlock_records;
 pub(crate) use runtimes::Runtimes;
 
 /// 2026-01-01T00:00:00Z, since 1970. Simulated runs start some time later.
@@ -75,7 +82,7 @@ const MONOTONIC_SPAN_SECONDS: u64 = 1 << 26;
 
 /// The operating system of a simulated thread, as a function of a seed.
 ///
-/// The clocks advance only by [`set_now`]. There is one CPU. Starting a thread is a breach.
+/// The clocks advance only by [`set_now`]. There is one CPU. Starting a thread without a kernel is a breach.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ambient {
     /// The start of the random sequence.
@@ -174,6 +181,16 @@ pub(crate) fn set_now(since_start: Duration) {
     }
 }
 
+/// Advances both clocks of this thread.
+pub(crate) fn advance(by: Duration) {
+    AMBIENT.set(AMBIENT.get().map(|it| Ambient { now: it.now + by, ..it }));
+}
+
+/// Replaces the state of this thread, so that another thread can go on with it.
+pub(crate) fn replace(ambient: Option<Ambient>) -> Option<Ambient> {
+    AMBIENT.replace(ambient)
+}
+
 /// Sets the wall clock of this thread to that of a machine. A perturbed thread keeps its own.
 pub(crate) fn set_wall(wall: Duration) {
     if let Some(ambient) = AMBIENT.get().filter(|it| !it.is_perturbed) {
@@ -255,7 +272,7 @@ fn read_wall_clock() -> Option<Duration> {
 }
 
 /// Returns the monotonic clock of a simulated thread.
-fn read_monotonic_clock() -> Option<Duration> {
+pub(crate) fn read_monotonic_clock() -> Option<Duration> {
     AMBIENT.get().map(|ambient| ambient.monotonic_now())
 }
 

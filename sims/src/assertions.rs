@@ -23,6 +23,21 @@ thread_local! {
     static CONDITIONS: RefCell<Conditions> = const { RefCell::new(BTreeMap::new()) };
 }
 
+/// The assertions of a run, on their way to another of its threads.
+#[derive(Default)]
+pub(crate) struct Assertions(Option<Vec<Panic>>, Conditions);
+
+impl Assertions {
+    pub(crate) fn take() -> Self {
+        Self(PANICS.take(), CONDITIONS.take())
+    }
+
+    pub(crate) fn set(self) {
+        PANICS.set(self.0);
+        CONDITIONS.set(self.1);
+    }
+}
+
 /// States that a condition holds in at least one seed of [`check`](crate::check()). It shows that the test
 /// reaches the case that it is about.
 ///

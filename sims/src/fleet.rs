@@ -1,6 +1,9 @@
 //! The roles of a world's machines, and the harm that planned operations have done to them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use tokio::sync::watch;
 
 /// No node loses its lease during planned operations.
 pub(crate) const LEASES_KEPT: &str = "leases-kept";
@@ -22,6 +25,12 @@ pub(crate) struct Fleet {
     pub(crate) in_service: BTreeSet<usize>,
     /// True from the first fault on that is neither an operation nor a slow disk.
     pub(crate) is_disturbed: bool,
+    /// The host name of each machine, including those outside the cluster.
+    pub(crate) names: Vec<String>,
+    /// Whether the process of each machine has got SIGTERM, if it has asked for signals.
+    pub(crate) signals: BTreeMap<usize, watch::Sender<bool>>,
+    /// The time by which all wall clocks are about to be moved.
+    pub(crate) skipped: Duration,
     harm: BTreeMap<&'static str, String>,
 }
 
@@ -31,7 +40,8 @@ impl Fleet {
             (0..nodes + clients).filter(|machine| !spares.contains(machine)).collect();
         let mut voters: Vec<_> = in_service.range(..nodes).copied().collect();
         voters.truncate(if voters.len() < 3 { 1 } else { 3 });
-        Self { voters, clients_from: nodes, in_service, ..Self::default() }
+        let names = (0..nodes + clients).map(|it| format!("n{it}")).collect();
+        Self { names, voters, clients_from: nodes, in_service, ..Self::default() }
     }
 
     /// Returns the machines through which a node joins.

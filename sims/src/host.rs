@@ -1,18 +1,19 @@
 //! A program's access to its simulated machine.
 
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use umbel_actors::storage::Storage;
-use umbel_actors::{Buggify, Clock, System};
+use umbel_actors::{Buggify, Clock, ShutdownReport, System};
 use umbel_cluster::__private::Simulation;
 use umbel_cluster::{Node, NodeBuilder, NodeConfig};
 use umbel_protocol::{Identity, NodeName};
 
 use crate::disk::SimStorage;
-use crate::fleet::LEASES_KEPT;
+use crate::fleet::{LEASES_KEPT, LEAVES_CLEAN};
 use crate::machine::MachineClock;
 use crate::mutant::Mutant;
 use crate::network::{Place, SimTransport};
@@ -22,6 +23,8 @@ use crate::store::SimStore;
 
 /// Interval of the check whether the faults have ended.
 const LOOK: Duration = Duration::from_millis(50);
+
+const SKIP_MAX: Duration = Duration::from_secs(3_653 * 24 * 60 * 60);
 
 /// The machine of a program, in one incarnation of its process.
 ///
@@ -109,6 +112,40 @@ impl Host {
         Arc::new(self.storage.clone())
     }
 
+    /// Returns a real directory of this machine, for files and SQLite. It is empty at the start of a run, outlives
+    /// crashes, and is removed after the run. Unlike [`Host::storage`], it never fails or loses a write.
+    ///
+    /// # Panics
+    /// Panics if the directory for temporary files is not writable.
+    #[must_use]
+    pub fn directory(&self) -> PathBuf {
+        self.shared.directories().of(Some(self.number()))
+    }
+
+    /// Returns such a [directory](Host::directory) that all machines share. A file of SQLite in it takes the place
+    /// of a cluster's database server.
+    ///
+    /// # Panics
+    /// Panics if the directory for temporary files is not writable.
+    #[must_use]
+    pub fn shared_directory(&self) -> PathBuf {
+        self.shared.directories().of(None)
+    }
+
+    /// Moves the wall clocks of all machines forward, by at most ten years. That takes one millisecond.
+    ///
+    /// Reminders of durable actors become due, and `SystemTime` follows. `Instant` and the timers of tokio do not
+    /// move, so leases and links stay.
+    ///
+    /// # Panics
+    /// Panics if the time is longer.
+    pub async fn skip(&self, time: Duration) {
+        assert!(time <= SKIP_MAX, "cannot skip {time:?}: the limit is ten years");
+        self.note(format_args!("skips {time:?}"));
+        self.shared.fleet().skipped += time;
+        self.shared.next_step().await;
+    }
+
     /// Returns the database for durable actors. All machines share it, and it outlives them. It has the
     /// faults of [`World::store_faults`](crate::World::store_faults).
     #[must_use]
@@ -171,6 +208,13 @@ impl Simulation for Host {
 
     fn storage(&self) -> Option<Arc<dyn Storage>> {
         (self.number() < self.shared.fleet().clients_from).then(|| Host::storage(self))
+    }
+
+    fn left(&self, report: &ShutdownReport) {
+        let mut fleet = self.shared.fleet();
+        if !report.is_clean() && fleet.signals.get(&self.number()).is_some_and(|it| *it.borrow()) {
+            fleet.harmed(LEAVES_CLEAN, format!("{} has left: {report}", self.name()));
+        }
     }
 
     fn lease_lost(&self) {

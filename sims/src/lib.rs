@@ -45,9 +45,9 @@
 //! [`Storage`](umbel_actors::storage::Storage). Each process has its own tokio runtime with paused time, and
 //! dropping the runtime is a power cut. All processes run on one thread, a millisecond each in turn. No packet is
 //! faster, so within a millisecond no machine depends on another. Calls of simulated code to the operating system
-//! are answered from the seed as well, if [`in_force`] returns `Ok`.
+//! are answered by the world as well, if [`in_force`] returns `Ok`: time, random numbers, sockets, threads and file locks.
 //!
-//! **Invariants of the simulator itself.** There is one thread, one clock and one random number generator.
+//! **Invariants of the simulator itself.** One thread runs at a time. There is one clock and one random number generator.
 //! Everything that is iterated is ordered. Counters of the process (tasks, threads, ractor's actors) are in no
 //! trace.
 
@@ -59,6 +59,7 @@ mod chance;
 pub mod chaos;
 mod check;
 pub mod decisions;
+mod directories;
 mod disk;
 mod episode;
 mod fault;
@@ -66,6 +67,16 @@ mod fleet;
 mod host;
 mod invariants;
 mod judge;
+#[cfg_attr(
+    not(all(
+        target_os = "linux",
+        target_env = "gnu",
+        target_pointer_width = "64",
+        not(target_feature = "crt-static")
+    )),
+    path = "kernel/absent.rs"
+)]
+mod kernel;
 mod logs;
 mod machine;
 mod mutant;

@@ -1,6 +1,7 @@
 //! A simulated machine: one process, clocks, power.
 
 mod clock;
+mod process;
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
@@ -13,18 +14,17 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use tokio::runtime::Runtime;
-use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use umbel_actors::Clock;
 use umbel_actors::supervision::__private::contained;
 use umbel_cluster::Node;
 
 pub(crate) use self::clock::MachineClock;
+use self::process::{Leaving, Process, Started};
 use crate::ambient::{Runtimes, set_now, set_wall};
 use crate::disk::{DISK_BYTES, Disk, FailedSync, Syncs};
-use crate::fleet::LEAVES_CLEAN;
 use crate::host::Host;
+use crate::kernel::Kernel;
 use crate::mutant::Mutant;
 use crate::network::Place;
 use crate::record::Record;
@@ -43,10 +43,6 @@ const LOST: u64 = u64::MAX;
 /// The purpose of the random number that seeds tokio.
 const RUNTIME: u64 = u64::MAX - 1;
 
-/// Time after which the tasks of a node that has left must be gone. They are aborted, and end at
-/// their next turn.
-const TASKS_GONE_WITHIN: Duration = Duration::from_millis(50);
-
 /// A simulated machine.
 pub(crate) struct Machine {
     number: usize,
@@ -57,48 +53,25 @@ pub(crate) struct Machine {
     /// True if the next process finds an empty disk.
     gets_new_disk: bool,
     program: Program,
+    /// True if its processes have threads and sockets.
+    has_kernel: bool,
     lives: u32,
     drifts_until: Option<Duration>,
     process: Option<Process>,
     /// The killed processes whose destructors must not run yet.
     dead: Vec<Process>,
-}
-
-/// A process on the machine. It has its own runtime, so nothing outlives it.
-struct Process {
-    place: Place,
-    runtime: Runtime,
-    /// The machine's time and the runtime's time at the start of the process.
-    born: (Duration, Instant),
-    /// The runtime's current time.
-    reached: Duration,
-    node: Arc<Mutex<Started>>,
-    paused_until: Option<Duration>,
-    slow: Option<(Duration, Duration)>,
-    awake_since: Duration,
-    leaving: Leaving,
-}
-
-/// The progress of a node's start.
-#[derive(Default)]
-enum Started {
-    #[default]
-    NotYet,
-    Up(Node, AbortHandle),
-    Failed(String),
-}
-
-#[derive(Default)]
-enum Leaving {
-    #[default]
-    No,
-    Begun(Arc<Mutex<bool>>),
-    /// The node has left. Leftover tasks are counted from this time on.
-    Done(Duration),
+    /// The kernels of dropped processes, whose threads end after the run.
+    kernels: Vec<Arc<Kernel>>,
 }
 
 impl Machine {
-    pub(crate) fn new(number: usize, seed: u64, shared: Arc<Shared>, program: Program) -> Self {
+    pub(crate) fn new(
+        number: usize,
+        seed: u64,
+        shared: Arc<Shared>,
+        program: Program,
+        has_kernel: bool,
+    ) -> Self {
         let clock = MachineClock::new(seed);
         Self {
             number,
@@ -108,10 +81,12 @@ impl Machine {
             disk_ails: Ailments::default(),
             gets_new_disk: false,
             program,
+            has_kernel,
             lives: 0,
             drifts_until: None,
             process: None,
             dead: Vec::new(),
+            kernels: Vec::new(),
         }
     }
 
@@ -162,6 +137,7 @@ impl Machine {
         self.lives += 1;
         if std::mem::take(&mut self.gets_new_disk) {
             self.disk.erase();
+            self.shared.directories().erase(self.number);
         }
         if self.shared.mutant() == Some(Mutant::StoppedClock) {
             self.clock.turn_back();
@@ -172,8 +148,15 @@ impl Machine {
         set_now(self.clock.monotonic());
         set_wall(self.clock.now());
         let seed = self.shared.network().draw(place, RUNTIME);
-        let runtime = runtimes.seeded(seed).enable_time().start_paused(true).build();
-        let runtime = runtime.expect("a runtime without sockets and threads needs nothing");
+        let builder = runtimes.seeded(seed).enable_time().start_paused(true);
+        if self.has_kernel {
+            Kernel::prepare(builder);
+        }
+        let runtime = builder.build().expect("the process has file descriptors left");
+        let kernel = self
+            .has_kernel
+            .then(|| Kernel::new(self.shared.clone(), place, runtime.handle().clone()));
+        self.shared.fleet().signals.remove(&self.number);
         let storage = self.disk.storage().with_syncs(Syncs::new(self.shared.clone(), place));
         let host = Host::new(self.shared.clone(), place, self.clock.clone(), storage);
         let node = Arc::new(Mutex::new(Started::NotYet));
@@ -197,6 +180,7 @@ impl Machine {
         self.process = Some(Process {
             place,
             runtime,
+            kernel,
             born: (self.clock.monotonic(), origin),
             reached: Duration::ZERO,
             node,
@@ -210,7 +194,13 @@ impl Machine {
     /// Ends the process at once, and cuts the machine's power if `with_power` is set. None of its
     /// tasks runs again.
     pub(crate) fn kill(&mut self, with_power: bool) {
-        self.stop(with_power).into_iter().for_each(Process::destroy);
+        match self.stop(with_power) {
+            // Its threads would go on with their work.
+            Some(process) if process.kernel.as_ref().is_some_and(|it| it.has_had_threads()) => {
+                self.dead.push(process)
+            }
+            process => self.kernels.extend(process.and_then(Process::destroy)),
+        }
     }
 
     /// Does the same, but leaves the destructors of the process to [`Machine::destroy`].
@@ -219,10 +209,10 @@ impl Machine {
         self.dead.extend(process);
     }
 
-    /// Drops all processes, at the end of a run.
-    pub(crate) fn destroy(&mut self) {
+    /// Drops all processes, at the end of a run. Returns their kernels.
+    pub(crate) fn destroy(&mut self) -> Vec<Arc<Kernel>> {
         self.kill(true);
-        self.dead.drain(..).for_each(Process::destroy);
+        self.dead.drain(..).filter_map(Process::destroy).chain(self.kernels.drain(..)).collect()
     }
 
     fn stop(&mut self, with_power: bool) -> Option<Process> {
@@ -237,6 +227,9 @@ impl Machine {
         let mut network = self.shared.network();
         network.process_ended(process.place, with_power);
         drop(network);
+        if let Some(kernel) = &process.kernel {
+            kernel.stop();
+        }
         if with_power {
             self.lose_unsynced(process.place);
         } else {
@@ -252,6 +245,11 @@ impl Machine {
         self.disk.power_loss(&mut StdRng::seed_from_u64(seed));
     }
 
+    /// Replaces the program before the next start.
+    pub(crate) fn install(&mut self, program: Program) {
+        self.program = program;
+    }
+
     /// Replaces the disk with an empty one before the next start.
     pub(crate) fn replace_disk(&mut self) {
         self.gets_new_disk = true;
@@ -261,18 +259,7 @@ impl Machine {
     pub(crate) fn leave(&mut self, within: Duration) -> bool {
         let Some(node) = self.node() else { return false };
         let Some(process) = &mut self.process else { return false };
-        self.shared.record(process.place, Record::Leaves { node: node.id() });
-        let done = Arc::new(Mutex::new(false));
-        let (told, shared) = (done.clone(), self.shared.clone());
-        process.runtime.spawn(async move {
-            let report = node.leave(within).await;
-            if !report.is_clean() {
-                shared.fleet().harmed(LEAVES_CLEAN, format!("{} has left: {report}", node.id()));
-            }
-            drop(node);
-            *told.lock() = true;
-        });
-        process.leaving = Leaving::Begun(done);
+        process.leave(node, self.shared.clone(), within);
         true
     }
 
@@ -352,13 +339,11 @@ impl Machine {
         let behind = (self.clock.monotonic() - process.born.0).saturating_sub(process.reached);
         let target = self.clock.monotonic_at(end) - process.born.0;
         let until = process.born.1 + target;
-        process.runtime.block_on(async {
-            // A process that was stopped finds that its clock has advanced.
-            if behind > end - now {
-                tokio::time::advance(behind).await;
-            }
-            tokio::time::sleep_until(until).await;
-        });
+        // A process that was stopped finds that its clock has advanced.
+        let blocked = process.run((behind > end - now).then_some(behind), until);
+        if !blocked.is_zero() {
+            process.paused_until = Some(now + blocked);
+        }
         process.reached = target;
         process.has_left(&self.shared, end)
     }
@@ -384,54 +369,6 @@ impl Ailments {
         }
         if self.slow.take_if(|until| *until <= now).is_some() {
             disk.slow(Duration::ZERO);
-        }
-    }
-}
-
-impl Process {
-    fn destroy(self) {
-        // Drop the node before the runtime, so that no task drops the last handle of the node.
-        drop(self.node);
-        // Does not wait for threads that the process may have started.
-        self.runtime.shutdown_background();
-    }
-
-    /// Returns whether the process gets no time at the moment.
-    fn rests(&mut self, now: Duration, step: Duration) -> bool {
-        if self.paused_until.is_some_and(|until| until > now) {
-            return true;
-        }
-        if self.paused_until.take().is_some() {
-            self.awake_since = now;
-        }
-        if self.slow.take_if(|(_, until)| *until <= now).is_some() {
-            self.awake_since = now;
-        }
-        self.slow
-            .is_some_and(|(turn, _)| now.as_millis() % turn.as_millis().max(1) >= step.as_millis())
-    }
-
-    /// Returns whether the node has left. Records what it leaves behind.
-    fn has_left(&mut self, shared: &Shared, now: Duration) -> bool {
-        match &self.leaving {
-            Leaving::No => false,
-            Leaving::Begun(done) => {
-                if *done.lock() {
-                    if let Started::Up(_, tap) = &*self.node.lock() {
-                        tap.abort();
-                    }
-                    self.leaving = Leaving::Done(now + TASKS_GONE_WITHIN);
-                }
-                false
-            }
-            Leaving::Done(since) if now < *since => false,
-            Leaving::Done(_) => {
-                let tasks = self.runtime.metrics().num_alive_tasks();
-                if let Started::Up(node, _) = &*self.node.lock() {
-                    shared.record(self.place, Record::Left { node: node.id(), tasks });
-                }
-                true
-            }
         }
     }
 }

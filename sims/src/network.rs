@@ -9,6 +9,7 @@ mod loss;
 mod obstacles;
 mod path;
 mod stream;
+mod tcp;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -16,8 +17,6 @@ mod transport;
 use std::collections::BTreeMap;
 use std::task::Waker;
 use std::time::Duration;
-
-use umbel_protocol::Identity;
 
 use crate::chance::Chance;
 use crate::mutant::Mutant;
@@ -32,6 +31,8 @@ pub(crate) use self::obstacles::Blocked;
 pub(crate) use self::obstacles::Obstacles;
 pub(crate) use self::path::Condition;
 use self::path::Path;
+pub(crate) use self::stream::SimStream;
+pub(crate) use self::tcp::Port;
 pub(crate) use self::transport::SimTransport;
 
 /// Bytes that one direction of a connection holds before its writer waits, as much as a socket's
@@ -402,98 +403,6 @@ impl Network {
             woken.extend(end.take(payload));
         } else if presence.has_power && payload.wants_answer() {
             self.post(number, side.other(), Payload::Reset);
-        }
-    }
-
-    // --- Operations of streams
-    // --------------------------------------------------------------------
-
-    fn knock(&mut self, from: Place, identity: Identity, address: &str) -> u64 {
-        self.sequence += 1;
-        let number = self.sequence;
-        let to = self.addresses.get(address).copied();
-        let dials = self.dials.entry((from.machine, address.to_owned())).or_default();
-        *dials += 1;
-        let name = [from.machine as u64, to.map_or(u64::MAX, |to| to as u64), *dials];
-        let seed = Chance::of(self.seed, &name).next();
-        let mut connection = Connection::new(from, identity, address.to_owned(), to, seed);
-        if to.is_none() {
-            connection.end(Side::Dialler).take(Payload::Refused);
-        }
-        let path = to.and_then(|to| self.paths.get(&(from.machine, to)));
-        if path.is_some_and(Path::is_half_open) {
-            connection.kill(self.now);
-        }
-        self.connections.insert(number, connection);
-        self.post(number, Side::Acceptor, Payload::Knock);
-        number
-    }
-
-    fn write(
-        &mut self,
-        number: u64,
-        side: Side,
-        bytes: &[u8],
-        waker: &Waker,
-    ) -> connection::Written {
-        let Some(connection) = self.connections.get_mut(&number) else {
-            return connection::Written::Broken;
-        };
-        let written = connection.end(side).write(bytes, waker);
-        if let connection::Written::Bytes(count) = written
-            && count > 0
-        {
-            if side == Side::Dialler && connection.lane.is_none() {
-                connection.lane = frames::lane_of(bytes);
-            }
-            self.send(number, side, bytes, count);
-        }
-        written
-    }
-
-    fn read(&mut self, number: u64, side: Side, room: usize, waker: &Waker) -> connection::Read {
-        let Some(connection) = self.connections.get_mut(&number) else {
-            return connection::Read::Reset;
-        };
-        // A byte stream has no message borders: now and then a read returns only some of the bytes.
-        let chance = connection.end(side).chance();
-        let room = match self.faulty && chance.one_in(20) {
-            true => 1 + chance.below(room.min(64)),
-            false => room,
-        };
-        let (read, acknowledge) = connection.end(side).read(room, waker);
-        if acknowledge > 0 {
-            self.post(number, side.other(), Payload::Acknowledge(acknowledge));
-        }
-        read
-    }
-
-    fn shut_down(&mut self, number: u64, side: Side) {
-        let Some(connection) = self.connections.get_mut(&number) else { return };
-        if connection.end(side).shut_down() {
-            self.post(number, side.other(), Payload::Done);
-        }
-    }
-
-    fn drop_stream(&mut self, number: u64, side: Side) {
-        let place = self.connections.get_mut(&number).and_then(|one| one.end(side).place);
-        let told = place.is_some_and(|place| self.runs(place));
-        self.drop_end(number, side, told);
-    }
-
-    /// Drops one end. If `told` is set, its kernel notifies the other end.
-    fn drop_end(&mut self, number: u64, side: Side, told: bool) {
-        let Some(connection) = self.connections.get_mut(&number) else { return };
-        if connection.end(side).is_dropped() {
-            return;
-        }
-        let was_shut_down = connection.end(side).drop_end();
-        if told && !was_shut_down {
-            self.post(number, side.other(), Payload::Gone);
-        }
-        let Some(connection) = self.connections.get_mut(&number) else { return };
-        if connection.is_over() {
-            self.connections.remove(&number);
         }
     }
 }

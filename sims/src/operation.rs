@@ -44,18 +44,44 @@ pub enum Operation {
         /// The machine.
         node: usize,
     },
+    /// The node leaves, and its machine starts the program of [`World::upgrade_to`](crate::World::upgrade_to).
+    #[non_exhaustive]
+    Upgrade {
+        /// The machine.
+        node: usize,
+    },
+    /// The node leaves, and its machine starts its first program again.
+    #[non_exhaustive]
+    Rollback {
+        /// The machine.
+        node: usize,
+    },
 }
 
 impl Operation {
+    /// Creates [`Operation::Upgrade`].
+    #[must_use]
+    pub fn upgrade(node: usize) -> Self {
+        Self::Upgrade { node }
+    }
+
+    /// Creates [`Operation::Rollback`].
+    #[must_use]
+    pub fn rollback(node: usize) -> Self {
+        Self::Rollback { node }
+    }
+
     /// The names of the variants in JSON.
-    pub(crate) const NAMES: [&str; 5] =
-        ["restart", "rolling_restart", "replace_disk", "add", "remove"];
+    pub(crate) const NAMES: [&str; 7] =
+        ["restart", "rolling_restart", "replace_disk", "add", "remove", "upgrade", "rollback"];
 
     /// Returns the machine, if the operation names one.
     pub(crate) fn machine(&self) -> Option<usize> {
         match *self {
             Self::Restart { node, .. }
             | Self::ReplaceDisk { node, .. }
+            | Self::Upgrade { node }
+            | Self::Rollback { node }
             | Self::Add { node }
             | Self::Remove { node } => Some(node),
             Self::RollingRestart { .. } => None,
@@ -68,7 +94,10 @@ impl Operation {
             Self::Restart { down_ms, .. }
             | Self::RollingRestart { down_ms }
             | Self::ReplaceDisk { down_ms, .. } => down_ms,
-            Self::Add { .. } | Self::Remove { .. } => 0,
+            Self::Add { .. }
+            | Self::Remove { .. }
+            | Self::Upgrade { .. }
+            | Self::Rollback { .. } => 0,
         }
     }
 

@@ -9,7 +9,7 @@ use crate::decisions::Decisions;
 use crate::fault::Planned;
 use crate::plan::Plan;
 use crate::trace::Trace;
-use crate::turns::{CALL, LOG, SUSPECT};
+use crate::turns::{CALL, HTTP, LOG, SUSPECT};
 use crate::twice::SAME_EVERY_TIME;
 
 /// A violation of an invariant.
@@ -96,7 +96,8 @@ impl Outcome {
             .filter(|line| !Trace::is_of_network(line) && !line.starts_with(SUSPECT))
             .filter(|line| !line.ends_with("store: commit"))
             .filter(|line| {
-                let kind = line.split_whitespace().nth(2).filter(|it| [CALL, LOG].contains(it));
+                let kind =
+                    line.split_whitespace().nth(2).filter(|it| [CALL, HTTP, LOG].contains(it));
                 let told = told.entry((machine(line), kind)).or_default();
                 *told += 1;
                 *told <= if kind == Some(LOG) { LAST_LINES / 2 } else { LAST_LINES }

@@ -49,6 +49,21 @@ pub enum ProcessFault {
     /// From now on, a process that is killed runs its destructors only after the run was judged.
     #[non_exhaustive]
     NoDestructors {},
+    /// Until the faults end, a server's answer to another machine may be lost, by a reset of its connection.
+    /// This affects the sockets of your programs and of [`World::outside`](crate::World::outside).
+    #[non_exhaustive]
+    LostAnswers {
+        /// The probability for each answer.
+        percent: u8,
+    },
+    /// Until the faults end, such an answer may be late.
+    #[non_exhaustive]
+    LateAnswers {
+        /// The probability for each answer.
+        percent: u8,
+        /// The delay.
+        ms: u64,
+    },
 }
 
 /// A moment in the work of a process.
@@ -87,7 +102,8 @@ pub enum Interruption {
 
 impl ProcessFault {
     /// The names of the variants in JSON.
-    pub(crate) const NAMES: [&str; 4] = ["reorder", "slow_turns", "interrupt", "no_destructors"];
+    pub(crate) const NAMES: [&str; 6] =
+        ["reorder", "slow_turns", "interrupt", "no_destructors", "lost_answers", "late_answers"];
 
     /// Creates [`ProcessFault::Reorder`].
     #[must_use]
@@ -113,6 +129,18 @@ impl ProcessFault {
         Self::NoDestructors {}
     }
 
+    /// Creates [`ProcessFault::LostAnswers`].
+    #[must_use]
+    pub fn lost_answers(percent: u8) -> Self {
+        Self::LostAnswers { percent }
+    }
+
+    /// Creates [`ProcessFault::LateAnswers`].
+    #[must_use]
+    pub fn late_answers(percent: u8, ms: u64) -> Self {
+        Self::LateAnswers { percent, ms }
+    }
+
     /// Returns whether the fault is possible, and takes at most `ms_max`.
     pub(crate) fn fits(&self, ms_max: u64) -> bool {
         match *self {
@@ -123,6 +151,8 @@ impl ProcessFault {
             Self::Interrupt { at: Point::BeforeSync | Point::Sync, method: Some(_), .. } => false,
             Self::Interrupt { mut by, .. } => by.ms().is_none_or(|ms| *ms <= ms_max),
             Self::NoDestructors {} => true,
+            Self::LostAnswers { percent } => percent <= 100,
+            Self::LateAnswers { percent, ms } => percent <= 100 && ms <= ms_max,
         }
     }
 
@@ -137,7 +167,11 @@ impl ProcessFault {
                 Self::Interrupt { by, .. } => {
                     by.ms().into_iter().for_each(|ms| *ms = ms.div_ceil(8))
                 }
-                Self::Reorder { .. } | Self::NoDestructors {} => {}
+                Self::LostAnswers { percent } | Self::LateAnswers { percent, .. } if is_first => {
+                    *percent /= 2
+                }
+                Self::LateAnswers { ms, .. } => *ms /= 4,
+                Self::Reorder { .. } | Self::NoDestructors {} | Self::LostAnswers { .. } => {}
             }
             (fault != *self).then_some(fault)
         };

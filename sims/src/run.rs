@@ -80,17 +80,20 @@ pub(crate) struct Run<'a> {
 impl<'a> Run<'a> {
     pub(crate) fn new(world: &'a World, runtimes: &'a mut Runtimes, progress: Progress) -> Self {
         let plan = world.all_planned();
-        let machines = world.programs.len() + world.clients.len();
+        let machines = world.programs.len() + world.clients.len() + world.outside.len();
         let network = Network::new(machines, world.seed, world.keep_lines).mutant(world.mutant);
         let store = Server::new(world.seed, &plan, world.mutant);
         let shared = Shared::new(network, store, world.mutant);
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
+        shared.fleet().names.extend(world.outside.iter().map(|(name, _)| name.clone()));
         let seed = |machine: usize| Chance::of(world.seed, &[machine as u64]).next();
         let done = Arc::default();
         let clients = world.clients.iter().map(|work| client(work.clone(), &done));
-        let programs: Vec<_> = world.programs.iter().cloned().chain(clients).collect();
+        let outside = world.outside.iter().map(|(_, program)| program.clone());
+        let programs: Vec<_> =
+            world.programs.iter().cloned().chain(clients).chain(outside).collect();
         let machine = |(number, program): (usize, Program)| {
-            Machine::new(number, seed(number), shared.clone(), program)
+            Machine::new(number, seed(number), shared.clone(), program, !world.is_strict)
         };
         let machines: Vec<_> = programs.into_iter().enumerate().map(machine).collect();
         let mut judge = Judge::new(&world.checks, world.limits);
@@ -102,7 +105,7 @@ impl<'a> Run<'a> {
         }
         shared.turns().scheduler = Scheduler::new(world.seed, world.programs.len());
         shared.turns().history.has_texts = world.tells_story;
-        *shared.oracle().lock() = Episode::new(machines.len());
+        *shared.oracle().lock() = Episode::new(machines.len() - world.outside.len());
         Self {
             world,
             runtimes,
@@ -125,9 +128,11 @@ impl<'a> Run<'a> {
     pub(crate) fn finish(self) -> (Outcome, Seen) {
         let turns: Rc<dyn Simulator> = Rc::new(Observer(self.shared.clone()));
         let schedules = self.plan.faults().any(|(_, it)| matches!(it, AnyFault::Process(_)));
+        let has_calls = self.world.tells_story || self.world.is_checked || schedules;
+        self.shared.turns().history.has_calls = has_calls;
         if self.world.tells_story {
             logs::record(Observer(self.shared.clone()), || simulate(&turns, || self.run()))
-        } else if self.world.is_checked || schedules {
+        } else if has_calls || !self.world.is_strict {
             simulate(&turns, || self.run())
         } else {
             self.run()
@@ -179,9 +184,15 @@ impl<'a> Run<'a> {
 
     /// Starts the program of a machine, unless the machine is spare or removed.
     fn start(&mut self, machine: usize) {
-        if self.shared.fleet().in_service.contains(&machine) {
+        if self.shared.fleet().in_service.contains(&machine) || self.outside(machine).is_some() {
             self.machines[machine].start(self.runtimes);
         }
+    }
+
+    /// Returns the name of a machine, if it is outside the cluster.
+    fn outside(&self, machine: usize) -> Option<&'a str> {
+        let index = machine.checked_sub(self.machines.len() - self.world.outside.len())?;
+        Some(&self.world.outside[index].0)
     }
 
     /// Runs on until each hook that now waits to send a message has stopped waiting.
@@ -198,12 +209,18 @@ impl<'a> Run<'a> {
     }
 
     fn end(mut self, settled_after: Option<Duration>, was_starting: bool) -> (Outcome, Seen) {
-        let history = std::mem::take(&mut self.shared.turns().history);
+        let mut history = std::mem::take(&mut self.shared.turns().history);
+        if self.shared.store().claimants.is_empty() {
+            history.forget_commits();
+        }
         let failed_start = self.failure.take().map(|(_, why)| why);
         let starts_late = was_starting && history.begins_late() && self.world.draws_faults();
         let seen = Seen { history, starts_late, conditions: take_conditions(), failed_start };
         // A process whose machine ends reports nothing more.
-        self.machines.iter_mut().for_each(Machine::destroy);
+        let kernels: Vec<_> = self.machines.iter_mut().flat_map(Machine::destroy).collect();
+        self.shared.drop_oracles();
+        kernels.iter().for_each(|it| it.end_threads());
+        drop(std::mem::take(&mut *self.shared.directories()));
         let mut network = self.shared.network();
         let trace = network.trace();
         let mut outcome = Outcome {
@@ -219,6 +236,11 @@ impl<'a> Run<'a> {
             faults: self.plan.basic(),
             lines: trace.take_lines(),
         };
+        if let Some((first, refused)) =
+            outcome.violations.first_mut().zip(seen.history.refused.as_ref())
+        {
+            first.what += &format!(" ({refused})");
+        }
         if self.world.tells_story {
             seen.history.tell(&mut outcome.lines);
         }
@@ -234,6 +256,10 @@ impl<'a> Run<'a> {
             self.restarts.pop_first();
             self.start(machine);
         }
+        let skipped = std::mem::take(&mut self.shared.fleet().skipped);
+        if !skipped.is_zero() {
+            self.machines.iter().for_each(|it| it.clock().jump(skipped.as_millis() as i64));
+        }
         self.shared.turns().now = self.now;
         let woken = self.shared.turns().scheduler.woken(self.now);
         woken.into_iter().for_each(Waker::wake);
@@ -247,6 +273,9 @@ impl<'a> Run<'a> {
                 self.restarts.insert((end + down, number));
             }
             if let Some(why) = self.machines[number].take_failure() {
+                if let Some(name) = self.outside(number) {
+                    self.report("workload", format!("the service {name} has ended: {why}"));
+                }
                 let why = format!("the program on machine {number} did not start: {why}");
                 self.shared.network().note(format_args!("m{number} {why}"));
                 self.failure = Some((number, why));

@@ -49,6 +49,7 @@ enum Kind {
         world: fn(u64) -> World,
         mutants: &'static [Mutant],
         planted: Option<Mutant>,
+        explores: bool,
     },
 }
 
@@ -151,7 +152,7 @@ pub fn scenarios() -> Vec<Scenario> {
 
 impl Kind {
     fn of(world: fn(u64) -> World, mutants: &'static [Mutant]) -> Self {
-        Self::World { world, mutants, planted: None }
+        Self::World { world, mutants, planted: None, explores: false }
     }
 }
 
@@ -186,6 +187,16 @@ impl Scenario {
         Some(self)
     }
 
+    /// Sets whether the seeds draw schedules, themes and interruptions, as those of [`check`](crate::check()) do.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn exploring(mut self, is_on: bool) -> Self {
+        if let Kind::World { explores, .. } = &mut self.kind {
+            *explores = is_on;
+        }
+        self
+    }
+
     /// Checks before a run whether these faults can occur in this scenario.
     ///
     /// # Errors
@@ -199,10 +210,11 @@ impl Scenario {
     /// # Errors
     /// Returns [`NotAdmitted::Drawn`] for a scenario of state machines alone, which has no world.
     pub fn world(&self, seed: u64) -> Result<World, NotAdmitted> {
-        let Kind::World { world, planted, .. } = self.kind else {
+        let Kind::World { world, planted, explores, .. } = self.kind else {
             return Err(NotAdmitted::Drawn { scenario: self.name });
         };
-        Ok(planted.into_iter().fold(world(seed).strict(), World::mutant))
+        let world = planted.into_iter().fold(world(seed).strict(), World::mutant);
+        Ok(if explores { world.exploring_any_plan() } else { world })
     }
 
     /// Runs one seed. If it fails, reduces its faults to the fewest and mildest that still fail.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 
+use crate::directories::Directories;
 use crate::fleet::Fleet;
 use crate::invariants::Audits;
 use crate::mutant::Mutant;
@@ -16,7 +17,7 @@ use crate::record::{Record, Recorded};
 use crate::store::Server;
 use crate::turns::Turns;
 
-/// The state that a world shares with its processes. Only one thread uses it, so no lock is ever
+/// The state that a world shares with its processes. One thread runs at a time, so no lock is ever
 /// contended.
 pub(crate) struct Shared {
     mutant: Option<Mutant>,
@@ -28,6 +29,7 @@ pub(crate) struct Shared {
     audits: Audits,
     fleet: Mutex<Fleet>,
     turns: Mutex<Turns>,
+    directories: Mutex<Directories>,
 }
 
 impl Shared {
@@ -42,6 +44,7 @@ impl Shared {
             audits: Audits::default(),
             fleet: Mutex::default(),
             turns: Mutex::default(),
+            directories: Mutex::default(),
         })
     }
 
@@ -63,6 +66,10 @@ impl Shared {
 
     pub(crate) fn turns(&self) -> MutexGuard<'_, Turns> {
         self.turns.lock()
+    }
+
+    pub(crate) fn directories(&self) -> MutexGuard<'_, Directories> {
+        self.directories.lock()
     }
 
     pub(crate) fn audits(&self) -> &Audits {
@@ -104,6 +111,12 @@ impl Shared {
             .or_insert_with(|| Arc::new(Mutex::new(T::default())))
             .clone();
         oracle.downcast().expect("an oracle is kept under its own type")
+    }
+
+    /// Drops the oracles at the end of a run. They may hold a [`Host`](crate::Host), and so this.
+    pub(crate) fn drop_oracles(&self) {
+        let oracles = std::mem::take(&mut *self.oracles.lock());
+        drop(oracles);
     }
 
     pub(crate) fn faults_over(&self) -> bool {

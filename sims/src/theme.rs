@@ -45,6 +45,20 @@ pub(crate) fn explore(chance: Chance, mixed: Plan, nodes: usize, span_ms: u64) -
                 drawing.add(at, fault);
             }
         }
+        drawing.answers();
+    }
+    drawing.plan
+}
+
+/// Adds a schedule to the plan of a scenario, and interruptions if it has crashes already.
+pub(crate) fn extend(chance: Chance, plan: Plan, span_ms: u64) -> Plan {
+    let crashes = plan
+        .faults()
+        .any(|(_, it)| matches!(it, AnyFault::Basic(Fault::Kill { .. } | Fault::PowerLoss { .. })));
+    let mut drawing = Drawing { chance, nodes: 0, span_ms, plan };
+    drawing.schedule();
+    if crashes {
+        drawing.interruptions();
     }
     drawing.plan
 }
@@ -100,6 +114,15 @@ impl Drawing {
                 }
                 _ => {}
             }
+        }
+    }
+
+    fn answers(&mut self) {
+        let (percent, ms) = (self.one_of([2, 10, 30]), self.one_of([300, 2_500, 12_000]));
+        match self.chance.below(4) {
+            0 => self.add(0, ProcessFault::LostAnswers { percent }),
+            1 => self.add(0, ProcessFault::LateAnswers { percent, ms }),
+            _ => {}
         }
     }
 

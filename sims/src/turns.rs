@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::task::Waker;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use umbel_actors::__private::simulation::{About, Called, Simulator};
 
 pub(crate) use self::history::{Coverage, History};
 pub(crate) use self::scheduler::Scheduler;
-pub(crate) use self::story::{CALL, LOG, SUSPECT};
+pub(crate) use self::story::{CALL, HTTP, LOG, SUSPECT};
 use crate::process_fault::Point;
 use crate::shared::Shared;
 
@@ -57,6 +58,31 @@ impl Turns {
         let methods = self.history.commit(turns, point == Point::Commit);
         !turns.is_empty() && self.scheduler.reaches(point, machine, &methods)
     }
+
+    /// Records the first line of data that a program has sent on a socket, if it is HTTP.
+    pub(crate) fn sent(&mut self, machine: usize, to: usize, bytes: &[u8]) {
+        let Some(line) = bytes.split(|it| *it == b'\r').next().filter(|_| self.history.has_texts)
+        else {
+            return;
+        };
+        if let Some(line) = line.strip_suffix(b" HTTP/1.1").or(line.strip_prefix(b"HTTP/1.1 ")) {
+            let text = format!("to m{to}: {}", story::one_line(&String::from_utf8_lossy(line)));
+            self.history.http.push(history::Event { at: self.now, machine, text });
+        }
+    }
+
+    /// Returns the delay of a server's answer, or `None` if it is lost.
+    pub(crate) fn answers(&mut self, machine: usize, to: usize) -> Option<Duration> {
+        let delay = self.scheduler.answer_delay(machine);
+        if delay != Some(Duration::ZERO) {
+            let fate = delay.map_or("lost".into(), |it| format!("late by {it:?}"));
+            let text = format!("the answer to m{to} is {fate}");
+            self.history.faults.push((self.now, format!("m{machine} {text}")));
+            self.history.http.push(history::Event { at: self.now, machine, text });
+            self.history.bad_answers.push(self.now);
+        }
+        delay
+    }
 }
 
 impl Observer {
@@ -88,7 +114,7 @@ impl Simulator for Observer {
         let of_umbel = about.of_type.strip_prefix("umbel_").unwrap_or_default();
         let is_internal = INTERNAL_CRATES.iter().any(|it| of_umbel.starts_with(it));
         machine
-            .filter(|_| !is_internal)
+            .filter(|_| !is_internal && history.has_calls)
             .map_or(INTERNAL, |machine| history.begin(about, machine, *now))
     }
 
@@ -123,6 +149,11 @@ impl Simulator for Observer {
         let Turns { history, now, running, .. } = &mut *self.0.turns();
         running.retain(|it| *it != turn);
         history.call(turn).into_iter().for_each(|call| call.cut(*now));
+    }
+
+    fn signals(&self) -> Option<watch::Receiver<bool>> {
+        let machine = self.0.turns().machine?;
+        Some(self.0.fleet().signals.entry(machine).or_default().subscribe())
     }
 
     fn yields(&self) -> bool {

@@ -1,6 +1,7 @@
 //! A simulated world for tests of a clustered application.
 
 mod drawing;
+mod outside;
 mod running;
 
 use std::collections::BTreeSet;
@@ -46,6 +47,10 @@ pub struct World {
     /// The machines that are off at the start.
     pub(crate) spares: BTreeSet<usize>,
     pub(crate) clients: Vec<Workload>,
+    /// The new versions of the programs of the first machines.
+    pub(crate) upgrades: Vec<Program>,
+    /// The services outside the cluster, with their host names.
+    pub(crate) outside: Vec<(String, Program)>,
     faults: Faults,
     /// True if drawn faults have a schedule, a theme and interruptions.
     explores: bool,
@@ -91,6 +96,8 @@ impl World {
             programs: Vec::new(),
             spares: BTreeSet::new(),
             clients: Vec::new(),
+            upgrades: Vec::new(),
+            outside: Vec::new(),
             faults: Faults::Random(4),
             network_faults: 0,
             store_faults: 0,
@@ -135,11 +142,8 @@ impl World {
         F: Future<Output = Result<Node, E>> + Send + 'static,
         E: Display,
     {
-        let program: Program = Arc::new(move |host| {
-            program(host).map(|node| node.map_err(|why| why.to_string())).boxed()
-        });
         self.has_room_for(count);
-        self.programs.extend(std::iter::repeat_n(program, count));
+        self.programs.extend(std::iter::repeat_n(boxed(program), count));
         self
     }
 
@@ -186,8 +190,25 @@ impl World {
         })
     }
 
+    /// Sets the new version of the program, for all machines that were added so far and have none.
+    ///
+    /// Each seed replaces them one by one while the faults occur. Two seeds in three first replace some or all,
+    /// and roll those back. A [plan](World::plan) lists its own [`Operation::upgrade`](crate::Operation::upgrade)s.
+    ///
+    /// # Panics
+    /// Panics if there is no such machine.
+    pub fn upgrade_to<F, E>(mut self, program: impl Fn(Host) -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<Node, E>> + Send + 'static,
+        E: Display,
+    {
+        assert!(self.upgrades.len() < self.programs.len(), "call `upgrade_to` after `nodes`");
+        self.upgrades.resize(self.programs.len(), boxed(program));
+        self
+    }
+
     fn has_room_for(&self, more: usize) {
-        let machines = self.programs.len() + self.clients.len();
+        let machines = self.programs.len() + self.clients.len() + self.outside.len();
         let room = MACHINES_MAX - machines;
         assert!(more <= room, "a world has {MACHINES_MAX} machines at most, clients' too");
     }
@@ -327,7 +348,7 @@ impl World {
         self
     }
 
-    /// Applies the rules for Umbel's own code: no task outlives its node, and nothing depends on the time or
+    /// Applies the rules for Umbel's own code: it has no threads or sockets, no task outlives its node, and nothing depends on the time or
     /// the random numbers of the operating system.
     #[doc(hidden)]
     pub fn strict(mut self) -> Self {
@@ -378,4 +399,12 @@ impl World {
         (self.replay, self.explores) = (Some(command.into()), false);
         self
     }
+}
+
+fn boxed<F, E>(program: impl Fn(Host) -> F + Send + Sync + 'static) -> Program
+where
+    F: Future<Output = Result<Node, E>> + Send + 'static,
+    E: Display,
+{
+    Arc::new(move |host| program(host).map(|node| node.map_err(|why| why.to_string())).boxed())
 }

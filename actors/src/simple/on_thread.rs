@@ -16,8 +16,7 @@ use crate::message::Message;
 /// may block.
 ///
 /// It is started and supervised like any other actor. Each incarnation has a new thread, and ends
-/// when that thread has dropped the state. A kill cannot interrupt the handler. A simulation does not
-/// control the thread, so its runs are not repeatable with such an actor.
+/// when that thread has dropped the state. A kill cannot interrupt the handler.
 ///
 /// ```
 /// use std::rc::Rc;

@@ -23,6 +23,9 @@ pub trait Simulator {
     /// Notes that a turn was dropped, before or after its end.
     fn dropped(&self, turn: u64);
 
+    /// Returns a value that changes when the running process gets SIGTERM.
+    fn signals(&self) -> Option<tokio::sync::watch::Receiver<bool>>;
+
     /// Returns whether the running task lets others go first.
     fn yields(&self) -> bool;
 

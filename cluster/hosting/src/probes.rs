@@ -67,7 +67,10 @@ impl Probes {
             .expect("there are buckets")
             .build_recorder();
         let (rendered, kept) = (recorder.handle(), recorder.handle());
-        metrics::set_global_recorder(recorder).map_err(|_| HostError::RecorderTaken)?;
+        // All simulated processes share one real process, and so one recorder.
+        if !umbel_actors::__private::simulation::is_simulated() {
+            metrics::set_global_recorder(recorder).map_err(|_| HostError::RecorderTaken)?;
+        }
         let mut probes = Self::serve(bound, Arc::new(move || rendered.render()));
         probes.tasks.spawn(async move {
             loop {

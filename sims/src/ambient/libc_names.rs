@@ -1,78 +1,38 @@
 //! The functions of libc that this crate replaces.
 //!
 //! Each checks whether its thread is simulated. If so, it answers. Otherwise it calls the function
-//! that it hides, which is looked up by name once per thread and function. (Once per *process*
-//! would need a `static`.)
+//! that it hides. This file has those for time and random numbers. Its modules only convert arguments for the
+//! [`kernel`](crate::kernel), which has no `unsafe` code.
 
 #![allow(
     unsafe_code,
     reason = "these functions have C's interface, by pointers, and C's names, which have to be exported"
 )]
 
-use std::cell::Cell;
-use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
+#[macro_use]
+mod replace;
+
+mod files;
+mod sockets;
+mod threads;
+
+use std::ffi::{c_int, c_long, c_uint, c_void};
+use std::io;
 use std::time::Duration;
 
-use libc::{
-    clockid_t, cpu_set_t, pid_t, pthread_attr_t, pthread_t, size_t, ssize_t, time_t, timespec,
-    timeval,
-};
+use libc::{clockid_t, cpu_set_t, pid_t, size_t, ssize_t, time_t, timespec, timeval};
 
-type Main = extern "C" fn(*mut c_void) -> *mut c_void;
+pub(crate) use self::files::unlock_records;
+use crate::kernel::Caller;
 
-/// libc's own functions that this thread has called so far.
-struct Hidden {
-    getrandom: Cell<Option<unsafe extern "C" fn(*mut c_void, size_t, c_uint) -> ssize_t>>,
-    getentropy: Cell<Option<unsafe extern "C" fn(*mut c_void, size_t) -> c_int>>,
-    syscall: Cell<Option<unsafe extern "C" fn(c_long, ...) -> c_long>>,
-    clock_gettime: Cell<Option<unsafe extern "C" fn(clockid_t, *mut timespec) -> c_int>>,
-    gettimeofday: Cell<Option<unsafe extern "C" fn(*mut timeval, *mut c_void) -> c_int>>,
-    time: Cell<Option<unsafe extern "C" fn(*mut time_t) -> time_t>>,
-    pthread_create: Cell<
-        Option<
-            unsafe extern "C" fn(*mut pthread_t, *const pthread_attr_t, Main, *mut c_void) -> c_int,
-        >,
-    >,
-    sched_getaffinity: Cell<Option<unsafe extern "C" fn(pid_t, size_t, *mut cpu_set_t) -> c_int>>,
+/// Converts the result of a function of libc.
+fn checked<T: From<i8> + PartialEq>(result: T) -> io::Result<T> {
+    if result == T::from(-1) { Err(io::Error::last_os_error()) } else { Ok(result) }
 }
 
-thread_local! {
-    static HIDDEN: Hidden = const {
-        Hidden {
-            getrandom: Cell::new(None),
-            getentropy: Cell::new(None),
-            syscall: Cell::new(None),
-            clock_gettime: Cell::new(None),
-            gettimeofday: Cell::new(None),
-            time: Cell::new(None),
-            pthread_create: Cell::new(None),
-            sched_getaffinity: Cell::new(None),
-        }
-    };
-}
-
-/// Returns the function `name` that follows ours in the order in which names are looked up.
-///
-/// # Safety
-///
-/// `F` must be the pointer type of libc's function of this name.
-unsafe fn hidden<F: Copy>(
-    cell: impl Fn(&Hidden) -> &Cell<Option<F>>,
-    name: &'static CStr,
-) -> Option<F> {
-    const { assert!(size_of::<Option<F>>() == size_of::<*mut c_void>()) };
-    HIDDEN.with(|all| {
-        let known = cell(all);
-        if known.get().is_none() {
-            // SAFETY: the name is a C string. A null pointer means that there is no such function.
-            let address = unsafe { libc::dlsym(libc::RTLD_NEXT, name.as_ptr().cast::<c_char>()) };
-            // SAFETY: a function pointer has the size of any other pointer (asserted above), is
-            // never null, which is the representation of `None`, and has type `F`, as the caller
-            // guarantees.
-            known.set(unsafe { std::mem::transmute_copy::<*mut c_void, Option<F>>(&address) });
-        }
-        known.get()
-    })
+/// Converts a result for the caller of a function of libc.
+fn returned<T: From<i8>>(result: io::Result<T>) -> T {
+    result.unwrap_or_else(|why| T::from(fail(why.raw_os_error().unwrap_or(libc::EIO)) as i8))
 }
 
 /// Reports a failure as functions of libc do.
@@ -115,13 +75,9 @@ unsafe extern "C" fn getrandom(buffer: *mut c_void, length: size_t, flags: c_uin
     if let Some(length) = unsafe { drawn(buffer, length) } {
         return length;
     }
+    let real = hidden!(getrandom: unsafe extern "C" fn(*mut c_void, size_t, c_uint) -> ssize_t);
     // SAFETY: the type is that of `getrandom(2)`, and the arguments are the caller's.
-    unsafe {
-        match hidden(|all| &all.getrandom, c"getrandom") {
-            Some(getrandom) => getrandom(buffer, length, flags),
-            None => fail(libc::ENOSYS) as ssize_t,
-        }
-    }
+    unsafe { real(buffer, length, flags) }
 }
 
 #[unsafe(no_mangle)]
@@ -135,17 +91,13 @@ unsafe extern "C" fn getentropy(buffer: *mut c_void, length: size_t) -> c_int {
     if let Some(length) = unsafe { drawn(buffer, length) } {
         return length.min(0) as c_int;
     }
+    let real = hidden!(getentropy: unsafe extern "C" fn(*mut c_void, size_t) -> c_int);
     // SAFETY: the type is that of `getentropy(3)`, and the arguments are the caller's.
-    unsafe {
-        match hidden(|all| &all.getentropy, c"getentropy") {
-            Some(getentropy) => getentropy(buffer, length),
-            None => fail(libc::ENOSYS),
-        }
-    }
+    unsafe { real(buffer, length) }
 }
 
-/// The crate getrandom 0.2 calls this function, with `SYS_getrandom`. All other calls are passed
-/// on.
+/// The crate getrandom 0.2 calls this function, with `SYS_getrandom`, and locks do with `SYS_futex`.
+/// All other calls are passed on.
 ///
 /// In C it takes any number of arguments. On 64-bit Linux these are in the same places as those of
 /// a function with seven longs. A call with fewer arguments leaves other values in the remaining
@@ -168,13 +120,19 @@ unsafe extern "C" fn syscall(
             return length as c_long;
         }
     }
-    // SAFETY: the type is that of `syscall(2)`, and the arguments are the caller's.
-    unsafe {
-        match hidden(|all| &all.syscall, c"syscall") {
-            Some(syscall) => syscall(number, a, b, c, d, e, f),
-            None => fail(libc::ENOSYS) as c_long,
+    if number == libc::SYS_futex {
+        let timeout = std::ptr::with_exposed_provenance(d as usize);
+        // SAFETY: the arguments are the caller's.
+        let wait = |caller: &_| unsafe {
+            threads::futex(caller, a as usize, b as c_int, c as u32, timeout)
+        };
+        if let Some(answer) = Caller::with(wait) {
+            return returned(answer);
         }
     }
+    let real = hidden!(syscall: unsafe extern "C" fn(c_long, ...) -> c_long);
+    // SAFETY: the type is that of `syscall(2)`, and the arguments are the caller's.
+    unsafe { real(number, a, b, c, d, e, f) }
 }
 
 /// Returns the time of this simulated clock, if the thread is simulated and the clock measures real
@@ -209,13 +167,9 @@ unsafe extern "C" fn clock_gettime(clock: clockid_t, time: *mut timespec) -> c_i
         unsafe { time.write(now) };
         return 0;
     }
+    let real = hidden!(clock_gettime: unsafe extern "C" fn(clockid_t, *mut timespec) -> c_int);
     // SAFETY: the type is that of `clock_gettime(2)`, and the arguments are the caller's.
-    unsafe {
-        match hidden(|all| &all.clock_gettime, c"clock_gettime") {
-            Some(clock_gettime) => clock_gettime(clock, time),
-            None => fail(libc::ENOSYS),
-        }
-    }
+    unsafe { real(clock, time) }
 }
 
 #[unsafe(no_mangle)]
@@ -231,13 +185,9 @@ unsafe extern "C" fn gettimeofday(time: *mut timeval, zone: *mut c_void) -> c_in
         }
         return 0;
     }
+    let real = hidden!(gettimeofday: unsafe extern "C" fn(*mut timeval, *mut c_void) -> c_int);
     // SAFETY: the type is that of `gettimeofday(2)`, and the arguments are the caller's.
-    unsafe {
-        match hidden(|all| &all.gettimeofday, c"gettimeofday") {
-            Some(gettimeofday) => gettimeofday(time, zone),
-            None => fail(libc::ENOSYS),
-        }
-    }
+    unsafe { real(time, zone) }
 }
 
 #[unsafe(no_mangle)]
@@ -250,31 +200,9 @@ unsafe extern "C" fn time(copy: *mut time_t) -> time_t {
         }
         return now;
     }
+    let real = hidden!(time: unsafe extern "C" fn(*mut time_t) -> time_t);
     // SAFETY: the type is that of `time(2)`, and the argument is the caller's.
-    unsafe {
-        match hidden(|all| &all.time, c"time") {
-            Some(time) => time(copy),
-            None => time_t::from(fail(libc::ENOSYS)),
-        }
-    }
-}
-
-/// All threads are started here, those of std and of C.
-#[unsafe(no_mangle)]
-unsafe extern "C" fn pthread_create(
-    thread: *mut pthread_t,
-    attributes: *const pthread_attr_t,
-    main: Main,
-    argument: *mut c_void,
-) -> c_int {
-    super::note_thread();
-    // SAFETY: the type is that of `pthread_create(3)`, and the arguments are the caller's.
-    unsafe {
-        match hidden(|all| &all.pthread_create, c"pthread_create") {
-            Some(pthread_create) => pthread_create(thread, attributes, main, argument),
-            None => libc::ENOSYS,
-        }
-    }
+    unsafe { real(copy) }
 }
 
 /// `std::thread::available_parallelism` calls this function. A simulated thread has one CPU on
@@ -300,11 +228,8 @@ unsafe extern "C" fn sched_getaffinity(
         }
         return 0;
     }
+    let real =
+        hidden!(sched_getaffinity: unsafe extern "C" fn(pid_t, size_t, *mut cpu_set_t) -> c_int);
     // SAFETY: the type is that of `sched_getaffinity(2)`, and the arguments are the caller's.
-    unsafe {
-        match hidden(|all| &all.sched_getaffinity, c"sched_getaffinity") {
-            Some(sched_getaffinity) => sched_getaffinity(process, bytes, mask),
-            None => fail(libc::ENOSYS),
-        }
-    }
+    unsafe { real(process, bytes, mask) }
 }

@@ -10,6 +10,7 @@ pub(super) struct Summary {
     seeds: u64,
     late_starts: u64,
     coverage: Coverage,
+    refused: Option<String>,
     conditions: Conditions,
     /// The number of seeds in which a program did not start, and the least of the reasons.
     failed_starts: (u64, Option<String>),
@@ -20,6 +21,7 @@ impl Summary {
         self.seeds += 1;
         self.late_starts += u64::from(seen.starts_late);
         seen.history.add_to(&mut self.coverage);
+        self.refused = self.refused.take().into_iter().chain(seen.history.refused).min();
         for (name, has_held) in seen.conditions {
             *self.conditions.entry(name).or_default() |= has_held;
         }
@@ -46,6 +48,9 @@ impl Summary {
         let mut text = format!("{} seeds passed", self.seeds);
         for (title, names) in lists.iter().filter(|(_, names)| !names.is_empty()) {
             text += &format!("\n  {title}: {}", names.join(", "));
+        }
+        if let Some(why) = &self.refused {
+            text += &format!("\n  {why}");
         }
         if *idle_runs > 0 {
             text += &format!("\n  seeds in which no fault met any work: {idle_runs}");

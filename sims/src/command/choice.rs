@@ -14,6 +14,9 @@ pub(crate) struct Choice {
     /// Plant a bug from `umbel-sim list`, to see it caught
     #[arg(long)]
     mutant: Option<String>,
+    /// Also draw orders of turns, stalls, themes of faults, and crashes at commits and answers
+    #[arg(long)]
+    explore: bool,
 }
 
 /// The named scenario, or the standard one.
@@ -25,6 +28,9 @@ pub(crate) struct One {
     /// Plant a bug from `umbel-sim list`, to see it caught
     #[arg(long)]
     mutant: Option<String>,
+    /// Also draw orders of turns, stalls, themes of faults, and crashes at commits and answers
+    #[arg(long)]
+    explore: bool,
 }
 
 /// A scenario, and the bug that is planted in it.
@@ -32,6 +38,7 @@ pub(crate) struct One {
 pub(crate) struct Chosen {
     pub(crate) scenario: Scenario,
     mutant: Option<String>,
+    explore: bool,
 }
 
 impl Choice {
@@ -46,13 +53,16 @@ impl Choice {
         }
         match &self.mutant {
             Some(mutant) if named.is_empty() => {
-                let having = |scenario| planted(scenario, Some(mutant)).ok();
+                let having = |scenario| planted(scenario, Some(mutant), self.explore).ok();
                 let chosen: Vec<_> = scenarios().into_iter().filter_map(having).collect();
                 if chosen.is_empty() { Err(no_mutant(mutant, &scenarios())) } else { Ok(chosen) }
             }
             mutant => {
                 let named = if named.is_empty() { scenarios() } else { named };
-                named.into_iter().map(|scenario| planted(scenario, mutant.as_ref())).collect()
+                named
+                    .into_iter()
+                    .map(|scenario| planted(scenario, mutant.as_ref(), self.explore))
+                    .collect()
             }
         }
     }
@@ -60,7 +70,7 @@ impl Choice {
 
 impl One {
     pub(crate) fn chosen(&self) -> Result<Chosen, Trouble> {
-        planted(self.scenario, self.mutant.as_ref())
+        planted(self.scenario, self.mutant.as_ref(), self.explore)
     }
 }
 
@@ -76,6 +86,8 @@ impl Chosen {
         }
         if let Some(plan) = plan {
             line += &format!(" --faults '{plan}'");
+        } else if self.explore {
+            line += " --explore";
         }
         line
     }
@@ -94,12 +106,12 @@ fn named(name: &str) -> Result<Scenario, String> {
     })
 }
 
-fn planted(scenario: Scenario, mutant: Option<&String>) -> Result<Chosen, Trouble> {
+fn planted(scenario: Scenario, mutant: Option<&String>, explore: bool) -> Result<Chosen, Trouble> {
     let planted = match mutant {
         Some(mutant) => scenario.mutant(mutant).ok_or_else(|| no_mutant(mutant, &[scenario]))?,
         None => scenario,
     };
-    Ok(Chosen { scenario: planted, mutant: mutant.cloned() })
+    Ok(Chosen { scenario: planted.exploring(explore), explore, mutant: mutant.cloned() })
 }
 
 fn no_mutant(mutant: &str, scenarios: &[Scenario]) -> Trouble {

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::task::{Poll, Waker};
+use std::task::{Context, Poll, Waker};
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, poll_fn};
@@ -22,13 +22,19 @@ const BACKLOG: usize = 1024;
 /// The queue of connections at one address.
 pub(super) struct Door {
     place: Place,
+    /// False for a socket of the program.
+    pub(super) is_of_node: bool,
     calls: VecDeque<u64>,
     accepting: Option<Waker>,
 }
 
 impl Door {
     pub(super) fn new(place: Place) -> Self {
-        Self { place, calls: VecDeque::new(), accepting: None }
+        Self { place, is_of_node: true, calls: VecDeque::new(), accepting: None }
+    }
+
+    pub(super) fn of_socket(place: Place) -> Self {
+        Self { is_of_node: false, ..Self::new(place) }
     }
 
     pub(super) fn place(&self) -> Place {
@@ -59,23 +65,25 @@ impl Listener for SimListener {
     }
 
     fn accept(&mut self) -> BoxFuture<'_, Result<Incoming, TransportError>> {
-        let (shared, identity, address) =
-            (self.shared.clone(), self.identity.clone(), &self.address);
-        poll_fn(move |cx| {
-            let mut network = shared.network();
-            // The queue has gone with its process. This future is about to be dropped.
-            let Some(door) = network.doors.get_mut(address) else { return Poll::Pending };
-            let Some(number) = door.calls.pop_front() else {
-                door.accepting = Some(cx.waker().clone());
-                return Poll::Pending;
-            };
-            drop(network);
-            let stream = SimStream { shared: shared.clone(), number, side: Side::Acceptor };
-            let ours = identity.clone();
-            Poll::Ready(Ok(Incoming::new(format!("10.1.{number}"), welcome(stream, ours).boxed())))
-        })
+        async {
+            let stream = poll_fn(|cx| poll_call(&self.shared, &self.address, cx)).await;
+            let address = format!("10.1.{}", stream.number);
+            Ok(Incoming::new(address, welcome(stream, self.identity.clone()).boxed()))
+        }
         .boxed()
     }
+}
+
+/// Takes the next connection that waits at an address.
+pub(super) fn poll_call(shared: &Arc<Shared>, address: &str, cx: &Context<'_>) -> Poll<SimStream> {
+    let mut network = shared.network();
+    // The queue has gone with its process. The caller is about to be dropped.
+    let Some(door) = network.doors.get_mut(address) else { return Poll::Pending };
+    let Some(number) = door.calls.pop_front() else {
+        door.accepting = Some(cx.waker().clone());
+        return Poll::Pending;
+    };
+    Poll::Ready(SimStream { shared: shared.clone(), number, side: Side::Acceptor })
 }
 
 impl Drop for SimListener {

@@ -38,8 +38,8 @@ impl Network {
         Obstacles { blocked, slow: slow.collect(), is_calm }
     }
 
-    /// Returns whether a process on the machine accepts connections.
+    /// Returns whether a node on the machine accepts connections.
     pub(crate) fn listens(&self, machine: usize) -> bool {
-        self.doors.values().any(|door| door.place().machine == machine)
+        self.doors.values().any(|door| door.is_of_node && door.place().machine == machine)
     }
 }

@@ -41,7 +41,11 @@ impl Run<'_> {
         let within = self.world.settles_within;
         match self.leaving.keys().next().copied().or(starting) {
             Some(machine) if self.now > since + within => {
-                let what = format!("machine {machine} has not left or started within {within:?}");
+                let mut what =
+                    format!("machine {machine} has not left or started within {within:?}");
+                what.extend(
+                    self.failure.iter().filter(|it| it.0 == machine).flat_map(|it| ["; ", &it.1]),
+                );
                 self.report(OPERATIONS_END, what);
             }
             Some(_) => {}
@@ -61,6 +65,16 @@ impl Run<'_> {
             }
             return;
         };
+        match (operation, self.world.upgrades.get(node)) {
+            (Operation::Upgrade { .. }, Some(new)) => self.machines[node].install(new.clone()),
+            (Operation::Upgrade { .. }, None) => {
+                return self.report("faults", format!("{operation:?} needs `World::upgrade_to`"));
+            }
+            (Operation::Rollback { .. }, _) => {
+                self.machines[node].install(self.world.programs[node].clone())
+            }
+            _ => {}
+        }
         let adds = matches!(operation, Operation::Add { .. });
         if self.shared.fleet().in_service.contains(&node) == adds {
             return;

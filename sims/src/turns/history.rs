@@ -11,6 +11,8 @@ const IN_TRANSIT: Duration = Duration::from_millis(5);
 /// The turns of a run. It is no part of the trace, so its texts may differ between equal runs.
 #[derive(Default)]
 pub(crate) struct History {
+    /// True if turns are recorded.
+    pub(crate) has_calls: bool,
     /// True if arguments, answers, errors and logs are recorded.
     pub(crate) has_texts: bool,
     /// The number of a turn is its position.
@@ -20,6 +22,12 @@ pub(crate) struct History {
     /// The errors of callers, each with the number of the next turn and with its method.
     pub(super) failures: Vec<((usize, &'static str), Event)>,
     pub(super) logs: Vec<Event>,
+    /// The requests and answers on sockets.
+    pub(super) http: Vec<Event>,
+    /// The times at which an answer on a socket was delayed or lost.
+    pub(super) bad_answers: Vec<Duration>,
+    /// The first call to the operating system that the world could not serve.
+    pub(crate) refused: Option<String>,
     /// The faults that have struck, with their times.
     pub(crate) faults: Vec<(Duration, String)>,
     pub(crate) faults_end: Duration,
@@ -96,6 +104,11 @@ impl History {
             Some(call.about.message)
         };
         turns.iter().filter_map(method).collect()
+    }
+
+    /// Forgets which turns are durable, because their commits have gone to a store that the world does not see.
+    pub(crate) fn forget_commits(&mut self) {
+        self.calls.iter_mut().for_each(|it| it.about.stored = None);
     }
 
     /// Notes that a fault has struck the process of a machine.

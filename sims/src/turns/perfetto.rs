@@ -26,7 +26,8 @@ impl History {
             machines.insert(machine);
             WORLD + 1 + machine
         };
-        let texts = self.logs.iter().chain(self.failures.iter().map(|(_, it)| it));
+        let texts =
+            self.logs.iter().chain(&self.http).chain(self.failures.iter().map(|(_, it)| it));
         events.extend(texts.map(|it| instant(process(it.machine), it.at, &it.text)));
         // Slices of one track must not overlap, so each has the time from which it is free.
         let mut tracks = BTreeMap::<_, Vec<(usize, Duration)>>::new();

@@ -10,6 +10,7 @@ use crate::process_fault::{Interruption, Point, ProcessFault};
 /// The purposes of the scheduler's random numbers.
 const ORDER: u64 = u64::MAX - 4;
 const STALLS: u64 = u64::MAX - 5;
+const ANSWERS: u64 = u64::MAX - 7;
 
 /// The process faults that are in effect.
 #[derive(Default)]
@@ -102,6 +103,19 @@ impl Scheduler {
     /// Returns an interruption that names a method, and has not reached its point.
     pub(crate) fn unmet(&self) -> Option<&ProcessFault> {
         self.faults.iter().find(|it| matches!(it, ProcessFault::Interrupt { method: Some(_), .. }))
+    }
+
+    /// Returns the delay of a server's answer, or `None` if it is lost.
+    pub(super) fn answer_delay(&mut self, machine: usize) -> Option<Duration> {
+        let mut chance = Chance::new(self.chance(ANSWERS, machine).next());
+        let mut strikes = |percent: u8| chance.below(100) < percent.into();
+        self.faults.iter().try_fold(Duration::ZERO, |delay, fault| match *fault {
+            ProcessFault::LostAnswers { percent } if strikes(percent) => None,
+            ProcessFault::LateAnswers { percent, ms } if strikes(percent) => {
+                Some(Duration::from_millis(ms))
+            }
+            _ => Some(delay),
+        })
     }
 
     fn draw_stall(&mut self, machine: usize, actor: &str) -> Duration {

@@ -13,6 +13,9 @@ pub(crate) const CALL: &str = "call:";
 /// The same in a line of the log.
 pub(crate) const LOG: &str = "log:";
 
+/// The same in a line about a socket.
+pub(crate) const HTTP: &str = "http:";
+
 /// The beginning of a line that a report prints first.
 pub(crate) const SUSPECT: &str = "! ";
 
@@ -42,6 +45,7 @@ impl History {
         lines.extend(self.calls.iter().filter(|it| it.has_run).map(|it| it.line(CALL)));
         lines.extend(self.failures.iter().map(|(_, it)| it.line(CALL)));
         lines.extend(self.logs.iter().map(|it| it.line(LOG)));
+        lines.extend(self.http.iter().map(|it| it.line(HTTP)));
         // The bits of floats that are not negative have their order.
         lines.sort_by_cached_key(|line| at_seconds(line).to_bits());
         let cut = self.calls.iter().rev().filter(|it| it.is_cut && it.has_run).take(CUT_MAX);
@@ -63,6 +67,7 @@ impl History {
             for (first, second) in calls.iter().zip(&calls[1..]) {
                 let failure = self.failure_between(first, second);
                 if failure.is_some()
+                    || self.bad_answers.iter().any(|at| (first.began..=second.began).contains(at))
                     || first.is_cut
                     || first.was_interrupted
                     || first.is_uncommitted() && second.is_committed

@@ -5,6 +5,7 @@ use crate::admission::{NotAdmitted, admit};
 use crate::chance::Chance;
 use crate::fault::{Faults, Planned};
 use crate::network_fault::NetworkFault;
+use crate::operation::Operation;
 use crate::plan::{Entry, Plan};
 use crate::store_fault::StoreFault;
 use crate::theme;
@@ -60,7 +61,39 @@ impl World {
             at_ms: chance.below(self.lasts.as_millis() as usize) as u64,
             fault: StoreFault::draw(&mut chance, nodes).into(),
         }));
+        plan.0.extend(self.draw_upgrade());
         plan
+    }
+
+    /// Lets the world of a scenario explore, even if it lists its faults.
+    pub(crate) fn exploring_any_plan(self) -> Self {
+        if self.draws_faults() {
+            return self.exploring();
+        }
+        let chance = Chance::of(self.seed, &[u64::MAX - 3]);
+        let plan = theme::extend(chance, self.all_planned(), self.lasts.as_millis() as u64);
+        self.plan(plan)
+    }
+
+    /// Draws the operations of [`World::upgrade_to`]. Each version gets some time to write its data.
+    fn draw_upgrade(&self) -> Vec<Entry> {
+        let mut chance = Chance::of(self.seed, &[u64::MAX - 8]);
+        let mut nodes: Vec<_> =
+            (0..self.upgrades.len()).filter(|it| !self.spares.contains(it)).collect();
+        nodes.sort_by_cached_key(|_| chance.next());
+        let rolled_back =
+            [nodes.len(), chance.below(nodes.len()).max(1), 0][self.seed as usize % 3];
+        let first = || nodes.iter().take(rolled_back);
+        let operations: Vec<_> = (first().map(|it| Operation::upgrade(*it)))
+            .chain(first().map(|it| Operation::rollback(*it)))
+            .chain(nodes.iter().map(|it| Operation::upgrade(*it)))
+            .collect();
+        let gap = self.lasts.as_millis() as usize / (operations.len() + 2);
+        let entry = |(number, it): (usize, Operation)| Entry {
+            at_ms: (number * gap + chance.below(gap / 2)) as u64,
+            fault: it.into(),
+        };
+        (1..).zip(operations).map(entry).collect()
     }
 
     /// Returns whether the test leaves the choice of the faults to the seed.
@@ -74,11 +107,13 @@ impl World {
             AnyFault::Process,
             ProcessFault::{Reorder, SlowTurns},
         };
-        let is_schedule =
-            plan.faults().all(|(_, it)| matches!(it, Process(Reorder { .. } | SlowTurns { .. })));
+        let lacks_version = |it: &Entry| matches!(it.fault, crate::AnyFault::Operation(Operation::Upgrade { node }) if node >= self.upgrades.len());
+        let is_schedule = plan.faults().all(|(_, it)| {
+            matches!(it, Process(Reorder { .. } | SlowTurns { .. }) | crate::AnyFault::Operation(_))
+        });
         let has_faults =
             self.faults != Faults::Random(0) || self.network_faults + self.store_faults > 0;
-        (self.draws_faults() && (has_faults || is_schedule))
+        (self.draws_faults() && (has_faults || is_schedule) && !plan.0.iter().any(lacks_version))
             .then(|| self.plan(plan))
             .filter(|it| it.admits().is_ok())
     }

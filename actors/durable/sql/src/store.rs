@@ -1,10 +1,12 @@
 //! The handle to a database of durable actors.
 
 use std::fmt;
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use umbel_actors::__private::simulation::is_simulated;
 use umbel_database::sqlx::{self, AnyConnection, Executor};
 use umbel_database::{Database, DatabaseKind, Migration};
 use umbel_durable::store::{Deployment, Posted, Read, shard_of};
@@ -29,10 +31,11 @@ ALTER TABLE umbel_cursor ADD COLUMN error TEXT;",
     ),
 ];
 
-/// The store has no system, so the database supplies the time and the random id.
+/// The store has no system, so the database supplies the time. SQLite's `random()` has one state for the
+/// whole process, which a simulation cannot repeat.
 const TELL_ON_SQLITE: &str = "
     INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    VALUES ($1, $2, 0, random(), CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $3, $4)";
+    VALUES ($1, $2, 0, $5, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $3, $4)";
 
 const TELL_ON_POSTGRES: &str = "
     INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
@@ -155,11 +158,13 @@ impl SqlStore {
         letter: impl Into<Letter>,
     ) -> BoxFuture<'a, Result<(), sqlx::Error>> {
         let sql = if self.postgres().is_some() { TELL_ON_POSTGRES } else { TELL_ON_SQLITE };
+        let id = self.postgres().is_none().then(|| RandomState::new().hash_one(()).cast_signed());
         let (route, posted) = (self.route(), letter.into().into_posted(0, 0));
         Box::pin(async move {
             let Posted { kind, mail } = posted.map_err(|why| sqlx::Error::Encode(why.into()))?;
             let (key, shard) = (&*mail.key, i64::from(shard_of(&mail.key)));
-            let arguments = vec![kind.into(), shard.into(), key.into(), (*mail.message).into()];
+            let mut arguments = vec![kind.into(), shard.into(), key.into(), (*mail.message).into()];
+            arguments.extend(id.map(Into::into));
             connection.execute(route.statement(sql, arguments)).await.map(drop)
         })
     }
@@ -174,7 +179,8 @@ impl SqlStore {
 
     /// Checks that SQLite can serve a deployment, and locks its file.
     pub(crate) fn lock(&self, deployment: Deployment) -> Result<(), String> {
-        if self.postgres().is_none() && deployment == Deployment::Production {
+        // The machines of a simulation can share a file, which takes the place of PostgreSQL.
+        if self.postgres().is_none() && deployment == Deployment::Production && !is_simulated() {
             return Err(
                 "the nodes of a production cluster cannot share SQLite; use PostgreSQL".into()
             );

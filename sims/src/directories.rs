@@ -1,0 +1,31 @@
+//! The real directories of a run.
+
+use std::fs;
+use std::path::PathBuf;
+
+use tempfile::TempDir;
+
+use crate::ambient::real;
+
+/// The real directories of a run. They are created at their first use, and removed when this is dropped.
+#[derive(Default)]
+pub(crate) struct Directories(Option<TempDir>);
+
+impl Directories {
+    /// Returns the directory of a machine, or else the one that all share.
+    pub(crate) fn of(&mut self, machine: Option<usize>) -> PathBuf {
+        let failed = "the directory for temporary files is not writable";
+        let root = self
+            .0
+            .get_or_insert_with(|| real(|| TempDir::with_prefix("umbel-sim-")).expect(failed));
+        let path = root.path().join(machine.map_or("shared".into(), |it| format!("m{it}")));
+        fs::create_dir_all(&path).expect(failed);
+        path
+    }
+
+    pub(crate) fn erase(&mut self, machine: usize) {
+        if self.0.is_some() {
+            fs::remove_dir_all(self.of(Some(machine))).expect("a machine's files can be removed");
+        }
+    }
+}

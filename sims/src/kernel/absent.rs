@@ -1,0 +1,38 @@
+//! The kernel on a platform on which no world runs.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::{Builder, Handle};
+use tokio::time::Instant;
+
+use crate::network::Place;
+use crate::shared::Shared;
+
+pub(crate) struct Kernel;
+
+impl Kernel {
+    pub(crate) fn prepare(_: &mut Builder) {}
+
+    pub(crate) fn new(_: Arc<Shared>, _: Place, _: Handle) -> Arc<Self> {
+        Arc::new(Self)
+    }
+
+    pub(crate) fn enter(self: &Arc<Self>) {}
+
+    pub(crate) async fn run_until(&self, until: Instant) {
+        tokio::time::sleep_until(until).await;
+    }
+
+    pub(crate) fn has_had_threads(&self) -> bool {
+        false
+    }
+
+    pub(crate) fn take_blocked(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    pub(crate) fn stop(&self) {}
+
+    pub(crate) fn end_threads(&self) {}
+}

@@ -1,0 +1,249 @@
+//! The threads of a process. They are real, but each runs only while the world waits for it, and until it blocks.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::atomic::Ordering;
+// A thread may come here from within a lock of parking_lot, which is not reentrant.
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use libc::pthread_t;
+use umbel_actors::tracing::dispatcher::{self, Dispatch};
+
+use super::{Caller, Entered, Kernel, TICK, error, set_caller};
+use crate::ambient::{self, Ambient};
+use crate::assertions::{Assertions, with_panics};
+
+/// Maximum number of switches to each thread at the end of a run. A thread that has not ended then waits for ever.
+const LAST_SWITCHES: usize = 200;
+
+/// The threads of a process, apart from that of its runtime.
+#[derive(Default)]
+pub(super) struct Threads {
+    living: Vec<(pthread_t, Arc<Thread>)>,
+    /// The addresses of futexes that only threads of this process wake.
+    own_futexes: BTreeSet<usize>,
+    /// The time for which the runtime's thread was blocked in this step.
+    blocked: Duration,
+}
+
+/// One thread.
+pub(crate) struct Thread {
+    state: Mutex<(State, Locals)>,
+    changed: Condvar,
+    log: Dispatch,
+}
+
+enum State {
+    Waits(Wait),
+    Runs,
+    Ended,
+}
+
+/// The thread-local state of a world, which moves to the thread that runs.
+#[derive(Default)]
+struct Locals(Option<Ambient>, Assertions);
+
+/// The reason why a thread is blocked.
+pub(crate) struct Wait {
+    /// The deadline, by the monotonic clock.
+    until: Option<Duration>,
+    is_met: Box<dyn Fn() -> bool + Send>,
+}
+
+/// Ends its thread for the kernel. Thread-local values are dropped in reverse order, so this one is the last.
+struct Exit(Arc<Thread>);
+
+thread_local! {
+    static EXIT: Cell<Option<Exit>> = const { Cell::new(None) };
+}
+
+impl Kernel {
+    /// Adds a thread that was started. It runs after a later switch.
+    pub(crate) fn add_thread(&self, id: pthread_t, thread: Arc<Thread>) {
+        self.has_had_threads.store(true, Ordering::Relaxed);
+        self.threads.lock().living.push((id, thread));
+    }
+
+    /// Runs one of the threads that can run, until it blocks. Returns `false` if there is none.
+    pub(super) fn switch(&self) -> bool {
+        let _entered = Entered(set_caller(None));
+        let now = now();
+        let threads = self.threads.lock();
+        let can_run =
+            |it: &&Arc<Thread>| matches!(&it.state().0, State::Waits(it) if it.has_ended(now));
+        let ready: Vec<_> = threads.living.iter().map(|(_, it)| it).filter(can_run).collect();
+        if ready.is_empty() {
+            return false;
+        }
+        let thread = ready[self.chance.lock().below(ready.len())].clone();
+        drop(threads);
+        thread.hand_over(State::Runs);
+        thread.take_over(|state| !matches!(state, State::Runs));
+        if thread.has_ended() {
+            self.threads.lock().living.retain(|(_, it)| !Arc::ptr_eq(it, &thread));
+        }
+        true
+    }
+
+    /// Advances the clock to the next deadline, of a thread or `own`. Returns `false` if there is none.
+    fn advance(&self, own: Option<Duration>) -> bool {
+        let mut threads = self.threads.lock();
+        let deadlines = threads.living.iter().filter_map(|(_, it)| match &it.state().0 {
+            State::Waits(wait) => wait.until,
+            State::Runs | State::Ended => None,
+        });
+        let Some(next) = deadlines.chain(own).min() else { return false };
+        let by = next.saturating_sub(now());
+        threads.blocked += by;
+        ambient::advance(by);
+        true
+    }
+
+    /// Returns the time for which the runtime's thread was blocked since the last call.
+    pub(crate) fn take_blocked(&self) -> Duration {
+        std::mem::take(&mut self.threads.lock().blocked)
+    }
+
+    /// Lets the threads of a process end, after its runtime was dropped and the run was judged.
+    pub(crate) fn end_threads(&self) {
+        let most = self.threads.lock().living.len() * LAST_SWITCHES;
+        if most > 0 {
+            with_panics(|| (0..most).all(|_| self.switch() || self.advance(None)));
+        }
+    }
+}
+
+impl Caller {
+    /// Returns whether this thread runs the runtime of its process.
+    pub(crate) fn is_runtime(&self) -> bool {
+        self.thread.is_none()
+    }
+
+    /// Blocks this thread, and lets others run. Returns `None` if only a thread outside the world can end the wait.
+    pub(crate) fn wait(&self, wait: Wait) -> Option<()> {
+        if let Some(thread) = &self.thread {
+            thread.hand_over(State::Waits(wait));
+            thread.take_over(|state| matches!(state, State::Runs));
+            return Some(());
+        }
+        self.kernel.has_had_threads().then_some(())?;
+        while !wait.has_ended(now()) {
+            (self.kernel.switch() || self.kernel.advance(wait.until)).then_some(())?;
+        }
+        Some(())
+    }
+
+    pub(crate) fn sleep(&self, time: Duration) -> Option<()> {
+        self.wait(Wait::new(Some(time), || false))
+    }
+
+    /// Waits until a thread has ended, if it is one of this process.
+    pub(crate) fn join(&self, id: pthread_t) -> Option<()> {
+        let (_, thread) = self.kernel.threads.lock().living.iter().find(|it| it.0 == id)?.clone();
+        self.wait(Wait::new(None, move || thread.has_ended()))
+    }
+
+    /// Repeats an attempt in each tick for as long as it would block, or until the time has passed.
+    pub(crate) fn retry<R>(
+        &self,
+        within: Option<Duration>,
+        attempt: impl Fn() -> io::Result<R>,
+    ) -> io::Result<R> {
+        let deadline = Wait::new(within, || false);
+        loop {
+            match attempt() {
+                Err(why)
+                    if why.kind() == io::ErrorKind::WouldBlock && !deadline.has_ended(now()) =>
+                {
+                    self.sleep(TICK).ok_or(error(libc::EDEADLK))?;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Returns whether a thread outside the world has ended the wait for a lock.
+    ///
+    /// Other tests take the locks of statics too, and a switch at such a lock would change the run. Nothing tells
+    /// the holder of a futex. So `really_wait` gets some real time first, until it has failed once at this address.
+    pub(crate) fn is_woken_from_outside(
+        &self,
+        futex: usize,
+        really_wait: impl Fn() -> bool,
+    ) -> bool {
+        if self.kernel.threads.lock().own_futexes.contains(&futex) {
+            return false;
+        }
+        really_wait() || !self.kernel.threads.lock().own_futexes.insert(futex)
+    }
+}
+
+impl Thread {
+    pub(crate) fn new() -> Arc<Self> {
+        Arc::new(Self {
+            state: Mutex::new((State::Waits(Wait::new(None, || true)), Locals::default())),
+            changed: Condvar::new(),
+            log: dispatcher::get_default(Dispatch::clone),
+        })
+    }
+
+    /// Waits for the first switch to this thread, and runs its code.
+    pub(crate) fn run<R>(self: Arc<Self>, kernel: Arc<Kernel>, main: impl FnOnce() -> R) -> R {
+        self.take_over(|state| matches!(state, State::Runs));
+        EXIT.set(Some(Exit(self.clone())));
+        set_caller(Some(Caller { kernel, thread: Some(self.clone()) }));
+        dispatcher::with_default(&self.log, main)
+    }
+
+    /// Lets the other side run: this thread for the world, and the world for this thread.
+    fn hand_over(&self, state: State) {
+        *self.state() = (state, Locals(ambient::replace(None), Assertions::take()));
+        self.changed.notify_one();
+    }
+
+    fn take_over(&self, may_run: impl Fn(&State) -> bool) {
+        let state = self.changed.wait_while(self.state(), |(state, _)| !may_run(state));
+        let Locals(ambient, assertions) =
+            std::mem::take(&mut state.unwrap_or_else(PoisonError::into_inner).1);
+        ambient::replace(ambient);
+        assertions.set();
+    }
+
+    fn has_ended(&self) -> bool {
+        matches!(self.state().0, State::Ended)
+    }
+
+    fn state(&self) -> MutexGuard<'_, (State, Locals)> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Wait {
+    /// A timeout of this length stands for none.
+    const FOR_EVER: Duration = Duration::from_secs(1 << 29);
+
+    pub(crate) fn new(
+        within: Option<Duration>,
+        is_met: impl Fn() -> bool + Send + 'static,
+    ) -> Self {
+        let until = within.filter(|it| *it < Self::FOR_EVER).map(|it| now() + it);
+        Self { until, is_met: Box::new(is_met) }
+    }
+
+    fn has_ended(&self, now: Duration) -> bool {
+        self.until.is_some_and(|until| until <= now) || (self.is_met)()
+    }
+}
+
+impl Drop for Exit {
+    fn drop(&mut self) {
+        set_caller(None);
+        self.0.hand_over(State::Ended);
+    }
+}
+
+fn now() -> Duration {
+    ambient::read_monotonic_clock().unwrap_or_default()
+}

@@ -1,0 +1,151 @@
+//! A process on a simulated machine.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::runtime::Runtime;
+use tokio::task::AbortHandle;
+use tokio::time::Instant;
+use umbel_cluster::Node;
+
+use crate::fleet::LEAVES_CLEAN;
+use crate::kernel::Kernel;
+use crate::network::Place;
+use crate::record::Record;
+use crate::shared::Shared;
+
+/// Time after which the tasks of a node that has left must be gone. They are aborted, and end at
+/// their next turn.
+const TASKS_GONE_WITHIN: Duration = Duration::from_millis(50);
+
+/// Time for the last work of a program that has stopped its node after SIGTERM.
+const EXITS_WITHIN: Duration = Duration::from_millis(500);
+
+/// A process on the machine. It has its own runtime, so nothing outlives it.
+pub(super) struct Process {
+    pub(super) place: Place,
+    pub(super) runtime: Runtime,
+    pub(super) kernel: Option<Arc<Kernel>>,
+    /// The machine's time and the runtime's time at the start of the process.
+    pub(super) born: (Duration, Instant),
+    /// The runtime's current time.
+    pub(super) reached: Duration,
+    pub(super) node: Arc<Mutex<Started>>,
+    pub(super) paused_until: Option<Duration>,
+    pub(super) slow: Option<(Duration, Duration)>,
+    pub(super) awake_since: Duration,
+    pub(super) leaving: Leaving,
+}
+
+/// The progress of a node's start.
+#[derive(Default)]
+pub(super) enum Started {
+    #[default]
+    NotYet,
+    Up(Node, AbortHandle),
+    Failed(String),
+}
+
+#[derive(Default)]
+pub(super) enum Leaving {
+    #[default]
+    No,
+    Begun(Arc<Mutex<bool>>),
+    /// The node has left. Leftover tasks are counted from this time on.
+    Done(Duration),
+}
+
+impl Process {
+    /// Drops the tasks. Returns the kernel if it may have threads.
+    pub(super) fn destroy(self) -> Option<Arc<Kernel>> {
+        let _entered = self.kernel.as_ref().map(Kernel::enter);
+        // Drop the node before the runtime, so that no task drops the last handle of the node.
+        drop((self.node, self.runtime.enter()));
+        // Does not wait for threads that the process may have started.
+        self.runtime.shutdown_background();
+        self.kernel.filter(|it| it.has_had_threads())
+    }
+
+    /// Runs the process until a time of its runtime. Returns for how long it has blocked that runtime.
+    pub(super) fn run(&self, behind: Option<Duration>, until: Instant) -> Duration {
+        let _entered = self.kernel.as_ref().map(Kernel::enter);
+        self.runtime.block_on(async {
+            if let Some(behind) = behind {
+                tokio::time::advance(behind).await;
+            }
+            match &self.kernel {
+                Some(kernel) => kernel.run_until(until).await,
+                None => tokio::time::sleep_until(until).await,
+            }
+        });
+        self.kernel.as_ref().map_or(Duration::ZERO, |it| it.take_blocked())
+    }
+
+    /// Makes the node leave. A program that waits for signals gets SIGTERM, and the time to do that itself.
+    pub(super) fn leave(&mut self, node: Node, shared: Arc<Shared>, within: Duration) {
+        shared.record(self.place, Record::Leaves { node: node.id() });
+        let signals = shared.fleet().signals.get(&self.place.machine).cloned();
+        let is_signalled = signals.is_some_and(|it| *it.borrow() || it.send(true).is_ok());
+        let done = Arc::new(Mutex::new(false));
+        self.leaving = Leaving::Begun(done.clone());
+        self.runtime.spawn(async move {
+            if is_signalled && tokio::time::timeout(within, node.system().stopped()).await.is_ok() {
+                tokio::time::sleep(EXITS_WITHIN).await;
+            } else if is_signalled {
+                shared.fleet().harmed(
+                    LEAVES_CLEAN,
+                    format!("{} is killed {within:?} after SIGTERM", node.id()),
+                );
+            } else {
+                let report = node.leave(within).await;
+                if !report.is_clean() {
+                    shared
+                        .fleet()
+                        .harmed(LEAVES_CLEAN, format!("{} has left: {report}", node.id()));
+                }
+            }
+            drop(node);
+            *done.lock() = true;
+        });
+    }
+
+    /// Returns whether the process gets no time at the moment.
+    pub(super) fn rests(&mut self, now: Duration, step: Duration) -> bool {
+        if self.paused_until.is_some_and(|until| until > now) {
+            return true;
+        }
+        if self.paused_until.take().is_some() {
+            self.awake_since = now;
+        }
+        if self.slow.take_if(|(_, until)| *until <= now).is_some() {
+            self.awake_since = now;
+        }
+        self.slow
+            .is_some_and(|(turn, _)| now.as_millis() % turn.as_millis().max(1) >= step.as_millis())
+    }
+
+    /// Returns whether the node has left. Records what it leaves behind.
+    pub(super) fn has_left(&mut self, shared: &Shared, now: Duration) -> bool {
+        match &self.leaving {
+            Leaving::No => false,
+            Leaving::Begun(done) => {
+                if *done.lock() {
+                    if let Started::Up(_, tap) = &*self.node.lock() {
+                        tap.abort();
+                    }
+                    self.leaving = Leaving::Done(now + TASKS_GONE_WITHIN);
+                }
+                false
+            }
+            Leaving::Done(since) if now < *since => false,
+            Leaving::Done(_) => {
+                let tasks = self.runtime.metrics().num_alive_tasks();
+                if let Started::Up(node, _) = &*self.node.lock() {
+                    shared.record(self.place, Record::Left { node: node.id(), tasks });
+                }
+                true
+            }
+        }
+    }
+}
