@@ -127,6 +127,8 @@ pub mod pages {
     pub mod sandbox_restarts {}
     #[doc = include_str!("../docs/guides/services.md")]
     pub mod services {}
+    #[doc = include_str!("../docs/guides/simulating-applications.md")]
+    pub mod simulating_applications {}
     #[doc = include_str!("../docs/guides/simulating-operations.md")]
     pub mod simulating_operations {}
     #[doc = include_str!("../docs/guides/services-under-load.md")]

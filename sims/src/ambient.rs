@@ -161,6 +161,8 @@ thread_local! {
     /// `Some` on a simulated thread.
     static AMBIENT: Cell<Option<Ambient>> = const { Cell::new(None) };
     static THREADS_STARTED: Cell<u64> = const { Cell::new(0) };
+    /// The readings of the monotonic clock since it was set.
+    static READINGS: Cell<u32> = const { Cell::new(0) };
     static WALL_CLOCK_READS: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -177,6 +179,7 @@ impl Drop for Restored {
 /// simulated.
 pub(crate) fn set_now(since_start: Duration) {
     if let Some(ambient) = AMBIENT.get() {
+        READINGS.set(0);
         AMBIENT.set(Some(Ambient { now: since_start, ..ambient }));
     }
 }
@@ -188,6 +191,7 @@ pub(crate) fn advance(by: Duration) {
 
 /// Replaces the state of this thread, so that another thread can go on with it.
 pub(crate) fn replace(ambient: Option<Ambient>) -> Option<Ambient> {
+    READINGS.set(0);
     AMBIENT.replace(ambient)
 }
 
@@ -274,6 +278,14 @@ fn read_wall_clock() -> Option<Duration> {
 /// Returns the monotonic clock of a simulated thread.
 pub(crate) fn read_monotonic_clock() -> Option<Duration> {
     AMBIENT.get().map(|ambient| ambient.monotonic_now())
+}
+
+/// Counts a reading of the monotonic clock. After very many, each takes time, so that a loop that waits for the
+/// clock ends. The crate quanta has one.
+fn note_reading() {
+    if is_simulated() && READINGS.replace(READINGS.get().saturating_add(1)) >= 200_000 {
+        advance(Duration::from_nanos(100));
+    }
 }
 
 /// Counts a started thread. Simulated code must not start threads, but it does get them: tokio

@@ -68,6 +68,8 @@ pub(crate) fn take_conditions() -> Conditions {
 pub(crate) fn add_panic_hook() -> Weak<()> {
     let life = Arc::new(());
     let hook = Arc::downgrade(&life);
+    // Two tests must not take the hook at once. This is a lock that the whole process has.
+    let _alone = std::io::stdout().lock();
     let previous = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let _ = &life;

@@ -25,6 +25,8 @@ pub(crate) struct Fleet {
     pub(crate) in_service: BTreeSet<usize>,
     /// True from the first fault on that is neither an operation nor a slow disk.
     pub(crate) is_disturbed: bool,
+    /// True under [`check`](crate::check()).
+    pub(crate) is_checked: bool,
     /// The host name of each machine, including those outside the cluster.
     pub(crate) names: Vec<String>,
     /// Whether the process of each machine has got SIGTERM, if it has asked for signals.

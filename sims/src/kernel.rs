@@ -168,6 +168,17 @@ impl Kernel {
         }
     }
 
+    /// Fails under [`check`](crate::check()), because a child process has the real time and network.
+    pub(crate) fn may_spawn(&self) -> io::Result<()> {
+        if !self.shared.fleet().is_checked {
+            return Ok(());
+        }
+        Err(self.refuse(
+            libc::EPERM,
+            "a child process was refused: the world cannot simulate it".into(),
+        ))
+    }
+
     /// Notes why the world cannot serve a call, for the report of a failure. Returns the error of the call.
     fn refuse(&self, code: i32, why: String) -> io::Error {
         self.shared.network().note(format_args!("m{} {why}", self.place.machine));

@@ -194,18 +194,31 @@ impl Machine {
     /// Ends the process at once, and cuts the machine's power if `with_power` is set. None of its
     /// tasks runs again.
     pub(crate) fn kill(&mut self, with_power: bool) {
-        match self.stop(with_power) {
-            // Its threads would go on with their work.
-            Some(process) if process.kernel.as_ref().is_some_and(|it| it.has_had_threads()) => {
-                self.dead.push(process)
-            }
-            process => self.kernels.extend(process.and_then(Process::destroy)),
+        // The destructors of a process with threads would let those go on with their work.
+        if self
+            .process
+            .as_ref()
+            .and_then(|it| it.kernel.as_ref())
+            .is_some_and(|it| it.has_had_threads())
+        {
+            return self.kill_without_destructors(with_power);
         }
+        let process = self.stop(with_power);
+        self.kernels.extend(process.and_then(Process::destroy));
     }
 
-    /// Does the same, but leaves the destructors of the process to [`Machine::destroy`].
+    /// Ends the process as a return from `main` does, which drops its tasks.
+    pub(crate) fn exit(&mut self) {
+        let process = self.stop(false);
+        self.kernels.extend(process.and_then(Process::destroy));
+    }
+
+    /// Kills the process, but leaves its destructors to [`Machine::destroy`].
     pub(crate) fn kill_without_destructors(&mut self, with_power: bool) {
         let process = self.stop(with_power);
+        if let Some(kernel) = process.as_ref().and_then(|it| it.kernel.as_ref()) {
+            kernel.stop();
+        }
         self.dead.extend(process);
     }
 
@@ -227,9 +240,6 @@ impl Machine {
         let mut network = self.shared.network();
         network.process_ended(process.place, with_power);
         drop(network);
-        if let Some(kernel) = &process.kernel {
-            kernel.stop();
-        }
         if with_power {
             self.lose_unsynced(process.place);
         } else {

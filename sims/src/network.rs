@@ -383,6 +383,10 @@ impl Network {
         let (now, presence) = (self.now, self.machines[machine]);
         self.trace.arrives(now, machine, format_args!("{number}{side} {payload}"));
         if let Payload::Knock = payload {
+            // A socket repeats its request.
+            if connection.end(side).place.is_some() {
+                return;
+            }
             let address = connection.address.clone();
             match (self.doors.get_mut(&address), presence.life) {
                 (Some(door), Some(life)) if door.has_room() => {

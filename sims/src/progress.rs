@@ -42,7 +42,7 @@ impl Progress {
             assert!(
                 last != Some(come),
                 "machine {} has not yielded for {patience:?} at {:.3} s of the world's time: is there a \
-                 loop without an await, or something that blocks its thread? (That thread goes on.)",
+                 loop without an await, or something that blocks its thread, such as a lock or a pool of a killed process? (That thread goes on.)",
                 come & 0xff,
                 (come >> 8) as f64 / 1000.0
             );

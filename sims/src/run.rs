@@ -85,6 +85,7 @@ impl<'a> Run<'a> {
         let store = Server::new(world.seed, &plan, world.mutant);
         let shared = Shared::new(network, store, world.mutant);
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
+        shared.fleet().is_checked = world.is_checked;
         shared.fleet().names.extend(world.outside.iter().map(|(name, _)| name.clone()));
         let seed = |machine: usize| Chance::of(world.seed, &[machine as u64]).next();
         let done = Arc::default();
@@ -215,11 +216,14 @@ impl<'a> Run<'a> {
         }
         let failed_start = self.failure.take().map(|(_, why)| why);
         let starts_late = was_starting && history.begins_late() && self.world.draws_faults();
-        let seen = Seen { history, starts_late, conditions: take_conditions(), failed_start };
+        let mut seen = Seen { history, starts_late, conditions: take_conditions(), failed_start };
         // A process whose machine ends reports nothing more.
         let kernels: Vec<_> = self.machines.iter_mut().flat_map(Machine::destroy).collect();
         self.shared.drop_oracles();
-        kernels.iter().for_each(|it| it.end_threads());
+        if kernels.iter().map(|it| it.end_threads()).sum::<usize>() > 0 {
+            let why = "a thread did not end with its process: it stays blocked, also for later seeds if a static has it";
+            seen.history.refused.get_or_insert(why.into());
+        }
         drop(std::mem::take(&mut *self.shared.directories()));
         let mut network = self.shared.network();
         let trace = network.trace();
@@ -268,7 +272,7 @@ impl<'a> Run<'a> {
         for number in 0..self.machines.len() {
             self.progress.begins(self.now, number);
             if self.on(number, |it| it.work(now, end)) {
-                self.on(number, |it| it.kill(false));
+                self.on(number, Machine::exit);
                 let down = self.leaving.remove(&number).unwrap_or_default();
                 self.restarts.insert((end + down, number));
             }
@@ -279,7 +283,7 @@ impl<'a> Run<'a> {
                 let why = format!("the program on machine {number} did not start: {why}");
                 self.shared.network().note(format_args!("m{number} {why}"));
                 self.failure = Some((number, why));
-                self.on(number, |it| it.kill(false));
+                self.on(number, Machine::exit);
                 self.restarts.insert((end + STARTS_AGAIN, number));
             }
             self.interrupt();

@@ -62,15 +62,16 @@ impl Probes {
     /// Returns [`HostError::Listen`] or [`HostError::RecorderTaken`].
     pub async fn listen(address: &str) -> Result<Self, HostError> {
         let bound = bind(address).await?;
+        // All simulated processes share one real process, which can have only one recorder.
+        if umbel_actors::__private::simulation::is_simulated() {
+            return Ok(Self::serve(bound, Arc::new(String::new)));
+        }
         let recorder = PrometheusBuilder::new()
             .set_buckets_for_metric(Matcher::Suffix("_seconds".into()), &SECONDS)
             .expect("there are buckets")
             .build_recorder();
         let (rendered, kept) = (recorder.handle(), recorder.handle());
-        // All simulated processes share one real process, and so one recorder.
-        if !umbel_actors::__private::simulation::is_simulated() {
-            metrics::set_global_recorder(recorder).map_err(|_| HostError::RecorderTaken)?;
-        }
+        metrics::set_global_recorder(recorder).map_err(|_| HostError::RecorderTaken)?;
         let mut probes = Self::serve(bound, Arc::new(move || rendered.render()));
         probes.tasks.spawn(async move {
             loop {

@@ -147,7 +147,10 @@ fn simulated(clock: clockid_t) -> Option<Duration> {
         | libc::CLOCK_MONOTONIC_RAW
         | libc::CLOCK_MONOTONIC_COARSE
         | libc::CLOCK_BOOTTIME
-        | libc::CLOCK_BOOTTIME_ALARM => super::read_monotonic_clock(),
+        | libc::CLOCK_BOOTTIME_ALARM => {
+            super::note_reading();
+            super::read_monotonic_clock()
+        }
         _ => None,
     }
 }

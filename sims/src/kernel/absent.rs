@@ -34,5 +34,7 @@ impl Kernel {
 
     pub(crate) fn stop(&self) {}
 
-    pub(crate) fn end_threads(&self) {}
+    pub(crate) fn end_threads(&self) -> usize {
+        0
+    }
 }

@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::net::Shutdown;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use futures_util::{Stream, StreamExt};
 use parking_lot::Mutex;
@@ -19,6 +20,10 @@ use crate::shared::Shared;
 
 const CHUNK_BYTES: usize = 16 * 1024;
 
+/// The interval in which a socket probes for a lost peer, which it notices at the second probe. It is half of
+/// reqwest's keepalive.
+const PROBE: Duration = Duration::from_millis(7_500);
+
 /// The world's end of a pair of sockets.
 pub(super) struct Relay {
     shared: Arc<Shared>,
@@ -27,6 +32,8 @@ pub(super) struct Relay {
     closed: Notify,
     /// True if the program has received data since it last sent some. Its next data is then an answer.
     is_asked: AtomicBool,
+    /// True if the socket has `SO_KEEPALIVE`, or has sent data to a lost peer.
+    pub(super) probes: AtomicBool,
     pub(super) error: Mutex<Option<i32>>,
 }
 
@@ -42,6 +49,7 @@ impl Relay {
             far: UnixStream::from_std(far)?,
             closed: Notify::new(),
             is_asked: AtomicBool::new(false),
+            probes: AtomicBool::new(false),
             error: Mutex::default(),
         }))
     }
@@ -83,10 +91,12 @@ impl Relay {
     /// Relays a connection. If it `serves` another machine, its answers can be late or lost.
     pub(super) async fn run(self: Arc<Self>, stream: SimStream, serves: bool) {
         let peer = stream.peer_machine().unwrap_or(self.machine);
+        let is_orphaned = stream.is_orphaned();
         let (mut incoming, mut outgoing) = tokio::io::split(stream);
         let is_closed = tokio::select! {
             biased;
-            is_closed = self.send(&mut outgoing, peer, serves) => is_closed,
+            is_closed = self.send(&mut outgoing, peer, serves, &is_orphaned) => is_closed,
+            () = self.probe(&is_orphaned) => false,
             () = self.receive(&mut incoming) => false,
         };
         let stream = incoming.unsplit(outgoing);
@@ -99,7 +109,13 @@ impl Relay {
     }
 
     /// Returns `true` when the program has closed the socket, and `false` when an answer is lost.
-    async fn send(&self, stream: &mut WriteHalf<SimStream>, peer: usize, serves: bool) -> bool {
+    async fn send(
+        &self,
+        stream: &mut WriteHalf<SimStream>,
+        peer: usize,
+        serves: bool,
+        is_orphaned: impl Fn() -> bool,
+    ) -> bool {
         let mut chunk = vec![0; CHUNK_BYTES];
         while let Ok(count @ 1..) = self.read(&mut chunk).await {
             self.shared.turns().sent(self.machine, peer, &chunk[..count]);
@@ -111,6 +127,7 @@ impl Relay {
                     tokio::time::sleep(delay).await;
                 }
             }
+            self.probes.fetch_or(is_orphaned(), Ordering::Relaxed);
             if stream.write_all(&chunk[..count]).await.is_err() {
                 // The program's next write fails. Reading on makes room for it.
                 self.shut_down(Shutdown::Read);
@@ -119,6 +136,15 @@ impl Relay {
         let _ = stream.shutdown().await;
         self.closed.notified().await;
         true
+    }
+
+    /// Returns when the socket has noticed that its peer is lost.
+    async fn probe(&self, is_orphaned: impl Fn() -> bool) {
+        let mut unanswered = 0;
+        while unanswered < 2 {
+            tokio::time::sleep(PROBE).await;
+            unanswered += u8::from(self.probes.load(Ordering::Relaxed) && is_orphaned());
+        }
     }
 
     /// Returns only if the connection is reset.

@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{BorrowedFd, IntoRawFd, RawFd};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 use socket2::{Domain, SockRef, Type};
@@ -30,7 +31,7 @@ struct State {
     local: Option<SocketAddr>,
     peer: Option<SocketAddr>,
     listener: Option<Listener>,
-    /// The values of options by their levels and names. They have no effect.
+    /// The values of options by their levels and names. Only `SO_KEEPALIVE` has an effect.
     options: BTreeMap<(i32, i32), Vec<u8>>,
 }
 
@@ -173,7 +174,11 @@ impl Kernel {
         if SockRef::from(&near).nonblocking()? {
             return Ok(());
         }
-        Err(self.refuse(libc::EOPNOTSUPP, "a blocking socket was refused: use `tokio::net`".into()))
+        Err(self.refuse_blocking())
+    }
+
+    pub(crate) fn refuse_blocking(&self) -> io::Error {
+        self.refuse(libc::EOPNOTSUPP, "a blocking socket was refused: use `tokio::net`".into())
     }
 }
 
@@ -197,6 +202,9 @@ impl Socket {
     }
 
     pub(crate) fn set_option(&self, option: (i32, i32), value: &[u8]) {
+        if option == (libc::SOL_SOCKET, libc::SO_KEEPALIVE) {
+            self.relay.probes.store(value.iter().any(|it| *it != 0), Ordering::Relaxed);
+        }
         self.state.lock().options.insert(option, value.to_vec());
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use libc::pthread_t;
 use umbel_actors::tracing::dispatcher::{self, Dispatch};
 
-use super::{Caller, Entered, Kernel, TICK, error, set_caller};
+use super::{Caller, Entered, Kernel, TICK, set_caller};
 use crate::ambient::{self, Ambient};
 use crate::assertions::{Assertions, with_panics};
 
@@ -106,12 +106,14 @@ impl Kernel {
         std::mem::take(&mut self.threads.lock().blocked)
     }
 
-    /// Lets the threads of a process end, after its runtime was dropped and the run was judged.
-    pub(crate) fn end_threads(&self) {
+    /// Lets the threads of a process end, after its runtime was dropped and the run was judged. Returns the number
+    /// of those that did not.
+    pub(crate) fn end_threads(&self) -> usize {
         let most = self.threads.lock().living.len() * LAST_SWITCHES;
         if most > 0 {
             with_panics(|| (0..most).all(|_| self.switch() || self.advance(None)));
         }
+        self.threads.lock().living.len()
     }
 }
 
@@ -157,7 +159,11 @@ impl Caller {
                 Err(why)
                     if why.kind() == io::ErrorKind::WouldBlock && !deadline.has_ended(now()) =>
                 {
-                    self.sleep(TICK).ok_or(error(libc::EDEADLK))?;
+                    if self.is_runtime() {
+                        let why = "a task has waited for the lock of a file: use `spawn_blocking`";
+                        return Err(self.kernel.refuse(libc::EDEADLK, why.into()));
+                    }
+                    self.sleep(TICK);
                 }
                 result => return result,
             }
@@ -176,7 +182,10 @@ impl Caller {
         if self.kernel.threads.lock().own_futexes.contains(&futex) {
             return false;
         }
-        really_wait() || !self.kernel.threads.lock().own_futexes.insert(futex)
+        // The runtime's thread seldom waits for one of its own, and a mistake there would pause the process.
+        let attempts = if self.is_runtime() { 10 } else { 1 };
+        (0..attempts).any(|_| really_wait())
+            || !self.kernel.threads.lock().own_futexes.insert(futex)
     }
 }
 

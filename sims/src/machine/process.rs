@@ -59,12 +59,13 @@ pub(super) enum Leaving {
 impl Process {
     /// Drops the tasks. Returns the kernel if it may have threads.
     pub(super) fn destroy(self) -> Option<Arc<Kernel>> {
-        let _entered = self.kernel.as_ref().map(Kernel::enter);
+        let entered = self.kernel.as_ref().map(Kernel::enter);
         // Drop the node before the runtime, so that no task drops the last handle of the node.
         drop((self.node, self.runtime.enter()));
         // Does not wait for threads that the process may have started.
         self.runtime.shutdown_background();
-        self.kernel.filter(|it| it.has_had_threads())
+        drop(entered);
+        self.kernel.inspect(|it| it.stop()).filter(|it| it.has_had_threads())
     }
 
     /// Runs the process until a time of its runtime. Returns for how long it has blocked that runtime.

@@ -274,6 +274,10 @@ impl End {
         self.dropped
     }
 
+    pub(super) fn is_gone(&self) -> bool {
+        self.ending.is_some_and(|it| it != Ending::Done)
+    }
+
     pub(super) fn holds(&self) -> bool {
         !self.held.is_empty()
     }

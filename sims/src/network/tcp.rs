@@ -2,8 +2,10 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::Stream;
+use tokio::time::timeout;
 use umbel_protocol::Identity;
 
 use super::connection::Payload;
@@ -54,9 +56,28 @@ impl SimStream {
         Self { shared, number, side: Side::Dialler }
     }
 
-    /// Waits for the answer to [`SimStream::dial`].
+    /// Waits for the answer to [`SimStream::dial`], and repeats the request each second.
     pub(crate) async fn is_accepted(&self) -> bool {
-        answer(&self.shared, self.number, self.side).await.is_ok()
+        loop {
+            match timeout(Duration::from_secs(1), answer(&self.shared, self.number, self.side))
+                .await
+            {
+                Ok(answer) => return answer.is_ok(),
+                Err(_) if self.is_orphaned()() => return false,
+                Err(_) => self.shared.network().post(self.number, Side::Acceptor, Payload::Knock),
+            }
+        }
+    }
+
+    /// Returns a check whether the other end or the path is lost for ever, without a sign to this end.
+    pub(crate) fn is_orphaned(&self) -> impl Fn() -> bool + use<> {
+        let (shared, number, side) = (self.shared.clone(), self.number, self.side);
+        move || {
+            shared.network().connections.get_mut(&number).is_some_and(|it| {
+                !it.end(side).is_gone()
+                    && (it.end(side).is_dead() || it.end(side.other()).is_dropped())
+            })
+        }
     }
 
     pub(crate) fn peer_machine(&self) -> Option<usize> {

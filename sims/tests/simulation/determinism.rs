@@ -91,7 +91,7 @@ fn a_thread_is_found() {
         std::thread::spawn(|| ()).join().expect("it does not panic");
         Ok::<_, StartError>(node)
     };
-    let outcome = World::new(5).nodes(1, program).faults(Faults::none()).run();
+    let outcome = World::new(5).strict().nodes(1, program).faults(Faults::none()).run();
     let first = outcome.violations.first().expect("a thread is a violation");
     assert_eq!(first.invariant, "one-thread");
     assert!(first.what.contains("started a thread"), "{outcome}");
@@ -104,7 +104,7 @@ fn tasks_that_block_are_found() {
         drop(tokio::task::spawn_blocking(|| ()));
         Ok::<_, StartError>(node)
     };
-    let outcome = World::new(5).nodes(1, program).faults(Faults::none()).run();
+    let outcome = World::new(5).strict().nodes(1, program).faults(Faults::none()).run();
     let first = outcome.violations.first().expect("a thread is a violation");
     assert_eq!(first.invariant, "one-thread");
 }

@@ -25,11 +25,17 @@ mod life_cycle;
 mod mutants;
 mod network;
 mod operations;
+mod programs;
 mod quorum;
 mod regressions;
+mod servers;
 #[cfg(all(feature = "command", unix))]
 mod sigint;
+mod sockets;
+mod sql;
 mod store;
 mod sweep;
+mod threads;
+mod versions;
 mod voters;
 mod world;

@@ -1,6 +1,6 @@
 //! The functions for descriptors, locks and syncs.
 
-use std::ffi::{c_int, c_long, c_void};
+use std::ffi::{c_char, c_int, c_long, c_void};
 use std::fs::File;
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::time::Duration;
@@ -78,12 +78,31 @@ unsafe extern "C" fn fcntl64(fd: c_int, command: c_int, argument: c_long) -> c_i
     unsafe { fcntl(fd, command, argument) }
 }
 
-/// Before version 2.33, glibc has no function of this name that could be looked up.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn fstat64(fd: c_int, status: *mut libc::stat64) -> c_int {
+    // SAFETY: `status` is the caller's.
+    unsafe { status_at(fd.max(-1), c"".as_ptr(), status, libc::AT_EMPTY_PATH) }
+}
+
+#[unsafe(no_mangle)]
+unsafe extern "C" fn stat64(path: *const c_char, status: *mut libc::stat64) -> c_int {
+    // SAFETY: the arguments are the caller's.
+    unsafe { status_at(libc::AT_FDCWD, path, status, 0) }
+}
+
+/// Stands in for both of libc's functions, which cannot be looked up before glibc 2.33.
+///
+/// # Safety
+/// As for `fstatat(2)`.
+unsafe fn status_at(
+    fd: c_int,
+    path: *const c_char,
+    status: *mut libc::stat64,
+    flags: c_int,
+) -> c_int {
     // SAFETY: `status` is the caller's, and is initialised if the call succeeds.
     unsafe {
-        let result = libc::fstatat64(fd.max(-1), c"".as_ptr(), status, libc::AT_EMPTY_PATH);
+        let result = libc::fstatat64(fd, path, status, flags);
         Caller::with(|it| {
             (result == 0).then(|| (*status).st_dev = it.kernel.device((*status).st_dev))
         });

@@ -78,12 +78,22 @@ replace! {
 
     /// A thread with a runtime of its own waits here.
     fn epoll_wait(fd: c_int, events: *mut epoll_event, most: c_int, ms: c_int) -> c_int {
-        let within = (!caller.is_runtime()).then(|| ms.try_into().ok().map(Duration::from_millis))?;
-        let ready = caller.retry(within, || match real(fd, events, most, 0) {
-            0 => Err(error(libc::EAGAIN)),
-            ready => checked(ready),
-        });
-        ready.or_else(|why| if why.kind() == io::ErrorKind::WouldBlock { Ok(0) } else { Err(why) })
+        wait_for_events(caller, ms, || real(fd, events, most, 0))?
+    }
+
+    fn poll(descriptors: *mut libc::pollfd, count: libc::nfds_t, ms: c_int) -> c_int {
+        let is_socket = |at| caller.kernel.socket((*descriptors.add(at)).fd).is_some();
+        let has_socket = ms != 0 && (0..count as usize).any(is_socket);
+        let events = wait_for_events(caller, ms, || real(descriptors, count, 0));
+        events.or_else(|| has_socket.then(|| Err(caller.kernel.refuse_blocking())))?
+    }
+
+    /// `Command` calls this function. It returns its error, and does not set `errno`.
+    fn posix_spawnp(
+        id: *mut c_void, file: *const c_void, actions: *const c_void, attributes: *const c_void,
+        arguments: *const c_void, variables: *const c_void
+    ) -> c_int {
+        Ok(caller.kernel.may_spawn().err()?.raw_os_error()?)
     }
 
     /// A simulated program installs no handler that would keep Ctrl-C from ending its test.
@@ -91,6 +101,22 @@ replace! {
         let ends_process = [libc::SIGINT, libc::SIGTERM, libc::SIGHUP].contains(&signal);
         ends_process.then(|| checked(real(signal, std::ptr::null(), old)))?
     }
+}
+
+/// Looks for events in each tick, until there are some or the time has passed. The runtime's thread cannot do that.
+fn wait_for_events(
+    caller: &Caller,
+    ms: c_int,
+    look: impl Fn() -> c_int,
+) -> Option<io::Result<c_int>> {
+    let within = (!caller.is_runtime()).then(|| ms.try_into().ok().map(Duration::from_millis))?;
+    let ready = caller.retry(within, || match look() {
+        0 => Err(error(libc::EAGAIN)),
+        ready => checked(ready),
+    });
+    Some(
+        ready.or_else(|why| if why.kind() == io::ErrorKind::WouldBlock { Ok(0) } else { Err(why) }),
+    )
 }
 
 /// Answers a wait for a futex, in which all locks and channels of Rust block. A wake needs no answer, because the
