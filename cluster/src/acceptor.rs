@@ -129,7 +129,11 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
                 greeting::send(&mut stream, &Answer::Welcome(welcome)).await?;
                 greeting::introduce(&mut stream, protocol).await
             };
-            match greeted.await {
+            let greeted = greeted.await;
+            if greeted.is_err() && hello.renews() {
+                let _ = coordinator.tell(Coordinate::NotRenewed(hello.link, hello.lane)).await;
+            }
+            match greeted {
                 Ok(()) => {}
                 // The dialling node closed the connection.
                 Err(GreetingError::Broken(_)) => return,

@@ -74,6 +74,8 @@ pub(crate) enum Coordinate {
     WatchedEnded(LinkId, u64),
     /// The result of dialling a replacement for a lane's connection.
     Renewed(LinkId, Lane, Result<Admitted, DialError>),
+    /// A replacement that this node had accepted has failed in its greeting.
+    NotRenewed(LinkId, Lane),
     /// The timer of [`Turn::schedule_check`] has fired.
     Look,
     /// The node's credentials were replaced. `is_other` is true if the certificate changed.
@@ -264,6 +266,7 @@ impl Turn<'_> {
                 self.links.rides.opened(link, admitted.stream, &self.shell.context);
             }
             Coordinate::Dialled(link, result) => self.dialled(link, result),
+            Coordinate::NotRenewed(link, lane) => self.renewal_failed(link, lane),
             Coordinate::Renewed(link, lane, result) => self.renewed(link, lane, result),
             Coordinate::Look => {
                 self.links.check_timer = None;

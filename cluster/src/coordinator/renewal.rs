@@ -189,6 +189,13 @@ impl Turn<'_> {
         Verdict::Accepted
     }
 
+    /// Stops waiting for an accepted replacement, so that the peer's next one is not refused.
+    pub(super) fn renewal_failed(&self, id: LinkId, lane: Lane) {
+        if let Some(connection) = self.links.up.get(&id).and_then(|it| it.connections.get(&lane)) {
+            connection.renewal.withdraw();
+        }
+    }
+
     /// Switches a lane to the connection that its peer has opened as a replacement.
     pub(super) fn renewal_opened(&mut self, hello: &Hello, admitted: Admitted) {
         let (trust_error, lifetime) =

@@ -93,3 +93,17 @@ fn an_incarnation_that_links_while_a_refusal_of_the_former_one_travels_becomes_a
         holds("ownership", seed, None);
     }
 }
+
+/// The slower of two racing dials arrives after the faster one has replaced the connection.
+#[cfg(feature = "command")]
+#[test]
+fn a_replacement_that_its_dialler_has_dropped_does_not_block_the_next_one() {
+    let plan = umbel_sims::Plan::new()
+        .at(0, umbel_sims::ProcessFault::reorder(50))
+        .at(557, Fault::SlowLink { from: 2, to: 0, bytes_per_second: 12_180, ms: 7_785 })
+        .at(2_273, Fault::Stall { from: 2, to: 1, ms: 493 })
+        .at(5_261, Fault::Cut { from: 1, to: 0, ms: 1_419 })
+        .at(7_057, Fault::Cut { from: 1, to: 0, ms: 2_577 });
+    let outcome = Scenario::named("reload").unwrap().world(39).unwrap().plan(plan).run_once();
+    assert!(outcome.ok, "{outcome}");
+}
