@@ -65,6 +65,8 @@ pub struct World {
     pub(crate) settles_within: Duration,
     pub(crate) checks: Vec<Check>,
     pub(crate) checks_network: bool,
+    /// True for a scenario that demands timely answers under a steady load, so that stalls must not overload it.
+    pub(crate) has_deadlines: bool,
     pub(crate) limits: Limits,
     pub(crate) mutant: Option<Mutant>,
     pub(crate) keep_lines: bool,
@@ -107,6 +109,7 @@ impl World {
             settles_within: Duration::from_secs(40),
             checks: Vec::new(),
             checks_network: false,
+            has_deadlines: false,
             limits: Limits::default(),
             mutant: None,
             keep_lines: false,

@@ -28,6 +28,7 @@ pub(super) fn world(seed: u64) -> World {
         .faults(Faults::Random(usize::from(seed % 4 == 3)))
         .network_faults(2)
         .check_network();
+    world.has_deadlines = true;
     world.step = Duration::from_millis(5);
     books::INVARIANTS.into_iter().fold(world, |world, (name, holds)| {
         world.invariant(name, move |snapshot| {

@@ -87,7 +87,9 @@ fn with_restarts(seed: u64, table: Table) -> World {
         let down_ms = 1 + chance.below(1_000) as u64;
         faults.push(Planned { at_ms, fault: Fault::Leave { node, down_ms } });
     }
-    let world = world(seed, table).lasts(Duration::from_secs(15)).faults(Faults::Planned(faults));
+    let mut world =
+        world(seed, table).lasts(Duration::from_secs(15)).faults(Faults::Planned(faults));
+    world.has_deadlines = true;
     world.workload(move |host, node| client::without_losses(host, node, table))
 }
 

@@ -6,7 +6,8 @@ use crate::chance::Chance;
 use crate::fault::{Faults, Planned};
 use crate::network_fault::NetworkFault;
 use crate::operation::Operation;
-use crate::plan::{Entry, Plan};
+use crate::plan::{AnyFault, Entry, Plan};
+use crate::process_fault::ProcessFault;
 use crate::store_fault::StoreFault;
 use crate::theme;
 
@@ -67,11 +68,25 @@ impl World {
 
     /// Lets the world of a scenario explore, even if it lists its faults.
     pub(crate) fn exploring_any_plan(self) -> Self {
-        if self.draws_faults() {
-            return self.exploring();
+        let mut plan = self.clone().exploring().all_planned();
+        if !self.draws_faults() {
+            plan = theme::extend(
+                Chance::of(self.seed, &[u64::MAX - 3]),
+                plan,
+                self.lasts.as_millis() as u64,
+            );
         }
-        let chance = Chance::of(self.seed, &[u64::MAX - 3]);
-        let plan = theme::extend(chance, self.all_planned(), self.lasts.as_millis() as u64);
+        for entry in plan.0.iter_mut().filter(|_| self.has_deadlines) {
+            if let AnyFault::Process(ProcessFault::SlowTurns {
+                percent: percent @ 1..,
+                max_ms,
+                ..
+            }) = &mut entry.fault
+            {
+                // Rare stalls stay long.
+                *max_ms = (*max_ms).min(3_200 / u64::from(*percent));
+            }
+        }
         self.plan(plan)
     }
 
@@ -103,13 +118,14 @@ impl World {
 
     /// Returns the world with the plan of a kept failure, unless the test has ruled those faults out.
     pub(crate) fn with_kept(self, plan: Plan) -> Option<Self> {
-        use crate::{
-            AnyFault::Process,
-            ProcessFault::{Reorder, SlowTurns},
+        use AnyFault::Process;
+        use ProcessFault::{Reorder, SlowTurns};
+        let lacks_version = |it: &Entry| match it.fault {
+            AnyFault::Operation(Operation::Upgrade { node }) => node >= self.upgrades.len(),
+            _ => false,
         };
-        let lacks_version = |it: &Entry| matches!(it.fault, crate::AnyFault::Operation(Operation::Upgrade { node }) if node >= self.upgrades.len());
         let is_schedule = plan.faults().all(|(_, it)| {
-            matches!(it, Process(Reorder { .. } | SlowTurns { .. }) | crate::AnyFault::Operation(_))
+            matches!(it, Process(Reorder { .. } | SlowTurns { .. }) | AnyFault::Operation(_))
         });
         let has_faults =
             self.faults != Faults::Random(0) || self.network_faults + self.store_faults > 0;
