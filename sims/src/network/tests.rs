@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use umbel_protocol::Identity;
+
 use super::connection::{Read, Written};
 use super::listener::Door;
 use super::*;

@@ -58,7 +58,7 @@ impl Scheduler {
 
     pub(super) fn yields(&mut self, machine: usize) -> bool {
         self.reorder_percent > 0
-            && self.chance(ORDER, machine).below(100) < self.reorder_percent.into()
+            && self.chance(ORDER, machine).below(100) < usize::from(self.reorder_percent)
     }
 
     /// Returns the time at which a turn may go on, and whether that was drawn just now.
@@ -108,7 +108,7 @@ impl Scheduler {
     /// Returns the delay of a server's answer, or `None` if it is lost.
     pub(super) fn answer_delay(&mut self, machine: usize) -> Option<Duration> {
         let mut chance = Chance::new(self.chance(ANSWERS, machine).next());
-        let mut strikes = |percent: u8| chance.below(100) < percent.into();
+        let mut strikes = |percent: u8| chance.below(100) < usize::from(percent);
         self.faults.iter().try_fold(Duration::ZERO, |delay, fault| match *fault {
             ProcessFault::LostAnswers { percent } if strikes(percent) => None,
             ProcessFault::LateAnswers { percent, ms } if strikes(percent) => {
@@ -124,9 +124,9 @@ impl Scheduler {
             return Duration::ZERO;
         };
         let name: Vec<_> = actor.bytes().map(u64::from).collect();
-        let is_affected = Chance::of(self.seed, &name).below(100) < actors_percent.into();
+        let is_affected = Chance::of(self.seed, &name).below(100) < usize::from(actors_percent);
         let chance = self.chance(STALLS, machine);
-        let (strikes, ms) = (chance.below(100) < percent.into(), chance.logarithmic(max_ms));
+        let (strikes, ms) = (chance.below(100) < usize::from(percent), chance.logarithmic(max_ms));
         Duration::from_millis(if is_affected && strikes { ms } else { 0 })
     }
 

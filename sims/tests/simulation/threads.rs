@@ -1,5 +1,10 @@
 //! Threads, blocking work and real files in a world.
 
+#![expect(
+    clippy::disallowed_methods,
+    reason = "the sleeps and the clock of threads are under test"
+)]
+
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::sync::{Arc, Mutex, mpsc};
