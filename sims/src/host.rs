@@ -233,7 +233,11 @@ struct Points(Arc<Shared>, Place);
 
 impl Buggify for Points {
     fn strikes(&self, point: &'static str) -> bool {
-        self.0.network().strikes(self.1, point)
+        let strikes = self.0.network().strikes(self.1, point);
+        if strikes && point == "durable.turn.twice" {
+            self.0.turns().repeats(self.1.machine);
+        }
+        strikes
     }
 }
 

@@ -79,7 +79,7 @@ pub enum Point {
     BeforeCommit,
     /// The store has committed durable turns, and their process does not know it.
     Commit,
-    /// A file or a directory is about to be synced.
+    /// A file or a directory is about to be synced, or a thread is about to write to a real file.
     BeforeSync,
     /// A sync has taken effect, and has not returned.
     Sync,

@@ -71,6 +71,16 @@ impl Turns {
         }
     }
 
+    /// Records that a durable turn runs twice, although no fault has struck.
+    pub(crate) fn repeats(&mut self, machine: usize) {
+        if self.history.has_texts {
+            let text =
+                format!("m{machine} repeats a turn, as it would after a crash before the commit");
+            self.history.faults.push((self.now, text));
+            self.history.causes_of_repeats.push(self.now);
+        }
+    }
+
     /// Returns the delay of a server's answer, or `None` if it is lost.
     pub(crate) fn answers(&mut self, machine: usize, to: usize) -> Option<Duration> {
         let delay = self.scheduler.answer_delay(machine);
@@ -79,7 +89,7 @@ impl Turns {
             let text = format!("the answer to m{to} is {fate}");
             self.history.faults.push((self.now, format!("m{machine} {text}")));
             self.history.http.push(history::Event { at: self.now, machine, text });
-            self.history.bad_answers.push(self.now);
+            self.history.causes_of_repeats.push(self.now);
         }
         delay
     }

@@ -1,7 +1,6 @@
 //! The kernel on a platform on which no world runs.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle};
 use tokio::time::Instant;
@@ -26,10 +25,6 @@ impl Kernel {
 
     pub(crate) fn has_had_threads(&self) -> bool {
         false
-    }
-
-    pub(crate) fn take_blocked(&self) -> Duration {
-        Duration::ZERO
     }
 
     pub(crate) fn stop(&self) {}

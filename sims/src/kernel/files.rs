@@ -54,17 +54,27 @@ impl Kernel {
 
 impl Caller {
     /// Takes the time of a sync, in which the process may be interrupted. The real disk is spared.
-    pub(crate) fn sync(&self) -> io::Result<()> {
+    pub(crate) fn sync(&self) {
         let Kernel { shared, place, chance, .. } = &*self.kernel;
         for point in [Point::BeforeSync, Point::Sync] {
-            self.kernel.runtime()?;
             let is_interrupted = shared.turns().scheduler.reaches(point, place.machine, &[]);
             let waits = is_interrupted || point == Point::BeforeSync || chance.lock().one_in(2);
             if waits {
                 self.sleep(TICK);
             }
         }
-        self.kernel.runtime().map(drop)
+    }
+
+    /// Lets an interruption strike before a thread writes to a file, which may leave that half written.
+    pub(crate) fn before_write(&self, file: BorrowedFd<'_>) {
+        let Kernel { shared, place, .. } = &*self.kernel;
+        if !self.is_runtime()
+            && file.as_raw_fd() > libc::STDERR_FILENO
+            && rustix::fs::fstat(file).is_ok_and(|it| it.st_mode & libc::S_IFMT == libc::S_IFREG)
+            && shared.turns().scheduler.reaches(Point::BeforeSync, place.machine, &[])
+        {
+            self.sleep(TICK);
+        }
     }
 }
 

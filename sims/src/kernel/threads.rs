@@ -24,8 +24,6 @@ pub(super) struct Threads {
     living: Vec<(pthread_t, Arc<Thread>)>,
     /// The addresses of futexes that only threads of this process wake.
     own_futexes: BTreeSet<usize>,
-    /// The time for which the runtime's thread was blocked in this step.
-    blocked: Duration,
 }
 
 /// One thread.
@@ -89,21 +87,14 @@ impl Kernel {
 
     /// Advances the clock to the next deadline, of a thread or `own`. Returns `false` if there is none.
     fn advance(&self, own: Option<Duration>) -> bool {
-        let mut threads = self.threads.lock();
+        let threads = self.threads.lock();
         let deadlines = threads.living.iter().filter_map(|(_, it)| match &it.state().0 {
             State::Waits(wait) => wait.until,
             State::Runs | State::Ended => None,
         });
         let Some(next) = deadlines.chain(own).min() else { return false };
-        let by = next.saturating_sub(now());
-        threads.blocked += by;
-        ambient::advance(by);
+        ambient::advance(next.saturating_sub(now()));
         true
-    }
-
-    /// Returns the time for which the runtime's thread was blocked since the last call.
-    pub(crate) fn take_blocked(&self) -> Duration {
-        std::mem::take(&mut self.threads.lock().blocked)
     }
 
     /// Lets the threads of a process end, after its runtime was dropped and the run was judged. Returns the number
@@ -130,7 +121,7 @@ impl Caller {
             thread.take_over(|state| matches!(state, State::Runs));
             return Some(());
         }
-        self.kernel.has_had_threads().then_some(())?;
+        (self.kernel.has_had_threads() || self.kernel.shared.fleet().is_checked).then_some(())?;
         while !wait.has_ended(now()) {
             (self.kernel.switch() || self.kernel.advance(wait.until)).then_some(())?;
         }

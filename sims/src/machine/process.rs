@@ -9,6 +9,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 use umbel_cluster::Node;
 
+use crate::ambient::read_monotonic_clock;
 use crate::fleet::LEAVES_CLEAN;
 use crate::kernel::Kernel;
 use crate::network::Place;
@@ -71,6 +72,7 @@ impl Process {
     /// Runs the process until a time of its runtime. Returns for how long it has blocked that runtime.
     pub(super) fn run(&self, behind: Option<Duration>, until: Instant) -> Duration {
         let _entered = self.kernel.as_ref().map(Kernel::enter);
+        let began = read_monotonic_clock().unwrap_or_default();
         self.runtime.block_on(async {
             if let Some(behind) = behind {
                 tokio::time::advance(behind).await;
@@ -80,7 +82,7 @@ impl Process {
                 None => tokio::time::sleep_until(until).await,
             }
         });
-        self.kernel.as_ref().map_or(Duration::ZERO, |it| it.take_blocked())
+        read_monotonic_clock().unwrap_or_default().saturating_sub(began)
     }
 
     /// Makes the node leave. A program that waits for signals gets SIGTERM, and the time to do that itself.

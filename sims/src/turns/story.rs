@@ -67,7 +67,10 @@ impl History {
             for (first, second) in calls.iter().zip(&calls[1..]) {
                 let failure = self.failure_between(first, second);
                 if failure.is_some()
-                    || self.bad_answers.iter().any(|at| (first.began..=second.began).contains(at))
+                    || self
+                        .causes_of_repeats
+                        .iter()
+                        .any(|at| (first.began..=second.began).contains(at))
                     || first.is_cut
                     || first.was_interrupted
                     || first.is_uncommitted() && second.is_committed

@@ -148,7 +148,9 @@ fn a_process_with_threads_runs_its_destructors_when_it_leaves() {
 fn a_loop_that_waits_for_the_clock_ends() {
     both(|| async {
         let began = Instant::now();
-        while began.elapsed() < TICK {}
+        while began.elapsed() < TICK * 4 {}
+        tokio::time::sleep(TICK).await;
+        assert!(Instant::now() > began + TICK * 4);
         Ok(())
     });
 }
@@ -165,4 +167,34 @@ fn the_summary_names_a_thread_that_never_ends() {
             .map(drop)
     };
     assert!(passes(|world| calm(world).system(program)).contains("a thread did not end"));
+}
+
+#[test]
+fn a_kill_within_the_overwriting_of_a_file_is_found() {
+    let program = |host: Host, _| async move {
+        let path = host.directory().join("state");
+        assert_ne!(tokio::fs::read(&path).await.ok(), Some(Vec::new()), "the file is torn");
+        for _ in 0..20 {
+            tokio::fs::write(&path, "state").await?;
+        }
+        Ok::<_, Failure>(())
+    };
+    assert!(fails(|world| world.lasts(TICK * 20).system(program)).contains("the file is torn"));
+}
+
+#[test]
+fn a_program_that_exits_does_not_pass() {
+    if std::env::var_os("TEST_EXITS").is_some() {
+        async fn exits() -> Result<(), Failure> {
+            std::process::exit(0)
+        }
+        passes(|world| calm(world).seeds(1).system(|_, _| exits()));
+        return;
+    }
+    let mut test = std::process::Command::new(std::env::current_exe().unwrap());
+    let ended =
+        test.arg("a_program_that_exits_does_not_pass").env("TEST_EXITS", "1").output().unwrap();
+    assert!(
+        !ended.status.success() && String::from_utf8_lossy(&ended.stderr).contains("process::exit")
+    );
 }

@@ -23,16 +23,29 @@ replace! {
     }
 
     fn fsync(fd: c_int) -> c_int {
-        (!caller.is_runtime()).then(|| caller.sync().map(|()| 0))?
+        (!caller.is_runtime()).then(|| caller.sync()).map(|()| Ok(0))?
     }
 
     fn fdatasync(fd: c_int) -> c_int {
-        (!caller.is_runtime()).then(|| caller.sync().map(|()| 0))?
+        (!caller.is_runtime()).then(|| caller.sync()).map(|()| Ok(0))?
     }
 
     /// The threads of a dead process end after the run. Without their locks, they must not write to a database.
     fn pwrite64(fd: c_int, bytes: *const c_void, length: usize, at: i64) -> isize {
         Err(caller.kernel.runtime().err().filter(|_| caller.kernel.has_had_threads())?)
+    }
+}
+
+/// Signal handlers call this function, so it looks nothing up.
+#[unsafe(no_mangle)]
+unsafe extern "C" fn write(fd: c_int, bytes: *const c_void, length: usize) -> isize {
+    unsafe extern "C" {
+        fn __write(fd: c_int, bytes: *const c_void, length: usize) -> isize;
+    }
+    // SAFETY: glibc has the function under both names, and the arguments are the caller's.
+    unsafe {
+        Caller::with(|caller| borrowed(fd).map(|file| caller.before_write(file)));
+        __write(fd, bytes, length)
     }
 }
 

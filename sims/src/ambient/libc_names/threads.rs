@@ -1,7 +1,7 @@
 //! The functions that start a thread, and those in which one blocks.
 
 use std::ffi::{c_int, c_long, c_uint, c_void};
-use std::io;
+use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -94,6 +94,13 @@ replace! {
         arguments: *const c_void, variables: *const c_void
     ) -> c_int {
         Ok(caller.kernel.may_spawn().err()?.raw_os_error()?)
+    }
+
+    /// It would end all tests, and with status 0 they would pass. It does not return.
+    fn exit(status: c_int) -> c_int {
+        let why = "FAIL: a simulated program has called `process::exit`: keep that in `main`, outside the world";
+        let _ = writeln!(io::stderr(), "{why}");
+        Ok(real(101))
     }
 
     /// A simulated program installs no handler that would keep Ctrl-C from ending its test.
