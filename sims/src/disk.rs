@@ -14,7 +14,7 @@ mod names;
 mod storage;
 mod syncs;
 
-pub(crate) use self::syncs::Syncs;
+pub(crate) use self::syncs::{Syncs, TimedSyncs};
 use content::Content;
 use names::{Inode, Names};
 pub use storage::SimStorage;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::disk::TimedSyncs;
+
 /// No node loses its lease during planned operations.
 pub(crate) const LEASES_KEPT: &str = "leases-kept";
 
@@ -33,6 +35,7 @@ pub(crate) struct Fleet {
     pub(crate) signals: BTreeMap<usize, watch::Sender<bool>>,
     /// The time by which all wall clocks are about to be moved.
     pub(crate) skipped: Duration,
+    pub(crate) timed_syncs: TimedSyncs,
     harm: BTreeMap<&'static str, String>,
 }
 

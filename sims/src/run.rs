@@ -18,6 +18,7 @@ use self::operator::Operator;
 use crate::ambient::{Breach, Runtimes, take_breaches};
 use crate::assertions::{Conditions, Panic, take_conditions, with_panics};
 use crate::chance::Chance;
+use crate::disk::TimedSyncs;
 use crate::episode::Episode;
 use crate::fleet::Fleet;
 use crate::host::Host;
@@ -129,6 +130,10 @@ impl<'a> Run<'a> {
     pub(crate) fn finish(self) -> (Outcome, Seen) {
         let turns: Rc<dyn Simulator> = Rc::new(Observer(self.shared.clone()));
         let schedules = self.plan.faults().any(|(_, it)| matches!(it, AnyFault::Process(_)));
+        if !(schedules || self.world.is_checked || self.world.is_strict) {
+            self.shared.fleet().timed_syncs =
+                TimedSyncs::before_crashes(&self.plan, self.world.step);
+        }
         let has_calls = self.world.tells_story || self.world.is_checked || schedules;
         self.shared.turns().history.has_calls = has_calls;
         if self.world.tells_story {

@@ -1,5 +1,6 @@
 //! The time that a sync takes on a machine of a world, and the points around it.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,12 +9,44 @@ use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::chance::Chance;
+use crate::fault::Fault;
 use crate::network::Place;
+use crate::plan::{AnyFault, Entry, Plan};
 use crate::process_fault::Point;
 use crate::shared::Shared;
 
 /// The purpose of the random numbers of the syncs.
 const SYNCS: u64 = u64::MAX - 2;
+
+/// The syncs of a world that take time.
+#[derive(Debug, Default)]
+pub(crate) enum TimedSyncs {
+    #[default]
+    All,
+    /// Those of these machines at these times.
+    At(BTreeSet<(usize, Duration)>),
+}
+
+impl TimedSyncs {
+    /// Returns the syncs in the last step before each crash, so that it can fall between two writes.
+    /// A test that has chosen the times of its faults keeps all its other timing.
+    pub(crate) fn before_crashes(plan: &Plan, step: Duration) -> Self {
+        let last_step = |entry: &Entry| match entry.fault {
+            AnyFault::Basic(Fault::Kill { node, .. } | Fault::PowerLoss { node, .. }) => {
+                Some((node, entry.at().checked_sub(step)?))
+            }
+            _ => None,
+        };
+        Self::At(plan.0.iter().filter_map(last_step).collect())
+    }
+
+    fn contains(&self, machine: usize, now: Duration) -> bool {
+        match self {
+            Self::All => true,
+            Self::At(steps) => steps.contains(&(machine, now)),
+        }
+    }
+}
 
 /// The syncs of one process.
 pub(crate) struct Syncs {
@@ -28,10 +61,13 @@ impl Syncs {
         Self { shared, machine: place.machine, chance }
     }
 
-    /// Runs a sync, which takes one or two milliseconds.
+    /// Runs a sync, which takes one or two milliseconds if it takes time.
     pub(super) async fn run<T>(&self, sync: impl Future<Output = T>) -> T {
-        let ms = 1 + u64::from(self.chance.lock().one_in(4));
-        sleep(Duration::from_millis(ms)).await;
+        let now = self.shared.now();
+        if self.shared.fleet().timed_syncs.contains(self.machine, now) {
+            let ms = 1 + u64::from(self.chance.lock().one_in(4));
+            sleep(Duration::from_millis(ms)).await;
+        }
         self.reach(Point::BeforeSync).await;
         let synced = sync.await;
         self.reach(Point::Sync).await;

@@ -198,7 +198,24 @@ fn a_kill_falls_between_two_synced_writes() {
     });
     let synced = |plan| at_end(world.clone().plan(plan), |_| MARKS.take().len());
     assert_eq!([Point::BeforeSync, Point::Sync].map(|it| synced(kill_at(it, None, 3))), [3, 3]);
-    assert!((1..9).contains(&synced(Plan::new().at(6, Fault::Kill { node: 0, down_ms: 1 }))));
+    let kill = Plan::new().at(6, Fault::Kill { node: 0, down_ms: 1 });
+    assert!((1..9).contains(&synced(kill.at(0, ProcessFault::no_destructors()))));
+}
+
+#[test]
+fn in_a_world_that_does_not_explore_only_the_sync_before_a_crash_takes_time() {
+    let world = short(1).system(|host, _| async move {
+        let file = host.storage().open(&"file".parse()?, OpenMode::Create).await?;
+        while host.life() == 1 {
+            mark('(');
+            file.write_and_sync(0, vec![1]).await?;
+            mark(')');
+            sleep(Duration::from_millis(1)).await;
+        }
+        Ok::<_, Failure>(())
+    });
+    let kill = Plan::new().at(6, Fault::Kill { node: 0, down_ms: 1 });
+    assert_eq!(at_end(world.plan(kill), |_| MARKS.take()), "()()()()()(");
 }
 
 #[test]
