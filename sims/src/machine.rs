@@ -207,8 +207,11 @@ impl Machine {
         self.kernels.extend(process.and_then(Process::destroy));
     }
 
-    /// Ends the process as a return from `main` does, which drops its tasks.
+    /// Ends the process as a return from `main` does, which drops its tasks. One that has ignored SIGTERM is killed.
     pub(crate) fn exit(&mut self) {
+        if self.process.as_ref().is_some_and(|it| matches!(it.leaving, Leaving::Overdue)) {
+            return self.kill_without_destructors(false);
+        }
         let process = self.stop(false);
         self.kernels.extend(process.and_then(Process::destroy));
     }

@@ -59,14 +59,17 @@ impl Turns {
         !turns.is_empty() && self.scheduler.reaches(point, machine, &methods)
     }
 
+    /// Returns the first line of a request or an answer of HTTP, if the run records texts.
+    pub(crate) fn http_line(&self, bytes: &[u8]) -> Option<String> {
+        let line = bytes.split(|it| *it == b'\r').next().filter(|_| self.history.has_texts)?;
+        let line = line.strip_suffix(b" HTTP/1.1").or(line.strip_prefix(b"HTTP/1.1 "))?;
+        Some(story::one_line(&String::from_utf8_lossy(line)))
+    }
+
     /// Records the first line of data that a program has sent on a socket, if it is HTTP.
     pub(crate) fn sent(&mut self, machine: usize, to: usize, bytes: &[u8]) {
-        let Some(line) = bytes.split(|it| *it == b'\r').next().filter(|_| self.history.has_texts)
-        else {
-            return;
-        };
-        if let Some(line) = line.strip_suffix(b" HTTP/1.1").or(line.strip_prefix(b"HTTP/1.1 ")) {
-            let text = format!("to m{to}: {}", story::one_line(&String::from_utf8_lossy(line)));
+        if let Some(line) = self.http_line(bytes) {
+            let text = format!("to m{to}: {line}");
             self.history.http.push(history::Event { at: self.now, machine, text });
         }
     }
@@ -82,13 +85,13 @@ impl Turns {
     }
 
     /// Returns the delay of a server's answer, or `None` if it is lost.
-    pub(crate) fn answers(&mut self, machine: usize, to: usize) -> Option<Duration> {
+    pub(crate) fn answers(&mut self, machine: usize, to: usize, request: &str) -> Option<Duration> {
         let delay = self.scheduler.answer_delay(machine);
         if delay != Some(Duration::ZERO) {
             let fate = delay.map_or("lost".into(), |it| format!("late by {it:?}"));
-            let text = format!("the answer to m{to} is {fate}");
+            let text = format!("the answer to {request} of m{to} is {fate}");
             self.history.faults.push((self.now, format!("m{machine} {text}")));
-            self.history.http.push(history::Event { at: self.now, machine, text });
+            self.history.unanswered.push(history::Event { at: self.now, machine, text });
             self.history.causes_of_repeats.push(self.now);
         }
         delay

@@ -30,8 +30,8 @@ pub(super) struct Relay {
     machine: usize,
     far: UnixStream,
     closed: Notify,
-    /// True if the program has received data since it last sent some. Its next data is then an answer.
-    is_asked: AtomicBool,
+    /// A name for the data that the program has received since it last sent some. Its next data is the answer.
+    request: Mutex<Option<String>>,
     /// True if the socket has `SO_KEEPALIVE`, or has sent data to a lost peer.
     pub(super) probes: AtomicBool,
     pub(super) error: Mutex<Option<i32>>,
@@ -48,7 +48,7 @@ impl Relay {
             machine,
             far: UnixStream::from_std(far)?,
             closed: Notify::new(),
-            is_asked: AtomicBool::new(false),
+            request: Mutex::default(),
             probes: AtomicBool::new(false),
             error: Mutex::default(),
         }))
@@ -119,8 +119,9 @@ impl Relay {
         let mut chunk = vec![0; CHUNK_BYTES];
         while let Ok(count @ 1..) = self.read(&mut chunk).await {
             self.shared.turns().sent(self.machine, peer, &chunk[..count]);
-            if serves && self.is_asked.swap(false, Ordering::Relaxed) {
-                let Some(delay) = self.shared.turns().answers(self.machine, peer) else {
+            let request = self.request.lock().take();
+            if let Some(request) = request.filter(|_| serves) {
+                let Some(delay) = self.shared.turns().answers(self.machine, peer, &request) else {
                     return false;
                 };
                 if !delay.is_zero() {
@@ -153,7 +154,9 @@ impl Relay {
         loop {
             match stream.read(&mut chunk).await {
                 Ok(count @ 1..) => {
-                    self.is_asked.store(true, Ordering::Relaxed);
+                    self.request.lock().get_or_insert_with(|| {
+                        self.shared.turns().http_line(&chunk[..count]).unwrap_or("a request".into())
+                    });
                     // The data for a closed socket is dropped.
                     let _ = self.write(&chunk[..count]).await;
                 }

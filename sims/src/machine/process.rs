@@ -52,7 +52,10 @@ pub(super) enum Started {
 pub(super) enum Leaving {
     #[default]
     No,
-    Begun(Arc<Mutex<bool>>),
+    /// Becomes `Some(true)` when the node has left, and `Some(false)` when its time is over.
+    Begun(Arc<Mutex<Option<bool>>>),
+    /// The program has ignored SIGTERM.
+    Overdue,
     /// The node has left. Leftover tasks are counted from this time on.
     Done(Duration),
 }
@@ -90,7 +93,7 @@ impl Process {
         shared.record(self.place, Record::Leaves { node: node.id() });
         let signals = shared.fleet().signals.get(&self.place.machine).cloned();
         let is_signalled = signals.is_some_and(|it| *it.borrow() || it.send(true).is_ok());
-        let done = Arc::new(Mutex::new(false));
+        let done = Arc::new(Mutex::new(None));
         self.leaving = Leaving::Begun(done.clone());
         self.runtime.spawn(async move {
             if is_signalled && tokio::time::timeout(within, node.system().stopped()).await.is_ok() {
@@ -100,6 +103,8 @@ impl Process {
                     LEAVES_CLEAN,
                     format!("{} is killed {within:?} after SIGTERM", node.id()),
                 );
+                *done.lock() = Some(false);
+                return;
             } else {
                 let report = node.leave(within).await;
                 if !report.is_clean() {
@@ -109,7 +114,7 @@ impl Process {
                 }
             }
             drop(node);
-            *done.lock() = true;
+            *done.lock() = Some(true);
         });
     }
 
@@ -133,16 +138,21 @@ impl Process {
         match &self.leaving {
             Leaving::No => false,
             Leaving::Begun(done) => {
-                if *done.lock() {
+                let done = *done.lock();
+                if let Some(is_in_time) = done {
                     if let Started::Up(_, tap) = &*self.node.lock() {
                         tap.abort();
                     }
-                    self.leaving = Leaving::Done(now + TASKS_GONE_WITHIN);
+                    self.leaving = if is_in_time {
+                        Leaving::Done(now + TASKS_GONE_WITHIN)
+                    } else {
+                        Leaving::Overdue
+                    };
                 }
                 false
             }
             Leaving::Done(since) if now < *since => false,
-            Leaving::Done(_) => {
+            Leaving::Done(_) | Leaving::Overdue => {
                 let tasks = self.runtime.metrics().num_alive_tasks();
                 if let Started::Up(node, _) = &*self.node.lock() {
                     shared.record(self.place, Record::Left { node: node.id(), tasks });

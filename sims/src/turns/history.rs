@@ -24,6 +24,8 @@ pub(crate) struct History {
     pub(super) logs: Vec<Event>,
     /// The requests and answers on sockets.
     pub(super) http: Vec<Event>,
+    /// The answers on sockets that were delayed or lost.
+    pub(super) unanswered: Vec<Event>,
     /// The times at which an answer on a socket was delayed or lost, or a turn was repeated on purpose.
     pub(super) causes_of_repeats: Vec<Duration>,
     /// The first call to the operating system that the world could not serve.

@@ -45,11 +45,13 @@ impl History {
         lines.extend(self.calls.iter().filter(|it| it.has_run).map(|it| it.line(CALL)));
         lines.extend(self.failures.iter().map(|(_, it)| it.line(CALL)));
         lines.extend(self.logs.iter().map(|it| it.line(LOG)));
-        lines.extend(self.http.iter().map(|it| it.line(HTTP)));
+        lines.extend(self.http.iter().chain(&self.unanswered).map(|it| it.line(HTTP)));
         // The bits of floats that are not negative have their order.
         lines.sort_by_cached_key(|line| at_seconds(line).to_bits());
-        let cut = self.calls.iter().rev().filter(|it| it.is_cut && it.has_run).take(CUT_MAX);
-        let suspects = self.repeated().into_iter().chain(cut.map(|it| it.line("cut:")));
+        let cut = self.calls.iter().rev().filter(|it| it.is_cut && it.has_run);
+        let unanswered = self.unanswered.iter().rev().map(|it| it.line("cut:"));
+        let cut = cut.map(|it| it.line("cut:")).chain(unanswered).take(CUT_MAX);
+        let suspects = self.repeated().into_iter().chain(cut);
         lines.extend(suspects.map(|line| format!("{SUSPECT}{line}")));
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::{Router, routing::post};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::sync::oneshot::{Receiver, error::TryRecvError};
 use tokio::time::{sleep, timeout};
 use umbel::durable::Failure;
 use umbel::{Node, Signal, hosting};
@@ -54,8 +55,11 @@ fn a_retry_under_a_new_key_is_found_by_default_and_one_under_the_same_key_passes
 fn an_answer_is_late_or_lost_after_its_work_was_done() {
     for fault in [ProcessFault::lost_answers(50), ProcessFault::late_answers(50, 2_000)] {
         let world = payments(World::new(1), |order, failures| order + failures);
-        let outcome = world.plan(Plan::new().at(0, fault)).run_once();
-        assert!(outcome.to_string().contains("charged twice"), "{outcome}");
+        let outcome = world.plan(Plan::new().at(0, fault)).run().to_string();
+        let head = outcome.lines().take(5).collect::<String>();
+        for part in ["charged twice", "m2 cut: the answer to POST /charges of m1 is l"] {
+            assert!(head.contains(part), "{part} in {outcome}");
+        }
     }
 }
 
@@ -189,4 +193,25 @@ fn a_client_without_a_timeout_outlasts_a_power_loss_as_on_linux() {
             World::new(1).lasts(SECOND).system(server).workload(client).plan(plan).run_once();
         assert!(outcome.ok, "{outcome}");
     }
+}
+
+#[test]
+fn a_program_that_ignores_its_signal_runs_no_destructors() {
+    let world = calm(World::new(1)).system(|host, _| async move {
+        let (held, lock) = tokio::sync::oneshot::channel::<()>();
+        tokio::spawn(
+            async move { (held, Signal::next().await, std::future::pending::<()>().await) },
+        );
+        host.oracle::<Vec<Receiver<()>>>().lock().push(lock);
+        Ok::<_, Failure>(())
+    });
+    let world = world.finally("stale-lock", |it| {
+        match it.oracle::<Vec<Receiver<()>>>().lock()[0].try_recv() {
+            Err(TryRecvError::Empty) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
+    let outcome =
+        world.plan(Plan::new().at(50, Operation::Restart { node: 0, down_ms: 1 })).run_once();
+    assert!(outcome.ok, "{outcome}");
 }
