@@ -179,10 +179,15 @@ impl Kernel {
         ))
     }
 
-    /// Notes why the world cannot serve a call, for the report of a failure. Returns the error of the call.
-    fn refuse(&self, code: i32, why: String) -> io::Error {
+    /// Notes why the world cannot serve a call, for the report of a failure.
+    fn explain(&self, why: String) {
         self.shared.network().note(format_args!("m{} {why}", self.place.machine));
         self.shared.turns().history.refused.get_or_insert(why);
+    }
+
+    /// Explains why a call fails, and returns its error.
+    fn refuse(&self, code: i32, why: String) -> io::Error {
+        self.explain(why);
         error(code)
     }
 }

@@ -360,8 +360,7 @@ impl World {
     }
 
     /// Lets [`Faults::Random`] explore outside [`check`](crate::check()).
-    #[doc(hidden)]
-    pub fn exploring(mut self) -> Self {
+    fn exploring(mut self) -> Self {
         self.explores = true;
         self
     }

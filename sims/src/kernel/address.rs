@@ -12,12 +12,9 @@ impl Kernel {
         let local = (name == "localhost").then_some(Ipv4Addr::LOCALHOST.into());
         let address = named.map(of_machine).or(local).or(name.parse().ok());
         if address.is_none() {
-            self.refuse(
-                0,
-                format!(
-                    "the world has no host {name:?}: add it by `World::outside`, or use no proxy"
-                ),
-            );
+            self.explain(format!(
+                "the world has no host {name:?}: add it by `World::outside`, or use no proxy"
+            ));
         }
         address
     }

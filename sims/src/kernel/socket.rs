@@ -144,10 +144,9 @@ impl Kernel {
         let is_private = self.shared.network().has_listener(&private);
         if is_private && machine != self.place.machine {
             let port = to.port();
-            self.refuse(
-                0,
-                format!("machine {machine} serves port {port} only on loopback: bind 0.0.0.0"),
-            );
+            self.explain(format!(
+                "machine {machine} serves port {port} only on loopback: bind 0.0.0.0"
+            ));
         }
         let is_local = to.ip().is_loopback() || to.ip().is_unspecified();
         let name = if is_private && is_local { private } else { public };

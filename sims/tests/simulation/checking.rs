@@ -70,7 +70,7 @@ fn shop(world: World) -> World {
 }
 
 fn calm(world: World) -> World {
-    world.seeds(2).faults(Faults::none()).lasts(Duration::from_millis(300))
+    crate::programs::calm(world).lasts(Duration::from_millis(300))
 }
 
 #[test]
@@ -102,6 +102,34 @@ fn a_failure_is_found_told_kept_and_replayed() {
     assert_eq!(std::fs::read_to_string(kept).unwrap().lines().count(), 1);
     test.run(&|world| calm(shop(world))).expect("a test without faults gets no kept ones");
     std::fs::remove_dir_all(folder).unwrap();
+}
+
+#[test]
+fn an_effect_of_a_durable_turn_that_runs_twice_is_found_and_the_report_says_why() {
+    thread_local!(static SENT: std::cell::Cell<u32> = const { std::cell::Cell::new(0) });
+
+    #[derive(Default, Serialize, Deserialize)]
+    struct Mailer(u32);
+
+    #[umbel::actor(durable)]
+    impl Mailer {
+        pub async fn send(&mut self, number: u32) {
+            self.0 = number;
+            assert_ne!(SENT.replace(number), number);
+        }
+    }
+
+    let report = crate::programs::fails(|world| {
+        calm(world).seeds(20).system(|host, system| async move {
+            let durables = umbel::durable::Durables::start(&system, host.store()).await?;
+            let mailer = durables.run::<Mailer>().await?.get("a");
+            for number in 1..50 {
+                mailer.send(number).tell().await?;
+            }
+            Ok::<_, Failure>(())
+        })
+    });
+    assert!(report.lines().take(9).any(|it| it.contains("repeats a turn")), "{report}");
 }
 
 #[test]
