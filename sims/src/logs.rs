@@ -19,7 +19,8 @@ pub(crate) fn record<R>(observer: Observer, work: impl FnOnce() -> R) -> R {
 
 impl Subscriber for Observer {
     fn enabled(&self, about: &Metadata<'_>) -> bool {
-        let is_internal = ["umbel", "openraft"].iter().any(|it| about.target().starts_with(it));
+        let is_internal = ["umbel", "openraft"].iter().any(|it| about.target().starts_with(it))
+            && about.target() != "umbel::module";
         about.is_event() && *about.level() <= if is_internal { Level::WARN } else { Level::INFO }
     }
 

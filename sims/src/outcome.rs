@@ -94,7 +94,11 @@ impl Outcome {
             .iter()
             .rev()
             .filter(|line| !Trace::is_of_network(line) && !line.starts_with(SUSPECT))
-            .filter(|line| !line.ends_with("store: commit"))
+            .filter(|line| {
+                !["store: commit", "store: claim", "store: sweep"]
+                    .iter()
+                    .any(|it| line.ends_with(it))
+            })
             .filter(|line| {
                 let kind =
                     line.split_whitespace().nth(2).filter(|it| [CALL, HTTP, LOG].contains(it));

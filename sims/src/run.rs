@@ -359,21 +359,19 @@ impl<'a> Run<'a> {
 
     /// Returns what is not as it must be at the end.
     fn unsettled(&self) -> Option<String> {
-        let done = self.done.lock();
-        if done.len() < self.world.clients.len() {
-            let left = self.world.clients.len() - done.len();
-            return Some(match left {
+        let failure = self.failure.as_ref().filter(|(it, _)| self.machines[*it].node().is_none());
+        if let left @ 1.. = self.world.clients.len().saturating_sub(self.done.lock().len()) {
+            let mut what = match left {
                 1 => "a client is not done".to_owned(),
                 _ => format!("{left} clients are not done"),
-            });
+            };
+            what.extend(failure.iter().flat_map(|(_, why)| ["; ", why]));
+            return Some(what);
         }
         let nodes = self.standings();
         let (up, all) = (nodes.len(), self.shared.fleet().in_service.len());
         if up < all {
-            let is_down =
-                |(machine, _): &&(usize, String)| self.machines[*machine].node().is_none();
-            let failure = self.failure.as_ref().filter(is_down);
-            let why = failure.map(|(_, why)| &**why).unwrap_or("the others have not started yet");
+            let why = failure.map_or("the others have not started yet", |(_, why)| why);
             return Some(format!("{up} of {all} nodes are up; {why}"));
         }
         crate::invariants::disagreement(&nodes)

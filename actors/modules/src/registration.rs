@@ -156,8 +156,18 @@ impl Registration {
         let handler = Arc::new(move |event| -> BoxFuture<'static, Result<(), Failure>> {
             let (context, handle) = (context.clone(), handle.clone());
             Box::pin(async move {
-                match read(event) {
-                    Ok(event) => handle(event, context).await,
+                match read::<E>(event) {
+                    Ok(event) => {
+                        umbel_actors::__simulated!(
+                            About::of::<F>(context.name(), E::TOPIC),
+                            async {
+                                // A report shows the turn as `topic = event`.
+                                umbel_actors::__report!(answer event);
+                                handle(event, context).await
+                            }
+                        )
+                        .await
+                    }
                     // `read` has already logged it.
                     Err(_) => Ok(()),
                 }

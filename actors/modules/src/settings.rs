@@ -59,7 +59,7 @@ impl Settings {
             // A blocking task is cancelled only when the tokio runtime shuts down.
             reading.await.map_err(|_| LoadError::Stopped)?
         } else {
-            // Read on this thread, because a simulation allows no other threads.
+            // Read on this thread, because our simulated scenarios allow no others.
             latest.read_again()
         };
         let mut config = match read {

@@ -232,7 +232,13 @@ fn execute_batch<S: HandleBatch<M>, M: Method>(
         }
         let answers = match valid.is_empty() {
             true => Vec::new(),
-            false => service.handle_batch(valid).await,
+            false => {
+                umbel_actors::__simulated!(
+                    About::of::<S>(std::any::type_name::<S>(), M::NAME),
+                    service.handle_batch(valid)
+                )
+                .await
+            }
         };
         let mut answers = answers.into_iter().map(to_outcome::<M>);
         let next = |outcome: Option<Outcome>| {

@@ -1,5 +1,7 @@
 //! The summary of the seeds of a test.
 
+use std::collections::BTreeMap;
+
 use crate::assertions::Conditions;
 use crate::run::Seen;
 use crate::turns::Coverage;
@@ -12,8 +14,8 @@ pub(super) struct Summary {
     coverage: Coverage,
     refused: Option<String>,
     conditions: Conditions,
-    /// The number of seeds in which a program did not start, and the least of the reasons.
-    failed_starts: (u64, Option<String>),
+    /// For each kind of trouble that fails no run, the number of its seeds and the least of its texts.
+    troubles: BTreeMap<&'static str, (u64, String)>,
 }
 
 impl Summary {
@@ -25,9 +27,14 @@ impl Summary {
         for (name, has_held) in seen.conditions {
             *self.conditions.entry(name).or_default() |= has_held;
         }
-        let (count, why) = &mut self.failed_starts;
-        *count += u64::from(seen.failed_start.is_some());
-        *why = why.take().into_iter().chain(seen.failed_start).min();
+        for (kind, text) in [
+            ("a start that failed", seen.failed_start),
+            ("a shutdown that did not end", seen.history.overdue),
+        ] {
+            let Some(text) = text else { continue };
+            let (count, least) = self.troubles.remove(kind).unwrap_or((0, text.clone()));
+            self.troubles.insert(kind, (count + 1, least.min(text)));
+        }
     }
 
     /// Returns the text of the summary. It is an error if a condition has never held.
@@ -55,8 +62,8 @@ impl Summary {
         if *idle_runs > 0 {
             text += &format!("\n  seeds in which no fault met any work: {idle_runs}");
         }
-        if let (count, Some(why)) = &self.failed_starts {
-            text += &format!("\n  seeds with a start that failed: {count}, such as: {why}");
+        for (kind, (count, why)) in &self.troubles {
+            text += &format!("\n  seeds with {kind}: {count}, such as: {why}");
         }
         if conditions(false).next().is_none() { Ok(text) } else { Err(text) }
     }

@@ -99,10 +99,13 @@ impl Process {
             if is_signalled && tokio::time::timeout(within, node.system().stopped()).await.is_ok() {
                 tokio::time::sleep(EXITS_WITHIN).await;
             } else if is_signalled {
-                shared.fleet().harmed(
-                    LEAVES_CLEAN,
-                    format!("{} is killed {within:?} after SIGTERM", node.id()),
+                let why = format!(
+                    "{} is killed {within:?} after SIGTERM, because its system has not stopped",
+                    node.id()
                 );
+                shared.network().note(format_args!("{why}"));
+                shared.fleet().harmed(LEAVES_CLEAN, why.clone());
+                shared.turns().history.overdue = Some(why);
                 *done.lock() = Some(false);
                 return;
             } else {

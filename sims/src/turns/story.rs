@@ -49,10 +49,14 @@ impl History {
         // The bits of floats that are not negative have their order.
         lines.sort_by_cached_key(|line| at_seconds(line).to_bits());
         let cut = self.calls.iter().rev().filter(|it| it.is_cut && it.has_run);
-        let unanswered = self.unanswered.iter().rev().map(|it| it.line("cut:"));
-        let cut = cut.map(|it| it.line("cut:")).chain(unanswered).take(CUT_MAX);
-        let suspects = self.repeated().into_iter().chain(cut);
-        lines.extend(suspects.map(|line| format!("{SUSPECT}{line}")));
+        let mut suspects = self.repeated();
+        suspects.extend(cut.take(CUT_MAX).map(|it| it.line("cut:")));
+        for answer in self.unanswered.iter().rev().take(CUT_MAX) {
+            if !suspects.iter().any(|it| it.ends_with(&answer.text)) {
+                suspects.push(answer.line(HTTP));
+            }
+        }
+        lines.extend(suspects.iter().map(|line| format!("{SUSPECT}{line}")));
     }
 
     /// Tells of calls that ran again with the same arguments, after they were cut or a caller got an error.

@@ -18,6 +18,8 @@ mod exploring;
 mod following;
 #[cfg(feature = "command")]
 mod format;
+#[cfg(feature = "command")]
+mod handlers;
 mod journal;
 mod leases;
 mod leavings;

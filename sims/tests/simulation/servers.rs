@@ -57,7 +57,7 @@ fn an_answer_is_late_or_lost_after_its_work_was_done() {
         let world = payments(World::new(1), |order, failures| order + failures);
         let outcome = world.plan(Plan::new().at(0, fault)).run().to_string();
         let head = outcome.lines().take(5).collect::<String>();
-        for part in ["charged twice", "m2 cut: the answer to POST /charges of m1 is l"] {
+        for part in ["charged twice", "m2 http: the answer to POST /charges of m1 is l"] {
             assert!(head.contains(part), "{part} in {outcome}");
         }
     }
@@ -159,13 +159,20 @@ fn hosts_serve_their_probes_and_leave_at_the_signal_of_a_restart() {
 
 #[test]
 fn a_program_that_ignores_its_signal_does_not_leave_clean() {
-    let world = calm(World::new(1)).system(|_, _| async {
-        tokio::spawn(Signal::next());
-        Ok::<_, Failure>(())
-    });
-    let plan = Plan::new().at(50, Operation::Restart { node: 0, down_ms: 1 });
-    let outcome = world.plan(plan).check_operations().run_once();
-    assert!(outcome.to_string().contains("is killed 30s after SIGTERM"), "{outcome}");
+    let ignoring = |world| {
+        let plan = Plan::new().at(50, Operation::Restart { node: 0, down_ms: 1 });
+        calm(world).seeds(1).plan(plan).system(|_, _| async {
+            tokio::spawn(Signal::next());
+            Ok::<_, Failure>(())
+        })
+    };
+    let outcome = ignoring(World::new(1)).check_operations().run_once();
+    for text in [outcome.to_string(), passes(ignoring)] {
+        assert!(
+            text.contains("is killed 30s after SIGTERM, because its system has not stopped"),
+            "{text}"
+        );
+    }
 }
 
 #[test]
@@ -214,4 +221,12 @@ fn a_program_that_ignores_its_signal_runs_no_destructors() {
     let outcome =
         world.plan(Plan::new().at(50, Operation::Restart { node: 0, down_ms: 1 })).run_once();
     assert!(outcome.ok, "{outcome}");
+}
+
+#[test]
+fn a_server_that_does_not_start_is_named_with_the_client_that_waits_for_it() {
+    let world =
+        calm(World::new(1)).settles_within(SECOND).system(|_, _| async { Err("unknown field") });
+    let outcome = world.workload(|_, _| std::future::pending::<Result<(), Failure>>()).run_once();
+    assert!(outcome.violations[0].what.contains("unknown field"), "{outcome}");
 }
