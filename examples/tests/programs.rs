@@ -129,8 +129,12 @@ async fn services_reject_when_full_fall_back_when_down_and_recover() {
 #[tokio::test]
 async fn bank_finds_the_bug_of_the_naive_bank_and_none_in_the_careful_one() {
     let printed = run_with("bank", &["story", "5"]).await;
-    let story =
-        ["invariant=the-sum-of-all-accounts", "replay: cargo run", "the careful bank: 5 seeds"];
+    let story = [
+        "invariant=the-sum-of-all-accounts",
+        "a second time: branch add",
+        "replay: cargo run",
+        "the careful bank: 5 seeds",
+    ];
     for line in story {
         assert!(printed.contains(line), "{line:?} is not in\n{printed}");
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use umbel_actors::__private::simulation::{About, Called};
 
 /// Time after the end of a turn in which its commit or its answer is usually still in transit.
-const IN_TRANSIT: Duration = Duration::from_millis(5);
+pub(super) const IN_TRANSIT: Duration = Duration::from_millis(5);
 
 /// The turns of a run. It is no part of the trace, so its texts may differ between equal runs.
 #[derive(Default)]
@@ -83,7 +83,7 @@ impl Call {
         self.ended.get_or_insert(now);
     }
 
-    fn lasts_until(&self, time: Duration) -> bool {
+    pub(super) fn lasts_until(&self, time: Duration) -> bool {
         self.ended.is_none_or(|ended| ended + IN_TRANSIT >= time)
     }
 }

@@ -3,8 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
+use std::time::Duration;
 
-use super::history::{Call, Event, History};
+use super::history::{Call, Event, History, IN_TRANSIT};
 use crate::trace::{at_seconds, line};
 
 /// The word after the machine in a line about a call.
@@ -22,6 +23,9 @@ pub(crate) const SUSPECT: &str = "! ";
 /// Maximum numbers of repeated and of cut calls that a report prints first.
 const REPEATED_MAX: usize = 2;
 const CUT_MAX: usize = 3;
+
+/// A stall that can outlast the timeout of a caller.
+const LONG_STALL: Duration = Duration::from_millis(100);
 
 /// Maximum length of a recorded text.
 const TEXT_CHARS_MAX: usize = 2_000;
@@ -59,7 +63,7 @@ impl History {
         lines.extend(suspects.iter().map(|line| format!("{SUSPECT}{line}")));
     }
 
-    /// Tells of calls that ran again with the same arguments, after they were cut or a caller got an error.
+    /// Tells of calls that ran again with the same arguments, after they were cut or late, or a caller got an error.
     fn repeated(&self) -> Vec<String> {
         let mut equal = BTreeMap::<_, Vec<_>>::new();
         for call in self.calls.iter().filter(|it| it.may_have_effects()) {
@@ -72,18 +76,18 @@ impl History {
         for calls in equal.values() {
             for (first, second) in calls.iter().zip(&calls[1..]) {
                 let failure = self.failure_between(first, second);
-                if failure.is_some()
+                let has_cause = failure.is_some()
                     || self
                         .causes_of_repeats
                         .iter()
                         .any(|at| (first.began..=second.began).contains(at))
                     || first.is_cut
                     || first.was_interrupted
-                    || first.is_uncommitted() && second.is_committed
-                {
+                    || first.is_uncommitted() && second.is_committed;
+                if has_cause || self.may_be_late(first) || self.arrive_together(first, second) {
                     // A call that is made all the time says little.
                     pairs.push((
-                        (calls.len(), !first.is_committed, Reverse(second.began)),
+                        (!has_cause, calls.len(), !first.is_committed, Reverse(second.began)),
                         first,
                         failure,
                         second,
@@ -102,6 +106,26 @@ impl History {
             lines.push(second.line("a second time:"));
         }
         lines
+    }
+
+    /// Returns whether a stall or a fault may have delayed the answer. A caller's own timeout leaves no record.
+    fn may_be_late(&self, call: &Call) -> bool {
+        let next = self.faults.get(self.faults.partition_point(|(at, _)| *at < call.began));
+        call.stalled >= LONG_STALL || next.is_some_and(|(at, _)| call.lasts_until(*at))
+    }
+
+    /// Returns whether two calls ended a silence of their actor, as a request and its retry do when a fault ends.
+    fn arrive_together(&self, first: &Call, second: &Call) -> bool {
+        let arrival = second.began.saturating_sub(IN_TRANSIT);
+        let silence = arrival.saturating_sub(LONG_STALL)..arrival;
+        let mut before =
+            self.calls[..first.number].iter().rev().take_while(|it| it.began >= silence.start);
+        first.began >= arrival
+            && self.faults.first().is_some_and(|(at, _)| *at < silence.start)
+            && !before.any(|it| {
+                silence.contains(&it.began)
+                    && (it.machine, &it.about.actor) == (first.machine, &first.about.actor)
+            })
     }
 
     fn failure_between(&self, call: &Call, next: &Call) -> Option<&Event> {

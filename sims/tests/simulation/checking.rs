@@ -133,6 +133,23 @@ fn an_effect_of_a_durable_turn_that_runs_twice_is_found_and_the_report_says_why(
 }
 
 #[test]
+fn a_call_that_is_repeated_after_the_callers_own_timeout_is_told_first() {
+    let report = crate::programs::fails(|world| {
+        calm(world).seeds(40).faults(Faults::Random(0)).system(|_, system| async move {
+            let till = TillRef::start(&system, Till::default()).await?;
+            for number in 0..50 {
+                let sell = || till.sell(Sale { number }, String::new());
+                if tokio::time::timeout(Duration::from_millis(100), sell()).await.is_err() {
+                    assert!(sell().await?, "a sale was made twice");
+                }
+            }
+            Ok::<_, Failure>(())
+        })
+    });
+    assert!(report.lines().take(9).any(|it| it.contains("a second time: Till sell")), "{report}");
+}
+
+#[test]
 fn a_panic_anywhere_fails_a_check_unless_it_is_allowed() {
     for place in ["an actor", "a durable turn", "a task", "the first start"] {
         let build = move |world| {
