@@ -206,7 +206,7 @@ fn execute_one<S: Handle<M>, M: Method>(
         let request = request.take::<M>().map_err(bad_request::<M>)?;
         to_outcome::<M>(
             umbel_actors::__simulated!(
-                About::of::<S>(std::any::type_name::<S>(), M::NAME),
+                lazy: About::of::<S>(std::any::type_name::<S>(), M::NAME),
                 service.handle(request, &context)
             )
             .await,
@@ -234,7 +234,7 @@ fn execute_batch<S: HandleBatch<M>, M: Method>(
             true => Vec::new(),
             false => {
                 umbel_actors::__simulated!(
-                    About::of::<S>(std::any::type_name::<S>(), M::NAME),
+                    lazy: About::of::<S>(std::any::type_name::<S>(), M::NAME),
                     service.handle_batch(valid)
                 )
                 .await

@@ -23,7 +23,7 @@ const SYNCS: u64 = u64::MAX - 2;
 pub(crate) enum TimedSyncs {
     #[default]
     All,
-    /// Those of these machines at these times.
+    /// Only the syncs of these machines at these times.
     At(BTreeSet<(usize, Duration)>),
 }
 

@@ -27,6 +27,9 @@ const CUT_MAX: usize = 3;
 /// A stall that can outlast the timeout of a caller.
 const LONG_STALL: Duration = Duration::from_millis(100);
 
+/// More equal calls than these count as retries only with a known cause.
+const RETRIES_MAX: usize = 16;
+
 /// Maximum length of a recorded text.
 const TEXT_CHARS_MAX: usize = 2_000;
 
@@ -84,7 +87,9 @@ impl History {
                     || first.is_cut
                     || first.was_interrupted
                     || first.is_uncommitted() && second.is_committed;
-                if has_cause || self.may_be_late(first) || self.arrive_together(first, second) {
+                let is_likely = calls.len() <= RETRIES_MAX
+                    && (self.may_be_late(first) || self.arrive_together(first, second));
+                if has_cause || is_likely {
                     // A call that is made all the time says little.
                     pairs.push((
                         (!has_cause, calls.len(), !first.is_committed, Reverse(second.began)),
@@ -118,14 +123,12 @@ impl History {
     fn arrive_together(&self, first: &Call, second: &Call) -> bool {
         let arrival = second.began.saturating_sub(IN_TRANSIT);
         let silence = arrival.saturating_sub(LONG_STALL)..arrival;
-        let mut before =
-            self.calls[..first.number].iter().rev().take_while(|it| it.began >= silence.start);
+        let position = |time| self.calls.partition_point(|it| it.began < time);
+        let mut before = self.calls[position(silence.start)..position(silence.end)].iter();
         first.began >= arrival
             && self.faults.first().is_some_and(|(at, _)| *at < silence.start)
-            && !before.any(|it| {
-                silence.contains(&it.began)
-                    && (it.machine, &it.about.actor) == (first.machine, &first.about.actor)
-            })
+            && !before
+                .any(|it| (it.machine, &it.about.actor) == (first.machine, &first.about.actor))
     }
 
     fn failure_between(&self, call: &Call, next: &Call) -> Option<&Event> {
