@@ -107,3 +107,14 @@ fn a_replacement_that_its_dialler_has_dropped_does_not_block_the_next_one() {
     let outcome = Scenario::named("reload").unwrap().world(39).unwrap().plan(plan).run_once();
     assert!(outcome.ok, "{outcome}");
 }
+
+/// The first leader is killed when the others have its table, but no session. The store delays the next one.
+#[cfg(feature = "command")]
+#[test]
+fn nodes_that_are_all_starting_do_not_wait_for_each_other_to_lead() {
+    let plan = r#"[{"at_ms":0,"fault":{"interrupt":{"at":"answer","skip":0,"by":{"kill":1}}}},
+        {"at_ms":2492,"fault":{"store_loses_answers":{"ms":3816}}},{"at_ms":8879,"fault":{"store_down":{"ms":476}}}]"#;
+    let world = Scenario::named("diskless").unwrap().world(1494).unwrap();
+    let outcome = world.plan(plan.parse().unwrap()).run_once();
+    assert!(outcome.ok, "{outcome}");
+}

@@ -64,7 +64,10 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
                     client.works();
                 }
                 let mut candidate = candidate(shared, index, head.as_ref());
-                if newest.is_some() {
+                if newest
+                    .as_ref()
+                    .is_some_and(|(index, _)| comparison::peer_may_run(shared, *index))
+                {
                     // A running node leads first, so that this one can compare its log.
                     candidate.rank = usize::MAX;
                 }

@@ -83,7 +83,7 @@ pub(super) fn is_pending(shared: &Shared, client: &Client, stamp: Option<i64>) -
         && (has_leader || differs || client.listens(time))
 }
 
-/// Returns the running node with the newest table and its index, while this node starts with an unchecked log.
+/// Returns the peer with the newest table and its index, while this node starts with an unchecked log.
 pub(super) fn newest_peer(shared: &Shared, client: &Client) -> Option<(u64, NodeName)> {
     if client.has_started() || *client.comparison.borrow() == Comparison::Same {
         return None;
@@ -91,6 +91,19 @@ pub(super) fn newest_peer(shared: &Shared, client: &Client) -> Option<(u64, Node
     let mut peers = shared.links.present();
     peers.retain(|node, it| *node != shared.links.me && it.group.is_some() && !it.leaves());
     peers.into_iter().map(|(node, status)| (status.index, node)).max()
+}
+
+/// Returns whether any peer may have finished its start, given the index of the [`newest_peer`]. That needs a
+/// session, and a leader can stop before any other node has one.
+pub(super) fn peer_may_run(shared: &Shared, newest: u64) -> bool {
+    let enrolled: Vec<_> = {
+        let table = &shared.state.lock().table;
+        if table.index() < newest {
+            return true;
+        }
+        table.sessions().values().map(|it| it.enrolment.node.clone()).collect()
+    };
+    enrolled.iter().any(|node| node.name != shared.links.me && shared.links.has(node))
 }
 
 /// Returns whether a log of this index has the table of the [`newest_peer`]. Only a running node may continue
