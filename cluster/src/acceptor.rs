@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::io::AsyncWriteExt;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::Address;
-use umbel_protocol::{Lane, Refusal};
+use umbel_protocol::{Hello, Lane, Refusal};
 
 use crate::context::NodeContext;
 use crate::coordinator::{Coordinate, Verdict, is_usual};
@@ -83,6 +83,21 @@ struct Running {
     host: String,
 }
 
+/// A hello whose connection the coordinator waits for. Ends that wait if the greeting fails, is late or is displaced.
+struct Accepted<'a> {
+    hello: Option<Hello>,
+    coordinator: &'a Address<Coordinate>,
+}
+
+impl Drop for Accepted<'_> {
+    fn drop(&mut self) {
+        if let Some(hello) = self.hello.take() {
+            // If the mailbox is full, the wait ends at its deadline.
+            let _ = self.coordinator.try_tell(Coordinate::NotOpened(hello));
+        }
+    }
+}
+
 async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<Coordinate>) {
     let sensor = incoming.sensor.clone();
     let Connection { mut stream, peer, address, proof } = match incoming.handshake().await {
@@ -121,6 +136,7 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
             }
         }
     };
+    let mut accepted = Accepted { hello: verdict.is_ok().then(|| hello.clone()), coordinator };
     context.simulate_delay("cluster.acceptor.answer-late").await;
     match verdict {
         Ok(welcome) => {
@@ -129,11 +145,7 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
                 greeting::send(&mut stream, &Answer::Welcome(welcome)).await?;
                 greeting::introduce(&mut stream, protocol).await
             };
-            let greeted = greeted.await;
-            if greeted.is_err() && hello.renews() {
-                let _ = coordinator.tell(Coordinate::NotRenewed(hello.link, hello.lane)).await;
-            }
-            match greeted {
+            match greeted.await {
                 Ok(()) => {}
                 // The dialling node closed the connection.
                 Err(GreetingError::Broken(_)) => return,
@@ -152,6 +164,7 @@ async fn greet(incoming: Incoming, context: &NodeContext, coordinator: &Address<
                 Lane::Bulk => Coordinate::BulkOpened(hello, admitted),
             };
             let _ = coordinator.tell(opened).await;
+            accepted.hello = None;
         }
         Err(refusal) => {
             if is_usual(&refusal) {

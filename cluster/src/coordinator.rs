@@ -74,8 +74,8 @@ pub(crate) enum Coordinate {
     WatchedEnded(LinkId, u64),
     /// The result of dialling a replacement for a lane's connection.
     Renewed(LinkId, Lane, Result<Admitted, DialError>),
-    /// A replacement that this node had accepted has failed in its greeting.
-    NotRenewed(LinkId, Lane),
+    /// A connection that this node had accepted has failed in its greeting.
+    NotOpened(Hello),
     /// The timer of [`Turn::schedule_check`] has fired.
     Look,
     /// The node's credentials were replaced. `is_other` is true if the certificate changed.
@@ -266,7 +266,14 @@ impl Turn<'_> {
                 self.links.rides.opened(link, admitted.stream, &self.shell.context);
             }
             Coordinate::Dialled(link, result) => self.dialled(link, result),
-            Coordinate::NotRenewed(link, lane) => self.renewal_failed(link, lane),
+            Coordinate::NotOpened(hello) if hello.renews() => {
+                self.renewal_failed(hello.link, hello.lane)
+            }
+            Coordinate::NotOpened(Hello { link, lane: Lane::Control | Lane::Data, .. }) => {
+                let why = LinkEnd::Broken(Reason::cut("its greeting has failed"));
+                self.step(PeersInput::LinkDown { link, why });
+            }
+            Coordinate::NotOpened(_) => {}
             Coordinate::Renewed(link, lane, result) => self.renewed(link, lane, result),
             Coordinate::Look => {
                 self.links.check_timer = None;

@@ -114,7 +114,33 @@ fn a_replacement_that_its_dialler_has_dropped_does_not_block_the_next_one() {
 fn nodes_that_are_all_starting_do_not_wait_for_each_other_to_lead() {
     let plan = r#"[{"at_ms":0,"fault":{"interrupt":{"at":"answer","skip":0,"by":{"kill":1}}}},
         {"at_ms":2492,"fault":{"store_loses_answers":{"ms":3816}}},{"at_ms":8879,"fault":{"store_down":{"ms":476}}}]"#;
-    let world = Scenario::named("diskless").unwrap().world(1494).unwrap();
+    holds_under("diskless", 1494, plan);
+}
+
+/// Each accepts the dial that the other has dropped for its new incarnation.
+#[cfg(feature = "command")]
+#[test]
+fn two_nodes_do_not_wait_for_links_whose_greetings_have_failed() {
+    let plan = r#"[{"at_ms":4962,"fault":{"partition":{"side":[0,2],"ms":7669}}},
+        {"at_ms":6944,"fault":{"cut":{"from":0,"to":2,"ms":2684}}}]"#;
+    holds_under("attention", 1759, plan);
+}
+
+/// A node restarts with its clock set back, and links with one that only then hears of its former incarnation.
+#[cfg(feature = "command")]
+#[test]
+fn a_linked_incarnation_that_a_report_replaces_does_not_stay_linked() {
+    let plan = r#"[{"at_ms":0,"fault":{"reorder":{"percent":50}}},
+        {"at_ms":0,"fault":{"interrupt":{"at":"answer","skip":0,"by":{"power_loss":29}}}},
+        {"at_ms":106,"fault":{"clock_jump":{"node":0,"by_ms":-957}}},
+        {"at_ms":373,"fault":{"interrupt":{"at":"commit","skip":0,"by":{"kill":1}}}},
+        {"at_ms":1069,"fault":{"store_down":{"ms":178}}}]"#;
+    holds_under("durable", 1374, plan);
+}
+
+#[cfg(feature = "command")]
+fn holds_under(scenario: &str, seed: u64, plan: &str) {
+    let world = Scenario::named(scenario).unwrap().world(seed).unwrap();
     let outcome = world.plan(plan.parse().unwrap()).run_once();
     assert!(outcome.ok, "{outcome}");
 }

@@ -37,6 +37,9 @@ impl Peers {
             return Err(self.fence(cx, &hello.node, known));
         }
         self.check_down_claims(cx, &hello.node, hello.held.over.as_ref())?;
+        if let Some(known) = self.recent_successor(&hello.node) {
+            return Err(Refusal::Fenced { known });
+        }
         let peer = self.roster.peers.get(name);
         let held = peer.and_then(|peer| Some((peer.incarnation?, peer.link.as_ref()?.id)));
         match held {

@@ -92,7 +92,9 @@ impl Peers {
             self.resolve_seed(cx, dial, name);
             return Err(LinkEnd::Fenced { by });
         }
-        if self.ended_incarnation(name).is_some_and(|over| id.incarnation <= over) {
+        if self.ended_incarnation(name).is_some_and(|over| id.incarnation <= over)
+            || self.recent_successor(id).is_some()
+        {
             // The next dial uses the peer's name, so its hello tells the peer.
             self.resolve_seed(cx, dial, name);
             return Err(LinkEnd::Down);

@@ -115,6 +115,9 @@ impl Peers {
     /// after some time: the peer's goodbye may be on its way, or the peer may learn that it is down
     /// and close the link itself.
     fn end_link_of_ended_peer(&mut self, cx: &mut StepContext, name: &NodeName, link: LinkId) {
+        if let Some(peer) = self.roster.peers.get_mut(name) {
+            peer.ended_at.get_or_insert(cx.now);
+        }
         if self.heartbeats.is_quiet(link) {
             return self.end_link(cx, name, LinkEnd::Down);
         }
@@ -162,6 +165,21 @@ impl Peers {
     /// Returns the latest incarnation of a node, if it was declared down or left the cluster.
     pub(super) fn ended_incarnation(&self, name: &NodeName) -> Option<Incarnation> {
         self.swim.as_ref()?.ended_incarnation(name)
+    }
+
+    /// Returns the reported incarnation that has recently replaced a linked one.
+    ///
+    /// If a clock was set back, the reported one is dead, and is soon declared down. Until then the replaced one
+    /// must not link again, because it is no member. The time is limited, since a report may be false.
+    pub(super) fn recent_successor(&self, node: &NodeId) -> Option<Incarnation> {
+        let peer = self
+            .roster
+            .peers
+            .get(&node.name)
+            .filter(|it| it.incarnation == Some(node.incarnation))?;
+        let until = peer.ended_at?.saturating_add(self.config.silence_max.saturating_mul(2));
+        let latest = self.swim.as_ref()?.member(&node.name)?.node.incarnation;
+        (latest > node.incarnation && self.now < until).then_some(latest)
     }
 
     /// Returns the side of this node in a dispute with a peer.

@@ -49,6 +49,8 @@ pub(crate) struct Peer {
     /// The link that this node has lost, but that the peer may still have.
     pub(crate) lost: Option<LinkId>,
     pub(crate) said_goodbye: bool,
+    /// The time at which `incarnation` ended as a member, if it was linked then.
+    pub(crate) ended_at: Option<Duration>,
     pub(crate) unlinked_since: Duration,
     pub(crate) last_error: Option<Reason>,
 }
@@ -279,6 +281,7 @@ impl Peer {
             backoff: Backoff::at_once(now),
             lost: None,
             said_goodbye: false,
+            ended_at: None,
             unlinked_since: now,
             last_error: None,
         }
@@ -306,6 +309,7 @@ impl Peer {
         if self.incarnation != Some(incarnation) {
             self.incarnation = Some(incarnation);
             self.said_goodbye = false;
+            self.ended_at = None;
             self.lost = None;
             self.endpoints = Endpoints::default();
         }
