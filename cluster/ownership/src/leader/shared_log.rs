@@ -64,10 +64,9 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
                     client.works();
                 }
                 let mut candidate = candidate(shared, index, head.as_ref());
-                if newest
-                    .as_ref()
-                    .is_some_and(|(index, _)| comparison::peer_may_run(shared, *index))
-                {
+                if newest.as_ref().is_some_and(|(index, _)| {
+                    comparison::peer_may_run(shared, *index, head.as_ref())
+                }) {
                     // A running node leads first, so that this one can compare its log.
                     candidate.rank = usize::MAX;
                 }

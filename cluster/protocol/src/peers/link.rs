@@ -95,12 +95,12 @@ impl Peers {
         if self.ended_incarnation(name).is_some_and(|over| id.incarnation <= over)
             || self.recent_successor(id).is_some()
         {
-            // The next dial uses the peer's name, so its hello tells the peer.
+            // The next dial uses the peer's name, so its hello tells the peer of an end.
             self.resolve_seed(cx, dial, name);
             return Err(LinkEnd::Down);
         }
-        // The answer may be older than the report. A report does not fence, so the next dial
-        // counts.
+        // The answer may be older than the report. A report does not fence for good, so a later
+        // dial counts.
         if self.swim.as_ref().is_some_and(|swim| swim.is_replaced_after(id, dial.since)) {
             return Err(LinkEnd::Unwanted);
         }

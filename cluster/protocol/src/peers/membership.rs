@@ -102,10 +102,13 @@ impl Peers {
     /// Ends any link with an incarnation that has ended or with an earlier one, also a link that is
     /// still being opened.
     fn unlink_ended(&mut self, cx: &mut StepContext, node: &NodeId) {
-        let peer = self.roster.peers.get(&node.name);
-        let peer = peer.filter(|peer| peer.incarnation <= Some(node.incarnation));
-        match peer.and_then(|peer| peer.link.as_ref()) {
-            Some(link) if link.up => self.end_link_of_ended_peer(cx, &node.name, link.id),
+        let peer = self.roster.peers.get_mut(&node.name);
+        let Some(peer) = peer.filter(|peer| peer.incarnation <= Some(node.incarnation)) else {
+            return;
+        };
+        peer.ended_at.get_or_insert(cx.now);
+        match peer.link.as_ref().map(|link| (link.id, link.up)) {
+            Some((link, true)) => self.end_link_of_ended_peer(cx, &node.name, link),
             Some(_) => self.end_link(cx, &node.name, LinkEnd::Down),
             None => {}
         }
@@ -115,9 +118,6 @@ impl Peers {
     /// after some time: the peer's goodbye may be on its way, or the peer may learn that it is down
     /// and close the link itself.
     fn end_link_of_ended_peer(&mut self, cx: &mut StepContext, name: &NodeName, link: LinkId) {
-        if let Some(peer) = self.roster.peers.get_mut(name) {
-            peer.ended_at.get_or_insert(cx.now);
-        }
         if self.heartbeats.is_quiet(link) {
             return self.end_link(cx, name, LinkEnd::Down);
         }
@@ -167,7 +167,7 @@ impl Peers {
         self.swim.as_ref()?.ended_incarnation(name)
     }
 
-    /// Returns the reported incarnation that has recently replaced a linked one.
+    /// Returns the reported incarnation that has recently replaced a proven one.
     ///
     /// If a clock was set back, the reported one is dead, and is soon declared down. Until then the replaced one
     /// must not link again, because it is no member. The time is limited, since a report may be false.

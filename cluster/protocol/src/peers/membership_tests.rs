@@ -415,3 +415,22 @@ fn a_node_that_cannot_refute_two_suspicions_in_a_row_begins_the_second_incarnati
     harness.pass(secs(20));
     assert_eq!(harness.peers.view().me, again);
 }
+
+#[test]
+fn a_member_that_a_report_has_replaced_is_refused_for_a_limited_time() {
+    for is_linked in [true, false] {
+        let mut harness = Harness::new();
+        harness.accept_link(node("b", 1), 6);
+        harness.accept_link(node("z", 1), 7);
+        harness.gossip(7, &[]);
+        if !is_linked {
+            harness.step(PeersInput::LinkDown { link: LinkId(7), why: broken() });
+        }
+        harness.gossip(6, &[(node("z", 2), foca::State::Alive)]);
+        harness.step(PeersInput::LinkDown { link: LinkId(7), why: broken() });
+        let refusal = Refusal::Fenced { known: Incarnation(2) };
+        assert_eq!(harness.hello(hello(node("z", 1), 8)), Err(refusal), "{is_linked}");
+        harness.now += secs(10);
+        assert!(harness.hello(hello(node("z", 1), 9)).is_ok());
+    }
+}

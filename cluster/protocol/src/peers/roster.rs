@@ -49,7 +49,7 @@ pub(crate) struct Peer {
     /// The link that this node has lost, but that the peer may still have.
     pub(crate) lost: Option<LinkId>,
     pub(crate) said_goodbye: bool,
-    /// The time at which `incarnation` ended as a member, if it was linked then.
+    /// The time at which `incarnation` ended as a member.
     pub(crate) ended_at: Option<Duration>,
     pub(crate) unlinked_since: Duration,
     pub(crate) last_error: Option<Reason>,

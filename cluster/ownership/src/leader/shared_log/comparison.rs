@@ -95,7 +95,7 @@ pub(super) fn newest_peer(shared: &Shared, client: &Client) -> Option<(u64, Node
 
 /// Returns whether any peer may have finished its start, given the index of the [`newest_peer`]. That needs a
 /// session, and a leader can stop before any other node has one.
-pub(super) fn peer_may_run(shared: &Shared, newest: u64) -> bool {
+pub(super) fn peer_may_run(shared: &Shared, newest: u64, head: Option<&Head>) -> bool {
     let enrolled: Vec<_> = {
         let table = &shared.state.lock().table;
         if table.index() < newest {
@@ -103,7 +103,11 @@ pub(super) fn peer_may_run(shared: &Shared, newest: u64) -> bool {
         }
         table.sessions().values().map(|it| it.enrolment.node.clone()).collect()
     };
-    enrolled.iter().any(|node| node.name != shared.links.me && shared.links.has(node))
+    enrolled.iter().filter(|node| node.name != shared.links.me).any(|node| {
+        // A node keeps running in a new incarnation. If it has stopped leading too, it has probably restarted.
+        let has_led = head.is_some_and(|it| it.leader == node.name.as_str());
+        if has_led { shared.links.has(node) } else { shared.links.status(&node.name).is_some() }
+    })
 }
 
 /// Returns whether a log of this index has the table of the [`newest_peer`]. Only a running node may continue
