@@ -67,6 +67,8 @@ pub struct World {
     pub(crate) checks_network: bool,
     /// True for a scenario that demands timely answers under a steady load, so that stalls must not overload it.
     pub(crate) has_deadlines: bool,
+    /// The longest stall that an explored scenario draws.
+    pub(crate) stall_ms_max: u64,
     pub(crate) limits: Limits,
     pub(crate) mutant: Option<Mutant>,
     pub(crate) keep_lines: bool,
@@ -110,6 +112,7 @@ impl World {
             checks: Vec::new(),
             checks_network: false,
             has_deadlines: false,
+            stall_ms_max: u64::MAX,
             limits: Limits::default(),
             mutant: None,
             keep_lines: false,

@@ -76,15 +76,18 @@ impl World {
                 self.lasts.as_millis() as u64,
             );
         }
-        for entry in plan.0.iter_mut().filter(|_| self.has_deadlines) {
+        for entry in &mut plan.0 {
             if let AnyFault::Process(ProcessFault::SlowTurns {
                 percent: percent @ 1..,
                 max_ms,
                 ..
             }) = &mut entry.fault
             {
-                // Rare stalls stay long.
-                *max_ms = (*max_ms).min(3_200 / u64::from(*percent));
+                *max_ms = (*max_ms).min(self.stall_ms_max);
+                if self.has_deadlines {
+                    // Rare stalls stay long.
+                    *max_ms = (*max_ms).min(3_200 / u64::from(*percent));
+                }
             }
         }
         self.plan(plan)

@@ -21,7 +21,10 @@ pub(crate) fn world(seed: u64) -> World {
 
 /// Modules are replaced during use.
 pub(crate) fn reload(seed: u64) -> World {
-    World::new(seed)
+    let mut world = World::new(seed);
+    // A call of the ledger can stall twice, and must still be answered within 2 s.
+    world.stall_ms_max = 768;
+    world
         .named(RELOAD)
         .nodes(NODES, super::with_departments)
         .workload(|host, node| super::close(host, node, NODES, &[LEDGER, ORDERS]))
