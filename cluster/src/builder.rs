@@ -21,6 +21,7 @@ use crate::coordinator::{Coordinate, Coordinator};
 use crate::node::Node;
 use crate::observe;
 use crate::rider::{Rider, RiderError};
+use crate::runtimes::Runtimes;
 use crate::seeds::{self, AnySource, SeedSource};
 use crate::transport::{AddressError, TcpTransport, Transport, TransportError};
 
@@ -307,7 +308,13 @@ impl NodeBuilder {
             }
             profile = profile.version(&self.version)?;
             let system = self.system.unwrap_or_else(|| System::new(identity.node.as_str()));
-            let context = NodeContext::new(system.clone(), identity, profile.clone(), self.config);
+            let context = NodeContext::new(
+                system.clone(),
+                identity,
+                profile.clone(),
+                self.config,
+                Runtimes::current(),
+            );
             if let Some(advertise) = advertise {
                 context.set_listen(advertise);
             }

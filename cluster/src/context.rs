@@ -38,6 +38,7 @@ use crate::owner::Owner;
 use crate::peer::Peer;
 use crate::refusals::Refusals;
 use crate::registry::{CheckedActors, FollowedNames, LostEntries, Watchers};
+use crate::runtimes::Runtimes;
 use crate::topics::{HeldCredit, Losses, Sink};
 
 /// The protocol versions that this build supports.
@@ -56,6 +57,7 @@ const QUIET_POLLS: u32 = 4;
 /// State shared by all parts of a node.
 pub(crate) struct NodeContext {
     pub(crate) system: System,
+    pub(crate) runtimes: Runtimes,
     pub(crate) identity: Identity,
     /// The node's current identity. Changed only under the registry's lock, so that the registry's
     /// entries under that lock all belong to the same incarnation.
@@ -113,6 +115,7 @@ impl NodeContext {
         identity: Identity,
         profile: Profile,
         config: NodeConfig,
+        runtimes: Runtimes,
     ) -> Arc<Self> {
         // Use microseconds: two processes that are started together with the same name by mistake
         // could share a millisecond. Each would then take the other for itself.
@@ -127,6 +130,7 @@ impl NodeContext {
             followed: FollowedNames::new(this.clone(), system.clone()),
             lost_entries: Mutex::default(),
             system,
+            runtimes,
             identity,
             registry: Mutex::new(Registry::new(me.clone(), limits.clone())),
             watchers: Watchers::default(),

@@ -90,6 +90,7 @@ mod peer;
 mod refusals;
 pub mod registry;
 mod rider;
+mod runtimes;
 mod seeds;
 mod simulation;
 mod task;
@@ -137,6 +138,7 @@ pub use transport::{
 #[doc(hidden)]
 pub mod __private {
     pub use crate::owner::{Account, Owner};
+    pub use crate::runtimes::Runtimes;
     pub use crate::simulation::Simulation;
 
     pub mod fuzzing {
