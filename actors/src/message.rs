@@ -84,6 +84,12 @@ pub trait Message: ractor::Message {
     #[inline]
     fn set_caller(&mut self, _: impl FnOnce() -> Option<Caller>) {}
 
+    /// Returns the caller that the reply in a message answers.
+    #[doc(hidden)]
+    fn caller_of_reply(_: &Self) -> Option<Caller> {
+        None
+    }
+
     /// Returns the receiver that a dead letter for this message names.
     #[doc(hidden)]
     fn addressee(&self) -> Addressee {

@@ -74,6 +74,7 @@ mod on_thread;
 mod pool;
 mod running;
 mod start;
+mod stash;
 mod stream;
 
 use std::future::ready;

@@ -183,6 +183,13 @@ impl Engine {
         self.window.used(now.saturating_sub(self.uncounted))
     }
 
+    /// Gives a child its own restart limit. [`Command::GiveUp`] then concerns only that child.
+    pub(crate) fn make_expendable(&mut self, id: ChildId) {
+        if let Some(child) = self.children.get_mut(&id) {
+            child.own_window = Some(Box::new(Window::new(self.config.intensity)));
+        }
+    }
+
     fn boot(&mut self, now: Duration) {
         if self.mode != Mode::New {
             return;
@@ -277,7 +284,7 @@ impl Engine {
                 self.significant_end(id, rules, now);
             }
             Restart::Transient if !exit.is_abnormal() => {
-                if self.config.dynamic {
+                if self.config.dynamic || self.children[&id].is_expendable() {
                     self.forget(id);
                 }
                 self.significant_end(id, rules, now);
@@ -289,12 +296,19 @@ impl Engine {
     /// Restarts a child that is down, unless that exceeds the restart limit.
     fn restart(&mut self, id: ChildId, now: Duration) {
         let stopping = self.group_restart.as_ref().map_or(Duration::ZERO, |group| group.delay(now));
-        if !self.window.admits(now.saturating_sub(self.uncounted + stopping)) {
+        let child = self.children.get_mut(&id).expect("a child to restart is a known child");
+        let window = child.own_window.as_deref_mut().unwrap_or(&mut self.window);
+        if !window.admits(now.saturating_sub(self.uncounted + stopping)) {
             self.out.push(Command::GiveUp(id));
-            self.begin_ending(Ending::GaveUp(id), now);
+            if child.is_expendable() {
+                let rules = child.rules;
+                self.forget(id);
+                self.significant_end(id, rules, now);
+            } else {
+                self.begin_ending(Ending::GaveUp(id), now);
+            }
             return;
         }
-        let child = self.children.get_mut(&id).expect("a child to restart is a known child");
         child.failures = child.failures.saturating_add(1);
         let wait = child.rules.backoff.wait(child.failures, &mut self.rng);
         let until = now + wait;

@@ -23,7 +23,8 @@ pub enum Restart {
     Permanent,
     /// The child is restarted only after an abnormal end, see
     /// [`ChildExit::is_abnormal`](crate::ChildExit::is_abnormal). After a normal end it stays declared, and
-    /// `restart_child` can start it again.
+    /// `restart_child` can start it again. Its senders wait for that, unless it is
+    /// [`expendable`](crate::ChildSpec::expendable).
     Transient,
     /// The child is never restarted, not even if the supervisor stopped it because of a sibling. It
     /// is removed from the supervisor when it has ended.

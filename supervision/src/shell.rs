@@ -149,12 +149,17 @@ impl Shell {
     fn add(&mut self, spec: Contained<Arc<Spec>>, ticket: Ticket) -> Vec<Command> {
         let child = self.engine.fresh_id();
         let (name, rules) = (spec.name.clone(), spec.rules);
+        let is_expendable = spec.is_expendable;
         let member = Member::new(spec);
         if let (Some(descendants), Some(below)) = (&self.ancestors.descendants, &member.below) {
             descendants.add_nested(child, below.clone());
         }
         self.members.insert(child, member);
-        self.engine.step(self.now(), Input::Add { child, name, rules, ticket })
+        let commands = self.engine.step(self.now(), Input::Add { child, name, rules, ticket });
+        if is_expendable {
+            self.engine.make_expendable(child);
+        }
+        commands
     }
 
     /// Starts all children. If that fails, stops those that were started.

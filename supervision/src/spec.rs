@@ -30,6 +30,7 @@ pub(crate) struct Spec {
     /// The tasks of earlier incarnations, for which a start has to wait.
     pub(crate) unfinished: UnfinishedTasks,
     pub(crate) rules: ChildRules,
+    pub(crate) is_expendable: bool,
     pub(crate) shutdown: Shutdown,
     pub(crate) mailbox: Option<Arc<dyn Fn() -> Option<usize> + Send + Sync>>,
     pub(crate) on_stop: Option<OnStop>,
@@ -156,6 +157,7 @@ impl ChildSpec<()> {
             start,
             unfinished: UnfinishedTasks::default(),
             rules,
+            is_expendable: false,
             shutdown,
             mailbox: None,
             on_stop: None,
@@ -192,6 +194,21 @@ impl<H> ChildSpec<H> {
     #[must_use]
     pub fn restart(mut self, restart: Restart) -> Self {
         self.spec.rules.restart = restart;
+        self
+    }
+
+    /// Lets the supervisor go on without this child, which suits a session or a job.
+    ///
+    /// The supervisor's [`intensity`](crate::Supervisor::intensity) then applies to this child alone. If the child
+    /// exceeds it, stops by itself or is terminated, it is removed, and its siblings keep running.
+    ///
+    /// This changes [`Restart::Permanent`] to [`Restart::Transient`]. A later [`restart`](Self::restart) overrides that.
+    #[must_use]
+    pub fn expendable(mut self) -> Self {
+        self.spec.is_expendable = true;
+        if self.spec.rules.restart == Restart::Permanent {
+            self.spec.rules.restart = Restart::Transient;
+        }
         self
     }
 

@@ -58,6 +58,9 @@ impl Supervisor {
     /// Its strategy is one-for-one. A child that was terminated or has ended for good is removed,
     /// and its name is free again. When the supervisor stops, it stops all children at the same
     /// time.
+    ///
+    /// Declare the children as [`expendable`](ChildSpec::expendable). Otherwise they share one restart limit, and two
+    /// that end within 5 s stop all others.
     pub fn dynamic(name: impl Into<Arc<str>>) -> Self {
         Self { dynamic: true, ..Self::new(name, Strategy::OneForOne) }
     }

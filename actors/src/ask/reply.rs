@@ -3,6 +3,7 @@
 mod answer;
 mod cell;
 mod encoding;
+pub(crate) mod field;
 mod repeatable;
 
 use std::cell::Cell;
@@ -22,6 +23,7 @@ pub(crate) use self::repeatable::Repeatable;
 use crate::codec::{self, Limits, Reader};
 use crate::error::AskError;
 use crate::hooks;
+use crate::mailbox::caller::Caller;
 use crate::mailbox::claim::Claim;
 use crate::mailbox::envelope::{RemoteAsk, Taker};
 use crate::sync;
@@ -200,6 +202,15 @@ impl<T: Send + 'static> Reply<T> {
     pub fn channel() -> (Self, impl Future<Output = Result<T, AskError>> + Send) {
         let (reply, answer) = Answer::within(crate::ASK_DEADLINE);
         (reply, answer.wait(None))
+    }
+
+    /// Returns the caller, unless the reply was sent over a link.
+    pub(crate) fn caller(&self) -> Option<Caller> {
+        match &self.right {
+            _ if self.is_spent() => None,
+            Right::Local(cell) => Caller::of(Some(cell.clone()), &[]),
+            Right::Remote(right) => Caller::of(None, &[right.clone() as _]),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
-use crate::mailbox::envelope::{PendingAsk, RemoteAsk};
+use crate::mailbox::envelope::{PendingAsk, RemoteAsk, Taker};
 
 /// The caller of a request that an actor has taken from its mailbox.
 pub struct Caller(Origin);
@@ -36,6 +36,17 @@ impl Caller {
             Origin::Local(ask) => ask.is_settled() || ask.deadline() <= Instant::now(),
             Origin::Remote(ask) => ask.is_abandoned(),
         }
+    }
+}
+
+/// A stashed request returns to the mailbox with its caller. The actor has taken it before.
+impl RemoteAsk for Caller {
+    fn is_abandoned(&self) -> bool {
+        self.has_left()
+    }
+
+    fn take(&self, _: Taker) -> bool {
+        !self.has_left()
     }
 }
 

@@ -42,7 +42,7 @@ pub(crate) enum Admission {
 /// Metadata that few messages have. It is boxed to keep all other envelopes small.
 #[derive(Default)]
 pub(crate) struct RareMeta {
-    /// The asks in a message from another node.
+    /// The asks in a message from another node, or from the stash.
     pub(crate) asks: Vec<Arc<dyn RemoteAsk>>,
     /// Dropped when the actor takes the message. The last message of a link's batch holds the credit
     /// for all of them.
@@ -75,6 +75,12 @@ impl Meta {
     pub(crate) fn local(admission: Admission, traces: Option<&Arc<dyn Traces>>) -> Self {
         let may_be_traced = traces.is_some() || LevelFilter::current() >= Level::DEBUG;
         Self { admission, ask: None, rare: if may_be_traced { traced(traces) } else { None } }
+    }
+
+    /// Returns whether the message is the request of an ask.
+    #[inline]
+    pub(crate) fn is_request(&self) -> bool {
+        self.ask.is_some() || self.rare.as_ref().is_some_and(|rare| !rare.asks.is_empty())
     }
 
     /// Returns the rare metadata, to add to it.

@@ -2,6 +2,7 @@
 
 use super::inspection::ErrorReport;
 use super::{AnswerOf, Encoding, Invocation, Responder, Returns, Target};
+use crate::mailbox::caller::Caller;
 use crate::simple::ActorResult;
 
 /// The methods that a handle can call. `#[umbel::actor]` implements it for the type of an `impl` block,
@@ -32,6 +33,12 @@ pub trait Interface: Sized + 'static {
 
     /// Returns the [index](Method::INDEX) of a call's method.
     fn index(call: &Self::Calls) -> usize;
+
+    /// Returns the caller of a method that [takes its reply](Method::TAKES_REPLY).
+    #[doc(hidden)]
+    fn caller_of_call(_: &Self::Calls) -> Option<Caller> {
+        None
+    }
 }
 
 /// The way from a trait to its interface, implemented for `dyn Trait`. That type is not the interface

@@ -5,6 +5,7 @@ use std::fmt;
 use ractor::message::{BoxedDowncastErr, BoxedMessage};
 
 use super::{Interface, Remote};
+use crate::mailbox::caller::Caller;
 use crate::mailbox::ractor_mailbox::{pack, unpack};
 use crate::message::{Codec, CrossesNodes, Message, name_of};
 
@@ -23,6 +24,10 @@ impl<A: Interface> Message for Invocation<A> {
     #[inline]
     fn method_of(message: &Self) -> Option<usize> {
         Some(A::index(&message.0))
+    }
+
+    fn caller_of_reply(message: &Self) -> Option<Caller> {
+        A::caller_of_call(&message.0)
     }
 }
 

@@ -46,6 +46,16 @@ impl<A: Interface, M: Method<A>> Responder<A, M> {
         matches!(self.0, Caller::Told)
     }
 
+    /// Returns the caller, if it has asked.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn __caller(&self) -> Option<crate::mailbox::caller::Caller> {
+        match &self.0 {
+            Caller::Asked(reply) => reply.caller(),
+            Caller::Told | Caller::Other(_) => None,
+        }
+    }
+
     /// Answers the caller with the method's value or error.
     pub fn send_result(self, result: Result<OkOf<A, M>, ErrOf<A, M>>) {
         self.send(M::Returns::join(result));

@@ -2,6 +2,7 @@
 
 use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -101,7 +102,20 @@ impl<A: Actor> Context<A> {
     /// [`SpawnError`]: the first start has failed. It is not repeated, and nothing of it remains.
     pub async fn supervise_async<B: Actor, E: Into<ActorProcessingErr>, F>(
         &self,
+        policy: RestartPolicy,
+        make: impl FnMut() -> F + Send + 'static,
+    ) -> Result<Address<B::Message>, SpawnError>
+    where
+        F: Future<Output = Result<B, E>> + Send + 'static,
+    {
+        self.supervise_exempting(policy, None, make).await
+    }
+
+    /// Starts a child whose next restart does not count towards its limit whenever `is_exempt` was set.
+    pub(super) async fn supervise_exempting<B: Actor, E: Into<ActorProcessingErr>, F>(
+        &self,
         mut policy: RestartPolicy,
+        is_exempt: Option<Arc<AtomicBool>>,
         mut make: impl FnMut() -> F + Send + 'static,
     ) -> Result<Address<B::Message>, SpawnError>
     where
@@ -111,7 +125,7 @@ impl<A: Actor> Context<A> {
         let options = SpawnOptions { name, mailbox_capacity, throughput: None };
         let Launch { system, owner, mailbox, cell } = self.launch::<B>(options, Some(&policy))?;
         let address = Address::local(Arc::clone(&owner));
-        let restarts = Restarts::new(&policy);
+        let restarts = Restarts::new(&policy, is_exempt);
         let make = Contained::new(move || make().map(|made| made.map_err(Into::into)));
         let mut child = Box::new(Child::<B, _> { make, restarts, system, mailbox, cell, owner });
         let first = child.start().await.map_err(failed_start)?;
@@ -218,6 +232,7 @@ struct Restarts {
     restart: Restart,
     backoff: Backoff,
     window: Window,
+    is_exempt: Option<Arc<AtomicBool>>,
     origin: Instant,
     /// The time of the last start.
     since: Instant,
@@ -226,12 +241,13 @@ struct Restarts {
 }
 
 impl Restarts {
-    fn new(policy: &RestartPolicy) -> Self {
+    fn new(policy: &RestartPolicy, is_exempt: Option<Arc<AtomicBool>>) -> Self {
         let (&RestartPolicy { restart, backoff, intensity, .. }, now) = (policy, Instant::now());
         Self {
             restart,
             backoff,
             window: Window::new(intensity),
+            is_exempt,
             origin: now,
             since: now,
             failures: 0,
@@ -250,6 +266,7 @@ impl Restarts {
         }
         self.failures = self.failures.saturating_add(1);
         let delay = self.backoff.wait(self.failures, &mut StdRng::seed_from_u64(seed));
-        self.window.admits(now - self.origin).then_some(delay)
+        let is_exempt = self.is_exempt.as_ref().is_some_and(|it| it.swap(false, Ordering::Relaxed));
+        (is_exempt || self.window.admits(now - self.origin)).then_some(delay)
     }
 }

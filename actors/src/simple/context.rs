@@ -164,6 +164,9 @@ impl<A: Actor> Context<A> {
     /// Puts a message aside until [`Context::unstash`], because the actor cannot handle it yet. When
     /// the actor ends, stashed messages are treated as unread ones.
     ///
+    /// As in the mailbox, a request is skipped if its caller no longer waits, and it then takes no room. For that, its
+    /// [`Reply`](crate::Reply) must be a parameter of the method, or a field of the message itself.
+    ///
     /// # Errors
     /// [`TellError::Full`] returns the message if the stash holds as many as the mailbox can.
     pub fn stash(&mut self, message: A::Message) -> Result<(), TellError<A::Message>> {

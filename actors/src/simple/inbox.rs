@@ -9,13 +9,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep_until};
 
+use super::stash::Stash;
 use crate::clock::after;
 use crate::error::TellError;
 use crate::mailbox::backlog::Refill;
 use crate::mailbox::coop_budget::Pace;
-use crate::mailbox::envelope::{Envelope, Meta};
+use crate::mailbox::envelope::Envelope;
 use crate::message::Message;
-use crate::slot::{Incarnation, Position, Receipt, Turn};
+use crate::slot::{Incarnation, Turn};
 
 /// The reader of a mailbox, which decides on the next message. Dropping it gives back all messages
 /// that the actor has not handled.
@@ -28,7 +29,9 @@ pub(crate) struct Inbox<M: Message> {
 
 struct Held<M> {
     batch: VecDeque<Envelope<M>>,
-    stash: Vec<M>,
+    stash: Option<Box<Stash<M>>>,
+    /// True if the current message is the request of an ask.
+    is_asked: bool,
     idle: Option<Box<IdleTimeout<M>>>,
 }
 
@@ -42,14 +45,15 @@ struct IdleTimeout<M> {
 
 impl<M: Message> Inbox<M> {
     pub(super) fn new(incarnation: Arc<Incarnation<M>>) -> Self {
-        let held = Held { batch: VecDeque::new(), stash: Vec::new(), idle: None };
+        let held = Held { batch: VecDeque::new(), stash: None, is_asked: false, idle: None };
         Self { incarnation, held: Mutex::new(held), pace: Pace::default() }
     }
 
     /// Returns the next message, or `None` if the actor has to stop.
     #[inline]
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<(M, Turn)>> {
-        let (incarnation, Held { batch, idle, .. }) = (&*self.incarnation, self.held.get_mut());
+        let (incarnation, Held { batch, idle, is_asked, .. }) =
+            (&*self.incarnation, self.held.get_mut());
         loop {
             ready!(self.pace.poll(cx, batch.is_empty()));
             if !incarnation.lifecycle.state().takes_next() {
@@ -62,12 +66,14 @@ impl<M: Message> Inbox<M> {
                     Refill::Idle => self.pace = Pace::default(),
                 }
                 let Some(idle) = idle else { return Poll::Pending };
+                *is_asked = false;
                 return idle.poll(cx).map(|message| Some((message, Turn::default())));
             };
             self.pace.record(next.meta.ask.is_some());
             if let Some(idle) = idle {
                 idle.is_set = false;
             }
+            *is_asked = next.meta.is_request();
             if let Some(taken) = incarnation.take(next) {
                 return Poll::Ready(Some(taken));
             }
@@ -75,21 +81,17 @@ impl<M: Message> Inbox<M> {
     }
 
     pub(super) fn stash(&mut self, message: M) -> Result<(), TellError<M>> {
-        let stash = &mut self.held.get_mut().stash;
-        if stash.len() as u64 >= self.incarnation.lifecycle.gate.capacity() {
-            return Err(TellError::Full(message));
-        }
-        stash.push(message);
-        Ok(())
+        let Held { stash, is_asked, .. } = self.held.get_mut();
+        // A told message is never skipped, even if it passes a reply on.
+        let caller = M::caller_of_reply(&message).filter(|_| *is_asked);
+        stash.get_or_insert_default().push(message, caller, &self.incarnation)
     }
 
     pub(super) fn unstash(&mut self) {
         let Held { batch, stash, .. } = self.held.get_mut();
-        let mut stash = std::mem::take(stash);
-        while let Some(message) = stash.pop() {
-            let mut meta = Meta::default();
-            self.incarnation.receipt(&mut meta, Position::Any).iter().for_each(Receipt::report);
-            batch.push_front(Envelope { message, meta });
+        let Some(mut stash) = stash.take() else { return };
+        while let Some(envelope) = stash.pop(&self.incarnation) {
+            batch.push_front(envelope);
         }
     }
 

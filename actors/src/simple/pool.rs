@@ -1,9 +1,12 @@
 //! Several actors behind one address.
 
 use std::fmt;
+use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use ractor::ActorProcessingErr;
 use tokio::sync::mpsc;
 use umbel_supervision::{Backoff, Intensity, Restart};
 
@@ -35,7 +38,7 @@ use crate::slot::Slot;
 ///
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// let pool = System::new("maths").start(Pool::new(4, || Worker)).await?;
+/// let pool = System::new("maths").start(Pool::new(4, || Worker).tolerate_failed_jobs()).await?;
 /// assert_eq!(pool.ask(|reply| Square(7, reply)).await?, 49);
 /// # Ok(())
 /// # }
@@ -45,6 +48,8 @@ pub struct Pool<A: Actor> {
     make: Arc<dyn Fn() -> A + Send + Sync>,
     policy: RestartPolicy,
     workers: Vec<Address<A::Message>>,
+    /// For each worker, whether its incarnation has had a job. Empty unless failed jobs are tolerated.
+    had_job: Vec<Arc<AtomicBool>>,
     /// The idle worker that gets the next message.
     next: usize,
     /// The numbers of the other idle workers. Each is in it at most once.
@@ -53,14 +58,27 @@ pub struct Pool<A: Actor> {
 }
 
 /// A worker's message, or its restart. Dropping it makes the worker idle.
-struct Job(usize, mpsc::UnboundedSender<usize>);
+struct Job {
+    worker: usize,
+    finished: mpsc::UnboundedSender<usize>,
+    had_job: Option<Arc<AtomicBool>>,
+}
 
 impl<A: Actor> Pool<A> {
     /// Creates a pool of `size` workers, at least one. `make` is called for each start of a worker.
     pub fn new(size: usize, make: impl Fn() -> A + Send + Sync + 'static) -> Self {
         let ((finished, idle), make) = (mpsc::unbounded_channel(), Arc::new(make));
         let policy = RestartPolicy::default();
-        Self { size: size.max(1), make, policy, workers: Vec::new(), next: 0, idle, finished }
+        Self {
+            size: size.max(1),
+            make,
+            policy,
+            workers: Vec::new(),
+            had_job: Vec::new(),
+            next: 0,
+            idle,
+            finished,
+        }
     }
 
     /// Sets the delay before the restart of a worker. Default: none.
@@ -75,6 +93,16 @@ impl<A: Actor> Pool<A> {
     #[must_use]
     pub fn intensity(mut self, restarts: u32, period: Duration) -> Self {
         self.policy.intensity = Intensity { restarts, period };
+        self
+    }
+
+    /// Keeps the pool running however many messages make their workers fail.
+    ///
+    /// The [`intensity`](Self::intensity) then counts only workers that do not start, or that end before their first
+    /// message. By default it counts every restart, so a few bad messages fail the pool.
+    #[must_use]
+    pub fn tolerate_failed_jobs(mut self) -> Self {
+        self.had_job.resize_with(self.size, Arc::default);
         self
     }
 
@@ -96,7 +124,7 @@ impl<A: Actor> Pool<A> {
             if !worker.is_restarting() {
                 return;
             }
-            let restart = Job(self.next, self.finished.clone());
+            let restart = Job { worker: self.next, finished: self.finished.clone(), had_job: None };
             context.task(None).spawn(async move {
                 worker.until_restarted().await;
                 drop(restart);
@@ -114,7 +142,9 @@ impl<A: Actor> Actor for Pool<A> {
             RestartPolicy { restart: Restart::Permanent, keep_unread: true, ..self.policy.clone() };
         for number in 0..self.size {
             let make = self.make.clone();
-            self.workers.push(context.supervise(policy.clone(), move || make()).await?);
+            let make = move || ready(Ok::<_, ActorProcessingErr>(make()));
+            let had_job = self.had_job.get(number).cloned();
+            self.workers.push(context.supervise_exempting(policy.clone(), had_job, make).await?);
             self.finished.send(number)?;
         }
         context.inbox.incarnation.lifecycle.mark_as_pool();
@@ -123,7 +153,8 @@ impl<A: Actor> Actor for Pool<A> {
     }
 
     async fn handle(&mut self, message: A::Message, context: &mut Context<Self>) -> ActorResult {
-        let job = Box::new(Job(self.next, self.finished.clone()));
+        let had_job = self.had_job.get(self.next).cloned();
+        let job = Box::new(Job { worker: self.next, finished: self.finished.clone(), had_job });
         if let Err(message) = self.worker(self.next).send_job(message, job) {
             // The worker was restarted too often, so the pool fails after this hook.
             context.send_to_self(message);
@@ -135,8 +166,11 @@ impl<A: Actor> Actor for Pool<A> {
 
 impl Drop for Job {
     fn drop(&mut self) {
+        if let Some(had_job) = &self.had_job {
+            had_job.store(true, Ordering::Relaxed);
+        }
         // The pool may have ended.
-        let _ = self.1.send(self.0);
+        let _ = self.finished.send(self.worker);
     }
 }
 

@@ -5,6 +5,7 @@
 mod addresses;
 mod bursts;
 mod children;
+mod containment;
 mod context;
 mod coop_budget;
 mod counters;

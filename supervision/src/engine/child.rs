@@ -2,7 +2,7 @@ use std::{sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-use super::Ticket;
+use super::{Ticket, window::Window};
 use crate::{Backoff, Restart};
 
 /// The engine's state of one child.
@@ -17,6 +17,8 @@ pub struct Child {
     pub(super) starts: u64,
     /// The number of consecutive failures, for the back-off.
     pub(super) failures: u32,
+    /// The restarts of an expendable child. Those of all others count for the supervisor.
+    pub(super) own_window: Option<Box<Window>>,
     pub(super) tickets: Vec<(Ticket, Awaited)>,
 }
 
@@ -72,7 +74,20 @@ pub(super) enum Awaited {
 
 impl Child {
     pub(super) fn new(name: Arc<str>, rules: ChildRules, state: State, now: Duration) -> Self {
-        Self { name, rules, state, since: now, starts: 0, failures: 0, tickets: Vec::new() }
+        Self {
+            name,
+            rules,
+            state,
+            since: now,
+            starts: 0,
+            failures: 0,
+            own_window: None,
+            tickets: Vec::new(),
+        }
+    }
+
+    pub(super) fn is_expendable(&self) -> bool {
+        self.own_window.is_some()
     }
 
     /// Returns the name of the child, unique among its siblings.

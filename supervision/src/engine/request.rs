@@ -70,6 +70,7 @@ impl Engine {
             self.out.push(Command::Answer(start, Err(Refusal::Cancelled)));
         }
         let forget = self.config.dynamic
+            || child.is_expendable()
             || child.rules.restart == Restart::Temporary
             || child.starts == 0 && self.mode == Mode::Running;
         let then = if forget { AfterStop::Remove } else { AfterStop::StayDown };

@@ -160,6 +160,11 @@ impl Shell {
 
     fn give_up(&mut self, child: ChildId) {
         let member = &self.members[&child];
+        if member.spec.is_expendable {
+            let name = &member.spec.name;
+            tracing::error!(supervisor = %self.ancestors.path, child = %name, "child was restarted too often, and is removed");
+            return;
+        }
         let gave_up = GaveUp {
             supervisor: self.name.clone(),
             child: member.spec.name.clone(),

@@ -2,6 +2,7 @@
 //! `Message`, and `DebugAsDisplay` for the errors of its crates.
 
 mod actor;
+mod caller;
 mod crate_path;
 mod representation;
 mod since;
@@ -152,6 +153,7 @@ fn expand(input: &DeriveInput, root: Tokens, module: &Tokens) -> syn::Result<Tok
     let remote = options.remote.then(|| {
         quote! { impl #actors::__private::derive::CrossesNodes for #ident {} }
     });
+    let caller = caller::generate(&input.data, &actors);
     Ok(quote! {
         #[automatically_derived]
         impl #of #actors::__private::derive::ractor::Message for #ident #with #such {
@@ -180,6 +182,7 @@ fn expand(input: &DeriveInput, root: Tokens, module: &Tokens) -> syn::Result<Tok
             const NAME: &'static str = #name;
             const FINGERPRINT: u32 = #fingerprint;
             const CODEC: ::core::option::Option<#actors::__private::derive::Codec<Self>> = #codec;
+            #caller
         }
 
         #remote

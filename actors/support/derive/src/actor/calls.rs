@@ -56,6 +56,7 @@ pub(super) fn generate(block: &Block) -> TokenStream {
         let ident = &block.ident;
         quote_spanned!(ident.span()=> #quiet impl #of ::umbel::methods::Declares for dyn #ident #with #such { type Interface = #subject; })
     });
+    let caller = caller(block);
     let about_calls = format!("The calls of `{}`, with a variant for each method.", block.ident);
     let about_message = format!("A call of `{}`, as the message of an address.", block.ident);
     quote_spanned! {block.ident.span()=>
@@ -82,11 +83,31 @@ pub(super) fn generate(block: &Block) -> TokenStream {
             fn index(call: &Self::Calls) -> usize {
                 match *call { #(#indexes,)* #of_unused }
             }
+
+            #caller
         }
 
         #timed
         #declares
     }
+}
+
+/// Returns `Interface::caller_of_call`, if any method takes its reply.
+fn caller(block: &Block) -> Option<TokenStream> {
+    let calls = block.named("Calls");
+    let variants: Vec<_> =
+        block.methods.iter().filter(|it| it.takes_reply()).map(Method::variant).collect();
+    (!variants.is_empty()).then(|| {
+        quote! {
+            #[inline]
+            fn caller_of_call(call: &Self::Calls) -> ::core::option::Option<::umbel::actors::__private::derive::Caller> {
+                match call {
+                    #(#calls::#variants(_, responder) => responder.__caller(),)*
+                    _ => ::core::option::Option::None,
+                }
+            }
+        }
+    })
 }
 
 /// Returns the initializer of the field that uses the parameters of a generic actor, if it has some.
