@@ -3,6 +3,7 @@
 mod census;
 pub mod durable;
 mod running;
+mod threads;
 
 use std::any::Any;
 use std::sync::Arc;
@@ -11,6 +12,8 @@ use futures_util::future::BoxFuture;
 
 pub use self::census::{ActorReading, Census, KindReading};
 pub(crate) use self::running::{NOT_LISTED, Running};
+pub(crate) use self::threads::Threads;
+pub use self::threads::{Label, Marked, Occupant, ThreadsReading};
 
 /// A table that a part of the program shows to operators.
 pub trait View: Send + Sync {

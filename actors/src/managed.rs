@@ -5,7 +5,7 @@ use std::future::poll_fn;
 use std::panic::resume_unwind;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use parking_lot::Mutex;
 use pin_project_lite::pin_project;
@@ -23,6 +23,7 @@ use crate::mailbox::ractor_mailbox::{self, RactorMailbox};
 use crate::message::Message;
 use crate::slot::{Incarnation, IncarnationGuard, Reader, SlotOwner, Turn};
 use crate::system::System;
+use crate::time_slice::TimeSlice;
 use crate::watch::Exit;
 
 type HookResult<T = ()> = Result<T, ActorProcessingErr>;
@@ -46,6 +47,8 @@ pub(crate) struct State<S, M: Message> {
     /// Emptied after `post_stop`, so that the actor's own task drops it, and not its supervisor's.
     state: Contained<S>,
     batch: Option<Box<Batch<M>>>,
+    /// The slice of the messages that come one by one.
+    slice: TimeSlice,
     /// After a kill, ractor hands the state to the supervisor. The incarnation ends when that drops it.
     guard: Option<Arc<IncarnationGuard<M>>>,
 }
@@ -102,15 +105,17 @@ impl<A: Actor<Msg: Message>> Managed<A> {
                     About::of::<A>(context.slot.head().label(), crate::message::name_of(&message)),
                     turn.in_span(|| self.actor.handle(myself, message, state)),
                 ));
+                let slice = &mut batch.pace.slice;
                 poll_fn(move |cx| {
-                    record(context, lifecycle, turn.in_span(|| hook.as_mut().poll(cx)))
+                    let polled = slice.reset_if_pending(turn.in_span(|| hook.as_mut().poll(cx)));
+                    record(context, lifecycle, polled)
                 })
                 .await?;
             }
             let is_used_up = batch.messages.is_empty();
             poll_fn(|cx| batch.pace.poll(cx, is_used_up)).await;
             if is_used_up && backlog.refill(&mut batch.messages, None) != Refill::Filled {
-                batch.pace = Pace::default();
+                batch.pace.reset();
                 return Ok(());
             }
             next = batch.messages.pop_front().expect("the batch was filled");
@@ -153,7 +158,12 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
         guard.started();
         let has_batches = guard.incarnation().ractor.as_ref().is_some_and(|it| it.batch_max > 1);
         let batch = || Box::new(Batch { messages: VecDeque::new(), pace: Pace::default() });
-        Ok(State { state, batch: has_batches.then(batch), guard: Some(guard.clone()) })
+        Ok(State {
+            state,
+            batch: has_batches.then(batch),
+            slice: TimeSlice::default(),
+            guard: Some(guard.clone()),
+        })
     }
 
     async fn post_start(&self, myself: ActorRef<A::Msg>, state: &mut Self::State) -> HookResult {
@@ -189,20 +199,22 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
         &self,
         myself: ActorRef<A::Msg>,
         message: A::Msg,
-        State { state, batch, .. }: &mut Self::State,
+        State { state, batch, slice, .. }: &mut Self::State,
     ) -> impl Future<Output = HookResult> + Send {
         // Must be read first: ractor calls this function right after it has unpacked the message on
         // this thread.
         let envelope = Envelope { meta: ractor_mailbox::received(), message };
         let (context, incarnation) = (&self.guard().hooks, self.guard().incarnation());
+        let is_raw = envelope.meta.admission == Admission::Raw;
         match (batch, &incarnation.ractor) {
-            (Some(batch), Some(ractor)) if envelope.meta.admission != Admission::Raw => {
+            (Some(batch), Some(ractor)) if !is_raw => {
                 let batch = Box::pin(self.handle_batch(ractor, envelope, batch, state));
                 Work::Batch { context, batch }
             }
             _ => match within(context, || take(incarnation, envelope)) {
-                Some((message, turn)) => Work::One {
-                    hook: self.begin(turn, || {
+                Some((message, turn)) => {
+                    slice.begin_turn();
+                    let hook = self.begin(turn, || {
                         crate::__simulated!(
                             About::of::<A>(
                                 context.slot.head().label(),
@@ -210,9 +222,10 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
                             ),
                             self.actor.handle(myself, message, state)
                         )
-                    }),
-                },
-                None => Work::Skipped,
+                    });
+                    Work::One { hook, slice, is_raw }
+                }
+                None => Work::Done,
             },
         }
     }
@@ -289,23 +302,40 @@ fn record<T>(
 pin_project! {
     /// The handling of one message or of a batch.
     #[project = WorkParts]
-    enum Work<'a, F, B> {
-        One { #[pin] hook: Hook<'a, F> },
+    enum Work<'a, 's, F, B> {
+        One { #[pin] hook: Hook<'a, F>, slice: &'s mut TimeSlice, is_raw: bool },
         Batch { context: &'a HookContext, batch: Pin<Box<B>> },
-        /// The message was dropped without being handled.
-        Skipped,
+        /// The message was handled or skipped.
+        Done,
     }
 }
 
-impl<F: Future<Output = HookResult>, B: Future<Output = HookResult>> Future for Work<'_, F, B> {
+impl<F: Future<Output = HookResult>, B: Future<Output = HookResult>> Future for Work<'_, '_, F, B> {
     type Output = HookResult;
 
     #[inline]
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<HookResult> {
-        match self.project() {
-            WorkParts::One { hook } => hook.poll(cx),
-            WorkParts::Batch { context, batch } => within(context, || batch.as_mut().poll(cx)),
-            WorkParts::Skipped => Poll::Ready(Ok(())),
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<HookResult> {
+        match self.as_mut().project() {
+            WorkParts::One { hook, slice, is_raw } => {
+                let gate = &hook.lifecycle.gate;
+                ready!(slice.reset_if_pending(hook.poll(cx)))?;
+                // ractor does not show when its loop waits. The gate does, but it counts no raw casts, and
+                // senders write to it, so it is read as rarely as the clock.
+                let will_wait = slice.is_check_due() && !*is_raw && gate.depth() == 0;
+                if slice.poll_yield(cx).is_pending() {
+                    self.set(Self::Done);
+                    return Poll::Pending;
+                }
+                if will_wait {
+                    slice.reset();
+                }
+                Poll::Ready(Ok(()))
+            }
+            WorkParts::Batch { context, batch } => {
+                let _marked = context.mark_thread();
+                within(context, || batch.as_mut().poll(cx))
+            }
+            WorkParts::Done => Poll::Ready(Ok(())),
         }
     }
 }
@@ -331,6 +361,7 @@ impl<F: Future<Output = HookResult<T>>, T> Future for Hook<'_, F> {
     #[inline]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
+        let _marked = this.context.mark_thread();
         let polled = this.turn.in_span(|| within(this.context, || this.future.poll(cx)));
         record(this.context, this.lifecycle, polled)
     }

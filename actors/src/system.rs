@@ -20,7 +20,7 @@ use crate::buggify::Points;
 use crate::clock::Clock;
 use crate::dead_letter::DeadLetter;
 use crate::deadlock::Detector;
-use crate::inspect::{AnyTopic, Running, View};
+use crate::inspect::{AnyTopic, Running, Threads, View};
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
 use crate::slot::{AnySlot, Place, Slot, SlotHead, SlotOwner};
@@ -81,6 +81,7 @@ struct Inner {
     /// Each tree that is starting has a receiver. A shutdown sends `true` to cancel the starts.
     tree_starts: watch::Sender<bool>,
     running: Mutex<Running>,
+    threads: Arc<Threads>,
     views: Mutex<Vec<(&'static str, Weak<dyn View>)>>,
     names: Mutex<BTreeMap<Arc<str>, Arc<dyn AnySlot>>>,
     exports: RwLock<HashMap<u64, Arc<dyn Deliver>>>,
@@ -146,6 +147,11 @@ impl System {
 
     pub(crate) fn detector(&self) -> &Detector {
         &self.inner.detector
+    }
+
+    #[inline]
+    pub(crate) fn threads(&self) -> &Arc<Threads> {
+        &self.inner.threads
     }
 
     pub(crate) fn auditor(&self) -> Option<&Arc<Auditor>> {

@@ -56,6 +56,7 @@ mod shared;
 pub mod store;
 mod survey;
 mod tells;
+mod variants;
 mod when;
 mod worker;
 

@@ -1,7 +1,8 @@
-//! One turn, from the stored state and message to the effects. Only [`attempt`] depends on the actor's type.
+//! One turn, from the stored state and message to the effects. Only [`attempt`] and [`run`] depend on the actor's type.
 
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
+use umbel_actors::__private::inspect::Label;
 
 use crate::DurableError::{Failed, Undecodable, Unreadable};
 use crate::durable::Durable;
@@ -17,6 +19,7 @@ use crate::durable::turn::{Record, Setting, Turn};
 use crate::engine::{Change, Ending, Start};
 use crate::json::{self, Unknown};
 use crate::limits::reason;
+use crate::variants;
 
 /// The share of the reading turns whose state is compared, which takes two encodings. No type shows whether
 /// a shared reference can change it.
@@ -31,35 +34,42 @@ pub(crate) struct Attempt(BoxFuture<'static, Ending>);
 /// Creates a turn of `A`.
 pub(crate) fn attempt<A: Durable>(setting: Arc<Setting>, start: Start) -> Attempt {
     Attempt(Box::pin(async move {
-        let message = match json::decode_message(&start.message) {
-            Ok(message) => message,
-            Err(why) => return Ending::Failed(Undecodable(reason(&why))),
-        };
-        let (mut actor, unknown) = match start.state.as_ref().map(decode_state::<A>) {
-            Some(Ok(decoded)) => decoded,
-            Some(Err(why)) => return Ending::Failed(Unreadable(reason(&why))),
-            None => (A::default(), Unknown::default()),
-        };
-        let only_reads = A::only_reads(&message);
-        let is_watched = only_reads && start.turn.is_multiple_of(WATCH_ONE_IN);
-        let seen = if is_watched { actor.encode(&unknown).ok() } else { None };
-        let mut turn = Turn::new(setting, start);
-        let answer = umbel_actors::__simulated!(
-            About {
-                stored: Some(turn.record.start.turn),
-                ..About::of::<A>(format!("{}/{:?}", A::KIND, turn.record.start.key), A::KIND)
-            },
-            actor.handle(message, &mut turn),
-        );
-        let answer = match answer.await {
-            Ok(answer) => json::encode("answer", &answer),
-            Err(why) => Err(why.to_string()),
-        };
-        if seen.is_some() && seen != actor.encode(&unknown).ok() {
-            warn_of_lost_change(&turn.record.setting, A::KIND);
-        }
-        conclude(turn.record, answer, (!only_reads).then_some(&actor as _), &unknown)
+        let label = || Label::new(&setting.system, A::KIND, variants::of::<A::Message>());
+        let label = setting.label.get_or_init(label);
+        let method = variants::position(label.methods(), &start.message);
+        label.run(method, pin!(run::<A>(setting.clone(), start))).await
     }))
+}
+
+async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
+    let message = match json::decode_message(&start.message) {
+        Ok(message) => message,
+        Err(why) => return Ending::Failed(Undecodable(reason(&why))),
+    };
+    let (mut actor, unknown) = match start.state.as_ref().map(decode_state::<A>) {
+        Some(Ok(decoded)) => decoded,
+        Some(Err(why)) => return Ending::Failed(Unreadable(reason(&why))),
+        None => (A::default(), Unknown::default()),
+    };
+    let only_reads = A::only_reads(&message);
+    let is_watched = only_reads && start.turn.is_multiple_of(WATCH_ONE_IN);
+    let seen = if is_watched { actor.encode(&unknown).ok() } else { None };
+    let mut turn = Turn::new(setting, start);
+    let answer = umbel_actors::__simulated!(
+        About {
+            stored: Some(turn.record.start.turn),
+            ..About::of::<A>(format!("{}/{:?}", A::KIND, turn.record.start.key), A::KIND)
+        },
+        actor.handle(message, &mut turn),
+    );
+    let answer = match answer.await {
+        Ok(answer) => json::encode("answer", &answer),
+        Err(why) => Err(why.to_string()),
+    };
+    if seen.is_some() && seen != actor.encode(&unknown).ok() {
+        warn_of_lost_change(&turn.record.setting, A::KIND);
+    }
+    conclude(turn.record, answer, (!only_reads).then_some(&actor as _), &unknown)
 }
 
 impl Attempt {

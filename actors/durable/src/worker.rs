@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
-use std::sync::Arc;
+use std::pin::pin;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::task::coop::consume_budget;
 use tokio::task::{AbortHandle, JoinSet, yield_now};
 use tokio::time::{Instant, sleep_until, timeout};
+use umbel_actors::__private::TimeSlice;
 
 use crate::durable::turn::Setting;
 use crate::engine::{Call, Ending, Engine, Now, Output, Profile, Reply, Start};
@@ -23,7 +25,7 @@ use crate::store::{Store, StoreError, Stored, shards};
 /// Time after which a call of the store counts as unanswered. A store should give up earlier by itself.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The number of turns after which the worker lets other tasks run.
+/// The number of turns after which the worker lets other tasks run, if its time slice lasts so long.
 const TURNS_AT_ONCE: usize = 1000;
 
 /// The parts from which each incarnation of a kind's worker starts.
@@ -55,6 +57,7 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
         system: shared.system.clone(),
         options: profile.options.clone(),
         has_warned: false.into(),
+        label: OnceLock::new(),
     });
     let engine = Engine::new(profile.clone(), now(shared), shared.random());
     let reporter = Reporter::new(shared.health.clone(), profile.kind);
@@ -69,20 +72,22 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
         lookup: None,
         releases: Vec::new(),
     };
+    let mut slice = TimeSlice::default();
     loop {
-        let has_more = worker.step();
+        let has_more = worker.step(&mut slice);
         if has_more {
             yield_now().await;
+            slice = TimeSlice::default();
         }
         // A store in memory never waits, and a chain of messages would then keep the thread for ever.
         consume_budget().await;
-        worker.wait(has_more).await;
+        slice.wait(pin!(worker.wait(has_more))).await;
     }
 }
 
 impl Worker {
     /// Does all that needs no waiting. Returns `true` if further turns may be ready.
-    fn step(&mut self) -> bool {
+    fn step(&mut self, slice: &mut TimeSlice) -> bool {
         let (inputs, hints) = self.parts.inbox.take();
         for input in inputs {
             match input {
@@ -102,8 +107,10 @@ impl Worker {
         self.carry_out();
         let mut started = 0;
         while started < TURNS_AT_ONCE
+            && !slice.is_used_up()
             && let Some(start) = self.engine.next_turn()
         {
+            slice.begin_turn();
             self.start(start);
             started += 1;
         }
@@ -117,7 +124,7 @@ impl Worker {
         }
         self.carry_out();
         self.releases.retain(|(shard, _)| self.engine.has(*shard));
-        started == TURNS_AT_ONCE
+        started == TURNS_AT_ONCE || slice.is_used_up()
     }
 
     /// Waits for the next event, unless there is more to do, and passes it to the engine.

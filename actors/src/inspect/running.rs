@@ -9,7 +9,7 @@ use crate::slot::AnySlot;
 pub(crate) const NOT_LISTED: u32 = u32::MAX;
 
 /// The progress of an actor after its two start hooks.
-const STEPS_OF_START: u64 = 4;
+pub(super) const STEPS_OF_START: u64 = 4;
 
 /// All actors that have started and have not ended for good. Each keeps its position, so a reader
 /// can release the lock and continue later.

@@ -2,20 +2,14 @@
 
 use std::cell::Cell;
 use std::task::{Context, Poll, ready};
-use std::time::Duration;
 
-use tokio::task::coop::poll_proceed;
-use tokio::time::Instant;
+use crate::time_slice::TimeSlice;
 
 /// The pace of an actor that handles one message after the other. Even if it never waits, it must
 /// not block its thread.
 #[derive(Default)]
 pub(crate) struct Pace {
-    /// Created for the second message in a row, so that a single one reads no clock.
-    budget: Option<CoopBudget>,
-    is_busy: bool,
-    /// The units of the task's budget that are still to be consumed.
-    owed: usize,
+    pub(crate) slice: TimeSlice,
     /// The number of local callers whose requests the actor has handled since it last let them run.
     callers: usize,
 }
@@ -28,14 +22,20 @@ impl Pace {
     #[inline]
     pub(crate) fn record(&mut self, is_ask: bool) {
         self.callers += usize::from(is_ask);
-        if std::mem::replace(&mut self.is_busy, true) {
-            self.owed += self.budget.get_or_insert_with(CoopBudget::begin).units();
-        }
+        self.slice.begin_turn();
+    }
+
+    /// Records that the mailbox is empty.
+    #[inline]
+    pub(crate) fn reset(&mut self) {
+        self.callers = 0;
+        self.slice.reset();
     }
 
     /// Lets other tasks run before the next message, if it is their turn.
     #[inline]
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>, is_batch_used_up: bool) -> Poll<()> {
+        ready!(self.slice.poll_yield(cx));
         // An answered caller is queued on the actor's worker. If the actor goes on, another worker
         // steals the callers, and the actor fetches their next requests one by one. Letting them run
         // first makes asks of 64 callers about 15 % faster. tokio's `yield_now` gains nothing here:
@@ -45,47 +45,7 @@ impl Pace {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        while self.owed > 0 {
-            ready!(poll_proceed(cx)).made_progress();
-            self.owed -= 1;
-        }
         Poll::Ready(())
-    }
-}
-
-/// The part of tokio's cooperative budget of 128 units that a row of messages consumes.
-///
-/// When a task has used its budget, tokio polls epoll and wakes another worker, which finds nothing
-/// to do and sleeps again. With one unit for each small message, this was a fifth of the work of a
-/// node that received them. So each [`Self::BRIEF`] of work takes one unit, and no message takes
-/// more than one. The clock is read once for [`Self::MESSAGES`] messages.
-struct CoopBudget {
-    since: Instant,
-    messages: usize,
-}
-
-impl CoopBudget {
-    const MESSAGES: usize = 32;
-
-    /// With this value, an actor that never waits yields after 1.3 ms at the latest, or after 128
-    /// messages, as an actor without batches does.
-    const BRIEF: Duration = Duration::from_micros(10);
-
-    fn begin() -> Self {
-        Self { since: Instant::now(), messages: 0 }
-    }
-
-    /// Records a handled message. Returns the number of units to consume now.
-    #[inline]
-    fn units(&mut self) -> usize {
-        self.messages += 1;
-        if self.messages < Self::MESSAGES {
-            return 0;
-        }
-        let now = Instant::now();
-        let took = now - std::mem::replace(&mut self.since, now);
-        let messages = std::mem::take(&mut self.messages);
-        (1 + took.as_nanos() / Self::BRIEF.as_nanos()).min(messages as u128) as usize
     }
 }
 
@@ -103,29 +63,4 @@ pub(crate) fn tell_takes_budget() -> bool {
     let sent = (SENT.get() + 1) % TELLS_PER_UNIT;
     SENT.set(sent);
     sent == 0
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::time::advance;
-
-    use super::*;
-
-    /// Returns the units that 64 messages take if each is handled in this time.
-    async fn units(each: Duration) -> usize {
-        let mut coop_budget = CoopBudget::begin();
-        let mut units = 0;
-        for _ in 0..64 {
-            advance(each).await;
-            units += coop_budget.units();
-        }
-        units
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn brief_messages_share_a_unit_and_long_ones_take_one_each() {
-        assert_eq!(units(Duration::from_nanos(100)).await, 2);
-        assert_eq!(units(Duration::from_micros(1)).await, 8);
-        assert_eq!(units(CoopBudget::BRIEF).await, 64);
-    }
 }

@@ -24,7 +24,7 @@ pub(crate) struct Inbox<M: Message> {
     pub(super) incarnation: Arc<Incarnation<M>>,
     /// In a mutex only so that a context is `Sync` although its messages are not. It is never locked.
     held: Mutex<Held<M>>,
-    pace: Pace,
+    pub(super) pace: Pace,
 }
 
 struct Held<M> {
@@ -63,7 +63,7 @@ impl<M: Message> Inbox<M> {
                 match incarnation.backlog.refill(batch, Some(cx.waker())) {
                     Refill::Filled => continue,
                     Refill::Closed => return Poll::Ready(None),
-                    Refill::Idle => self.pace = Pace::default(),
+                    Refill::Idle => self.pace.reset(),
                 }
                 let Some(idle) = idle else { return Poll::Pending };
                 *is_asked = false;

@@ -146,12 +146,22 @@ async fn serve<A: Actor>(
 ) -> ActorResult {
     while let Some((message, turn)) = poll_fn(|cx| context.inbox.poll_next(cx)).await {
         context.inbox.incarnation.lifecycle.progress.begin();
+        let mut has_waited = false;
         {
             let mut hook = pin!(crate::__simulated!(
                 About::of::<A>(hooks.slot.head().label(), crate::message::name_of(&message)),
                 turn.in_span(|| actor.handle(message, context)),
             ));
-            poll_fn(move |cx| turn.in_span(|| hook.as_mut().poll(cx))).await?;
+            let has_waited = &mut has_waited;
+            poll_fn(move |cx| {
+                let polled = turn.in_span(|| hook.as_mut().poll(cx));
+                *has_waited |= polled.is_pending();
+                polled
+            })
+            .await?;
+        }
+        if has_waited {
+            context.inbox.pace.slice.reset();
         }
         context.inbox.incarnation.lifecycle.progress.end();
         if hooks.is_fenced() {
@@ -250,6 +260,7 @@ impl Poller<'_> {
         if state.has(Event::Asked(Request::Kill)) && !self.context.is_fenced() {
             return Poll::Ready(Err(Abnormal::Killed));
         }
+        let _marked = self.context.mark_thread();
         match self.context.run(|| hooks.poll(cx)) {
             Ok(Poll::Pending) => {}
             Ok(Poll::Ready(Ok(()))) => return Poll::Ready(Ok(())),

@@ -11,6 +11,7 @@ use tokio::sync::Semaphore;
 use crate::mailbox::envelope::{Admission, Charge, Credit};
 use crate::message::{Message, name_of};
 use crate::slot::Incarnation;
+use crate::time_slice::TimeSlice;
 
 /// Maximum number of items of one stream that wait in a mailbox.
 const AHEAD_MAX: u64 = 16;
@@ -33,14 +34,16 @@ pub(super) async fn feed<M: Message, S: Stream>(
 ) {
     let (gate, mut stream) = (&to.lifecycle.gate, pin!(stream));
     let places = Arc::new(Places(Semaphore::new(gate.capacity().min(AHEAD_MAX) as usize)));
+    let mut slice = TimeSlice::default();
     loop {
-        places.0.acquire().await.expect("the semaphore is never closed").forget();
+        slice.next_turn().await;
+        slice.wait(pin!(places.0.acquire())).await.expect("the semaphore is never closed").forget();
         // After the mailbox has closed, the task waits to be cancelled.
         let next =
             poll_fn(
                 |cx| if gate.is_closed() { Poll::Pending } else { stream.as_mut().poll_next(cx) },
             );
-        let item = next.await;
+        let item = slice.wait(pin!(next)).await;
         let has_item = item.is_some();
         let mut envelope = to.envelope(message(item), Admission::Beyond);
         envelope.meta.rare().charge = Some(Charge::new(places.clone(), 0));

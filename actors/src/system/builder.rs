@@ -138,6 +138,7 @@ impl SystemBuilder {
                 running: Mutex::default(),
                 views: Mutex::default(),
                 names: Mutex::default(),
+                threads: Arc::default(),
                 detector: Detector::new(),
                 exports: RwLock::default(),
                 topics: Mutex::default(),

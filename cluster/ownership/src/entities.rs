@@ -56,6 +56,7 @@ mod key;
 mod losses;
 mod map;
 mod message;
+mod method;
 mod migration;
 mod queue;
 mod remembered;

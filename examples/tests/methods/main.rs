@@ -10,6 +10,7 @@ mod hosts;
 mod interfaces;
 mod local;
 mod nodes;
+mod pace;
 mod processes;
 mod reports;
 mod services;

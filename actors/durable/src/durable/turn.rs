@@ -3,11 +3,12 @@
 use std::any::{TypeId, type_name};
 use std::fmt;
 use std::marker::PhantomData;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::Serialize;
+use umbel_actors::__private::inspect::Label;
 use umbel_actors::System;
 use umbel_actors::methods::Interface;
 
@@ -52,6 +53,8 @@ pub(crate) struct Setting {
     pub(crate) options: Options,
     /// True once the change of a reading turn was logged.
     pub(crate) has_warned: AtomicBool,
+    /// Set by the first turn, which knows the type of the messages.
+    pub(crate) label: OnceLock<Label>,
 }
 
 impl<A: Durable> Turn<A> {

@@ -71,8 +71,12 @@ impl<S: Service> Actor for ServiceActor<S> {
         }
         let service = (self.make)();
         service.on_start().await.map_err(|why| ServiceError::Start(why.to_string()))?;
-        let incarnation =
-            Arc::new(Incarnation::new(service, self.methods.clone(), self.shared.clone()));
+        let incarnation = Arc::new(Incarnation::new(
+            &myself.system(),
+            service,
+            self.methods.clone(),
+            self.shared.clone(),
+        ));
         let mut workers = JoinSet::new();
         for _ in 0..self.shared.options.workers {
             workers.spawn(incarnation.clone().work());

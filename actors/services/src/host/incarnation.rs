@@ -12,8 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
-use umbel_actors::Reply;
+use umbel_actors::__private::inspect::Label;
 use umbel_actors::supervision::__private::contained::panic_text;
+use umbel_actors::{Reply, System};
 
 use super::batch::Batch;
 use super::deduplicator::{Admitted, Deduplicator};
@@ -33,6 +34,7 @@ use crate::spans;
 pub(super) struct Incarnation<S> {
     pub(super) service: Arc<S>,
     pub(super) methods: Arc<Methods<S>>,
+    pub(super) label: Label,
     chain: Arc<dyn Link>,
     pub(super) queue: Queue<Job>,
     deduplicator: Mutex<Deduplicator<Reply<Outcome>, Outcome>>,
@@ -45,13 +47,20 @@ pub(super) struct Incarnation<S> {
 }
 
 impl<S: Service> Incarnation<S> {
-    pub(super) fn new(service: S, methods: Arc<Methods<S>>, shared: Arc<Shared>) -> Self {
+    pub(super) fn new(
+        system: &System,
+        service: S,
+        methods: Arc<Methods<S>>,
+        shared: Arc<Shared>,
+    ) -> Self {
         let service = Arc::new(service);
         let options = &shared.options;
         let method_link = MethodLink { service: service.clone(), methods: methods.clone() };
         let (end, ended) = watch::channel(());
         shared.set_previous(UnfinishedTasks::new(ended, &service));
+        let names = (0..methods.len()).map(|index| methods.entry(index).name).collect();
         Self {
+            label: Label::new(system, &shared.name, names),
             chain: options.middleware.around(Arc::new(method_link)),
             queue: Queue::new(methods.len(), options.queue, options.queue_bytes, Job::is_abandoned),
             deduplicator: Mutex::new(Deduplicator::new(options.remember, options.remembered)),

@@ -9,6 +9,7 @@ use std::task::{Context, Poll};
 use futures_util::future::{BoxFuture, FusedFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use umbel_actors::__private::TimeSlice;
 use umbel_actors::supervision::__private::contained::panic_text;
 
 use super::incarnation::Incarnation;
@@ -44,10 +45,12 @@ impl<S: Service> Incarnation<S> {
         // The requests are polled side by side. If they were nested, thousands of them would
         // overflow the stack.
         let mut reentrant = FuturesUnordered::<ReentrantWork<'_>>::new();
-        while let Some(taken) = incarnation.queue.pop(batch_max).await {
+        let mut slice = TimeSlice::default();
+        while let Some(taken) = slice.wait(pin!(incarnation.queue.pop(batch_max))).await {
+            slice.begin_turn();
             let (execution, work) = incarnation.begin(taken);
             let (mut work, mut next) = (pin!(work.fuse()), None);
-            poll_fn(|cx| {
+            let all = poll_fn(|cx| {
                 let _ = work.as_mut().poll(cx);
                 while let Poll::Ready(Some(())) = reentrant.poll_next_unpin(cx) {}
                 let is_done = work.is_terminated();
@@ -71,8 +74,9 @@ impl<S: Service> Incarnation<S> {
                     cx.waker().wake_by_ref();
                 }
                 Poll::Pending
-            })
-            .await;
+            });
+            slice.wait(pin!(all)).await;
+            poll_fn(|cx| slice.poll_yield(cx)).await;
         }
     }
 
@@ -93,9 +97,10 @@ impl<S: Service> Incarnation<S> {
     fn begin(&self, taken: Taken<Job>) -> (Arc<Execution>, impl Future<Output = ()> + Send) {
         let jobs = std::iter::once(&taken.first).chain(&taken.others);
         let execution = Execution::new(&self.shared.name, jobs.map(|job| &job.callers));
+        let work = async { self.label.run(taken.method, pin!(self.execute(taken))).await };
         // A panic of a method is caught where the method runs. A panic can still come from dropping
         // a cancelled method. Its requests are then lost, and the worker continues.
-        let work = execution.clone().run(AssertUnwindSafe(self.execute(taken)).catch_unwind());
+        let work = execution.clone().run(AssertUnwindSafe(work).catch_unwind());
         let work = work.map(|executed| {
             if let Err(panic) = executed {
                 let (service, why) = (&self.shared.name, panic_text(panic));

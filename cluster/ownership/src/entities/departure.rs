@@ -11,11 +11,10 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Semaphore;
-use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, sleep_until, timeout_at};
-use umbel_actors::__private::after;
 use umbel_actors::__private::methods::Asking;
 use umbel_actors::__private::owned::Lease;
+use umbel_actors::__private::{TimeSlice, after};
 use umbel_actors::wire::Unanswered;
 use umbel_actors::{AskError, DeadLetterReason, Exit};
 
@@ -23,13 +22,14 @@ use super::host::Host;
 use super::instance::{Hook, Instance, Outcome, Parting, Turn};
 use super::key::{AnyKey, SharedKey};
 use super::losses::Losses;
+use super::method::Method;
 use super::migration::{Migration, Reader, Step, Way};
 use super::queue::Queue;
 use super::router::{HeldShard, Request};
 use super::shard::{Activity, Migrating, Shard};
 use super::snapshot::Snapshot;
 use super::timers::{Timer, TimerChange};
-use super::turn::{self, Parked, Polled};
+use super::turn::{self, Parked, Polled, Subject};
 use crate::holding::inbox;
 use crate::holding::loan::Loan;
 use crate::holding::{Holding, Successor};
@@ -86,8 +86,9 @@ impl Departure {
         }
         self.losses.expect(entities.len());
         let mut late = Vec::new();
+        let mut slice = TimeSlice::default();
         for entity in entities {
-            consume_budget().await;
+            slice.next_turn().await;
             late.extend(self.add(&mut migration, entity));
         }
         let mut step = migration.first_step();
@@ -173,7 +174,19 @@ impl Departure {
             let parted = parted.map_err(|_| self.losses.explain(Some(&*key), TOO_SLOW)).ok()?;
             Some((key, parted))
         };
-        join_all(late.into_iter().map(finish)).await.into_iter().flatten().collect()
+        // The first poll runs the hook of an idle entity, and `join_all` would run all of them without a yield.
+        let mut slice = TimeSlice::default();
+        let mut finished = Vec::new();
+        let mut waiting = Vec::new();
+        for mut late in late {
+            slice.next_turn().await;
+            match (&mut late.parted).now_or_never() {
+                Some(parted) => finished.push((late.key, parted)),
+                None => waiting.push(finish(late)),
+            }
+        }
+        finished.extend(join_all(waiting).await.into_iter().flatten());
+        finished
     }
 
     /// Accounts for entities that were sent. Returns whether the next holder has them.
@@ -318,13 +331,13 @@ async fn stop(
     entity: Box<dyn Instance>,
     why: Parting,
 ) -> Outcome {
-    let identity = host.identity(entity.key());
+    let subject = Subject { entity: host.identity(entity.key()), method: Method::STOPPED };
     let mut turn = Turn::new(turn::hook(entity, Hook::Stopped(why)));
     if host.lease.is_valid() && permit.is_valid() {
-        match turn::begin(host, identity, &mut turn) {
+        match turn::begin(host, subject, &mut turn) {
             Polled::Ended(outcome) => return outcome,
             Polled::Waits(_, rest) => turn = rest,
         }
     }
-    Parked::new(host.clone(), permit, identity, turn, || ()).finish().await
+    Parked::new(host.clone(), permit, subject, turn, || ()).finish().await
 }

@@ -4,14 +4,16 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
+use umbel_actors::__private::TimeSlice;
 
 use super::host::Host;
 use super::instance::{Hook, IdleEntities, Instance, Turn};
 use super::key::SharedKey;
 use super::map::Seed;
 use super::message::Next;
+use super::method::Method;
 use super::timers::Timers;
-use super::turn::{self, Polled};
+use super::turn::{self, Polled, Subject};
 
 /// The state that all shards of a worker share to run their turns.
 pub(super) struct Executor {
@@ -25,6 +27,8 @@ pub(super) struct Executor {
     pub(super) message_turn: Turn,
     /// The same for hooks, whose futures have another size.
     hook_turn: Turn,
+    /// The slice of the current message of the worker, which can cause any number of turns.
+    pub(super) slice: TimeSlice,
 }
 
 /// A reason for a worker to act. There is at most one for each busy entity, and one alarm.
@@ -48,6 +52,7 @@ impl Executor {
             events,
             message_turn: turn::vacant(),
             hook_turn: turn::vacant(),
+            slice: TimeSlice::default(),
         }
     }
 
@@ -59,14 +64,16 @@ impl Executor {
     /// Begins the turn for a message from a queue.
     pub(super) fn handle(&mut self, entity: Box<dyn Instance>, message: Next<'_>) -> Polled {
         let identity = self.host.identity(entity.key());
-        entity.handle(message, &mut self.message_turn);
-        turn::begin(&self.host, identity, &mut self.message_turn)
+        let method = entity.handle(message, &mut self.message_turn);
+        let subject = Subject { entity: identity, method };
+        turn::begin_in(&mut self.slice, &self.host, subject, &mut self.message_turn)
     }
 
     /// Begins the turn for a hook.
     pub(super) fn call(&mut self, entity: Box<dyn Instance>, hook: Hook) -> Polled {
         let identity = self.host.identity(entity.key());
         self.hook_turn.set(turn::hook(entity, hook));
-        turn::begin(&self.host, identity, &mut self.hook_turn)
+        let subject = Subject { entity: identity, method: Method::of_hook(hook) };
+        turn::begin_in(&mut self.slice, &self.host, subject, &mut self.hook_turn)
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::MutexGuard;
 use tokio::sync::Semaphore;
+use umbel_actors::__private::inspect::Label;
 use umbel_actors::__private::owned::{FencingScope, LEASE_LOST, Lease};
 use umbel_actors::wire::Unanswered;
 use umbel_actors::{DeadLetter, DeadLetterReason, System};
@@ -31,6 +32,7 @@ pub(super) struct Host {
     pub(super) ledger: Arc<Ledger>,
     pub(super) lease: Arc<Lease>,
     pub(super) scope: FencingScope,
+    pub(super) label: Label,
     /// Number of queues, and of the messages in them.
     pub(super) backlog: AtomicUsize,
     /// The permits for hooks `stopped` that the worker causes.
@@ -48,7 +50,7 @@ pub(super) struct Parts {
 
 impl Host {
     /// Creates the host of the worker whose constructor is running.
-    pub(super) fn new(router: &Router, parts: &Parts) -> Arc<Self> {
+    pub(super) fn new(router: &Router, parts: &Parts, methods: Vec<&'static str>) -> Arc<Self> {
         let Parts { settings, codec, ledger, lease } = parts.clone();
         router.gates.set_capacity(settings.queue_capacity);
         Arc::new(Self {
@@ -58,6 +60,7 @@ impl Host {
             ledger,
             lease,
             scope: FencingScope::of_current().expect("a constructor runs as a hook of its actor"),
+            label: Label::new(router.shared.node.system(), router.name.as_str(), methods),
             backlog: AtomicUsize::new(0),
             partings: Semaphore::new(PARTINGS_MAX),
         })

@@ -11,8 +11,9 @@ use super::executor::Executor;
 use super::instance::{Choose, IdleEntities, Instance, Outcome};
 use super::key::AnyKey;
 use super::map::{Map, Seed};
+use super::method::Method;
 use super::shard::{Shard, Start};
-use super::turn::{self, Polled};
+use super::turn::{self, Polled, Subject};
 
 /// The idle entities of one worker.
 pub(super) struct IdleTable<E: AsyncEntity> {
@@ -45,10 +46,10 @@ pub(super) fn deliver<E: AsyncEntity>(
     let Some((known, entry)) = entities.get_key_value(&key) else {
         return enqueue::<E>(shard, executor, key, message, caller);
     };
-    let identity = executor.host.identity(&key);
+    let subject = Subject { entity: executor.host.identity(&key), method: Method::of(&message) };
     let entity = table.activator.activate(key, shard.epoch, entry.take().map(|idle| idle.state));
     executor.message_turn.set(entity.run(message));
-    match turn::begin(&executor.host, identity, &mut executor.message_turn) {
+    match turn::begin(&executor.host, subject, &mut executor.message_turn) {
         Polled::Ended(Outcome::Runs(entity, timers)) => {
             let state = table.activator.deactivate(entity);
             entry.set(Some(Idle { state, used: executor.clock }));
@@ -124,6 +125,21 @@ impl<E: AsyncEntity> IdleEntities for IdleTable<E> {
         }
         self.total -= chosen.len();
         chosen
+    }
+
+    fn remove_unused(
+        &mut self,
+        shard: u16,
+        epoch: u64,
+        key: &dyn AnyKey,
+        since: NonZeroU64,
+    ) -> Option<Box<dyn Instance>> {
+        let entities = &mut self.shards[usize::from(shard)];
+        let key = key.typed::<E::Key>();
+        let idle = entities.get_mut(key)?.get_mut().take_if(|idle| idle.used <= since)?;
+        let (key, _) = entities.remove_entry(key)?;
+        self.total -= 1;
+        Some(self.activator.activate(key, epoch, Some(idle.state)))
     }
 
     fn shrink(&mut self, shard: u16) {

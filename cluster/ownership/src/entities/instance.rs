@@ -12,6 +12,7 @@ use umbel_actors::simple::ActorResult;
 use super::host::Host;
 use super::key::AnyKey;
 use super::message::Next;
+use super::method::Method;
 use super::timers::TimerChange;
 
 /// An entity of any type that is not [idle](IdleEntities). A panic in its `Drop` does not propagate.
@@ -20,8 +21,8 @@ pub(super) trait Instance: Any + Send {
 
     fn key(&self) -> &dyn AnyKey;
 
-    /// Sets `turn` to the handling of a message.
-    fn handle(self: Box<Self>, message: Next<'_>, turn: &mut Turn);
+    /// Sets `turn` to the handling of a message, and returns its method.
+    fn handle(self: Box<Self>, message: Next<'_>, turn: &mut Turn) -> Method;
 
     /// Calls a hook. All but [`Hook::Start`] need a state.
     fn call<'a>(&'a mut self, hook: Hook, effects: &'a mut Effects) -> BoxFuture<'a, ActorResult>;
@@ -50,6 +51,15 @@ pub(super) trait IdleEntities: Any + Send {
 
     /// Removes the entities that `is_chosen` selects.
     fn extract(&mut self, shard: u16, epoch: u64, is_chosen: Choose<'_>) -> Vec<Box<dyn Instance>>;
+
+    /// Removes an entity, unless it was used after this time of the worker's clock.
+    fn remove_unused(
+        &mut self,
+        shard: u16,
+        epoch: u64,
+        key: &dyn AnyKey,
+        since: NonZeroU64,
+    ) -> Option<Box<dyn Instance>>;
 
     /// Frees the memory of removed entities.
     fn shrink(&mut self, shard: u16);

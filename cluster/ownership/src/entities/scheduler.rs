@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::num::NonZeroU64;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -51,6 +52,8 @@ pub(super) struct Scheduler {
     /// The clock at each of the last sweeps.
     sweeps: VecDeque<NonZeroU64>,
     next_sweep: Instant,
+    /// The next shard of the sweep in progress.
+    swept: u16,
     next_chores: Instant,
     alarm: Option<(Instant, AbortOnDropHandle<()>)>,
     sampler: Sampler,
@@ -80,6 +83,7 @@ impl Scheduler {
             executor: Executor::new(host, idle, seed, sender),
             sweeps: VecDeque::new(),
             next_sweep: Instant::now(),
+            swept: 0,
             next_chores: after(CHORES_INTERVAL),
             alarm: None,
             events: Some(events),
@@ -209,6 +213,14 @@ impl Scheduler {
         self.set_alarm();
     }
 
+    /// Ends the time slice of a message, and yields if it is used up.
+    #[inline]
+    pub(super) fn poll_yield(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        ready!(self.executor.slice.poll_yield(cx));
+        self.executor.slice.reset();
+        Poll::Ready(())
+    }
+
     /// Returns the wait of a worker that lacks [`Safeguard::OwnQueues`], while a queue is full.
     pub(super) fn planted_stall(&self) -> Option<BoxFuture<'static, ()>> {
         let stalls = self.host().omits(Safeguard::OwnQueues)
@@ -254,6 +266,7 @@ impl Scheduler {
             };
             self.host().check_lease();
             self.executor.advance_clock();
+            self.executor.slice.begin_turn();
             match firing {
                 Firing::Message(message, envelope) => {
                     self.with(shard, |shard, executor| match shard.queue(&*key) {
@@ -266,10 +279,12 @@ impl Scheduler {
                 }
                 Firing::Skipped => {}
             }
+            if self.executor.slice.is_used_up() {
+                break;
+            }
         }
-        if now >= self.next_sweep {
+        if now >= self.next_sweep && self.sweep() {
             self.next_sweep = after(self.host().settings.idle_max / SWEEPS);
-            self.sweep();
         }
         if now >= self.next_chores {
             self.next_chores = after(CHORES_INTERVAL);
@@ -279,20 +294,27 @@ impl Scheduler {
         }
     }
 
-    /// Ends the entities that were idle for too long.
-    fn sweep(&mut self) {
+    /// Ends the entities that were idle for too long. Returns `false` if it needs another time slice.
+    fn sweep(&mut self) -> bool {
         if self.host().settings.store.is_some() {
-            return;
+            return true;
+        }
+        if self.sweeps.len() == SWEEPS as usize {
+            let before = self.sweeps[0];
+            while self.swept < self.host().settings.shards {
+                if self.with(self.swept, |shard, executor| shard.passivate(executor, before))
+                    == Some(false)
+                {
+                    return false;
+                }
+                self.swept += 1;
+            }
+            self.swept = 0;
+            self.sweeps.pop_front();
         }
         self.sweeps.push_back(self.executor.clock);
         self.executor.advance_clock();
-        if self.sweeps.len() > SWEEPS as usize
-            && let Some(before) = self.sweeps.pop_front()
-        {
-            for number in 0..self.host().settings.shards {
-                self.with(number, |shard, executor| shard.passivate(executor, before));
-            }
-        }
+        true
     }
 
     fn restart_remembered(&mut self, now: Instant) {

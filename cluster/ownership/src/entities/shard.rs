@@ -30,6 +30,8 @@ pub(super) struct Shard {
     /// The entities that could not start, and whose timers have moved here. Each timer tries again.
     dormant: Map<SharedKey, ()>,
     pub(super) remembered: Option<Remembered>,
+    /// The entities that the sweep in progress has found, and not yet passivated.
+    unused: Vec<SharedKey>,
 }
 
 struct Busy {
@@ -83,7 +85,15 @@ impl Shard {
         let permit = Lease::new(Instant::now());
         permit.set_end(Duration::from_nanos(u64::MAX));
         let busy = Map::with_hasher(seed.clone());
-        Self { number, epoch, permit, busy, dormant: Map::with_hasher(seed), remembered }
+        Self {
+            number,
+            epoch,
+            permit,
+            busy,
+            dormant: Map::with_hasher(seed),
+            remembered,
+            unused: Vec::new(),
+        }
     }
 
     /// Returns the queues of the busy entities.
@@ -190,10 +200,10 @@ impl Shard {
         mut kind: Kind,
     ) {
         let mut span = None;
-        let (identity, turn) = loop {
+        let (subject, turn) = loop {
             let outcome = match polled {
                 Polled::Ended(outcome) => outcome,
-                Polled::Waits(identity, turn) => break (identity, turn),
+                Polled::Waits(subject, turn) => break (subject, turn),
             };
             drop(span.take());
             let entity = self.settle(executor, &mut queue, outcome, kind);
@@ -220,7 +230,7 @@ impl Shard {
         let finished = Event::Finished { shard: self.number, key: queue.key.clone() };
         // The send fails only if the worker has ended.
         let done = move || drop(events.send(finished));
-        let parked = Parked::new(executor.host.clone(), self.permit.clone(), identity, turn, done);
+        let parked = Parked::new(executor.host.clone(), self.permit.clone(), subject, turn, done);
         self.busy.insert(queue.key.clone(), Busy { work: Work::Turn(parked, kind), queue });
     }
 
@@ -277,13 +287,31 @@ impl Shard {
     }
 
     /// Ends the entities without a timer that were last used before this time of the worker's clock.
-    pub(super) fn passivate(&mut self, executor: &mut Executor, before: NonZeroU64) {
-        let mut is_due = |key: &dyn AnyKey, used| used <= before && !executor.timers.has(key);
-        let due = executor.idle.extract(self.number, self.epoch, &mut is_due);
-        executor.host.totals().passivated += due.len() as u64;
-        self.part(executor, due, Parting::Idle);
+    /// Returns `false` if the time slice has ended first. The next call then goes on.
+    pub(super) fn passivate(&mut self, executor: &mut Executor, before: NonZeroU64) -> bool {
+        if self.unused.is_empty() {
+            executor.idle.extract(self.number, self.epoch, &mut |key, used| {
+                if used <= before && !executor.timers.has(key) {
+                    self.unused.push(key.to_shared());
+                }
+                false
+            });
+        }
+        while let Some(key) = self.unused.pop() {
+            if let Some(entity) =
+                executor.idle.remove_unused(self.number, self.epoch, &*key, before)
+            {
+                executor.host.totals().passivated += 1;
+                self.part(executor, key, entity, Parting::Idle);
+            }
+            if executor.slice.is_used_up() {
+                return false;
+            }
+        }
+        self.unused = Vec::new();
         executor.idle.shrink(self.number);
         self.busy.shrink_to(2 * self.busy.len());
+        true
     }
 
     /// Ends the least recently used entities: one in 64, so that the search is shared.
@@ -301,20 +329,23 @@ impl Shard {
             is_chosen
         });
         executor.host.totals().evicted += evicted.len() as u64;
-        for entity in &evicted {
+        for entity in evicted {
             let why = DeadLetterReason::Timer("its entity was evicted");
             executor.host.report(entity.key(), executor.timers.take(entity.key()).len(), why);
+            self.part(executor, entity.key().to_shared(), entity, Parting::Evicted);
         }
-        self.part(executor, evicted, Parting::Evicted);
     }
 
-    fn part(&mut self, executor: &mut Executor, entities: Vec<Box<dyn Instance>>, why: Parting) {
-        for entity in entities {
-            executor.host.check_lease();
-            let key = entity.key().to_shared();
-            let polled = executor.call(entity, Hook::Stopped(why));
-            self.take_over(executor, key, polled);
-        }
+    fn part(
+        &mut self,
+        executor: &mut Executor,
+        key: SharedKey,
+        entity: Box<dyn Instance>,
+        why: Parting,
+    ) {
+        executor.host.check_lease();
+        let polled = executor.call(entity, Hook::Stopped(why));
+        self.take_over(executor, key, polled);
     }
 
     /// Makes the messages for an entity wait, because it is still on the previous holder.

@@ -1,6 +1,7 @@
 //! One run of an entity's code: its start, the handling of a message, or a hook.
 //!
-//! The worker polls a turn once, in place. Only a turn that has to wait gets a task.
+//! The worker polls a turn once, in place. Only a turn that has to wait, or for which the worker has no
+//! time left, gets a task.
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
@@ -13,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
+use umbel_actors::__private::TimeSlice;
 use umbel_actors::__private::owned::{LEASE_LOST, Lease};
 use umbel_actors::simple::ActorResult;
 use umbel_actors::supervision::__private::chain;
@@ -21,15 +23,23 @@ use umbel_actors::supervision::__private::contained::{self, Contained};
 use super::gates::Identity;
 use super::host::Host;
 use super::instance::{Effects, EntityError, Hook, Instance, Outcome, Parting, Turn};
+use super::method::Method;
 
 /// Time after which a hook `stopped` no longer keeps others waiting. It may be waiting for one of them.
 const PERMIT_TIME_MAX: Duration = Duration::from_secs(1);
+
+/// The entity and the method of a turn.
+#[derive(Clone, Copy)]
+pub(super) struct Subject {
+    pub(super) entity: Identity,
+    pub(super) method: Method,
+}
 
 /// A turn after its first poll.
 pub(super) enum Polled {
     Ended(Outcome),
     /// The turn must be [parked](Parked::new).
-    Waits(Identity, Turn),
+    Waits(Subject, Turn),
 }
 
 /// A turn that waits, on a task of its own. Dropping it cancels the turn.
@@ -45,18 +55,33 @@ pub(super) fn vacant() -> Turn {
 
 /// Polls a turn for the first time. One that has ended leaves its memory for the next turn.
 #[inline]
-pub(super) fn begin(host: &Host, entity: Identity, turn: &mut Turn) -> Polled {
-    match poll(host, entity, turn, &mut Context::from_waker(Waker::noop())) {
+pub(super) fn begin(host: &Host, subject: Subject, turn: &mut Turn) -> Polled {
+    match poll(host, subject, turn, &mut Context::from_waker(Waker::noop())) {
         Poll::Ready(outcome) => Polled::Ended(outcome),
-        Poll::Pending => Polled::Waits(entity, std::mem::replace(turn, vacant())),
+        Poll::Pending => Polled::Waits(subject, std::mem::replace(turn, vacant())),
     }
+}
+
+/// Begins a turn in a time slice. If that is used up, the turn waits for a task without a first poll.
+pub(super) fn begin_in(
+    slice: &mut TimeSlice,
+    host: &Host,
+    subject: Subject,
+    turn: &mut Turn,
+) -> Polled {
+    if slice.is_used_up() {
+        return Polled::Waits(subject, std::mem::replace(turn, vacant()));
+    }
+    slice.begin_turn();
+    begin(host, subject, turn)
 }
 
 /// Polls a turn. A panic ends only its entity.
 #[inline]
-fn poll(host: &Host, entity: Identity, turn: &mut Turn, cx: &mut Context<'_>) -> Poll<Outcome> {
+fn poll(host: &Host, subject: Subject, turn: &mut Turn, cx: &mut Context<'_>) -> Poll<Outcome> {
     let failed = |why| Poll::Ready(Outcome::Failed(format!("panicked: {why}")));
-    host.scope.run(entity.0, || turn.poll(cx)).unwrap_or_else(failed)
+    let _marked = host.label.mark_thread(subject.method.0);
+    host.scope.run(subject.entity.0, || turn.poll(cx)).unwrap_or_else(failed)
 }
 
 /// Runs a hook of an entity.
@@ -142,7 +167,7 @@ impl Parked {
     pub(super) fn new(
         host: Arc<Host>,
         permit: Arc<Lease>,
-        entity: Identity,
+        subject: Subject,
         turn: Turn,
         done: impl FnOnce() + Send + 'static,
     ) -> Self {
@@ -152,7 +177,7 @@ impl Parked {
             if !(host.lease.is_valid() && permit.is_valid()) {
                 return Poll::Ready(Outcome::Failed(LEASE_LOST.to_owned()));
             }
-            poll(&host, entity, &mut turn, cx)
+            poll(&host, subject, &mut turn, cx)
         });
         let task = async move {
             if sender.send(rest.await).is_ok() {

@@ -4,6 +4,7 @@
 //! every message would be delivered alone, and would wake a task.
 
 use std::any::TypeId;
+use std::future::poll_fn;
 use std::marker::PhantomData;
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ use super::idle::{IdleTable, deliver};
 use super::key::Key;
 use super::mail::{Mail, Notice};
 use super::map::Seed;
+use super::method::Method;
 use super::runner::{EntityType, LocalWorker, ShardRunner};
 use super::scheduler::{Call, Scheduler, Tick};
 use super::sender::Sender;
@@ -41,7 +43,7 @@ pub(crate) fn runner<E: AsyncEntity>(options: EntityOptions<E>) -> Arc<dyn Runne
 
 impl<E: AsyncEntity> Worker<E> {
     fn new(parts: &Parts, entities: Entities<E>, options: Arc<EntityOptions<E>>) -> Self {
-        let host = Host::new(&entities.0.router, parts);
+        let host = Host::new(&entities.0.router, parts, Method::names::<E::Message>());
         let seed = Seed::new(host.system().random());
         let idle = IdleTable::new(Environment { host: host.clone(), entities, options }, &seed);
         let tick: Tick = |shard, executor, key, message| {
@@ -88,6 +90,7 @@ impl<E: AsyncEntity> Actor for Worker<E> {
     async fn handle(&mut self, mail: Self::Message, _: &mut Context<Self>) -> ActorResult {
         let is_notice = matches!(mail, Mail::Notice { .. });
         self.receive(mail);
+        poll_fn(|cx| self.0.poll_yield(cx)).await;
         if is_notice && let Some(stall) = self.0.planted_stall() {
             stall.await;
         }

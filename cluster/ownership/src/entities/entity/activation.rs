@@ -12,6 +12,7 @@ use crate::entities::host::Host;
 use crate::entities::instance::{Effects, Hook, Instance, Outcome, Turn};
 use crate::entities::key::AnyKey;
 use crate::entities::message::Next;
+use crate::entities::method::Method;
 use crate::entities::state::NO_CODEC;
 use crate::entities::turn;
 
@@ -88,8 +89,11 @@ impl<E: AsyncEntity> Instance for Activation<E> {
         &*self.key
     }
 
-    fn handle(self: Box<Self>, message: Next<'_>, turn: &mut Turn) {
-        turn.set(self.run(message.take()));
+    fn handle(self: Box<Self>, message: Next<'_>, turn: &mut Turn) -> Method {
+        let message: E::Message = message.take();
+        let method = Method::of(&message);
+        turn.set(self.run(message));
+        method
     }
 
     fn call<'a>(&'a mut self, hook: Hook, effects: &'a mut Effects) -> BoxFuture<'a, ActorResult> {
