@@ -85,7 +85,7 @@ pub enum TellError<M> {
     /// offers the actor.
     #[error("this node has no lease, or no node offers the actor; the message was not sent")]
     NoOwner(M),
-    /// The sender is an owned actor that has lost its right to run.
+    /// The sender is an owned actor whose node has no lease. After a `try_tell`, it may go on when the lease returns.
     #[error("the sender has lost its lease; the message was not sent")]
     Fenced(M),
     /// The address follows a name of the registry, and no healthy actor has that name.

@@ -1,10 +1,13 @@
 //! The context of the hook that runs on this thread.
 
+use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::task::{Context, Poll};
 
 use ractor::ActorCell;
+use tokio::sync::watch;
 use umbel_supervision::__private::contained;
 
 use crate::lifecycle::{AnyIncarnation, Lifecycle};
@@ -19,7 +22,8 @@ pub(crate) struct HookContext {
     pub(crate) system: System,
     pub(crate) slot: Arc<dyn AnySlot>,
     pub(crate) incarnation: Arc<dyn AnyIncarnation>,
-    grant: Option<Arc<Grant>>,
+    /// The grant of an owned actor, and the sign that its lease is in use.
+    grant: Option<(Arc<Grant>, watch::Receiver<()>)>,
     /// True while the timers that a hook starts to its own actor end with the incarnation.
     owns_timers: AtomicBool,
     /// True if timers to other actors are included.
@@ -36,7 +40,7 @@ impl HookContext {
         slot: Arc<dyn AnySlot>,
         incarnation: Arc<dyn AnyIncarnation>,
     ) -> Self {
-        let grant = slot.head().grant.get().cloned();
+        let grant = slot.head().grant.get().map(|it| (it.clone(), it.lease.add_user()));
         let (owns_timers, owns_all_timers) = (AtomicBool::new(true), AtomicBool::new(false));
         Self { system, slot, incarnation, grant, owns_timers, owns_all_timers, is_entity: false }
     }
@@ -55,7 +59,25 @@ impl HookContext {
     /// Returns whether the actor is owned, and has lost its right to run.
     #[inline]
     pub(crate) fn is_fenced(&self) -> bool {
-        self.grant.as_ref().is_some_and(|grant| !grant.is_valid())
+        self.grant.as_ref().is_some_and(|(grant, _)| grant.is_lost())
+    }
+
+    /// Returns whether the actor is owned, and must wait for its node's lease.
+    #[inline]
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.grant.as_ref().is_some_and(|(grant, _)| grant.lease.is_frozen())
+    }
+
+    /// Is pending while the actor is frozen. A loop must pass this before it calls or polls a hook.
+    #[inline]
+    pub(crate) fn poll_thaw(&self, cx: &Context<'_>) -> Poll<()> {
+        self.grant.as_ref().map_or(Poll::Ready(()), |(grant, _)| grant.lease.poll_thaw(cx))
+    }
+
+    /// Waits while the actor is frozen.
+    #[inline]
+    pub(crate) fn thawed(&self) -> impl Future<Output = ()> {
+        poll_fn(|cx| self.poll_thaw(cx))
     }
 
     /// Returns the actor's cell in ractor. An actor without one has that of its nearest ancestor, or
@@ -70,7 +92,7 @@ impl HookContext {
     }
 
     /// Calls or polls a hook in this context. If it panics, records the failure, closes the mailbox,
-    /// and returns the text of the panic. An owned actor without a valid grant fails in the same way,
+    /// and returns the text of the panic. An owned actor that has lost its grant fails in the same way,
     /// and its hook is not called.
     #[inline]
     pub(crate) fn run<R>(&self, part: impl FnOnce() -> R) -> Result<R, String> {
@@ -108,14 +130,21 @@ pub(crate) fn with_any<R>(read: impl FnOnce(&HookContext) -> R) -> Option<R> {
 /// Passes the grant of the owned actor whose hook is running on this thread to `read`.
 #[inline]
 pub(crate) fn with_grant<R>(read: impl FnOnce(&Arc<Grant>) -> R) -> Option<R> {
-    with_any(|current| current.grant.as_ref().map(read))?
+    with_any(|current| current.grant.as_ref().map(|(grant, _)| read(grant)))?
 }
 
-/// Returns whether the running hook belongs to an owned actor that has lost its right to run.
+/// Returns whether the running hook belongs to an owned actor that may not send: it is frozen, or must end.
 ///
 /// Not inlined: other crates could reach the thread-local only through a function pointer.
 pub(crate) fn is_fenced() -> bool {
-    with_any(HookContext::is_fenced) == Some(true)
+    with_grant(|grant| grant.is_valid()) == Some(false)
+}
+
+/// Waits while the actor of the running hook is frozen. Returns whether it goes on.
+pub(crate) async fn outlasts_freeze() -> bool {
+    let Some(grant) = with_grant(Arc::clone) else { return false };
+    poll_fn(|cx| grant.lease.poll_thaw(cx)).await;
+    !grant.is_lost()
 }
 
 /// Returns whether one of an actor's own hooks is running on this thread. Its mailbox gets no room

@@ -114,6 +114,7 @@ impl<A: Actor<Msg: Message>> Managed<A> {
             }
             let is_used_up = batch.messages.is_empty();
             poll_fn(|cx| batch.pace.poll(cx, is_used_up)).await;
+            context.thawed().await;
             if is_used_up && backlog.refill(&mut batch.messages, None) != Refill::Filled {
                 batch.pace.reset();
                 return Ok(());
@@ -153,6 +154,7 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
         if guard.is_too_late() {
             return Err("the system is shutting down".into());
         }
+        self.guard().hooks.thawed().await;
         let state = self.begin(Turn::default(), || self.actor.pre_start(myself, arguments)).await?;
         let state = Contained::new(state);
         guard.started();
@@ -167,6 +169,7 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
     }
 
     async fn post_start(&self, myself: ActorRef<A::Msg>, state: &mut Self::State) -> HookResult {
+        self.guard().hooks.thawed().await;
         let hook = self.begin(Turn::default(), || self.actor.post_start(myself, &mut state.state));
         let result = hook.await;
         // Unlike the start hooks, later ones do not run again after a restart.
@@ -179,6 +182,7 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
         // waits for an actor that takes no more messages.
         let incarnation = self.guard().incarnation();
         incarnation.close();
+        self.guard().hooks.thawed().await;
         let hook = self.begin(Turn::default(), || self.actor.post_stop(myself, &mut state.state));
         let result = hook.await;
         let exit = incarnation.lifecycle.set_exit(Exit::Stopped);
@@ -211,6 +215,14 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
                 let batch = Box::pin(self.handle_batch(ractor, envelope, batch, state));
                 Work::Batch { context, batch }
             }
+            _ if context.is_frozen() => Work::Frozen {
+                work: Box::pin(async move {
+                    context.thawed().await;
+                    let taken = within(context, || take(incarnation, envelope));
+                    let Some((message, turn)) = taken else { return Ok(()) };
+                    self.begin(turn, || self.actor.handle(myself, message, state)).await
+                }),
+            },
             _ => match within(context, || take(incarnation, envelope)) {
                 Some((message, turn)) => {
                     slice.begin_turn();
@@ -240,6 +252,7 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
         State { state, .. }: &mut Self::State,
     ) -> impl Future<Output = HookResult> + Send {
         Box::pin(async move {
+            self.guard().hooks.thawed().await;
             self.begin(Turn::default(), || self.actor.handle_serialized(myself, message, state))
                 .await
         })
@@ -251,6 +264,7 @@ impl<A: Actor<Msg: Message>> Actor for Managed<A> {
         event: SupervisionEvent,
         State { state, .. }: &mut Self::State,
     ) -> HookResult {
+        self.guard().hooks.thawed().await;
         self.begin(Turn::default(), || self.actor.handle_supervisor_evt(myself, event, state)).await
     }
 }
@@ -302,15 +316,19 @@ fn record<T>(
 pin_project! {
     /// The handling of one message or of a batch.
     #[project = WorkParts]
-    enum Work<'a, 's, F, B> {
+    enum Work<'a, 's, F, B, L> {
         One { #[pin] hook: Hook<'a, F>, slice: &'s mut TimeSlice, is_raw: bool },
         Batch { context: &'a HookContext, batch: Pin<Box<B>> },
+        /// The actor takes the message after its thaw.
+        Frozen { work: Pin<Box<L>> },
         /// The message was handled or skipped.
         Done,
     }
 }
 
-impl<F: Future<Output = HookResult>, B: Future<Output = HookResult>> Future for Work<'_, '_, F, B> {
+impl<F: Future<Output = HookResult>, B: Future<Output = HookResult>, L: Future<Output = HookResult>>
+    Future for Work<'_, '_, F, B, L>
+{
     type Output = HookResult;
 
     #[inline]
@@ -332,9 +350,11 @@ impl<F: Future<Output = HookResult>, B: Future<Output = HookResult>> Future for 
                 Poll::Ready(Ok(()))
             }
             WorkParts::Batch { context, batch } => {
+                ready!(context.poll_thaw(cx));
                 let _marked = context.mark_thread();
                 within(context, || batch.as_mut().poll(cx))
             }
+            WorkParts::Frozen { work } => work.as_mut().poll(cx),
             WorkParts::Done => Poll::Ready(Ok(())),
         }
     }
@@ -361,6 +381,7 @@ impl<F: Future<Output = HookResult<T>>, T> Future for Hook<'_, F> {
     #[inline]
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
         let this = self.project();
+        ready!(this.context.poll_thaw(cx));
         let _marked = this.context.mark_thread();
         let polled = this.turn.in_span(|| within(this.context, || this.future.poll(cx)));
         record(this.context, this.lifecycle, polled)

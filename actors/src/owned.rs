@@ -4,10 +4,12 @@
 mod fencing_scope;
 mod grant;
 mod held_back;
+mod lease;
 mod locator;
 
 pub use self::fencing_scope::FencingScope;
-pub use self::grant::{Grant, Lease, Stamp};
+pub use self::grant::{Grant, Stamp};
+pub use self::lease::Lease;
 pub use self::locator::{Location, Locator, Placement};
 pub use crate::mailbox::caller::Caller;
 pub use crate::message::Addressee;

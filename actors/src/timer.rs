@@ -41,7 +41,7 @@ impl Timer {
     pub(crate) fn of_hook(run: impl Future<Output = ()> + Send + 'static) -> Self {
         let task = match hooks::incarnation() {
             Some(owner) => TaskGuard::new(owner, None).spawn(run),
-            None => task::spawn(Box::pin(run)).abort_handle(),
+            None => task::spawn_under_lease(Box::pin(run)).abort_handle(),
         };
         Self { task }
     }
@@ -179,7 +179,7 @@ impl<M: Message> Schedule<M> {
         let task = match owner {
             Some(owner) if is_own => TaskGuard::new(owner, None).spawn(run),
             Some(owner) => TaskGuard::new(owner, None).spawn(bounded(run)),
-            None => task::spawn(Box::pin(bounded(run))).abort_handle(),
+            None => task::spawn_under_lease(Box::pin(bounded(run))).abort_handle(),
         };
         Timer { task }
     }

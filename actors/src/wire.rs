@@ -246,6 +246,12 @@ pub trait Deliver: Any + Send + Sync {
     /// or, between two incarnations, when the next one has started.
     fn gets_on(self: Arc<Self>) -> BoxFuture<'static, ()>;
 
+    /// Returns whether the actor is owned, and waits for its node's lease.
+    #[doc(hidden)]
+    fn is_frozen(&self) -> bool {
+        false
+    }
+
     /// Returns the number of messages in the mailbox.
     fn depth(&self) -> u64;
 

@@ -171,6 +171,10 @@ pub enum Mutant {
     NeverClaimsAgain,
     /// An ask does not wait for the earlier tells of its caller.
     OvertakesTells,
+    /// A node kills its owned actors when its lease lapses.
+    LapseKills,
+    /// A frozen node goes on without a confirmation.
+    EagerThaw,
 }
 
 impl Mutant {
@@ -246,6 +250,9 @@ impl Mutant {
     pub const OF_SHARDING: [Self; 4] =
         [Self::Reorders, Self::LosesStates, Self::NoMarkers, Self::PingPong];
 
+    /// The mutants of the application of owned actors with a shared log.
+    pub const OF_DISKLESS: &[Self] = &[Self::LapseKills, Self::EagerThaw];
+
     /// The mutants of the application of agents.
     pub const OF_AGENTS: [Self; 9] = [
         Self::PaysAgain,
@@ -316,7 +323,8 @@ impl Mutant {
             Self::Abrupt => "sure-calls",
             Self::Rash => "old-serves",
             Self::Leftover => "no-leftovers",
-            Self::Zombie | Self::EarlyExpiry => "one-holder",
+            Self::Zombie | Self::EarlyExpiry | Self::EagerThaw => "one-holder",
+            Self::LapseKills => "outage-keeps-states",
             Self::SameEpoch => "epochs-grow",
             Self::NoFence | Self::ForgetfulFence => "fenced",
             Self::StaleRead => "names-linearizable",

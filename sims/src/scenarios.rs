@@ -115,7 +115,7 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario {
             name: ownership::DISKLESS,
             about: "the same application with a shared log instead of voters; five faults, three of the store",
-            kind: Kind::of(ownership::diskless, &[]),
+            kind: Kind::of(ownership::diskless, Mutant::OF_DISKLESS),
         },
         #[cfg(feature = "command")]
         Scenario {

@@ -72,12 +72,11 @@ where
     /// Sends the request. Is ready if the caller has to poll the remaining steps now.
     #[inline]
     fn put(&mut self, request: Q, cx: &mut Context<'_>) -> Poll<()> {
-        if hooks::is_fenced() {
-            return after_budget(&mut self.rest, Err(AskError::Fenced));
-        }
         let cell = &*self.cell.insert(ReplyCell::new(self.within, cx));
         let mut message = request.compose(Reply::local(cell.clone()));
-        if let Target::Local(slot) = &self.address.target {
+        if let Target::Local(slot) = &self.address.target
+            && !hooks::is_fenced()
+        {
             message = match slot.offer(message, Some(cell.clone())) {
                 Ok(()) if cell.is_settled() => return after_budget(&mut self.rest, Ok(())),
                 // The cell already has the waker of this poll.

@@ -50,6 +50,14 @@ impl<M: Message> Address<M> {
         }
     }
 
+    /// Returns whether a local actor has children in ractor's tree. Those do not share its grant.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_linked_children(&self) -> bool {
+        let cell = self.slot().and_then(|slot| slot.incarnation()?.lifecycle.cell.clone());
+        cell.is_some_and(|cell| !cell.get_children().is_empty())
+    }
+
     /// Returns the epoch of a local actor that is owned.
     pub(crate) fn epoch(&self) -> Option<u64> {
         let Target::Local(slot) = &self.target else { return None };
@@ -67,6 +75,9 @@ impl<'a> Sending<'a> {
         let is_behind = owned.holds_back() && !matches!(self.mode, Mode::HeldBack);
         let is_limited = matches!(self.mode, Mode::TryTell | Mode::TellUntil(_));
         let placement = match owned.get() {
+            Location::At(_) | Location::Pending | Location::Moving if owned.is_frozen() => {
+                return Err(TellError::NoOwner(()).into());
+            }
             Location::Moving if is_limited && owned.hold_back(message) => return Ok(()),
             Location::At(placement) if !is_behind => placement,
             Location::NoOwner if !is_behind => return Err(TellError::NoOwner(()).into()),
@@ -100,11 +111,18 @@ impl<'a> Sending<'a> {
         let now = Instant::now();
         let waited = now - search.since;
         let is_late = match (&why, self.mode) {
-            (TellError::Restarting(()), Mode::TellUntil(until)) => now >= until,
-            (_, Mode::TellUntil(_)) => return Err(why),
-            (TellError::Restarting(()) | TellError::Unreachable { .. }, _) => {
-                waited >= owned.patience
+            // At any other location, the reason was a freeze of this node.
+            (TellError::NoOwner(()), _) if matches!(owned.get(), Location::NoOwner) => {
+                return Err(why);
             }
+            (TellError::Restarting(()) | TellError::NoOwner(()), Mode::TellUntil(until)) => {
+                now >= until
+            }
+            (_, Mode::TellUntil(_)) => return Err(why),
+            (
+                TellError::Restarting(()) | TellError::NoOwner(()) | TellError::Unreachable { .. },
+                _,
+            ) => waited >= owned.patience,
             _ => return Err(why),
         };
         let Some(location) = &mut search.location else {
@@ -127,6 +145,7 @@ impl<'a> Sending<'a> {
             biased;
             _ = location.changed() => Ok(()),
             () = time_out(deadline.or(Some(retry_at)), Some(&owned.runtime)) => match self.mode {
+                Mode::Ask(_) if deadline.is_some() && owned.is_frozen() => Err(TellError::NoOwner(())),
                 // A request that is sent at its deadline could only time out.
                 Mode::Ask(_) if deadline.is_some() => Err(TellError::Full(())),
                 _ => Ok(()),
@@ -140,7 +159,7 @@ impl Locator {
     fn hold_back(self: &Arc<Self>, message: &mut dyn Outgoing) -> bool {
         // The lock lasts until the message is counted, so a node that leaves cannot overlook it.
         let location = self.location.borrow();
-        if !matches!(*location, Location::Moving) {
+        if !matches!(*location, Location::Moving) || self.is_frozen() {
             return false;
         }
         let until = Instant::now() + 2 * self.patience;

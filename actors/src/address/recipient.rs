@@ -241,6 +241,10 @@ impl<T: Message> Deliver for Exported<T> {
         self.actor.watch()
     }
 
+    fn is_frozen(&self) -> bool {
+        self.actor.is_frozen()
+    }
+
     fn gets_on(self: Arc<Self>) -> BoxFuture<'static, ()> {
         self.actor.clone().gets_on()
     }

@@ -120,6 +120,14 @@ impl<'a> Sending<'a> {
                 let Stall { refusal, at } = stall;
                 match self.wait_for_room(message, refusal, &at).await {
                     Some(Ok(())) => return Ok(()),
+                    Some(Err(why @ TellError::Fenced(()))) => {
+                        if !hooks::outlasts_freeze().await {
+                            return Err(why);
+                        }
+                        if matches!(self.mode, Mode::Ask(ask) if ask.deadline() <= Instant::now()) {
+                            return Err(TellError::Full(()));
+                        }
+                    }
                     Some(Err(why)) => {
                         let search = search.get_or_insert_with(Search::begin);
                         match self.to {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -20,6 +20,7 @@ pub struct Locator {
     /// The number that tells the actor from others of its name, or 0 for any actor of the name.
     pub(crate) instance: u64,
     since: AtomicU64,
+    is_frozen: AtomicBool,
     pub(crate) system: System,
     pub(crate) held_back: HeldBack,
     /// Maximum time that a sender waits for a holder that it can reach.
@@ -37,7 +38,7 @@ pub enum Location {
     Pending,
     /// The actor is finishing its work before a planned move. Tells can be held back.
     Moving,
-    /// There is no majority, or no node offers the actor.
+    /// This node has no session, or no node offers the actor.
     NoOwner,
     /// The actor has ended for good.
     Gone,
@@ -61,9 +62,19 @@ impl Locator {
         patience: Duration,
         runtime: Handle,
     ) -> Arc<Self> {
-        let (since, held_back) = Default::default();
+        let (since, is_frozen, held_back) = Default::default();
         let location = watch::Sender::new(Location::Pending);
-        Arc::new(Self { name, instance, since, system, held_back, patience, runtime, location })
+        Arc::new(Self {
+            name,
+            instance,
+            since,
+            is_frozen,
+            system,
+            held_back,
+            patience,
+            runtime,
+            location,
+        })
     }
 
     /// Returns an index of the cluster's table at which the actor existed. An older copy cannot know it.
@@ -77,6 +88,18 @@ impl Locator {
         self.since.fetch_max(index, Ordering::Relaxed);
     }
 
+    /// Sets whether senders wait because this node has no lease. Its location may then be outdated.
+    pub fn set_frozen(&self, is_frozen: bool) {
+        if self.is_frozen.swap(is_frozen, Ordering::AcqRel) != is_frozen {
+            self.location.send_modify(|_| {});
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.is_frozen.load(Ordering::Acquire)
+    }
+
     /// Returns whether accepted messages still wait on this node.
     #[must_use]
     pub fn holds_back(&self) -> bool {
@@ -88,6 +111,7 @@ impl Locator {
     pub(crate) fn ask_deadline(&self) -> Duration {
         let Location::At(placement) = &*self.location.borrow() else { return self.patience };
         match &placement.actor {
+            _ if self.is_frozen() => self.patience,
             Some(Endpoint::Local(_)) => ASK_DEADLINE,
             Some(Endpoint::Remote(remote)) if remote.route.is_linked() => ASK_DEADLINE,
             Some(Endpoint::Remote(_)) | None => self.patience,
@@ -124,6 +148,12 @@ impl Placement {
     #[must_use]
     pub fn epoch(&self) -> u64 {
         self.epoch
+    }
+
+    /// Returns whether the actor is reached through another incarnation of its node.
+    #[must_use]
+    pub fn predates(&self, incarnation: u64) -> bool {
+        matches!(self.actor, Some(Endpoint::Remote(_))) && self.path.incarnation != incarnation
     }
 
     /// Waits until all senders have finished that found the actor here. The placement must no

@@ -164,6 +164,7 @@ async fn serve<A: Actor>(
             context.inbox.pace.slice.reset();
         }
         context.inbox.incarnation.lifecycle.progress.end();
+        hooks.thawed().await;
         if hooks.is_fenced() {
             return Err(LEASE_LOST.into());
         }
@@ -261,7 +262,8 @@ impl Poller<'_> {
             return Poll::Ready(Err(Abnormal::Killed));
         }
         let _marked = self.context.mark_thread();
-        match self.context.run(|| hooks.poll(cx)) {
+        let is_frozen = self.context.poll_thaw(cx).is_pending();
+        match self.context.run(|| if is_frozen { Poll::Pending } else { hooks.poll(cx) }) {
             Ok(Poll::Pending) => {}
             Ok(Poll::Ready(Ok(()))) => return Poll::Ready(Ok(())),
             Ok(Poll::Ready(Err(why))) => {

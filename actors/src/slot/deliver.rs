@@ -198,6 +198,10 @@ impl<M: Message> Deliver for Slot<M> {
         until_progress(self)
     }
 
+    fn is_frozen(&self) -> bool {
+        self.head.grant.get().is_some_and(|grant| grant.lease.is_frozen())
+    }
+
     fn depth(&self) -> u64 {
         AnySlot::depth(self)
     }

@@ -165,7 +165,7 @@ groups:
       - alert: UmbelLeaseLost
         expr: increase(umbel_leases_lost_total[15m]) > 0
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.instance }} has lost its lease, and its owned actors with it", command: umbel watch member link attention --since 15m }
+        annotations: { summary: "{{ $labels.instance }} has lost its lease, so its owned actors were frozen or killed", command: umbel watch member link attention --since 15m }
       - alert: UmbelSecondQuorum
         expr: max by (job) (umbel_attention{rule="second_quorum"}) > 0
         labels: { severity: critical }

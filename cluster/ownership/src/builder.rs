@@ -47,6 +47,7 @@ pub struct OwnershipBuilder {
     storage: Option<Arc<dyn Storage>>,
     log: Option<Box<dyn SharedLog>>,
     lease: Duration,
+    freeze_max: Duration,
     move_within: Duration,
     start_within: Duration,
     may_form: bool,
@@ -81,6 +82,7 @@ impl OwnershipBuilder {
             storage: None,
             log: None,
             lease,
+            freeze_max: Duration::from_secs(300),
             move_within: Duration::from_secs(5),
             start_within,
             may_form: true,
@@ -115,7 +117,7 @@ impl OwnershipBuilder {
     /// fixed name. This replaces [`voters`](Self::voters) and [`storage`](Self::storage), on every node.
     ///
     /// The database then decides who leads. If it is away for three quarters of the [lease](Self::lease),
-    /// all owned actors stop until it returns. A node with another database than the leader does not start.
+    /// all owned actors are frozen until it returns. A node with another database than the leader does not start.
     pub fn shared_log(self, log: impl SharedLog) -> Self {
         Self { log: Some(Box::new(log)), ..self }
     }
@@ -123,10 +125,18 @@ impl OwnershipBuilder {
     /// Sets the time after the death of this node in which its actors start elsewhere, from 1 s to
     /// 60 s. Default: 5.5 s, which survives a cut of the network of 2 s.
     ///
-    /// The node keeps its actors through an outage of three quarters of the lease. Below 3 s, an
+    /// The node runs its actors through an outage of three quarters of the lease. Below 3 s, an
     /// election can take longer. The nodes of a cluster may have different leases.
     pub fn lease(self, lease: Duration) -> Self {
         Self { lease, ..self }
+    }
+
+    /// Sets the time for which this node keeps its singletons, spawned actors and entities frozen while it has no
+    /// lease. It kills them afterwards. Default: 5 minutes.
+    ///
+    /// With zero, they end with the lease. Choose that if their `Drop` must stop tasks that they have spawned by tokio.
+    pub fn freeze_max(self, freeze_max: Duration) -> Self {
+        Self { freeze_max, ..self }
     }
 
     /// Sets the time in which an owned actor must handle its mailbox and stop, when it moves from this
@@ -199,6 +209,7 @@ impl OwnershipBuilder {
             let shared = Arc::new(Shared {
                 node,
                 lease,
+                freeze_max: self.freeze_max,
                 move_within,
                 first_voters,
                 log: log.map(|log| Client::new(log, lease, listening_max)),

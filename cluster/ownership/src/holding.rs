@@ -13,7 +13,7 @@ pub(crate) mod set;
 pub(crate) mod shared;
 
 use std::any::{Any, TypeId};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -98,6 +98,10 @@ pub(crate) struct Holding {
     pub(crate) session: SessionId,
     pub(crate) epoch: u64,
     pub(crate) lease: Arc<Lease>,
+    /// Notified at each freeze of the node.
+    pub(crate) freezes: watch::Receiver<()>,
+    /// Returns whether the actor now has parts that a freeze would not stop.
+    pub(crate) resists_freeze: OnceLock<Box<dyn Fn() -> bool + Send + Sync>>,
     pub(crate) orders: watch::Receiver<Order>,
 }
 
@@ -111,6 +115,15 @@ pub(crate) enum Order {
     Close,
 }
 
+/// The effect of a lapse of the node's lease on a holding.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lapse {
+    /// The actor waits, and goes on with its state.
+    Freeze,
+    /// The actor is killed, because work outside of it stops only then.
+    End,
+}
+
 /// The code that runs the actor of a holding.
 pub(crate) trait Runner: Send + Sync {
     /// Starts the actor, calls [`Holding::serve`], and stops the actor.
@@ -119,6 +132,10 @@ pub(crate) trait Runner: Send + Sync {
 
     /// Returns the type of the actor's messages.
     fn messages(&self) -> TypeId;
+
+    fn at_lapse(&self) -> Lapse {
+        Lapse::Freeze
+    }
 
     /// Returns the reader of the actor's arguments, if it has any.
     fn arguments(&self) -> Option<umbel_actors::codec::Reader> {
@@ -144,14 +161,21 @@ impl Holding {
             sleep(BACKOFF).await;
         }
         let outcome = match runner {
-            Some(runner) => runner.run(&self, transfer).await,
-            None => Ok(Fate::Stopped),
+            Some(runner) => tokio::select! {
+                biased;
+                outcome = self.lease.run(runner.run(&self, transfer)) => outcome,
+                Some(why) = self.failed_freeze() => Some(Err(why.to_owned())),
+            },
+            None => Some(Ok(Fate::Stopped)),
         };
-        self.loan_ended().await;
-        // The end of the node or of its lease is not the actor's. A lapse aborts this task.
-        while !self.lease.is_valid() {
-            sleep(BACKOFF).await;
+        if outcome.is_none() {
+            // A hook may still be running on another thread. An expiry would not wait longer for it.
+            let _ = timeout(self.shared.lease, self.lease.unused()).await;
         }
+        let outcome = outcome.unwrap_or(Ok(Fate::Stopped));
+        self.loan_ended().await;
+        // The end of the session is not the actor's. It aborts this task.
+        self.shared.until(|state| state.lease().filter(|it| *it == self.session)).await;
         let (system, order) = (self.shared.node.system(), *self.orders.borrow());
         let command = match (outcome, order) {
             _ if order == Order::Close || system.is_stopping() => return,
@@ -164,6 +188,17 @@ impl Holding {
         };
         // A refusal means that the grant has ended in another way.
         let _ = self.shared.links.decide(command).await;
+    }
+
+    /// Waits for a freeze that the actor cannot follow, and returns the reason.
+    async fn failed_freeze(&self) -> Option<&'static str> {
+        let mut freezes = self.freezes.clone();
+        loop {
+            freezes.changed().await.ok()?;
+            if self.resists_freeze.get().is_some_and(|resists| resists()) {
+                return Some("the lease has lapsed, and its linked children cannot be frozen");
+            }
+        }
     }
 
     /// Lets all nodes send to an exported actor. Returns when the actor must handle the rest of its
@@ -242,6 +277,8 @@ impl Holding {
 
     /// Runs work that outlasts this grant, but not the session. A node that leaves waits for it.
     pub(crate) fn linger(&self, work: BoxFuture<'static, ()>) {
+        let lease = self.lease.clone();
+        let work = async move { lease.run(work).await.unwrap_or_default() };
         let task = AbortOnDropHandle::new(tokio::spawn(work));
         let mut state = self.shared.state.lock();
         if let Some(holdings) = state.holdings.as_mut().filter(|it| it.session == self.session) {

@@ -88,7 +88,7 @@ impl View for Owned {
             });
         }
         if let Some(outage) = self.shared.outage()
-            && self.shared.state.lock().session().is_none()
+            && self.shared.state.lock().lease().is_none()
             && !self.shared.is_dev()
         {
             troubles.push(no_quorum(me, &outage));
@@ -172,7 +172,7 @@ fn no_quorum(me: &NodeName, outage: &Outage) -> Trouble {
         title: format!("{me} reaches no leader{of}."),
         cause,
         evidence: format!("{me} has no lease, and {outage}."),
-        consequence: "It runs no singletons and no entities.",
+        consequence: "It runs no singletons and no entities. They stay frozen for `freeze_max`, and go on unless another node has taken them over.",
         next,
     }
 }

@@ -77,6 +77,7 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
         links.update(|it| (it.leads, it.voters, it.away_seconds) = Default::default());
     });
     let (leader_epoch, leases) = (LeaderEpoch { group, number }, Mutex::new(Leases::new(number)));
+    log.read(|table| leases.lock().proved(Duration::ZERO, &table.grants));
     let (since, (clients, dismissed)) = (Instant::now(), Default::default());
     let leader = Leader { links, log, leader_epoch, since, leases, clients, dismissed };
     let keep_voters = async {
@@ -89,6 +90,7 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
         () = leader.announce() => {}
         () = leader.place(shared.probe.as_deref().filter(|_| cfg!(feature = "mutants"))) => {}
         () = leader.serve(called) => {}
+        () = leader.prove() => {}
         () = format::raise_when_settled(shared) => {}
     }
 }
@@ -100,6 +102,17 @@ impl Leader<'_> {
             let leads = self.log.is_writable(self.links);
             self.links.update(|status| status.leads = leads.then_some(self.leader_epoch));
             self.tick().await;
+        }
+    }
+
+    /// Proves the leadership while a session is late. Only proved time counts against that session.
+    async fn prove(&self) {
+        loop {
+            self.tick().await;
+            let now = self.since.elapsed();
+            if self.log.read(|table| self.leases.lock().needs_proof(now, &table.grants)) {
+                self.confirm(None).await;
+            }
         }
     }
 
@@ -175,6 +188,7 @@ impl Leader<'_> {
             return Answer::NotExecuted;
         }
         self.log.read(|Replicated { grants, .. }| {
+            self.leases.lock().proved(self.since.elapsed(), grants);
             let Some(session) = session else { return Answer::Done(grants.index()) };
             match self.leases.lock().renew(self.since.elapsed(), grants, session) {
                 Verdict::Confirmed => Answer::Done(grants.index()),

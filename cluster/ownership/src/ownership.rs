@@ -64,8 +64,8 @@ impl Ownership {
 
     /// Starts an actor on this node, unless its name is taken anywhere in the cluster.
     ///
-    /// The actor is never restarted. Its name becomes free when it or its node ends. The address then
-    /// stays closed, also if another actor takes the name.
+    /// The actor is never restarted. Its name becomes free when it or its node ends. It is never frozen,
+    /// and ends with the lease. The address then stays closed, also if another actor takes the name.
     ///
     /// # Errors
     /// Returns [`OwnershipError::Taken`] with the holder if the name is in use.
@@ -84,7 +84,7 @@ impl Ownership {
             self.create(&name, Command::Claim { name: name.clone(), session, token }).await?;
         let key = Key::from(name);
         let started = shared.until(|state| {
-            let is_lost = state.session() != Some(session) || has_ended(&state.table, &key, index);
+            let is_lost = state.lease() != Some(session) || has_ended(&state.table, &key, index);
             let lost = || is_lost.then(|| Err("it has lost its name".to_owned()));
             runner.first_start.get().cloned().or_else(lost)
         });
@@ -257,7 +257,7 @@ impl Ownership {
     }
 
     /// Stops the actor with this name on any node, and waits until the name is free. Returns `false` if
-    /// there was none. A singleton returns when a node declares it, or gets a new lease after a lapse.
+    /// there was none. A singleton returns when a node declares it, or starts anew after the cluster has ended its session.
     ///
     /// Of concurrent calls, one returns `true`. Several can if they have to repeat their request, as
     /// they do when the leader changes.
@@ -298,7 +298,7 @@ impl Ownership {
     /// Returns whether this node has a lease. Without one it neither runs nor reaches owned actors.
     #[must_use]
     pub fn has_lease(&self) -> bool {
-        self.shared.state.lock().session().is_some()
+        self.shared.state.lock().lease().is_some()
     }
 
     /// Returns the name of the node that leads the voters, if this node reaches one, directly or through
@@ -420,7 +420,7 @@ impl Ownership {
     }
 
     async fn session(&self) -> Result<SessionId, OwnershipError> {
-        self.in_time(self.shared.until(|state| state.session()), OwnershipError::NoQuorum).await
+        self.in_time(self.shared.until(|state| state.lease()), OwnershipError::NoQuorum).await
     }
 
     async fn in_time<F: Future>(

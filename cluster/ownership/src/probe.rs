@@ -46,4 +46,6 @@ pub enum Safeguard {
     BusyWaits,
     /// A worker goes on while the queue of one of its entities is full.
     OwnQueues,
+    /// A frozen node goes on only after a confirmation.
+    ConfirmedThaw,
 }

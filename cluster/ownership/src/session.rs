@@ -1,28 +1,41 @@
-//! The task that keeps a node's session and its lease.
+//! The task that keeps a node's session and its lease. `docs/internals/leases.md` has the safety argument.
 
 use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, sleep_until};
-use umbel_actors::__private::owned::Lease;
-use umbel_grants::{Changed, Command, Enrolment, Kind, SessionId, Tenure};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use umbel_grants::{Changed, Command, CommandV2, Enrolment, Kind, SessionId, Tenure};
 use umbel_protocol::NodeId;
 
 use crate::clean_up::on_drop;
+use crate::format;
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
+use crate::probe::Safeguard;
 use crate::table::packet::{Answer, Request};
 
-/// Opens a session, and another one whenever it has lapsed, until the node leaves.
+/// Time for which a node waits for the end of its killed actors. After it, their session is left to expire.
+const DROP_WITHIN: Duration = Duration::from_secs(1);
+
+/// Number of attempts of a new incarnation to raise the format of a new cluster. They take one lease.
+const RAISES_MAX: u32 = 24;
+
+/// Number of successive confirmations that give no time, after which a node lets others take its actors over.
+const LATE_MAX: u32 = 4;
+
+const ENDED: &str = "the cluster has ended its session";
+
+/// Opens a session, and another one whenever it has ended, until the node leaves.
 pub(crate) async fn run(shared: &Arc<Shared>, inbox: u64) {
     while !shared.links.own().is_leaving {
         let (node, profile) = (shared.node.id(), shared.node.profile().clone());
         let enrolment = Enrolment { node: node.clone(), profile, lease: shared.lease, inbox };
         match shared.links.decide(Command::Enrol(enrolment)).await {
-            Ok(index) => keep(shared, SessionId(index), &node).await,
+            Ok(index) => keep(shared, SessionId(index), node).await,
             Err(why) => {
                 tracing::error!(target: "umbel", %why, "the voters refused a session for this node");
                 sleep(shared.lease).await;
@@ -32,21 +45,43 @@ pub(crate) async fn run(shared: &Arc<Shared>, inbox: u64) {
     pending().await
 }
 
-/// Runs this node's actors until the session lapses.
-async fn keep(shared: &Arc<Shared>, session: SessionId, node: &NodeId) {
-    let origin = Instant::now();
-    let lease = Lease::new(origin);
-    let set = |holdings| {
+/// Runs this node's actors until the session ends, or until the node gives it up.
+async fn keep(shared: &Arc<Shared>, session: SessionId, node: NodeId) {
+    let kill = on_drop(|| {
         shared.update(|state| {
-            state.holdings = holdings;
+            state.drop_holdings();
             state.runners.databases.values().for_each(|it| it.reset());
             Changed::AnyRow
         });
+    });
+    let why = tokio::select! {
+        biased;
+        why = renew(shared, session) => why,
+        () = follow_incarnations(shared, session, node) => "it is a new incarnation, and the table has format 1",
+        () = serve(shared, session) => ENDED,
     };
-    let _end = on_drop(|| set(None));
-    let serve = async {
-        shared.until(|it| (lease.is_valid() && it.table.index() >= session.0).then_some(())).await;
-        set(Some(Holdings::new(session, lease.clone())));
+    let leases = {
+        let state = shared.state.lock();
+        state.holdings.as_ref().filter(|it| it.loans.have_ended()).map(Holdings::leases)
+    };
+    drop(kill);
+    if !shared.links.own().is_leaving {
+        let (node, outage) = (shared.node.id(), shared.outage().map(tracing::field::display));
+        tracing::warn!(target: "umbel", %node, why, outage, "this node has lost its lease for good: it kills its owned actors");
+        shared.node.simulation().inspect(|machine| machine.lease_lost());
+    }
+    if let Some(leases) = leases.filter(|_| why != ENDED)
+        && timeout(DROP_WITHIN, join_all(leases.iter().map(|it| it.unused()))).await.is_ok()
+    {
+        // A refusal means that the session has expired meanwhile.
+        let _ = shared.links.decide(Command::Close { session }).await;
+    }
+}
+
+/// Offers this node's kinds once the session has a lease. Returns when the table has ended the session.
+async fn serve(shared: &Shared, session: SessionId) {
+    shared.until(|state| state.session()).await;
+    let offer = async {
         let kinds = shared.state.lock().runners.signatures.clone();
         // A database may be down, and no other kind should wait for it.
         let (stored, kinds): (Vec<_>, Vec<_>) =
@@ -61,49 +96,136 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: &NodeId) {
     };
     tokio::select! {
         biased;
-        () = renew(shared, session, node, (origin, &lease)) => {}
-        () = serve => {}
-    }
-    if !shared.links.own().is_leaving {
-        let why = shared.outage().map(tracing::field::display);
-        tracing::warn!(target: "umbel", %node, why, "this node has lost its lease: it kills its owned actors");
-        shared.node.simulation().inspect(|machine| machine.lease_lost());
+        () = shared.until(|state| state.session().is_none().then_some(())) => {}
+        () = offer => {}
     }
 }
 
-/// Renews the lease until it lapses, or until the node is another incarnation. Other nodes then no
-/// longer reach the actors of this session.
-async fn renew(
-    shared: &Shared,
-    session: SessionId,
-    node: &NodeId,
-    (origin, lease): (Instant, &Lease),
-) {
-    let mut tenure = Tenure::new(origin.elapsed(), shared.lease);
+/// Renews the lease, freezes the node at a lapse, and thaws it. Returns the reason why the session must end.
+async fn renew(shared: &Arc<Shared>, session: SessionId) -> &'static str {
+    let origin = Instant::now();
+    let mut tenure = Tenure::new(origin.elapsed(), shared.lease).freeze_max(shared.freeze_max);
     let mut leaders = shared.links.leader.subscribe();
     let mut renewals = FuturesUnordered::new();
-    while !tenure.has_lapsed(origin.elapsed()) && shared.node.id() == *node {
-        if let Some(renewal) = tenure.renew(origin.elapsed()) {
-            renewals
-                .push(async move { (renewal, shared.links.ask(Request::Renew(session)).await) });
+    // The end of the lease under which the actors run.
+    let mut running = None;
+    // The confirmations since the node last ran, each requested after the arrival of the previous one.
+    let (mut late, mut answered_at) = (0, Duration::ZERO);
+    loop {
+        let (now, end) = (origin.elapsed(), tenure.acts_until());
+        if tenure.has_lapsed(now) {
+            return "it has had no lease for `freeze_max`";
+        }
+        if running.take_if(|end| now >= *end).is_some() {
+            freeze(shared);
+        }
+        if now < end {
+            late = 0;
+            match running.replace(end) {
+                None if shared.state.lock().has_ended(session) => return ENDED,
+                None => thaw(shared, session, origin + end),
+                Some(before) if before == end => {}
+                Some(_) => extend(shared, origin + end),
+            }
+        } else if late >= LATE_MAX {
+            return "its confirmations come too late";
+        } else if shared.node.system().is_stopping() && shared.state.lock().session().is_some() {
+            return "it shuts down";
+        }
+        if let Some(renewal) = tenure.renew(now) {
+            renewals.push(async move { (renewal, confirm(shared, session).await) });
         }
         tokio::select! {
             biased;
             Some((renewal, answer)) = renewals.next() => match answer {
                 Answer::Done(_) => {
                     tenure.confirmed(origin.elapsed(), renewal);
-                    let was_valid = lease.is_valid();
-                    lease.set_end(tenure.acts_until());
-                    if !was_valid {
-                        shared.changed.send_replace(());
+                    if renewal.sent >= answered_at {
+                        (late, answered_at) = (late + 1, origin.elapsed());
                     }
                 }
-                Answer::Refused(_) => return,
+                Answer::Refused(_) => return ENDED,
+                _ if running.is_none() && !end.is_zero() && shared.omits(Safeguard::ConfirmedThaw) => {
+                    tenure.confirmed(origin.elapsed(), renewal);
+                }
                 Answer::NotExecuted | Answer::Unknown => {}
             },
             _ = leaders.changed() => tenure.hurry(),
             () = sleep_until(origin + tenure.wakes_at()) => {}
         }
+    }
+}
+
+/// Sends a renewal. For a node without a lease, a confirmation counts only once the node has the leader's table.
+async fn confirm(shared: &Shared, session: SessionId) -> Answer {
+    let answer = shared.links.ask(Request::Renew(session)).await;
+    let Answer::Done(index) = answer else { return answer };
+    let counts =
+        shared.until(|it| (it.lease().is_some() || it.table.index() >= index).then_some(()));
+    // After a lease, the confirmation gives no time any more.
+    let _ = timeout(shared.lease, counts).await;
+    answer
+}
+
+fn freeze(shared: &Arc<Shared>) {
+    shared.update(|state| {
+        if let Some(holdings) = &mut state.holdings {
+            holdings.freeze();
+        }
+        Changed::AnyRow
+    });
+    if !shared.links.own().is_leaving {
+        let (node, why) = (shared.node.id(), shared.outage().map(tracing::field::display));
+        tracing::warn!(target: "umbel", %node, why, "this node has lost its lease: it freezes its owned actors");
+        shared.node.simulation().inspect(|machine| machine.lease_lost());
+    }
+}
+
+/// Lets the actors of a session run, for the first time or after a freeze.
+fn thaw(shared: &Arc<Shared>, session: SessionId, end: Instant) {
+    if shared.state.lock().session().is_some() {
+        tracing::info!(target: "umbel", node = %shared.node.id(), "this node has its lease again: its owned actors go on");
+    }
+    shared.update(|state| {
+        match &mut state.holdings {
+            Some(holdings) => holdings.is_frozen = false,
+            None => {
+                state.holdings = Some(Holdings::new(session, end));
+                state.runners.databases.values().for_each(|it| it.reset());
+            }
+        }
+        Changed::AnyRow
+    });
+    // The routes open first, so that no actor finds them frozen.
+    extend(shared, end);
+}
+
+fn extend(shared: &Shared, end: Instant) {
+    let had_lapsed = shared.state.lock().holdings.as_mut().is_some_and(|it| it.extend(end));
+    shared.changed.send_if_modified(|()| had_lapsed);
+}
+
+/// Writes each new incarnation of this node into its session, so that other nodes reach its actors.
+/// Returns if the table cannot take that.
+async fn follow_incarnations(shared: &Shared, session: SessionId, mut node: NodeId) {
+    loop {
+        // A new incarnation has new links, which notify.
+        node = shared.until(|_| Some(shared.node.id()).filter(|now| *now != node)).await;
+        // A raise cannot be undone, so it needs actors to save.
+        if shared.format() == 1
+            && shared.state.lock().holdings.as_ref().is_none_or(Holdings::is_idle)
+        {
+            return;
+        }
+        let mut attempts = 1..RAISES_MAX;
+        while shared.refresh().await.is_err() || !format::raise_if_new(shared).await {
+            if !shared.links.own().is_new || attempts.next().is_none() {
+                return;
+            }
+            sleep(shared.lease / RAISES_MAX).await;
+        }
+        // If the session has ended, its next renewal is refused too.
+        let _ = shared.links.decide(CommandV2::Rejoin(session, node.incarnation)).await;
     }
 }
 

@@ -130,7 +130,7 @@ pub(crate) fn failures_tolerated(states: &[VoterState]) -> Option<usize> {
 pub(crate) fn unready(shared: &Shared) -> Option<String> {
     let (links, own) = (&shared.links, shared.links.own());
     let votes = links.known_voters(&shared.first_voters).contains(&links.me);
-    let has_lease = shared.state.lock().session().is_some();
+    let has_lease = shared.state.lock().lease().is_some();
     let reason = match own {
         _ if own.leaves() => "this node is leaving",
         _ if !has_lease => "this node has no lease",

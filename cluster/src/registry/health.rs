@@ -256,6 +256,7 @@ impl NodeContext {
                     }
                     let _ = self.publish_health(key, health);
                 }
+                CheckupOutput::Restart if checked.actor.is_frozen() => {}
                 CheckupOutput::Restart => {
                     checked.actor.kill();
                 }

@@ -3,7 +3,7 @@
 //! Raft is reduced to its promises: there is one log, and only the elected node passes a check of its
 //! leadership. A deposed leader works on until it reads of its successor, and a proposal can be
 //! committed long after its leader's end. An operator pauses and resumes the balancing, and clients that
-//! offer nothing come and go until the end.
+//! offer nothing come and go until the end. In a quarter of the runs, the only faults are outages of the whole log.
 
 mod judge;
 mod node;
@@ -43,10 +43,16 @@ pub(crate) enum Mutant {
     IgnoredPause,
     /// A leader takes clients for nodes that offer the shards.
     RestlessClients,
+    /// A node gives its session up when its lease lapses.
+    LapseKills,
+    /// A leader counts the time in which it can confirm nothing.
+    OutageCounts,
+    /// A frozen node goes on without a confirmation.
+    EagerThaw,
 }
 
 impl Mutant {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::LateStop,
         Self::EarlyExpiry,
         Self::DeposedConfirms,
@@ -58,6 +64,9 @@ impl Mutant {
         Self::PingPong,
         Self::IgnoredPause,
         Self::RestlessClients,
+        Self::LapseKills,
+        Self::OutageCounts,
+        Self::EagerThaw,
     ];
 }
 

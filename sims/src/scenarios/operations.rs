@@ -14,6 +14,7 @@ use crate::chance::Chance;
 use crate::fault::Fault;
 use crate::operation::Operation;
 use crate::plan::Plan;
+use crate::scenarios::ownership::KEEPS_STATES;
 use crate::snapshot::Snapshot;
 use crate::world::World;
 
@@ -43,12 +44,14 @@ struct Story {
 pub(crate) fn world(seed: u64) -> World {
     let chance = &mut Chance::new(seed);
     let at_ms = 3_000 + chance.below(3_000) as u64;
+    let is_outage = seed % 16 == 15;
     let Story { nodes, spares, fast_disks, mut plan, tail_ms } = match seed % 8 {
         0 | 4 => Story::rolling_restart(chance, at_ms),
         1 => Story::shrinking(chance, at_ms),
         2 => Story::growing_and_shrinking(chance, LISTENS_MS + at_ms),
         5 => Story::new_disk_of_the_founder(chance, LISTENS_MS + at_ms),
         6 => Story::new_disk_of_a_voter(chance, at_ms),
+        _ if is_outage => Story::outage_during_moves(chance, LISTENS_MS + at_ms),
         _ => Story::interrupted_move(chance, at_ms),
     };
     let last_ms = plan.faults().map(|(at_ms, _)| at_ms).max().unwrap_or_default();
@@ -63,6 +66,7 @@ pub(crate) fn world(seed: u64) -> World {
     let world = world.lasts(Duration::from_millis(last_ms + tail_ms)).check_operations();
     let holds = |name| move |it: &Snapshot<'_>| it.oracle::<Ledger>().lock().holds(name);
     let world = world.finally(LEAD_PASSES, holds(LEAD_PASSES));
+    let world = if is_outage { world.finally(KEEPS_STATES, holds(KEEPS_STATES)) } else { world };
     INVARIANTS.into_iter().fold(world, |world, name| world.invariant(name, holds(name)))
 }
 
@@ -123,6 +127,15 @@ impl Story {
         let plan = Plan::new().at(at_ms, Operation::Restart { node: leaver, down_ms });
         let plan = plan.at(at_ms + chance.below(1_500) as u64, fault);
         Self { tail_ms: tail_ms + 500, ..Self::of(3, plan) }
+    }
+
+    /// One node grows to three, and all stand still for longer than a lease while busy entities move for balance.
+    fn outage_during_moves(chance: &mut Chance, at_ms: u64) -> Self {
+        let grown = Self::growing(at_ms);
+        let at_ms = at_ms + BALANCES_AFTER_MS + chance.below(2_500) as u64;
+        let ms = 6_000 + chance.below(4_000) as u64;
+        let plan = (0..3).fold(grown.plan, |plan, node| plan.at(at_ms, Fault::Pause { node, ms }));
+        Self { plan, tail_ms: ms + 3_000, ..grown }
     }
 
     fn growing(at_ms: u64) -> Self {

@@ -32,6 +32,9 @@ pub(crate) const OWNERSHIP: &str = "ownership";
 pub(crate) const SHARDING: &str = "sharding";
 pub(crate) const DISKLESS: &str = "diskless";
 
+/// The invariant that an outage in which nothing can be decided costs no state.
+pub(crate) const KEEPS_STATES: &str = "outage-keeps-states";
+
 /// The first voters.
 pub(crate) const VOTERS: [&str; 3] = ["n0", "n1", "n2"];
 
@@ -45,9 +48,10 @@ enum Table {
     SharedLog,
 }
 
-/// Returns a world with faults of every kind.
+/// Returns a world with faults of every kind, or with one that is longer than a lease.
 pub(crate) fn ownership(seed: u64) -> World {
-    with_faults(seed, Table::Voters).named(OWNERSHIP)
+    let world = if seed % 8 == 4 { with_lapse } else { with_faults };
+    world(seed, Table::Voters).named(OWNERSHIP)
 }
 
 /// Returns a world in which one node after the other restarts as planned. Nothing may be lost.
@@ -55,7 +59,7 @@ pub(crate) fn sharding(seed: u64) -> World {
     with_restarts(seed, Table::Voters).named(SHARDING)
 }
 
-/// Returns a world without voters. It has planned restarts, a store that goes back, or faults of every kind.
+/// Returns a world without voters. It has planned restarts, a store that goes back, a long fault, or faults of every kind.
 pub(crate) fn diskless(seed: u64) -> World {
     let mut chance = Chance::new(seed);
     let restore = StoreFault::Restored { back_ms: 1 + chance.below(3_000) as u64 };
@@ -63,6 +67,7 @@ pub(crate) fn diskless(seed: u64) -> World {
         0 => with_restarts(seed, Table::SharedLog),
         1 => with_faults(seed, Table::SharedLog)
             .plan(Plan::new().at(3_000 + chance.below(3_000) as u64, restore)),
+        4 => with_lapse(seed, Table::SharedLog),
         _ => with_faults(seed, Table::SharedLog).store_faults(3),
     };
     world.named(DISKLESS)
@@ -71,6 +76,29 @@ pub(crate) fn diskless(seed: u64) -> World {
 fn with_faults(seed: u64, table: Table) -> World {
     let world = world(seed, table).faults(Faults::Random(5));
     world.workload(move |host, node| client::after_faults(host, node, table))
+}
+
+/// Returns a world in which leases lapse. In two of three, nothing can be decided meanwhile, so no state may be lost.
+fn with_lapse(seed: u64, table: Table) -> World {
+    let mut chance = Chance::new(seed);
+    let (at_ms, ms) = (4_000 + chance.below(2_000) as u64, 4_000 + chance.below(8_000) as u64);
+    let first = chance.below(3);
+    let pause = |count| {
+        let nodes = (first..first + count).map(|node| node % 3);
+        nodes.fold(Plan::new(), |plan, node| plan.at(at_ms, Fault::Pause { node, ms }))
+    };
+    let (plan, is_outage) = match (seed / 8 % 3, table) {
+        (0, Table::SharedLog) => (Plan::new().at(at_ms, StoreFault::Down { ms }), true),
+        (0, Table::Voters) => (pause(2), true),
+        (1, Table::Voters) => (pause(3), true),
+        // The client would lead by the log.
+        (1, Table::SharedLog) => (pause(3).at(at_ms, StoreFault::Down { ms }), true),
+        _ => (Plan::new().at(at_ms, Fault::Partition { side: vec![first], ms }), false),
+    };
+    let lasts = Duration::from_millis(at_ms + ms + 4_000);
+    with_faults(seed, table).plan(plan).lasts(lasts).finally(KEEPS_STATES, move |snapshot| {
+        snapshot.oracle::<History>().lock().lost.clone().filter(|_| is_outage).map_or(Ok(()), Err)
+    })
 }
 
 fn with_restarts(seed: u64, table: Table) -> World {

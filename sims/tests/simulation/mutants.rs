@@ -104,6 +104,7 @@ fn every_mutant_of_owned_actors_is_caught_by_its_invariant() {
     }
     all_are_caught("ownership", &umbel_sims::__private::Mutant::OF_OWNERSHIP);
     all_are_caught("sharding", &umbel_sims::__private::Mutant::OF_SHARDING);
+    all_are_caught("diskless", umbel_sims::__private::Mutant::OF_DISKLESS);
 }
 
 /// Runs only the seeds of the story that can reveal the mutant, because each takes a second.
@@ -157,6 +158,7 @@ fn every_mutant_of_leases_is_caught_by_its_invariant() {
         let invariant = match mutant.as_str() {
             "ReusedEpoch" => "epochs-grow",
             "ForgottenGrant" => "returns",
+            "LapseKills" | "OutageCounts" => "outage-keeps-states",
             "IgnoredPause" => "pause-holds",
             "LostYield" | "PingPong" | "RestlessClients" => "moves-end",
             _ => "one-holder",

@@ -87,7 +87,7 @@ impl ClusterAgents {
         let topics = local.topics().map(open).collect::<Result<_, TopicError>>()?;
         let _ = agents.seats.topics.set(topics);
         let host = Arc::new(Host { agents: local, ownership: ownership.clone(), keyring });
-        let options = EntityOptions::<Seat>::with_resources(host);
+        let options = EntityOptions::<Seat>::with_resources(host).end_with_lease();
         let _ = agents.seats.entities.set(ownership.entities_with(SEATS, options).await?);
         let (system, sweeper) = (node.system().clone(), agents.clone());
         tokio::spawn(async move {

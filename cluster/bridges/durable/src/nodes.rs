@@ -69,7 +69,7 @@ impl Nodes {
 
     async fn declare(&self, kind: &'static str, inbox: &Arc<Inbox>) -> Result<(), OwnershipError> {
         let options = EntityOptions::with_resources((inbox.clone(), self.keys.clone()));
-        let options = options.shards(SHARDS as u16).remember(self.keys.clone());
+        let options = options.shards(SHARDS as u16).remember(self.keys.clone()).end_with_lease();
         let shards = self.owned.entities_with(&name(kind), options).await?;
         self.known.lock().kinds.insert(kind, shards);
         Ok(())

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
-use umbel_protocol::NodeName;
+use umbel_protocol::{Incarnation, NodeName};
 
 use crate::facts::Setting;
 use crate::row::{Ending, Key, Kind, Name, Policy, SessionId};
@@ -64,6 +64,8 @@ pub enum CommandV2 {
     Declare(SessionId, Kind, Signature),
     /// Records that the node of a session compares its databases with those of other nodes.
     CheckDatabases(SessionId),
+    /// Records that the process of a session goes on as a later incarnation of its node.
+    Rejoin(SessionId, Incarnation),
 }
 
 /// The part of the table that a command has changed.

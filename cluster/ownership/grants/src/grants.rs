@@ -240,6 +240,12 @@ impl Grants {
                     .insert(kind, vec![signature]);
                 return Ok(changed);
             }
+            CommandV2::Rejoin(session, incarnation) => {
+                self.facts_mut()?;
+                let node = &mut self.session(session)?.enrolment.node;
+                node.incarnation = node.incarnation.max(incarnation);
+                return Ok(Changed::AnyRow);
+            }
             CommandV2::CheckDatabases(session) => {
                 self.session(session)?;
                 self.facts_mut()?.database_checkers.insert(session);

@@ -7,6 +7,9 @@ use crate::command::Command;
 use crate::grants::Grants;
 use crate::row::SessionId;
 
+/// The shortest time between two proofs that can be a gap. It spares most proofs a look at all sessions.
+const GAP_MIN: Duration = Duration::from_millis(400);
+
 /// The leases of all sessions during one leader epoch.
 #[derive(Clone, Debug)]
 pub struct Leases {
@@ -17,6 +20,10 @@ pub struct Leases {
     renewed: BTreeSet<SessionId>,
     /// The sessions whose expiry was proposed. It may take effect at any later time.
     expired: BTreeSet<SessionId>,
+    /// The time of the last proof of the leadership, if the leader reports those.
+    proved_at: Option<Duration>,
+    /// The part of each session's silence that gaps between proofs excuse.
+    excused: BTreeMap<SessionId, Duration>,
 }
 
 /// A leader's answer to a renewal.
@@ -34,8 +41,37 @@ impl Leases {
     /// Begins a leader epoch, after its [`Command::Lead`] was committed at this index.
     #[must_use]
     pub fn new(leader_epoch: u64) -> Self {
-        let (heard, renewed, expired) = Default::default();
-        Self { leader_epoch, heard, renewed, expired }
+        let (heard, renewed, expired, proved_at, excused) = Default::default();
+        Self { leader_epoch, heard, renewed, expired, proved_at, excused }
+    }
+
+    /// Records a proof of the leadership. From the first call on, sessions expire only by the time in which
+    /// they could renew, and the leader must make the proofs that [`needs_proof`](Self::needs_proof) asks for.
+    ///
+    /// A lease begins anew after the first long gap between two proofs. Each further one counts as a sixth of it.
+    pub fn proved(&mut self, now: Duration, table: &Grants) {
+        let before = self.proved_at.replace(now).unwrap_or(now);
+        if now.saturating_sub(before) < GAP_MIN {
+            return;
+        }
+        for (id, session) in table.sessions() {
+            let Some(&heard) = self.heard.get(id) else { continue };
+            let (gap, lease) = (now.saturating_sub(before.max(heard)), session.enrolment.lease);
+            if gap > lease / 3 {
+                let excused = self.excused.entry(*id);
+                excused.and_modify(|time| *time += gap - lease / 6).or_insert(now - heard);
+            }
+        }
+    }
+
+    /// Returns whether a session is late, so that its expiry depends on further proofs.
+    #[must_use]
+    pub fn needs_proof(&self, now: Duration, table: &Grants) -> bool {
+        table.sessions().iter().any(|(id, session)| {
+            let is_late =
+                |heard: &Duration| now.saturating_sub(*heard) > session.enrolment.lease / 5;
+            self.heard.get(id).is_some_and(is_late)
+        })
     }
 
     /// Decides on a renewal. `table` must contain all commands that were committed when the renewal
@@ -48,6 +84,7 @@ impl Leases {
             return Verdict::Lapsed;
         }
         self.heard.insert(session, now);
+        self.excused.remove(&session);
         self.renewed.insert(session);
         Verdict::Confirmed
     }
@@ -56,11 +93,13 @@ impl Leases {
     pub fn expire(&mut self, now: Duration, table: &Grants) -> Vec<Command> {
         let is_open = |id: &SessionId| table.sessions().contains_key(id);
         self.heard.retain(|id, _| is_open(id));
+        self.excused.retain(|id, _| is_open(id));
         self.renewed.retain(is_open);
         self.expired.retain(is_open);
         for (id, session) in table.sessions() {
             let heard = *self.heard.entry(*id).or_insert(now);
-            if now.saturating_sub(heard) >= session.enrolment.lease {
+            let since = heard + self.excused.get(id).copied().unwrap_or_default();
+            if self.proved_at.unwrap_or(now).saturating_sub(since) >= session.enrolment.lease {
                 self.expired.insert(*id);
             }
         }

@@ -15,6 +15,7 @@
 //! a renewal only after a majority has shown that no later leader epoch had begun when the renewal arrived.
 //! So every leader counts from a later moment than the node, and for longer. The margin covers clocks
 //! whose rates differ by up to 5 %. The path of a renewal does not matter: a relay can only delay it.
+//! Nor does a gap between two leases of one session, in which the node keeps its actors frozen.
 //!
 //! Times are durations since any fixed moment of the caller's monotonic clock.
 

@@ -6,10 +6,13 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct Tenure {
     lease: Duration,
-    /// The time at which the session lapses without another confirmation.
+    /// The time at which the lease ends without another confirmation.
     lapses_at: Duration,
     is_confirmed: bool,
     renews_at: Duration,
+    freeze_max: Duration,
+    /// The time at which the node has noticed the end of its lease.
+    frozen_at: Option<Duration>,
 }
 
 /// A request to renew a lease.
@@ -23,12 +26,30 @@ impl Tenure {
     /// Begins to count for a new session. The node may act after the first confirmation.
     #[must_use]
     pub fn new(now: Duration, lease: Duration) -> Self {
-        Self { lease, lapses_at: now + lease, is_confirmed: false, renews_at: now }
+        Self {
+            lease,
+            lapses_at: now + lease,
+            is_confirmed: false,
+            renews_at: now,
+            freeze_max: Duration::ZERO,
+            frozen_at: None,
+        }
+    }
+
+    /// Lets the session outlast the end of its lease by this time, in which the node renews and does not act.
+    ///
+    /// The time begins at the first [`renew`](Self::renew) after that end, so a pause of the node does not use it up.
+    #[must_use]
+    pub fn freeze_max(self, freeze_max: Duration) -> Self {
+        Self { freeze_max, ..self }
     }
 
     /// Returns a renewal to send, if one is due: six times in each lease, and four times as often
     /// while the confirmation is missing.
     pub fn renew(&mut self, now: Duration) -> Option<Renewal> {
+        if now >= self.lapses_at && !self.freeze_max.is_zero() {
+            self.frozen_at.get_or_insert(now);
+        }
         (now >= self.renews_at && !self.has_lapsed(now)).then(|| {
             self.renews_at = now + self.lease / 24;
             Renewal { sent: now }
@@ -40,12 +61,13 @@ impl Tenure {
         self.renews_at = Duration::ZERO;
     }
 
-    /// Extends the lease, unless it has lapsed.
+    /// Extends the lease, unless the session has lapsed.
     pub fn confirmed(&mut self, now: Duration, Renewal { sent }: Renewal) {
         if !self.has_lapsed(now) {
             self.lapses_at = self.acts_until().max(sent + self.lease / 20 * 19);
             self.renews_at = self.renews_at.max(sent + self.lease / 6);
             self.is_confirmed = true;
+            self.frozen_at.take_if(|_| now < self.lapses_at);
         }
     }
 
@@ -58,12 +80,16 @@ impl Tenure {
     /// Returns whether the session has ended for good. The node must enrol again.
     #[must_use]
     pub fn has_lapsed(&self, now: Duration) -> bool {
-        now >= self.lapses_at
+        now >= self.deadline() && (self.frozen_at.is_some() || self.freeze_max.is_zero())
     }
 
-    /// Returns the time of the next renewal, or of the lapse.
+    /// Returns the time of the next renewal, of the end of the lease, or of the lapse.
     #[must_use]
     pub fn wakes_at(&self) -> Duration {
-        self.renews_at.min(self.lapses_at)
+        self.renews_at.min(self.deadline())
+    }
+
+    fn deadline(&self) -> Duration {
+        self.frozen_at.map_or(self.lapses_at, |since| since.saturating_add(self.freeze_max))
     }
 }

@@ -210,3 +210,34 @@ fn an_expiry_is_final_in_its_leader_epoch_and_void_in_the_next() {
     assert_eq!(leases.renew(secs(54.0), &cluster.table, session), Verdict::Deposed);
     assert_eq!(cluster.apply(expire), Err(Refusal::Outdated));
 }
+
+#[test]
+fn a_frozen_tenure_goes_on_after_a_timely_confirmation_and_lapses_at_its_limit() {
+    let mut tenure = Tenure::new(secs(0.0), LEASE).freeze_max(secs(60.0));
+    let before_pause = tenure.renew(secs(0.0)).unwrap();
+    tenure.confirmed(secs(900.0), before_pause);
+    assert!(tenure.acts_until() < LEASE && !tenure.has_lapsed(secs(900.0)));
+    let renewal = tenure.renew(secs(900.0)).unwrap();
+    assert!(tenure.wakes_at() > secs(900.0));
+    tenure.confirmed(secs(901.0), renewal);
+    assert!(tenure.acts_until() > secs(903.0));
+    tenure.renew(secs(910.0)).unwrap();
+    assert_eq!([969.0, 970.0].map(|now| tenure.has_lapsed(secs(now))), [false, true]);
+}
+
+#[test]
+fn a_silent_session_outlasts_one_outage_by_a_lease_and_expires_under_a_flapping_log() {
+    let mut cluster = Cluster::default();
+    cluster.enrol("a", "1");
+    for (interval, expected) in [(0.25, 104.0), (10.0, 170.0)] {
+        let (mut leases, table) = (Leases::new(0), &cluster.table);
+        leases.proved(secs(0.0), table);
+        assert!([0.0, 99.0].iter().all(|now| leases.expire(secs(*now), table).is_empty()));
+        let expiry = (0..100).map(|it| secs(100.0 + f64::from(it) * interval)).find(|now| {
+            assert!(leases.needs_proof(*now, table));
+            leases.proved(*now, table);
+            !leases.expire(*now, table).is_empty()
+        });
+        assert_eq!(expiry, Some(secs(expected)));
+    }
+}

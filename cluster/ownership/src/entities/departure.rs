@@ -3,6 +3,7 @@
 //! An entity that is between two turns goes ahead of the shard. A *late* one finishes its turn here,
 //! under a [loan](crate::holding::loan), and follows with its queue. So no entity waits for another one.
 
+use std::future::pending;
 use std::mem::take;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, timeout_at};
 use umbel_actors::__private::methods::Asking;
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::__private::{TimeSlice, after};
@@ -206,17 +207,17 @@ impl Departure {
         let deadline = after(self.host.settings.finish_within);
         let worker = &loan.worker().shared();
         let transfers = &Semaphore::new(TRANSFERS_MAX);
-        let this = &*self;
+        let (this, within) = (&*self, deadline.saturating_duration_since(Instant::now()));
         let out_of_time = &self.host.router.shared.state.lock().out_of_time.clone();
         let send = |Late { key, parted, queue }| async move {
-            let snapshot = match timeout_at(deadline, out_of_time.run_until_cancelled(parted)).await
-            {
-                Ok(Some(parted)) => this.snapshot(&*key, parted),
-                Ok(None) | Err(_) => {
-                    this.losses.add(Some(&*key), TOO_SLOW);
-                    Snapshot::default()
-                }
-            };
+            let snapshot =
+                match this.permit.timeout(within, out_of_time.run_until_cancelled(parted)).await {
+                    Some(Some(parted)) => this.snapshot(&*key, parted),
+                    Some(None) | None => {
+                        this.losses.add(Some(&*key), TOO_SLOW);
+                        Snapshot::default()
+                    }
+                };
             let connect =
                 |(path, actor, epoch)| (this.host.router.connect)(path, actor, this.shard, epoch);
             let Some(next) = worker.clone().await.and_then(connect) else {
@@ -228,7 +229,7 @@ impl Departure {
         tokio::select! {
             biased;
             () = loan.keep() => self.losses.explain(None, "the next holder does not answer"),
-            () = sleep_until(deadline + TRANSFER_TIMEOUT) => {}
+            _ = self.permit.timeout(within + TRANSFER_TIMEOUT, pending::<()>()) => {}
             _ = late.into_iter().map(send).collect::<FuturesUnordered<_>>().count() => {}
         }
         loan.give_back().await;
@@ -314,7 +315,7 @@ impl Departure {
 
 impl Drop for Departure {
     fn drop(&mut self) {
-        self.permit.set_end(Duration::ZERO);
+        self.permit.revoke();
     }
 }
 

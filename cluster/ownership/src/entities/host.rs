@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::MutexGuard;
 use tokio::sync::Semaphore;
@@ -31,6 +31,8 @@ pub(super) struct Host {
     pub(super) codec: Codec,
     pub(super) ledger: Arc<Ledger>,
     pub(super) lease: Arc<Lease>,
+    /// True if the last check has found the lease frozen.
+    was_frozen: AtomicBool,
     pub(super) scope: FencingScope,
     pub(super) label: Label,
     /// Number of queues, and of the messages in them.
@@ -59,6 +61,7 @@ impl Host {
             codec,
             ledger,
             lease,
+            was_frozen: AtomicBool::new(false),
             scope: FencingScope::of_current().expect("a constructor runs as a hook of its actor"),
             label: Label::new(router.shared.node.system(), router.name.as_str(), methods),
             backlog: AtomicUsize::new(0),
@@ -91,11 +94,18 @@ impl Host {
         self.ledger.totals.lock()
     }
 
-    /// Fails the worker if the lease has ended. One message of the worker can run many turns.
+    /// Fails the worker if the lease is lost, and notices a freeze. One message of the worker can run many turns.
     pub(super) fn check_lease(&self) {
-        if !self.lease.is_valid() {
+        if self.lease.is_lost() {
             std::panic::resume_unwind(Box::new(LEASE_LOST));
         }
+        self.was_frozen.store(self.lease.is_frozen(), Ordering::Relaxed);
+    }
+
+    /// Returns whether a turn must wait for a thaw. Reads the clock only if the last check has found a freeze.
+    #[inline]
+    pub(super) fn is_frozen(&self) -> bool {
+        self.was_frozen.load(Ordering::Relaxed) && !self.lease.is_valid()
     }
 
     /// Drops messages that no entity has seen. Their callers may ask again.

@@ -188,7 +188,7 @@ impl Router {
         let mut until = after(shared.request_timeout());
         while Instant::now() < until {
             let holder = shared.until(|state| match state.table.holder(&row) {
-                _ if state.session().is_none() => Some(None),
+                _ if state.lease().is_none() => Some(None),
                 // The worker may end before a probe arrives, which would be a dead letter.
                 Some((_, grant)) if grant.moving.is_some() => None,
                 Some((node, grant)) => {
@@ -212,7 +212,7 @@ impl Router {
                     biased;
                     answer = Asking::ask(PROBE_TIMEOUT, probe) => answer,
                     // A node that leaves waits for its running asks.
-                    () = shared.until(|it| it.session().is_none().then_some(())) => return None,
+                    () = shared.until(|it| it.lease().is_none().then_some(())) => return None,
                 };
                 match answer {
                     Ok(room) => return Some(room),

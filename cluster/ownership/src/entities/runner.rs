@@ -11,8 +11,9 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 use umbel_actors::__private::after;
+use umbel_actors::__private::owned::Lease;
 use umbel_actors::wire::Deliver;
-use umbel_grants::{Name, SessionId};
+use umbel_grants::Name;
 
 use super::census::Ledger;
 use super::departure::Departure;
@@ -29,7 +30,7 @@ use super::snapshot::Codec;
 use super::{arrival, state};
 use crate::holding::census::Census;
 use crate::holding::shared::Shared;
-use crate::holding::{AnyFamily, Fate, Holding, Order, Outcome, Runner, Transfer};
+use crate::holding::{AnyFamily, Fate, Holding, Lapse, Order, Outcome, Runner, Transfer};
 use crate::supervised::STOP_TIME_MIN;
 
 /// Time in which the changes of remembered entities are collected.
@@ -81,7 +82,7 @@ pub(super) trait LocalWorker: Send + Sync {
     fn send(&self, call: Call) -> BoxFuture<'_, ()>;
 }
 
-struct KnownWorker(SessionId, Weak<dyn LocalWorker>);
+struct KnownWorker(Arc<Lease>, Weak<dyn LocalWorker>);
 
 /// A shard that is open in its worker.
 struct OpenShard<'a> {
@@ -114,7 +115,8 @@ impl ShardRunner {
         let seed = Seed::new(holding.shared.node.system().random());
         let unsaved = self.settings.store.as_ref().map(|_| Unsaved::new(seed.clone()));
         let remembered = unsaved.clone().map(|unsaved| Remembered::new(unsaved, seed.clone()));
-        let shard = Shard::new(number, holding.epoch, seed.clone(), remembered);
+        let shard =
+            Shard::new(number, holding.epoch, self.settings.at_lapse, seed.clone(), remembered);
         let actor = worker.actor();
         let open = OpenShard { runner: self, holding, worker, number, unsaved };
         let opened = open.call(move |worker| {
@@ -137,11 +139,11 @@ impl ShardRunner {
         open.close(deadline).await.map(|()| Fate::Released)
     }
 
-    /// Returns a worker of the holding's session, and starts it if necessary.
+    /// Returns a worker under the holding's lease, and starts it if necessary.
     async fn worker(&self, holding: &Holding, number: u16) -> Result<Arc<dyn LocalWorker>, String> {
         let mut workers = self.workers.lock().await;
-        if let Some(KnownWorker(session, worker)) = workers.get(&number)
-            && *session == holding.session
+        if let Some(KnownWorker(lease, worker)) = workers.get(&number)
+            && Arc::ptr_eq(lease, &holding.lease)
             && let Some(worker) = worker.upgrade()
             && !worker.has_ended()
         {
@@ -154,7 +156,7 @@ impl ShardRunner {
             lease: holding.lease.clone(),
         };
         let worker = self.entity_type.clone().start_worker(holding, parts).await?;
-        workers.insert(number, KnownWorker(holding.session, Arc::downgrade(&worker)));
+        workers.insert(number, KnownWorker(holding.lease.clone(), Arc::downgrade(&worker)));
         Ok(worker)
     }
 }
@@ -290,6 +292,10 @@ impl OpenShard<'_> {
 impl Runner for ShardRunner {
     fn run<'a>(&'a self, holding: &'a Holding, transfer: Transfer) -> BoxFuture<'a, Outcome> {
         Box::pin(self.hold(holding, transfer))
+    }
+
+    fn at_lapse(&self) -> Lapse {
+        self.settings.at_lapse
     }
 
     fn messages(&self) -> TypeId {

@@ -8,12 +8,14 @@ use umbel_grants::SHARDS_MAX;
 
 use super::remembered::AnyKeyStore;
 use crate::error::OwnershipError;
+use crate::holding::Lapse;
 
 /// The part of [`EntityOptions`](crate::EntityOptions) that does not depend on the type.
 #[derive(Clone)]
 pub(super) struct Settings {
     pub(super) queue_capacity: usize,
     pub(super) finish_within: Duration,
+    pub(super) at_lapse: Lapse,
     pub(super) shards: u16,
     pub(super) workers: u16,
     pub(super) idle_max: Duration,
@@ -46,6 +48,7 @@ impl Default for Settings {
         Self {
             queue_capacity: MAILBOX_CAPACITY,
             finish_within: Duration::from_secs(30),
+            at_lapse: Lapse::Freeze,
             shards: 256,
             workers: 1,
             idle_max: Duration::from_secs(120),

@@ -19,6 +19,7 @@ use super::queue::{self, Queue};
 use super::remembered::Remembered;
 use super::timers::{Timer, TimerChange};
 use super::turn::{Parked, Polled};
+use crate::holding::Lapse;
 
 /// The entities of one shard, under one epoch. The idle ones are in the [`Executor`].
 pub(super) struct Shard {
@@ -81,8 +82,18 @@ pub(super) enum Activity {
 }
 
 impl Shard {
-    pub(super) fn new(number: u16, epoch: u64, seed: Seed, remembered: Option<Remembered>) -> Self {
-        let permit = Lease::new(Instant::now());
+    pub(super) fn new(
+        number: u16,
+        epoch: u64,
+        at_lapse: Lapse,
+        seed: Seed,
+        remembered: Option<Remembered>,
+    ) -> Self {
+        let permit = if at_lapse == Lapse::Freeze {
+            Lease::freezing(Instant::now())
+        } else {
+            Lease::new(Instant::now())
+        };
         permit.set_end(Duration::from_nanos(u64::MAX));
         let busy = Map::with_hasher(seed.clone());
         Self {

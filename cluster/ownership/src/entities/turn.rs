@@ -6,7 +6,7 @@
 use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all, select};
@@ -56,6 +56,9 @@ pub(super) fn vacant() -> Turn {
 /// Polls a turn for the first time. One that has ended leaves its memory for the next turn.
 #[inline]
 pub(super) fn begin(host: &Host, subject: Subject, turn: &mut Turn) -> Polled {
+    if host.is_frozen() {
+        return Polled::Waits(subject, std::mem::replace(turn, vacant()));
+    }
     match poll(host, subject, turn, &mut Context::from_waker(Waker::noop())) {
         Poll::Ready(outcome) => Polled::Ended(outcome),
         Poll::Pending => Polled::Waits(subject, std::mem::replace(turn, vacant())),
@@ -174,7 +177,9 @@ impl Parked {
         let mut turn = Contained::new(turn);
         let (sender, outcome) = oneshot::channel();
         let rest = poll_fn(move |cx| {
-            if !(host.lease.is_valid() && permit.is_valid()) {
+            ready!(host.lease.poll_thaw(cx));
+            ready!(permit.poll_thaw(cx));
+            if host.lease.is_lost() || permit.is_lost() {
                 return Poll::Ready(Outcome::Failed(LEASE_LOST.to_owned()));
             }
             poll(&host, subject, &mut turn, cx)

@@ -15,8 +15,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::__private::owned::Lease;
-use umbel_actors::Address;
 use umbel_actors::wire::{ActorPath, Imported};
+use umbel_actors::{Address, AskError};
 use umbel_grants::{Key, SessionId};
 
 use crate::holding::inbox::{self, Handoff};
@@ -29,21 +29,26 @@ const USABLE: f64 = 0.95;
 /// Number of renewals in the time of one lease.
 const RENEWALS: u32 = 12;
 
+/// The time by which a freeze puts off the end of a loan. The thaw sets the real end.
+const SUSPENSION: Duration = Duration::from_secs(365 * 24 * 3600);
+
 /// A loan, on the node that has borrowed it. Dropping it ends the turns.
 pub(crate) struct Loan {
     shared: Arc<Shared>,
     key: Key,
     epoch: u64,
     lender: SessionId,
-    inbox: Address<Handoff>,
     interval: Duration,
     /// Valid as long as the loan.
     permit: Arc<Lease>,
 }
 
 /// The loans of a node that has given them: for each shard, the borrower's epoch and the end.
-#[derive(Default)]
-pub(crate) struct Loans(BTreeMap<Key, (u64, Instant)>);
+pub(crate) struct Loans {
+    given: BTreeMap<Key, (u64, Instant)>,
+    /// The end of the node's lease. A loan with the same end outlasts a freeze.
+    lease_end: Instant,
+}
 
 impl Loan {
     /// Borrows from the next holder, before the shard is released.
@@ -53,29 +58,40 @@ impl Loan {
         permit: Arc<Lease>,
     ) -> Option<Self> {
         let Holding { shared, key, epoch, .. } = holding;
-        let inbox = inbox::of(&shared.node, &next.enrolment)?;
         let (shared, key, epoch) = (shared.clone(), key.clone(), *epoch);
         let interval = next.enrolment.lease / RENEWALS;
-        let loan = Self { shared, key, epoch, lender: next.session, inbox, interval, permit };
-        loan.renew(next.enrolment.lease).await.then_some(loan)
+        let loan = Self { shared, key, epoch, lender: next.session, interval, permit };
+        loan.renew(next.enrolment.lease).await.ok().map(|()| loan)
     }
 
-    /// Renews the loan. Returns when it has ended.
+    /// Renews the loan. Returns when the lender has confirmed nothing for a lease. The turns are
+    /// frozen while the lender is. For entities that cannot be frozen, this returns at the end of the loan.
     pub(crate) async fn keep(&self) {
-        while self.permit.is_valid() {
-            sleep(self.interval.min(self.permit.remaining() / 2)).await;
-            self.renew(self.permit.remaining()).await;
+        let mut silence = Duration::ZERO;
+        while silence < self.interval * RENEWALS && !self.permit.is_lost() {
+            let (since, within) = (Instant::now(), self.interval * RENEWALS / 2);
+            sleep(self.interval.min(self.permit.lost_in() / 2)).await;
+            match self.renew(within.min(self.permit.lost_in())).await {
+                Ok(()) => silence = Duration::ZERO,
+                // A longer time was a freeze of this node.
+                Err(_) => silence += since.elapsed().min(within),
+            }
         }
     }
 
-    async fn renew(&self, within: Duration) -> bool {
+    async fn renew(&self, within: Duration) -> Result<(), AskError> {
         let (key, epoch, lender, since) =
             (self.key.clone(), self.epoch, self.lender, Instant::now());
-        let lent =
-            self.inbox.ask_within(within, |reply| Handoff::Borrow { key, epoch, lender, reply });
-        let Ok(time) = lent.await else { return false };
-        self.permit.end_at(since + time.min(self.interval * RENEWALS).mul_f64(USABLE));
-        true
+        let inbox = self.inbox().ok_or(AskError::NoSuchActor)?;
+        let lent = inbox.ask_within(within, |reply| Handoff::Borrow { key, epoch, lender, reply });
+        self.permit.end_at(since + lent.await?.min(self.interval * RENEWALS).mul_f64(USABLE));
+        Ok(())
+    }
+
+    /// Returns the inbox of the lender's current incarnation, unless its session has ended.
+    fn inbox(&self) -> Option<Address<Handoff>> {
+        let lender = self.shared.state.lock().table.sessions().get(&self.lender)?.enrolment.clone();
+        inbox::of(&self.shared.node, &lender)
     }
 
     /// Waits until the next holder has opened the shard. Returns its worker and its epoch, or `None`
@@ -94,43 +110,55 @@ impl Loan {
 
     /// Ends the turns, and lets the next holder go on at once.
     pub(crate) async fn give_back(&self) {
-        self.permit.set_end(Duration::ZERO);
+        self.permit.revoke();
         let returned = Handoff::Return { key: self.key.clone(), epoch: self.epoch };
+        let Some(inbox) = self.inbox() else { return };
         // Otherwise the loan ends by itself.
-        let _ = timeout(self.interval, self.inbox.tell(returned)).await;
+        let _ = timeout(self.interval, inbox.tell(returned)).await;
     }
 }
 
 impl Loans {
+    pub(crate) fn new(lease_end: Instant) -> Self {
+        Self { given: BTreeMap::new(), lease_end }
+    }
+
+    /// Records a later end of the node's lease. After a freeze, the loans that it has interrupted get that end.
+    pub(crate) fn follow_lease(&mut self, lease_end: Instant) {
+        let before = std::mem::replace(&mut self.lease_end, lease_end);
+        if before <= Instant::now() {
+            for (_, end) in self.given.values_mut().filter(|(_, end)| *end == before) {
+                *end = lease_end;
+            }
+        }
+    }
+
     /// Gives or renews a loan, and returns its time. Once a loan has ended, `may_begin` must be false.
-    pub(crate) fn lend(
-        &mut self,
-        key: &Key,
-        epoch: u64,
-        lease: &Lease,
-        may_begin: bool,
-    ) -> Option<Duration> {
-        let (time, now) = (lease.remaining(), Instant::now());
-        self.0.retain(|_, (_, end)| *end > now);
-        let is_allowed = self.0.get(key).map_or(may_begin, |(lent, _)| *lent == epoch);
+    pub(crate) fn lend(&mut self, key: &Key, epoch: u64, may_begin: bool) -> Option<Duration> {
+        let now = Instant::now();
+        self.given.retain(|_, (_, end)| *end > now || *end == self.lease_end);
+        let is_allowed = self.given.get(key).map_or(may_begin, |(lent, _)| *lent == epoch);
         is_allowed.then(|| {
-            self.0.insert(key.clone(), (epoch, now + time));
-            time
+            self.given.insert(key.clone(), (epoch, self.lease_end));
+            self.lease_end.saturating_duration_since(now)
         })
     }
 
     pub(crate) fn take_back(&mut self, key: &Key, epoch: u64) {
-        if self.0.get(key).is_some_and(|(lent, _)| *lent == epoch) {
-            self.0.remove(key);
+        if self.given.get(key).is_some_and(|(lent, _)| *lent == epoch) {
+            self.given.remove(key);
         }
     }
 
     /// Returns the time until which the previous holder of a shard may run entities, unless it has passed.
     pub(crate) fn end(&self, key: &Key) -> Option<Instant> {
-        self.0.get(key).map(|(_, end)| *end).filter(|end| *end > Instant::now())
+        match *self.given.get(key)? {
+            (_, end) if end > Instant::now() => Some(end),
+            (_, end) => (end == self.lease_end).then(|| end + SUSPENSION),
+        }
     }
 
     pub(crate) fn have_ended(&self) -> bool {
-        self.0.keys().all(|key| self.end(key).is_none())
+        self.given.keys().all(|key| self.end(key).is_none())
     }
 }

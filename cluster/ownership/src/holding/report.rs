@@ -13,6 +13,7 @@ use crate::table::packet::{Packet, Path};
 pub(crate) fn account(shared: &Shared) -> Account {
     let mut state = shared.state.lock();
     state.overdue.clear();
+    state.has_killed = false;
     let runners = state.runners.offered.iter();
     let before = runners.filter_map(|(kind, runner)| {
         Some((kind.name().clone(), runner.clone(), runner.census()?.totals))
@@ -56,6 +57,9 @@ pub(crate) fn unmoved(shared: &Shared) -> Vec<String> {
     shared.state.lock().out_of_time.cancel();
     let mut state = shared.state.lock();
     let mut unmoved = std::mem::take(&mut state.overdue);
+    if state.has_killed {
+        unmoved.push("owned actors (they were killed with the lease of this node)".to_owned());
+    }
     let Some(holdings) = &state.holdings else { return unmoved };
     let mut shards = BTreeMap::<_, usize>::new();
     for key in holdings.unfinished() {

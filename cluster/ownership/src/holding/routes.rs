@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use umbel_actors::__private::owned::{Location, Locator, Placement};
 use umbel_actors::wire::ActorPath;
-use umbel_grants::{Grants, Key, Name};
+use umbel_grants::{Grants, Key, Name, Purpose};
 
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
@@ -43,7 +43,7 @@ pub(crate) struct Target {
 pub(crate) struct View<'a> {
     pub(crate) shared: &'a Shared,
     pub(crate) table: &'a Grants,
-    /// Present while this node has a lease.
+    /// Present while this node has a session.
     pub(crate) holdings: Option<&'a Holdings>,
 }
 
@@ -102,6 +102,7 @@ impl Routes {
         };
         let stays = |known: &_| matches!(&location, Location::At(it) if Arc::ptr_eq(it, known));
         for (target, route) in routes {
+            route.set_frozen(view.holdings.is_some_and(|it| it.is_frozen));
             let exists = row.is_some_and(|row| target.created.is_none_or(|it| it == row.created));
             let location = match route.get() {
                 Location::Gone if target.created.is_some() => continue,
@@ -125,11 +126,18 @@ impl View<'_> {
             let is_orphan = table.rows().get(key).is_some_and(|row| !table.is_offered(row));
             return if is_orphan { Location::NoOwner } else { Location::Pending };
         };
+        let is_own = grant.session == holdings.session;
+        let is_claimed = || matches!(table.rows()[key].purpose, Purpose::Claimed { .. });
         match holdings.actor(key, grant) {
+            // The actor has ended with the lease, and its program must learn that at once.
+            _ if is_own && holdings.is_frozen && is_claimed() => Location::NoOwner,
             _ if grant.moving.is_some() => Location::Moving,
             Some(actor) => {
-                let known = known.filter(|it| it.epoch() == grant.epoch).cloned();
+                let known = known
+                    .filter(|it| it.epoch() == grant.epoch && !it.predates(node.incarnation.0))
+                    .cloned();
                 Location::At(known.unwrap_or_else(|| {
+                    let node = if is_own { &shared.node.id() } else { node };
                     let (path, actor) = shared.node.import(node, actor);
                     Placement::new(grant.epoch, path, actor)
                 }))

@@ -1,10 +1,11 @@
 //! The names and shards that this node holds under its session.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::owned::{Lease, Placement};
 use umbel_grants::{Grant, Grants, Key, Purpose, SessionId};
@@ -13,7 +14,7 @@ use umbel_protocol::NodeName;
 use crate::holding::inbox::{self, Opening};
 use crate::holding::loan::Loans;
 use crate::holding::shared::{Runners, Shared};
-use crate::holding::{Holding, Order, Transfer};
+use crate::holding::{Holding, Lapse, Order, Transfer};
 
 /// Maximum length of the states that wait for their shards to open.
 const ARRIVED_BYTES_MAX: usize = 1 << 30;
@@ -22,6 +23,11 @@ const ARRIVED_BYTES_MAX: usize = 1 << 30;
 pub(crate) struct Holdings {
     pub(crate) session: SessionId,
     lease: Arc<Lease>,
+    /// The lease of the holdings with [`Lapse::End`]. Each thaw begins a new one.
+    unbroken: Arc<Lease>,
+    /// True from the moment at which the node has noticed a lapse.
+    pub(crate) is_frozen: bool,
+    freezes: watch::Sender<()>,
     held: BTreeMap<Key, Held>,
     /// The markers that this node sends for the moves in progress, with the epochs that they end.
     markers: BTreeMap<Key, (u64, AbortOnDropHandle<()>)>,
@@ -51,9 +57,55 @@ struct Arrived {
 }
 
 impl Holdings {
-    pub(crate) fn new(session: SessionId, lease: Arc<Lease>) -> Self {
-        let (held, markers, arrived, openings, loans, lingering, is_closing) = Default::default();
-        Self { session, lease, held, markers, arrived, openings, loans, lingering, is_closing }
+    /// Creates the holdings of a session. Its lease lasts until `end`.
+    pub(crate) fn new(session: SessionId, end: Instant) -> Self {
+        let (held, markers, arrived, openings, lingering, is_closing) = Default::default();
+        let now = Instant::now();
+        let (lease, unbroken, loans) = (Lease::freezing(now), Lease::new(now), Loans::new(end));
+        lease.end_at(end);
+        unbroken.end_at(end);
+        Self {
+            session,
+            lease,
+            unbroken,
+            is_frozen: false,
+            freezes: watch::Sender::default(),
+            held,
+            markers,
+            arrived,
+            openings,
+            loans,
+            lingering,
+            is_closing,
+        }
+    }
+
+    pub(crate) fn has_lease(&self) -> bool {
+        self.lease.is_valid()
+    }
+
+    /// Sets a later end of the lease. Returns whether it had lapsed.
+    pub(crate) fn extend(&mut self, end: Instant) -> bool {
+        let had_lapsed = !self.has_lease();
+        if had_lapsed {
+            std::mem::replace(&mut self.unbroken, Lease::new(Instant::now())).revoke();
+        }
+        self.loans.follow_lease(end);
+        self.unbroken.end_at(end);
+        self.lease.end_at(end);
+        had_lapsed
+    }
+
+    /// Ends the actors that cannot be frozen, after the lease has lapsed. The others have stopped by the clock.
+    pub(crate) fn freeze(&mut self) {
+        self.is_frozen = true;
+        self.unbroken.revoke();
+        self.freezes.send_replace(());
+    }
+
+    /// Returns all leases under which actors run.
+    pub(crate) fn leases(&self) -> Vec<Arc<Lease>> {
+        vec![self.lease.clone(), self.unbroken.clone()]
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
@@ -90,6 +142,11 @@ impl Holdings {
             };
             let transfer =
                 arrived.filter(|it| grant.follows == Some(it.epoch)).unwrap_or_default().transfer;
+            let lease = match (&row.purpose, runner.map(|it| it.at_lapse())) {
+                // A program may use a claim as a lock, and learns of its loss by the actor's end.
+                (Purpose::Claimed { .. }, _) | (_, Some(Lapse::End)) => &self.unbroken,
+                (_, Some(Lapse::Freeze) | None) => &self.lease,
+            };
             let (order, orders) = watch::channel(Order::Run);
             let holding = Holding {
                 shared: shared.clone(),
@@ -97,10 +154,14 @@ impl Holdings {
                 row: row.clone(),
                 session: self.session,
                 epoch: grant.epoch,
-                lease: self.lease.clone(),
+                lease: lease.clone(),
+                freezes: self.freezes.subscribe(),
+                resists_freeze: OnceLock::new(),
                 orders,
             };
-            let task = AbortOnDropHandle::new(tokio::spawn(holding.run(runner.cloned(), transfer)));
+            let task = AbortOnDropHandle::new(
+                shared.runtime.spawn(holding.run(runner.cloned(), transfer)),
+            );
             Held { epoch: grant.epoch, order, marked_by: BTreeSet::new(), _task: task }
         });
         if let Some(moving) = grant.moving {
@@ -130,7 +191,7 @@ impl Holdings {
         }
         let holder = table.sessions()[&session].enrolment.clone();
         let (node, marked) = (shared.node.clone(), key.clone());
-        let task = AbortOnDropHandle::new(tokio::spawn(async move {
+        let task = AbortOnDropHandle::new(shared.runtime.spawn(async move {
             if let Some(left) = left {
                 left.vacated().await;
             }
@@ -184,7 +245,7 @@ impl Holdings {
     pub(crate) fn lend(&mut self, key: &Key, epoch: u64) -> Option<Duration> {
         let may_begin =
             !self.is_closing && self.arrived.get(key).is_some_and(|it| it.epoch == epoch);
-        self.loans.lend(key, epoch, &self.lease, may_begin)
+        self.loans.lend(key, epoch, may_begin)
     }
 
     pub(crate) fn linger(&mut self, key: Key, task: AbortOnDropHandle<()>) {
@@ -215,6 +276,6 @@ impl Holdings {
 
 impl Drop for Holdings {
     fn drop(&mut self) {
-        self.lease.set_end(Duration::ZERO);
+        self.leases().iter().for_each(|lease| lease.revoke());
     }
 }

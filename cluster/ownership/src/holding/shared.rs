@@ -30,6 +30,7 @@ use crate::table::roster::Outage;
 pub(crate) struct Shared {
     pub(crate) node: Node,
     pub(crate) lease: Duration,
+    pub(crate) freeze_max: Duration,
     /// The time for which an actor or a shard that moves may keep its senders waiting.
     pub(crate) move_within: Duration,
     /// The nodes that form the quorum. Empty on a development node, and with a shared log.
@@ -48,7 +49,7 @@ pub(crate) struct Shared {
 #[derive(Default)]
 pub(crate) struct State {
     pub(crate) table: Grants,
-    /// Present while this node has a lease.
+    /// Present while this node has a session.
     pub(crate) holdings: Option<Holdings>,
     pub(crate) routes: Routes,
     pub(crate) runners: Runners,
@@ -57,6 +58,8 @@ pub(crate) struct State {
     pub(crate) families: Families,
     /// The actors that a move has killed, for the report of a leave.
     pub(crate) overdue: Vec<String>,
+    /// True if the end of a session has killed actors, for the same report.
+    pub(crate) has_killed: bool,
     /// Cancelled when a leave has no more time for its hand-over.
     pub(crate) out_of_time: CancellationToken,
 }
@@ -80,6 +83,25 @@ pub(crate) struct Runners {
 impl State {
     pub(crate) fn session(&self) -> Option<SessionId> {
         self.holdings.as_ref().map(|holdings| holdings.session)
+    }
+
+    /// Returns the session, unless this node is frozen.
+    pub(crate) fn lease(&self) -> Option<SessionId> {
+        self.holdings.as_ref().filter(|it| it.has_lease()).map(|it| it.session)
+    }
+
+    /// Kills everything that runs under the session.
+    pub(crate) fn drop_holdings(&mut self) {
+        if self.holdings.take().is_some_and(|it| it.unfinished().next().is_some()) {
+            self.has_killed = true;
+        }
+    }
+
+    /// Returns whether the table shows that a session must not go on. A recovery may have lost its expiry.
+    pub(crate) fn has_ended(&self, session: SessionId) -> bool {
+        let table = &self.table;
+        table.index() >= session.0
+            && (!table.sessions().contains_key(&session) || session.0 < table.settings().floor)
     }
 }
 
@@ -130,13 +152,15 @@ impl Shared {
     pub(crate) fn update(self: &Arc<Self>, change: impl FnOnce(&mut State) -> Changed) {
         let mut state = self.state.lock();
         let changed = change(&mut state);
+        if changed == Changed::AnyRow && state.session().is_some_and(|it| state.has_ended(it)) {
+            state.drop_holdings();
+        }
         let State { table, holdings, routes, runners, .. } = &mut *state;
         let mut keys = BTreeSet::new();
         match changed {
             Changed::NoRow => {}
             Changed::Row(key) => keys.extend([key]),
             Changed::AnyRow => {
-                holdings.take_if(|it| !table.sessions().contains_key(&it.session));
                 let held = holdings.iter().flat_map(Holdings::keys);
                 keys.extend(table.rows().keys().chain(routes.keys()).chain(held).cloned());
             }

@@ -38,7 +38,7 @@ impl ObservedOwnership for Owned {
             |grant: &Grant| [grant.session, grant.destination()].map(Some).contains(&session);
         let row = |(name, census)| entities(&name, shards(table, &name, session), census);
         OwnershipReading {
-            lease: session.map(|it| it.0),
+            lease: state.lease().map(|it| it.0),
             is_leaving: own.is_leaving,
             leader: leader.map(|(path, leader_epoch)| (path.node.to_string(), leader_epoch.number)),
             voters: states.iter().map(voter).collect(),

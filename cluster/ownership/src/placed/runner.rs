@@ -70,6 +70,8 @@ impl<M: RemoteMessage> ActorRunner<M> {
         let system = shared.node.system();
         let child = contained::run(|| (self.declare)(system, format!("{key}@{epoch}"), arguments))?;
         let child = child.map_err(|why| format!("its arguments cannot be decoded: {why}"))?;
+        let address = child.handle().clone();
+        holding.resists_freeze.get_or_init(|| Box::new(move || address.has_linked_children()));
         let started = tokio::select! {
             biased;
             _ = holding.next_order() => return Ok(Fate::Stopped),

@@ -147,7 +147,7 @@ async fn entities_that_end_with_a_lease_are_a_finding() {
     let network = MemoryNetwork::new();
     let (a, b) = (node(&network, "a", &[]).await, node(&network, "b", &["a"]).await);
     let _voter = sole_voter(&a).await;
-    let other = Ownership::builder(&b).voters(["a"]).start().await.unwrap();
+    let other = Ownership::builder(&b).voters(["a"]).freeze_max(SECOND).start().await.unwrap();
     let rooted = other.entities_with("rooted", EntityOptions::<Rooted>::new()).await.unwrap();
     for key in 0..100 {
         rooted.ask(key, Touch).await.unwrap();

@@ -113,7 +113,7 @@ impl Judge {
         is_settled
     }
 
-    fn report(&mut self, now: Duration, invariant: &str, what: String) {
+    pub(super) fn report(&mut self, now: Duration, invariant: &str, what: String) {
         if self.violations.iter().all(|known| known.invariant != invariant) {
             let (invariant, at_seconds) = (invariant.to_owned(), now.as_secs_f64());
             self.violations.push(Violation { invariant, at_seconds, what });

@@ -13,6 +13,9 @@ use super::Mutant;
 
 const LEASE: Duration = Duration::from_secs(4);
 
+/// Longer than one fault, and shorter than two.
+const FREEZE_MAX: Duration = Duration::from_secs(10);
+
 /// Interval at which a node proposes all commands that its table still lacks.
 const PROPOSE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -23,16 +26,31 @@ pub(super) struct Node {
     pub(super) table: Grants,
     session: Option<(SessionId, Tenure)>,
     /// The number of sessions that have ended. The node finds its next one by it.
-    lapses: u64,
+    pub(super) lapses: u64,
+    /// The session that this node has given up, until it is closed.
+    abandoned: Option<SessionId>,
     leader_epoch: Option<(u64, Leases, Plan)>,
     proposes_at: Duration,
     pub(super) is_leaving: bool,
+    /// True for a node of an earlier release, which neither freezes nor reports proofs.
+    pub(super) is_old: bool,
 }
 
 impl Node {
     pub(super) fn new(id: NodeId, mutant: Option<Mutant>) -> Self {
         let (table, session, lapses, leader_epoch, proposes_at, is_leaving) = Default::default();
-        Self { id, mutant, table, session, lapses, leader_epoch, proposes_at, is_leaving }
+        Self {
+            id,
+            mutant,
+            table,
+            session,
+            lapses,
+            abandoned: None,
+            leader_epoch,
+            proposes_at,
+            is_leaving,
+            is_old: false,
+        }
     }
 
     /// Applies the next command of the log.
@@ -42,9 +60,12 @@ impl Node {
             Command::Lead { group } => {
                 let is_own = *group == self.id.incarnation.0;
                 self.leader_epoch = is_own.then(|| (index, Leases::new(index), Plan::default()));
+                self.proved(clock);
             }
             Command::Enrol(it) if it.node == self.id && it.inbox == self.lapses => {
-                self.session.get_or_insert_with(|| (SessionId(index), Tenure::new(clock, LEASE)));
+                let freezes = self.mutant != Some(Mutant::LapseKills) && !self.is_old;
+                let tenure = Tenure::new(clock, LEASE).freeze_max(FREEZE_MAX * u32::from(freezes));
+                self.session.get_or_insert((SessionId(index), tenure));
             }
             _ => {}
         }
@@ -87,13 +108,38 @@ impl Node {
 
     /// Returns a renewal if one is due.
     pub(super) fn renewal(&mut self, clock: Duration) -> Option<(SessionId, Renewal)> {
-        self.lapses += u64::from(self.session.take_if(|(_, it)| it.has_lapsed(clock)).is_some());
+        let is_open = |id: &SessionId| self.table.sessions().contains_key(id);
+        let ended = self.session.take_if(|(id, it)| it.has_lapsed(clock) || !is_open(id));
+        self.lapses += u64::from(ended.is_some());
+        self.abandoned = ended.map(|(id, _)| id).or(self.abandoned).filter(is_open);
         let (session, tenure) = self.session.as_mut()?;
-        Some((*session, tenure.renew(clock)?))
+        let renewal = tenure.renew(clock)?;
+        if self.mutant == Some(Mutant::EagerThaw) && clock >= tenure.acts_until() {
+            tenure.confirmed(clock, renewal);
+        }
+        Some((*session, renewal))
+    }
+
+    /// Returns whether this node, as the leader, wants a check of its leadership.
+    pub(super) fn needs_proof(&self, clock: Duration) -> bool {
+        let clock = self.clock_of_leases(clock);
+        self.leader_epoch.as_ref().is_some_and(|(_, it, _)| it.needs_proof(clock, &self.table))
+    }
+
+    /// Records that a check of this node's leadership has passed.
+    pub(super) fn proved(&mut self, clock: Duration) {
+        let clock = self.clock_of_leases(clock);
+        if let Some((_, leases, _)) = &mut self.leader_epoch
+            && self.mutant != Some(Mutant::OutageCounts)
+            && !self.is_old
+        {
+            leases.proved(clock, &self.table);
+        }
     }
 
     /// Returns whether this node, as the leader, confirms a renewal.
     pub(super) fn confirms(&mut self, clock: Duration, session: SessionId) -> bool {
+        self.proved(clock);
         let clock = self.clock_of_leases(clock);
         let Some((_, leases, _)) = &mut self.leader_epoch else { return false };
         leases.renew(clock, &self.table, session) == Verdict::Confirmed
@@ -141,6 +187,7 @@ impl Node {
     }
 
     fn hold(&mut self, clock: Duration, commands: &mut Vec<Command>) -> Option<()> {
+        commands.extend(self.abandoned.map(|session| Command::Close { session }));
         if self.session.is_none() {
             commands.push(self.enrol());
         }

@@ -17,6 +17,9 @@ const STEP: (Duration, Duration) = (Duration::from_millis(10), Duration::from_mi
 /// Maximum duration of a fault: more than two leases.
 const FAULT_MAX: Duration = Duration::from_secs(9);
 
+/// Time after an outage in which each node renews its lease.
+const RECOVERY: Duration = Duration::from_secs(1);
+
 /// Interval at which a client opens a session. It is shorter than the calm that balancing waits for.
 const CLIENT_INTERVAL: Duration = Duration::from_secs(8);
 
@@ -31,6 +34,10 @@ pub(super) struct World {
     /// The machine that a majority follows.
     elected: usize,
     log: Vec<Command>,
+    /// The time until which the log neither commits nor confirms.
+    down_until: Duration,
+    /// True if the only faults are those in which nothing can be decided.
+    has_only_outages: bool,
     /// The proposals that will be committed, with the time of that.
     proposed: Vec<(Duration, Command)>,
     pub(super) table: Grants,
@@ -80,6 +87,8 @@ impl World {
             client_at: CLIENT_INTERVAL,
             elected,
             log,
+            down_until: Duration::ZERO,
+            has_only_outages: seed % 4 == 3,
             proposed,
             table,
             judge,
@@ -104,6 +113,9 @@ impl World {
         let any = self.chance.below(self.machines.len());
         let number = if self.chance.one_in(3) { self.elected } else { any };
         let until = end.min(self.now + self.chance.between(Duration::ZERO, FAULT_MAX));
+        if self.has_only_outages || self.chance.one_in(10) {
+            return self.outage(until);
+        }
         let fault = ["pause", "cut", "cut", "slow", "slow", "crash", "leave", "election"]
             [self.chance.below(8)];
         self.trace.note(self.now, format_args!("n{number} {fault} until {until:?}"));
@@ -117,6 +129,18 @@ impl World {
             "slow" => machine.slow_until = until,
             "leave" => machine.node.is_leaving = true,
             _ => self.elected = any,
+        }
+    }
+
+    /// Stops the log, and in half of the cases all machines, unless the nodes still recover from the last outage.
+    fn outage(&mut self, until: Duration) {
+        if self.has_only_outages && self.now < self.down_until + RECOVERY {
+            return;
+        }
+        self.trace.note(self.now, format_args!("outage until {until:?}"));
+        self.down_until = until;
+        if self.chance.one_in(2) {
+            self.machines.iter_mut().for_each(|it| it.paused_until = until);
         }
     }
 
@@ -137,7 +161,7 @@ impl World {
         if !self.is_connected(self.elected) && self.chance.one_in(8) {
             self.elected = self.chance.below(self.machines.len());
         }
-        if self.is_connected(self.elected) {
+        if self.leads(self.elected) {
             self.catch_up(self.elected);
             if self.machines[self.elected].node.leader_epoch().is_none() {
                 self.commit(self.machines[self.elected].node.lead());
@@ -169,7 +193,17 @@ impl World {
         for (_, packet) in inbox.extract_if(.., |it| it.0 <= now).collect::<Vec<_>>() {
             self.receive(number, packet);
         }
-        let node = &mut self.machines[number].node;
+        let (leads, node) = (self.leads(number), &mut self.machines[number].node);
+        if leads && node.needs_proof(clock) {
+            node.proved(clock);
+        }
+        if self.has_only_outages && node.lapses > 0 {
+            self.judge.report(
+                now,
+                "outage-keeps-states",
+                format!("n{number} has lost its session"),
+            );
+        }
         if let Some(session) = node.lease(clock) {
             self.judge.has_lease(now, session, &self.table);
             node.acts(session).for_each(|(key, epoch)| self.judge.acts(now, key, epoch, session));
@@ -196,8 +230,7 @@ impl World {
     }
 
     fn receive(&mut self, number: usize, packet: Packet) {
-        let (clock, leads) =
-            (self.clock(number), number == self.elected && self.is_connected(number));
+        let (clock, leads) = (self.clock(number), self.leads(number));
         if leads && matches!(packet.stage, Stage::Sent) {
             self.catch_up(number);
         }
@@ -248,6 +281,11 @@ impl World {
         self.log[node.table.index() as usize..].iter().for_each(|it| node.apply(clock, it));
     }
 
+    /// Returns whether a machine passes a check of its leadership.
+    fn leads(&self, number: usize) -> bool {
+        number == self.elected && self.is_connected(number) && self.down_until <= self.now
+    }
+
     fn is_connected(&self, number: usize) -> bool {
         let Machine { paused_until, cut_until, .. } = self.machines[number];
         paused_until.max(cut_until) <= self.now
@@ -260,6 +298,9 @@ impl World {
     fn process(&mut self, number: usize) -> Node {
         self.processes += 1;
         let name = format!("n{number}").parse().expect("a letter and a number are a name");
-        Node::new(NodeId { name, incarnation: Incarnation(self.processes) }, self.mutant)
+        let mut node =
+            Node::new(NodeId { name, incarnation: Incarnation(self.processes) }, self.mutant);
+        node.is_old = !self.has_only_outages && self.chance.one_in(4);
+        node
     }
 }

@@ -8,7 +8,7 @@ use umbel_grants::{Command, Grants};
 use umbel_ownership::__private::quorum::Progress;
 
 use crate::host::Host;
-use crate::scenarios::ownership::{Process, Raft};
+use crate::scenarios::ownership::{KEEPS_STATES, Process, Raft};
 
 pub(super) const INVARIANTS: [&str; 10] = [
     "entity-once",
@@ -109,6 +109,10 @@ impl Entry<'_> {
 
     /// Records that an entity starts without a state.
     pub(super) fn starts(&mut self, key: u64, epoch: u64) {
+        if self.ledger.lives.contains_key(&key) {
+            // Only the story of an outage checks this.
+            self.report(KEEPS_STATES, format!("entity {key} starts anew"));
+        }
         match self.ledger.lives.get(&key) {
             Some(Life { is_busy: true, process, .. }) => {
                 self.harmed(

@@ -3,6 +3,7 @@
 
 use std::error::Error;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use tokio::time::sleep;
@@ -55,6 +56,10 @@ impl Application {
             let sink = persist(stage, || node.system().start(Sink(stage.clone()))).await;
             persist(stage, || node.register(SINK, &sink)).await;
         }
+        let builder = || match stage.mutant {
+            Some(Mutant::LapseKills) => builder().freeze_max(Duration::ZERO),
+            _ => builder(),
+        };
         let owned = persist(stage, || builder().probe(stage.clone()).start()).await;
         persist(stage, || Self::declare(stage.clone(), node.clone(), owned.clone())).await
     }

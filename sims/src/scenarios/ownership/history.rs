@@ -46,6 +46,8 @@ pub(crate) struct History {
     pub(super) sessions: usize,
     /// Number of messages to entities that were accepted.
     pub(super) sent: u64,
+    /// The first loss of an entity's state.
+    pub(super) lost: Option<String>,
     pub(crate) violations: BTreeMap<&'static str, String>,
 }
 
@@ -174,6 +176,9 @@ impl History {
 
     fn counts(&mut self, key: u64, epoch: u64, total: u64) {
         let (before, expected) = self.totals.insert(key, (epoch, total + 1)).unwrap_or_default();
+        if total < expected {
+            self.lost.get_or_insert_with(|| format!("entity {key} has lost its state"));
+        }
         // A new holder has the whole state, or none.
         if total != expected && (epoch == before || total != 0) {
             self.report(

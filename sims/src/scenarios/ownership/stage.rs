@@ -117,6 +117,7 @@ impl Probe for Stage {
         match safeguard {
             Safeguard::Markers => self.mutant == Some(Mutant::NoMarkers),
             Safeguard::Fence => self.mutant == Some(Mutant::ForgetfulFence),
+            Safeguard::ConfirmedThaw => self.mutant == Some(Mutant::EagerThaw),
             _ => false,
         }
     }

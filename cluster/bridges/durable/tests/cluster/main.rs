@@ -3,4 +3,5 @@
 mod databases;
 mod log;
 mod nodes;
+mod outages;
 mod switch;

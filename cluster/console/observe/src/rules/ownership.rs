@@ -149,7 +149,7 @@ pub(crate) fn entities_dropped(entities: &Entities, dropped: u64) -> Option<Find
         let title = format!("{node} has dropped {} of {name}.", count(dropped, "state"));
         Finding::warning("entities_dropped", VIEW, title)
             .about(name, &[node])
-            .cause("It has lost its lease, because it was paused or reached no leader.")
+            .cause("It has lost its lease, because it was paused or reached no leader. Other nodes have taken over, or it has given up.")
             .evidence(format!("Since its start, {node} has dropped {}.", count(entities.dropped, "state")))
             .consequence("These entities lose what they have not saved, and start anew with their next message.")
             .next(&format!("Read the reason in the log of {node}."))

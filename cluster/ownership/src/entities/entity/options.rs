@@ -11,6 +11,7 @@ use crate::entities::remembered::{self, KeyStore};
 use crate::entities::settings::Settings;
 use crate::entities::state::StateCodec;
 use crate::error::OwnershipError;
+use crate::holding::Lapse;
 
 /// The options of a type of entities. Use the same ones on every node.
 #[must_use]
@@ -35,6 +36,12 @@ impl<E: AsyncEntity> EntityOptions<E> {
     /// Returns the defaults, for entities that share `resources` on this node.
     pub fn with_resources(resources: E::Resources) -> Self {
         Self { resources, settings: Settings::default(), prepare: None, codec: None }
+    }
+
+    /// Kills the entities when the lease lapses, for those that stand for work outside their turns.
+    #[doc(hidden)]
+    pub fn end_with_lease(self) -> Self {
+        Self { settings: Settings { at_lapse: Lapse::End, ..self.settings }, ..self }
     }
 
     /// Sets the number of groups in which the entities move: a power of two up to 4,096. It can never

@@ -108,7 +108,7 @@ async fn the_queues_of_a_node_that_ends_become_dead_letters_with_their_keys() {
 
 #[tokio::test(start_paused = true)]
 async fn messages_that_a_fenced_worker_has_not_read_become_dead_letters_with_their_keys() {
-    let (a, wallets) = alone(Bank::default().options().queue_capacity(4)).await;
+    let (a, wallets) = alone(Bank::default().options().queue_capacity(4).end_with_lease()).await;
     wallets.ask(1, Order::Read).await.unwrap();
     let mut letters = a.node.system().dead_letters();
     for key in [7, 8, 7] {
