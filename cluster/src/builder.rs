@@ -21,13 +21,15 @@ use crate::coordinator::{Coordinate, Coordinator};
 use crate::node::Node;
 use crate::observe;
 use crate::rider::{Rider, RiderError};
-use crate::runtimes::Runtimes;
+use crate::runtimes::{Threads, run_on};
 use crate::seeds::{self, AnySource, SeedSource};
 use crate::transport::{AddressError, TcpTransport, Transport, TransportError};
 
 /// Mailbox capacity of the coordinator, which handles the control traffic of all peers. When the
 /// mailbox is full, peers have to wait.
 const COORDINATOR_CAPACITY: usize = 4096;
+
+const THREAD_RUNS: &str = "the control thread runs while its node starts";
 
 /// Configures and starts a [`Node`].
 #[must_use = "a builder does nothing until `start`"]
@@ -45,6 +47,7 @@ pub struct NodeBuilder {
     version: String,
     rider: Option<Arc<dyn Rider>>,
     observe: Option<Observe>,
+    control_thread: Option<bool>,
     config: NodeConfig,
 }
 
@@ -243,6 +246,20 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets whether heartbeats, leases and votes run on a thread of their own, where busy actors cannot delay them.
+    ///
+    /// By default they do, with two exceptions:
+    ///
+    /// * The [transport](Transport::bulk_on_thread) allows no threads.
+    /// * The runtime is a `current_thread` runtime of a test: the program has tokio's feature `test-util`, or the
+    ///   thread has a local recorder of metrics.
+    ///
+    /// The thread has the real clock, so a program that asks for it must not pause tokio's clock.
+    pub fn control_thread(mut self, is_wanted: bool) -> Self {
+        self.control_thread = Some(is_wanted);
+        self
+    }
+
     /// Starts the node. When this method returns, the node is listening; it joins the cluster in
     /// the background.
     ///
@@ -286,8 +303,14 @@ impl NodeBuilder {
             let advertised = self.advertise.as_ref().map(|text| endpoint("advertise", text));
             let advertised = advertised.transpose()?;
             let identity = transport.identity().clone();
-            let listener = match &self.listen {
-                Some(address) => Some(transport.listen(address).await?),
+            let (mut threads, runtimes) = Threads::start(&*transport, self.control_thread);
+            let control = runtimes.control.clone();
+            let listener = match self.listen {
+                Some(address) => {
+                    let transport = transport.clone();
+                    let listening = Box::pin(async move { transport.listen(&address).await });
+                    Some(run_on(&control, listening).await.expect(THREAD_RUNS)?)
+                }
                 None => None,
             };
             let advertise = match (advertised, &listener) {
@@ -308,13 +331,8 @@ impl NodeBuilder {
             }
             profile = profile.version(&self.version)?;
             let system = self.system.unwrap_or_else(|| System::new(identity.node.as_str()));
-            let context = NodeContext::new(
-                system.clone(),
-                identity,
-                profile.clone(),
-                self.config,
-                Runtimes::current(),
-            );
+            let context =
+                NodeContext::new(system.clone(), identity, profile.clone(), self.config, runtimes);
             if let Some(advertise) = advertise {
                 context.set_listen(advertise);
             }
@@ -327,11 +345,15 @@ impl NodeBuilder {
             let (shared, own) = (context.clone(), transport.clone());
             let coordinator =
                 Coordinator { context: shared, transport: own, profile, rider: self.rider };
-            let coordinator = system.spawn_with(options, coordinator, ()).await?;
+            let spawning = Box::pin({
+                let system = system.clone();
+                async move { system.spawn_with(options, coordinator, ()).await }
+            });
+            let coordinator = run_on(&control, spawning).await.expect(THREAD_RUNS)?;
             let acceptor = listener.map(|listener| {
                 let accepting = acceptor::run(listener, context.clone(), coordinator.clone());
                 let system = system.clone();
-                let task = tokio::spawn(async move {
+                let task = control.spawn(async move {
                     tokio::select! {
                         biased;
                         () = system.stopped() => {}
@@ -344,8 +366,11 @@ impl NodeBuilder {
             tokio::spawn(warn_before_expiry(transport.clone(), system.clone()));
             let node = Node::new(context, transport, coordinator.clone(), acceptor);
             if let Some(options) = observe {
+                let runtime = threads.add_observer().unwrap_or(control);
+                let _entered = runtime.enter();
                 observe::start(&node, &coordinator, options);
             }
+            threads.end_with(system.clone());
             // Cannot fail: the mailbox is empty and its actor is running.
             let _ = coordinator.try_tell(Coordinate::Join(seeds));
             for (number, source) in self.sources.into_iter().enumerate() {

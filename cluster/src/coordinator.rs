@@ -41,7 +41,8 @@ use crate::greeting::{Admitted, DialError, Dialled};
 use crate::lane::{BulkThread, ControlMessage};
 use crate::registry::run_health_checks;
 use crate::rider::Rider;
-use crate::task::spawn_owned;
+use crate::runtimes::run_on;
+use crate::task::{spawn_owned, spawn_owned_on};
 use crate::transport::Transport;
 
 /// Messages of the coordinator.
@@ -148,8 +149,11 @@ impl Actor for Coordinator {
         let me = NodeId::clone(&self.context.me());
         let peers = Peers::new(self.context.config.peers.clone(), me)?;
         let peers = peers.with_profile(self.profile.clone());
-        if let Some(rider) = &self.rider {
-            rider.start(self.context.system.clone(), self.context.identity.clone()).await?;
+        let application = &self.context.runtimes.application;
+        if let Some(rider) = self.rider.clone() {
+            let (system, me) = (self.context.system.clone(), self.context.identity.clone());
+            let starting = Box::pin(async move { rider.start(system, me).await });
+            run_on(application, starting).await.ok_or("the runtime has stopped")??;
         }
         Ok(Links {
             context: self.context.clone(),
@@ -167,7 +171,7 @@ impl Actor for Coordinator {
             check_timer: None,
             farewells: Vec::new(),
             link_errors: LinkErrorLog::default(),
-            _health: spawn_owned(run_health_checks(self.context.clone())),
+            _health: spawn_owned_on(application, run_health_checks(self.context.clone())),
         })
     }
 

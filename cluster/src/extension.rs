@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use thiserror::Error;
+use tokio::runtime::Handle;
 use umbel_derive::DebugAsDisplay;
 use umbel_protocol::{NodeId, Text, TextError};
 
@@ -24,6 +25,7 @@ pub(crate) type ExtensionName = Text<63>;
 ///
 /// The node calls these methods one at a time, and handles no other control message meanwhile. So
 /// they must not block: pass the event to a task. A panic is logged and harms only the extension.
+/// The calls come from the node's control thread, but `tokio::spawn` in them uses the runtime that started the node.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -134,6 +136,18 @@ pub enum PacketError {
     /// More than 1 MiB waits to be written to the peer's control lane.
     #[error("too much is queued for the peer: send the packet again later")]
     Full,
+}
+
+impl Registration {
+    /// Returns the runtime of the tasks that the extension spawns. Only Umbel's own use the control thread.
+    pub(crate) fn runtime(&self) -> &Handle {
+        let runtimes = &self.context.runtimes;
+        if self.name.as_str().starts_with("umbel.") {
+            &runtimes.control
+        } else {
+            &runtimes.application
+        }
+    }
 }
 
 impl ExtensionHandle {

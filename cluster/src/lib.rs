@@ -138,7 +138,7 @@ pub use transport::{
 #[doc(hidden)]
 pub mod __private {
     pub use crate::owner::{Account, Owner};
-    pub use crate::runtimes::Runtimes;
+    pub use crate::runtimes::{RuntimeThread, Runtimes, run_on};
     pub use crate::simulation::Simulation;
 
     pub mod fuzzing {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
 use umbel_actors::__private::inspect::TopicReading;
 use umbel_actors::Address;
 use umbel_observe::__private::{NodeFacts, ObservedNode, Peering};
@@ -108,6 +109,11 @@ impl ObservedNode for Observed {
     }
 
     fn leave(&self, after: Duration) {
+        let _entered = self.application().enter();
         self.node.leave_later(after, LEAVE_WITHIN);
+    }
+
+    fn application(&self) -> &Handle {
+        &self.node.runtimes().application
     }
 }

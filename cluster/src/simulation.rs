@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tokio::runtime::Handle;
 use umbel_actors::storage::Storage;
 
 /// The simulated machine of a node. It takes the place of the node's operator.
@@ -11,6 +12,11 @@ pub trait Simulation: Send + Sync {
 
     /// Returns the disk of an ownership that names no voters. A client has none.
     fn storage(&self) -> Option<Arc<dyn Storage>>;
+
+    /// Returns the runtime that stands for the control thread, if the process has one.
+    fn control_runtime(&self) -> Option<Handle> {
+        None
+    }
 
     /// Receives the news that the node's lease has lapsed.
     fn lease_lost(&self);

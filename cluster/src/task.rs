@@ -14,13 +14,10 @@ pub(crate) fn spawn_owned(
     AbortOnDropHandle::new(tokio::spawn(work))
 }
 
-/// Spawns a task on `runtime`, or on the current one if that is `None`.
+/// Spawns a task on `runtime`.
 pub(crate) fn spawn_owned_on(
-    runtime: Option<&Handle>,
+    runtime: &Handle,
     work: impl Future<Output = ()> + Send + 'static,
 ) -> AbortOnDropHandle<()> {
-    match runtime {
-        Some(runtime) => AbortOnDropHandle::new(runtime.spawn(work)),
-        None => spawn_owned(work),
-    }
+    AbortOnDropHandle::new(runtime.spawn(work))
 }

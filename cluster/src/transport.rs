@@ -99,6 +99,9 @@ pub trait Transport: Send + Sync + 'static {
     /// do not take CPU time from actors that answer asks. That thread's runtime then dials their
     /// connections, and also polls the accepted ones. The default is `false`, so that simulations
     /// stay on a single thread.
+    ///
+    /// With `true`, the node also listens and dials on its [control thread](crate::NodeBuilder::control_thread). A
+    /// wrapper of another transport should pass that one's answer on.
     fn bulk_on_thread(&self) -> bool {
         false
     }

@@ -150,6 +150,10 @@ impl Store for SimStore {
         self.call(("survey", Access::Read), move |it| Ok(it.tables().survey(now)))
     }
 
+    fn dedicated(&self) -> Option<Box<dyn Store>> {
+        Some(Box::new(self.clone()))
+    }
+
     fn probe(&self) -> Option<Arc<dyn Probe>> {
         Some(Arc::new(Observer(self.clone())))
     }

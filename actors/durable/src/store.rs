@@ -97,6 +97,14 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
         Box::pin(async { Ok(Vec::new()) })
     }
 
+    /// Returns a store of the same data that shares no connection and no task with this one, and keeps its locks.
+    ///
+    /// A cluster's shared log calls that store from the node's control thread, so that busy actors cannot delay the
+    /// leases. Its calls must not block. With `None`, the default, the log calls this store on the application's runtime.
+    fn dedicated(&self) -> Option<Box<dyn Store>> {
+        None
+    }
+
     /// Returns the ids in a lookup that belong to mail whose `due` is 0.
     #[doc(hidden)]
     fn waiting<'a>(&'a self, lookup: &'a Lookup) -> Stored<'a, Vec<i64>> {

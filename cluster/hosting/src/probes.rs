@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
 use tokio::net::TcpListener;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
+use umbel_cluster::__private::RuntimeThread;
 use umbel_cluster::Node;
 
 use crate::error::HostError;
@@ -27,7 +29,8 @@ const UPKEEP: Duration = Duration::from_secs(5);
 /// Upper bounds of the buckets of all durations, the same as in `umbel-http`.
 const SECONDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
-/// A server for `/healthz`, `/readyz` and `/metrics`. It stops when it is dropped.
+/// A server for `/healthz`, `/readyz` and `/metrics`. It has a thread of its own, so busy actors do not delay its
+/// answers. It stops when it is dropped.
 ///
 /// `/healthz` answers 200 for as long as the process serves, because a restart cures no fault of the
 /// cluster. `/readyz` answers 503 with the reason, except while [`follow`](Self::follow) finds the
@@ -42,6 +45,14 @@ pub struct Probes {
     address: Option<SocketAddr>,
     state: watch::Sender<Readiness>,
     tasks: JoinSet<()>,
+    _thread: Option<RuntimeThread>,
+}
+
+/// A listener, and the thread that will serve it.
+struct Bound {
+    listener: TcpListener,
+    address: SocketAddr,
+    thread: Option<RuntimeThread>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -95,10 +106,12 @@ impl Probes {
     }
 
     fn serve(
-        (listener, address): (TcpListener, SocketAddr),
+        Bound { listener, address, thread }: Bound,
         render: Arc<dyn Fn() -> String + Send + Sync>,
     ) -> Self {
-        let mut probes = Self { address: Some(address), ..Self::default() };
+        let runtime = thread.as_ref().map_or_else(Handle::current, |it| it.handle().clone());
+        let _entered = runtime.enter();
+        let mut probes = Self { address: Some(address), _thread: thread, ..Self::default() };
         let state = probes.state.subscribe();
         let answer = move |path: &str| match path {
             "/healthz" => plain(200, "alive"),
@@ -175,9 +188,15 @@ fn is_asked_to_leave(node: &Node) -> bool {
     node.observer().is_some_and(|observer| observer.is_asked_to_leave())
 }
 
-async fn bind(address: &str) -> Result<(TcpListener, SocketAddr), HostError> {
+async fn bind(address: &str) -> Result<Bound, HostError> {
     let failed = |source: io::Error| HostError::Listen { address: address.to_owned(), source };
-    let listener = TcpListener::bind(address).await.map_err(failed)?;
+    let mut listener = TcpListener::bind(address).await.map_err(failed)?;
     let bound = listener.local_addr().map_err(failed)?;
-    Ok((listener, bound))
+    let thread =
+        RuntimeThread::suits_caller().then(|| RuntimeThread::start("umbel-probes")).flatten();
+    if let Some(thread) = &thread {
+        let _entered = thread.handle().enter();
+        listener = listener.into_std().and_then(TcpListener::from_std).map_err(failed)?;
+    }
+    Ok(Bound { listener, address: bound, thread })
 }

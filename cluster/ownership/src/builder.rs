@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 use umbel_actors::storage::Storage;
+use umbel_cluster::__private::run_on;
 use umbel_cluster::{ExtendError, Node};
 use umbel_grants::FORMAT_MAX;
 use umbel_protocol::NodeName;
@@ -19,6 +20,7 @@ use crate::format;
 use crate::holding::shared::Shared;
 use crate::leader::voter::Voter;
 use crate::log::shared::SharedLog;
+use crate::on_application::OnApplication;
 use crate::ownership::{Ownership, has_dev_name};
 use crate::probe::Probe;
 use crate::root;
@@ -206,6 +208,9 @@ impl OwnershipBuilder {
                 ExtendError::NameTaken(_) => StartError::AlreadyStarted,
                 _ => StartError::Stopping,
             })?;
+            let log = log.map(|log| {
+                log.dedicated().unwrap_or_else(|| OnApplication::new(log, Handle::current()))
+            });
             let shared = Arc::new(Shared {
                 node,
                 lease,
@@ -219,11 +224,10 @@ impl OwnershipBuilder {
                 state: Mutex::default(),
                 probe,
             });
-            let voter = match storage {
-                Some(storage) => Some(Voter::start(&shared, storage, forms_after).await?),
-                None if shared.is_dev() => Some(Voter::temporary(&shared, forms_after).await?),
-                None => None,
-            };
+            let voter = Box::pin(start_voter(shared.clone(), storage, forms_after));
+            let voter = run_on(&shared.node.runtimes().control, voter)
+                .await
+                .ok_or(StartError::Stopping)??;
             let (started, outcome) = oneshot::channel();
             let mut root = tokio::spawn(root::run(shared.clone(), handle, voter, outcome));
             let refusal = || shared.log.as_ref().and_then(Client::refusal);
@@ -293,6 +297,19 @@ impl OwnershipBuilder {
             _ => Ok(voters),
         }
     }
+}
+
+/// Starts the voter of a node that has a disk. Its tasks run on the caller's runtime.
+async fn start_voter(
+    shared: Arc<Shared>,
+    storage: Option<Arc<dyn Storage>>,
+    forms_after: Option<Duration>,
+) -> Result<Option<Voter>, StartError> {
+    Ok(match storage {
+        Some(storage) => Some(Voter::start(&shared, storage, forms_after).await?),
+        None if shared.is_dev() => Some(Voter::temporary(&shared, forms_after).await?),
+        None => None,
+    })
 }
 
 async fn wait_for_lease(shared: &Shared, may_form: bool) {

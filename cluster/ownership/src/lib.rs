@@ -49,6 +49,7 @@ mod inspect;
 mod leader;
 mod leave;
 mod log;
+mod on_application;
 mod ownership;
 mod placed;
 mod probe;

@@ -23,6 +23,7 @@ use crate::holding::routes::Target;
 use crate::holding::shared::{Runners, Shared};
 use crate::holding::{Holder, Runner};
 use crate::log::quorum::format::encode;
+use crate::on_application::OnApplication;
 use crate::placed::{ActorRunner, Kind, Ownable, Placed, arguments, trial};
 use crate::signature;
 use crate::table::packet::{Answer, Request};
@@ -439,7 +440,7 @@ impl Ownership {
 
 /// Sets the database of the entities that this node declares next under a name.
 pub fn require_database(owned: &Ownership, name: &str, marks: Box<dyn Marks>) {
-    database::require(&owned.shared, name, marks);
+    database::require(&owned.shared, name, OnApplication::new(marks, owned.shared.runtime.clone()));
 }
 
 pub(crate) fn has_dev_name(node: &Node) -> bool {

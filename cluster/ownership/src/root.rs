@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use umbel_actors::__private::owned::Locator;
 use umbel_actors::wire::ActorPath;
-use umbel_cluster::__private::{Account, Owner};
+use umbel_cluster::__private::{Account, Owner, run_on};
 use umbel_cluster::ExtensionHandle;
 use umbel_grants::Grants;
 
@@ -33,7 +33,7 @@ const RIVAL_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn run(
     shared: Arc<Shared>,
     handle: ExtensionHandle,
-    mut voter: Option<Voter>,
+    voter: Option<Voter>,
     started: oneshot::Receiver<()>,
 ) {
     let system = shared.node.system();
@@ -49,6 +49,23 @@ pub(crate) async fn run(
         drop(runners);
         shared.changed.send_replace(());
     });
+    let kept = keep(shared.clone(), voter, supervised::export(system, &inbox), started);
+    tokio::select! {
+        biased;
+        _ = run_on(&shared.node.runtimes().control, Box::pin(kept)) => {}
+        // This runs the user's codecs, so it stays on the application's runtime.
+        () = trial::serve(&shared) => {}
+    }
+}
+
+/// Keeps the session, the table and the voter, on the control thread.
+async fn keep(
+    shared: Arc<Shared>,
+    mut voter: Option<Voter>,
+    inbox: u64,
+    started: oneshot::Receiver<()>,
+) {
+    let system = shared.node.system();
     let mut stopped = pin!(async {
         tokio::select! {
             biased;
@@ -70,14 +87,13 @@ pub(crate) async fn run(
                 why = shared_log::refused(&shared) => Some(why),
                 () = database::serve(&shared) => None,
                 () = vote => None,
-                () = trial::serve(&shared) => None,
             }
         };
         let mut refusal = None;
         // In random order: a busy part could use up the task's budget before each later one.
         let yields = tokio::select! {
             () = &mut stopped => false,
-            () = session::run(&shared, supervised::export(system, &inbox)) => false,
+            () = session::run(&shared, inbox) => false,
             () = shared.links.run() => false,
             () = seeker::run(&shared.links), if !shared.omits(Safeguard::Relay) => false,
             () = follower::run(&shared) => false,

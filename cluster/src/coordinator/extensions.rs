@@ -67,6 +67,7 @@ impl Drop for Extensions {
 
 /// Calls an extension. Contains its panics, which would stop the node.
 fn notify(registration: &Registration, event: impl FnOnce(&dyn Extension)) {
+    let _entered = registration.runtime().enter();
     let called = catch_unwind(AssertUnwindSafe(|| event(&*registration.extension)));
     if called.is_err() {
         tracing::error!(target: "umbel", name = %registration.name, "an extension panicked");

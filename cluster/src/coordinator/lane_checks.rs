@@ -16,6 +16,8 @@ pub(super) struct LaneChecks(BTreeMap<Lane, LaneCheck>);
 struct LaneCheck {
     meter: Meter,
     progress: Progress,
+    /// True if the lane's task has not run between two pings, at either end.
+    was_held_up: bool,
 }
 
 impl LaneChecks {
@@ -32,10 +34,12 @@ impl LaneChecks {
     /// Answers a ping of the peer on each lane, and returns the report for the control lane.
     pub(super) fn answer(&mut self, data: &DataLane) -> SentBytes {
         let mut written = |lane| {
-            let LaneCheck { meter, progress } = self.0.get_mut(&lane)?;
+            let LaneCheck { meter, progress, was_held_up } = self.0.get_mut(&lane)?;
             let totals = meter.totals();
             meter.wake_reader();
-            progress.answer(totals).then_some(totals.written_bytes)
+            let has_run = progress.answer(totals);
+            *was_held_up |= !has_run;
+            has_run.then_some(totals.written_bytes)
         };
         // A sign of life is only queued here. One more byte makes the peer expect it.
         SentBytes {
@@ -54,15 +58,22 @@ impl LaneChecks {
     /// Handles the report in the peer's answer to a ping.
     pub(super) fn reported(&mut self, SentBytes { data, bulk, rider }: SentBytes) {
         for (lane, sent) in [(Lane::Data, data), (Lane::Bulk, bulk), (Lane::Rider, rider)] {
-            if let (Some(check), Some(sent)) = (self.0.get_mut(&lane), sent) {
-                check.progress.reported(sent);
+            let Some(check) = self.0.get_mut(&lane) else { continue };
+            match sent {
+                Some(sent) => check.progress.reported(sent),
+                None => check.was_held_up = true,
             }
         }
     }
 
+    /// Returns whether a busy runtime at either end has held up a lane since the last call.
+    pub(super) fn take_held_up(&mut self, lane: Lane) -> bool {
+        self.0.get_mut(&lane).is_some_and(|check| std::mem::take(&mut check.was_held_up))
+    }
+
     /// Judges each lane when this node sends a ping.
     pub(super) fn ping(&mut self) {
-        for LaneCheck { meter, progress } in self.0.values_mut() {
+        for LaneCheck { meter, progress, .. } in self.0.values_mut() {
             if !progress.ping(meter.totals()) {
                 // The next ping then shows whether the lane's task runs.
                 meter.wake_reader();

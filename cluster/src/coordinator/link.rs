@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
@@ -41,6 +42,8 @@ pub(super) struct Link {
     pub(super) control: ControlSender,
     data: Arc<DataLane>,
     tasks: Tasks,
+    /// The runtime of the data lane. It also times a farewell, so that a busy application still gets the last messages.
+    application: Handle,
     thread: Arc<BulkThread>,
     /// The connection of each lane, except the rider's. Only connections in this map are replaced
     /// when they are due.
@@ -94,8 +97,9 @@ impl Link {
         let (reader, writer) = ControlLane::new(streams.control).split();
         let mut lane_checks = LaneChecks::default();
         let stream = lane_checks.watch(Lane::Data, streams.data);
+        let application = context.runtimes.application.clone();
         let tasks = Tasks {
-            data: spawn_owned(drive(id, data.clone().run(stream), own.clone())),
+            data: spawn_owned_on(&application, drive(id, data.clone().run(stream), own.clone())),
             control_reader: spawn_owned(read_control(id, reader, own.clone())),
             control_writer: spawn_owned({
                 let (own, sender) = (own.clone(), control.clone());
@@ -119,6 +123,7 @@ impl Link {
             control,
             data,
             tasks,
+            application,
             thread,
             connections,
             dialled: None,
@@ -201,7 +206,8 @@ impl Link {
             let dialling = async move {
                 let _ = own.tell(dial.run().await).await;
             };
-            let _ = spawn_owned_on(thread.runtime().as_ref(), dialling).await;
+            let _ =
+                spawn_owned_on(&thread.runtime().unwrap_or_else(Handle::current), dialling).await;
         }));
     }
 
@@ -218,7 +224,8 @@ impl Link {
     ) {
         let stream = self.lane_checks.watch(Lane::Bulk, stream);
         let running = drive(self.id, Bulk::run(self.data.clone(), stream, limit), own.clone());
-        self.tasks.bulk = Some(spawn_owned_on(self.thread.runtime().as_ref(), running));
+        let runtime = self.thread.runtime().unwrap_or_else(|| self.application.clone());
+        self.tasks.bulk = Some(spawn_owned_on(&runtime, running));
     }
 
     pub(super) fn tear_down(self) {
@@ -263,7 +270,7 @@ impl Link {
         let Self { data: lane, tasks, thread, lane_checks, .. } = self;
         let Tasks { data, control_reader, control_writer, bulk } = tasks;
         let watches = WatchesGuard(lane.clone());
-        spawn_owned(async move {
+        spawn_owned_on(&self.application, async move {
             let done = async {
                 let _ = control_reader.await;
                 lane.close();
@@ -284,7 +291,7 @@ impl Link {
         let Self { data: lane, tasks, thread, lane_checks, .. } = self;
         let Tasks { data, control_reader, control_writer, bulk } = tasks;
         let watches = WatchesGuard(lane.clone());
-        spawn_owned(async move {
+        spawn_owned_on(&self.application, async move {
             let bulk = end_of_bulk(&lane, bulk);
             let done = async { tokio::join!(data, control_reader, control_writer, bulk) };
             farewell::while_moving(done, || lane_checks.moved_bytes()).await;

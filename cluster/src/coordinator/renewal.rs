@@ -71,6 +71,13 @@ impl Turn<'_> {
                 if now >= connection.lifetime.ends_at && connection.replace_deadline.is_none() {
                     ends.push((*id, LinkEnd::Aged));
                 } else if is_stuck(connection, now) {
+                    // The lane's tasks make the switch, so it waits for a busy application.
+                    if link.lane_checks.take_held_up(*lane) {
+                        let config = &self.shell.context.config;
+                        let time = config.handshake_deadline.max(config.peers.ping_interval);
+                        connection.replace_deadline = Some(now + 2 * time);
+                        continue;
+                    }
                     let why = Reason::cut("its connection was not replaced in time");
                     ends.push((*id, LinkEnd::Broken(why)));
                 } else if now >= connection.lifetime.renew_at {

@@ -16,7 +16,7 @@ use super::link::Link;
 use crate::context::NodeContext;
 use crate::greeting::{self, DialError};
 use crate::rider::{Ride, Rider, RiderError};
-use crate::task::spawn_owned;
+use crate::task::spawn_owned_on;
 use crate::transport::{ByteStream, Meter, Transport};
 
 /// The rider's lanes on the links that are up. A ride ends when its link is removed.
@@ -64,7 +64,7 @@ impl Rides {
                 context: context.clone(),
                 transport: transport.clone(),
             };
-            spawn_owned(dialler.run())
+            spawn_owned_on(&context.runtimes.application, dialler.run())
         });
         self.links.insert(link, LinkRide { peer, dialled_by_us, meter, task });
     }
@@ -92,8 +92,13 @@ impl Rides {
         let (Some(rider), Some(state)) = (&self.rider, self.links.get_mut(&link)) else { return };
         let stream = state.meter.measure(stream);
         let ride = Ride { stream, peer: state.peer.clone(), link, dialled_by_us: false };
+        let application = &context.runtimes.application;
         let (rider, context) = (rider.clone(), context.clone());
-        state.task = Some(spawn_owned(async move { run_ride(&*rider, ride, &context).await }));
+        state.task =
+            Some(spawn_owned_on(
+                application,
+                async move { run_ride(&*rider, ride, &context).await },
+            ));
     }
 
     pub(super) fn link_down(&mut self, link: LinkId) {

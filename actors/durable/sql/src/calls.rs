@@ -91,6 +91,10 @@ impl Store for SqlStore {
         self.lock(deployment)
     }
 
+    fn dedicated(&self) -> Option<Box<dyn Store>> {
+        Some(Box::new(self.with_own_pool()?))
+    }
+
     fn claim<'a>(
         &'a self,
         kind: &'a str,

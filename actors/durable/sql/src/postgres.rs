@@ -43,7 +43,11 @@ impl Postgres {
             return Err(OpenStoreError::Encoding(encoding));
         }
         let route = if source == "client" { Route::Direct } else { Route::Pooled };
-        Ok(Self { route, leases: Leases::default() })
+        Ok(Self::by(route))
+    }
+
+    pub(crate) fn by(route: Route) -> Self {
+        Self { route, leases: Leases::default() }
     }
 
     pub(crate) async fn call(

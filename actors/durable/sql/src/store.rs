@@ -21,6 +21,9 @@ use crate::statement::Route;
 /// The name of the store in the table `umbel_migrations`.
 const MODULE: &str = "umbel-durable";
 
+/// The connections of a shared log. The second one serves while the pool checks the first.
+const DEDICATED_CONNECTIONS: u32 = 2;
+
 const MIGRATIONS: &[Migration] = &[
     Migration::new(1, "durable actors", sqlite::SCHEMA).on_postgres(postgres::SCHEMA),
     Migration::new(
@@ -80,7 +83,7 @@ struct Inner {
     database: Database,
     /// `None` on SQLite.
     postgres: Option<Postgres>,
-    lock: Mutex<Option<Lock>>,
+    lock: Arc<Mutex<Option<Lock>>>,
 }
 
 impl SqlStore {
@@ -114,7 +117,7 @@ impl SqlStore {
             if let Some(&version) = database.migrate(MODULE, MIGRATIONS).await?.ahead.last() {
                 return Err(OpenStoreError::Newer(version));
             }
-            let store = Self(Arc::new(Inner { database, postgres, lock: Mutex::default() }));
+            let store = Self(Arc::new(Inner { database, postgres, lock: Arc::default() }));
             // The program's build chooses the release of SQLite. Any other failure can pass by itself.
             let trial = Read { stamps: vec![0], mail: vec![0], ..Read::default() };
             if let Err(why @ StoreError::Malformed(_)) = store.read(&trial).await {
@@ -167,6 +170,13 @@ impl SqlStore {
             arguments.extend(id.map(Into::into));
             connection.execute(route.statement(sql, arguments)).await.map(drop)
         })
+    }
+
+    /// Returns the same store with a small pool of its own, unless its database is in memory.
+    pub(crate) fn with_own_pool(&self) -> Option<Self> {
+        let database = self.database().with_own_pool(DEDICATED_CONNECTIONS)?;
+        let postgres = self.postgres().map(|it| Postgres::by(it.route));
+        Some(Self(Arc::new(Inner { database, postgres, lock: self.0.lock.clone() })))
     }
 
     pub(crate) fn postgres(&self) -> Option<&Postgres> {

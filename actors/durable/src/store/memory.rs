@@ -37,6 +37,10 @@ fn done<'a, T: Send + 'a>(value: T) -> Stored<'a, T> {
 }
 
 impl Store for MemoryStore {
+    fn dedicated(&self) -> Option<Box<dyn Store>> {
+        Some(Box::new(self.clone()))
+    }
+
     fn claim<'a>(
         &'a self,
         kind: &'a str,

@@ -1,8 +1,8 @@
 //! The handle to an open database.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
@@ -28,7 +28,9 @@ use crate::url::{Access, DatabaseKind, DatabaseUrl};
 #[derive(Clone)]
 pub struct Database {
     options: Arc<DatabaseOptions>,
-    pool: AnyPool,
+    pool: Arc<AnyPool>,
+    /// The pools of [`Self::with_own_pool`], which close with this one.
+    further_pools: Arc<Mutex<Vec<Weak<AnyPool>>>>,
     /// The permit to write, of which there is one: SQLite allows a single writer at a time.
     /// SQLite's own lock is polled in no particular order, and each waiting writer would hold a
     /// connection.
@@ -108,7 +110,37 @@ impl Database {
         let pool = pool::options(&options, foreign_keys_off.clone()).connect_lazy_with(connect);
         tracing::debug!(url = %url, connections = options.connections_max, "opened a database");
         let (write_permits, unanswered) = (Arc::new(Semaphore::new(1)), Arc::default());
-        Ok(Self { options: Arc::new(options), pool, write_permits, foreign_keys_off, unanswered })
+        Ok(Self {
+            options: Arc::new(options),
+            pool: Arc::new(pool),
+            further_pools: Arc::default(),
+            write_permits,
+            foreign_keys_off,
+            unanswered,
+        })
+    }
+
+    /// Returns the same database with another pool, whose connections belong to the runtime that first uses them.
+    /// Returns `None` if the database is closed or in memory.
+    #[doc(hidden)]
+    pub fn with_own_pool(&self, connections_max: u32) -> Option<Self> {
+        if self.is_closed() || self.url().is_memory() {
+            return None;
+        }
+        let options = DatabaseOptions { connections_max, ..self.options().clone() };
+        let connect = Arc::unwrap_or_clone(self.pool.connect_options());
+        let pool = Arc::new(
+            pool::options(&options, self.foreign_keys_off.clone()).connect_lazy_with(connect),
+        );
+        let mut further = self.further_pools.lock().unwrap_or_else(PoisonError::into_inner);
+        further.retain(|it| it.strong_count() > 0);
+        further.push(Arc::downgrade(&pool));
+        Some(Self {
+            options: Arc::new(options),
+            pool,
+            further_pools: Arc::default(),
+            ..self.clone()
+        })
     }
 
     /// Returns the kind of database, for SQL that only one of them supports.
@@ -210,7 +242,17 @@ impl Database {
     /// [`close_within`](DatabaseOptions::close_within).
     pub async fn close(&self) -> Result<(), CloseError> {
         let waited = self.options.close_within;
-        let closed = timeout(waited, self.pool.close()).await;
+        let further = self.further_pools.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut pools = vec![self.pool.clone()];
+        pools.extend(further.iter().filter_map(Weak::upgrade));
+        // A pool refuses new work from the call on, before its future is polled.
+        let closing: Vec<_> = pools.iter().map(|pool| pool.close()).collect();
+        let closed = timeout(waited, async {
+            for pool in closing {
+                pool.await;
+            }
+        })
+        .await;
         closed.map_err(|_| CloseError { in_use: self.in_use(), waited })
     }
 

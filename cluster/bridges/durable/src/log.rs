@@ -21,10 +21,11 @@ const SHARD: u8 = 0;
 /// use umbel::{Node, ownership::Ownership};
 ///
 /// async fn start(node: &Node, url: &str) -> Result<Durables, Failure> {
-///     // A store of its own has its own connections, so busy actors cannot delay the leases.
-///     let log = StoreLog::new(SqlStore::open(url).await?);
+///     let store = SqlStore::open(url).await?;
+///     // The log opens connections of its own, so busy actors cannot delay the leases.
+///     let log = StoreLog::new(store.clone());
 ///     let owned = Ownership::builder(node).shared_log(log).start().await?;
-///     Ok(Durables::start(&owned, SqlStore::open(url).await?).await?)
+///     Ok(Durables::start(&owned, store).await?)
 /// }
 /// ```
 #[derive(Debug)]
@@ -41,6 +42,10 @@ impl StoreLog {
 impl SharedLog for StoreLog {
     fn attach(&self, is_dev: bool) -> Result<(), String> {
         self.0.attach(if is_dev { Deployment::Development } else { Deployment::Production })
+    }
+
+    fn dedicated(&self) -> Option<Box<dyn SharedLog>> {
+        Some(Box::new(Self(self.0.dedicated()?)))
     }
 
     fn claim(&self, stamp: i64) -> BoxFuture<'_, Result<(), LogError>> {

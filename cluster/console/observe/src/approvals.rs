@@ -105,7 +105,7 @@ impl Observer {
                 return Data::refusal(r#"it has agents, but does not allow "approvals""#);
             }
             let list = json!({ "list": { "name": request.name, "rows_max": request.rows_max() } });
-            let List { approvals, left_out } = match ask(view, &list).await {
+            let List { approvals, left_out } = match self.on_application(ask(view, &list)).await {
                 Ok(list) => list,
                 Err(why) => return Data::refusal(why),
             };

@@ -199,7 +199,7 @@ impl Observer {
         };
         // A task of its own, so that a child is never left stopped because the operator went away.
         let (finished, result) = tokio::sync::oneshot::channel();
-        tokio::spawn(
+        self.node.application().spawn(
             Box::pin(async move { drop(finished.send(work.await)) }) as BoxFuture<'static, ()>
         );
         outcome(match tokio::time::timeout(CHANGE_WITHIN, result).await {

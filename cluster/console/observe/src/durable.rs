@@ -172,7 +172,8 @@ impl Observer {
         let has_messages = self.options.allowed.contains(&Permission::Messages);
         let list = async {
             let (view, kind) = self.durable_view(&request.name)?;
-            view.dead(&kind, &request.page).await
+            let page = request.page.clone();
+            self.on_application(Box::pin(async move { view.dead(&kind, &page).await })).await
         };
         match list.await {
             Ok(Page { letters, next_page }) => {

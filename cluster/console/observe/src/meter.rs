@@ -1,10 +1,11 @@
-//! The processor time that the observer itself uses.
+//! The processor time that the observer itself uses, and the work that it leaves to the application.
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use futures_util::future::BoxFuture;
+use tokio::task::JoinSet;
 
 use crate::observer::Observer;
 use crate::process::thread_ns;
@@ -19,6 +20,16 @@ impl Observer {
             poll
         })
         .await
+    }
+
+    /// Runs work that can reach the user's code or database.
+    pub(crate) async fn on_application<T: Send + 'static>(
+        &self,
+        work: BoxFuture<'static, Result<T, String>>,
+    ) -> Result<T, String> {
+        let mut task = JoinSet::new();
+        task.spawn_on(work, self.node.application());
+        task.join_next().await.and_then(Result::ok).ok_or("the program has not answered")?
     }
 
     /// Returns `work` as a metered task. All tasks have one type, so tokio's part is compiled once.

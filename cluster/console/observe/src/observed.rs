@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
 use tokio::time::Instant;
 use umbel_actors::__private::inspect::TopicReading;
 use umbel_actors::{System, Watch};
@@ -28,6 +29,8 @@ pub trait ObservedNode: Send + Sync {
     fn send(&self, to: &NodeId, packet: Vec<u8>) -> Result<(), &'static str>;
     /// Begins to leave the cluster after a delay.
     fn leave(&self, after: Duration);
+    /// Returns the runtime for work that can reach the user's code or database.
+    fn application(&self) -> &Handle;
 }
 
 /// The parts of a node that never change.

@@ -14,6 +14,13 @@ pub trait SharedLog: fmt::Debug + Send + Sync + 'static {
     #[doc(hidden)]
     fn attach(&self, is_dev: bool) -> Result<(), String>;
 
+    /// Returns the same log with connections of its own, for the control thread. Without one, the calls run on the
+    /// application's runtime.
+    #[doc(hidden)]
+    fn dedicated(&self) -> Option<Box<dyn SharedLog>> {
+        None
+    }
+
     /// Replaces the stamp. A later read sees all writes under earlier stamps.
     #[doc(hidden)]
     fn claim(&self, stamp: i64) -> BoxFuture<'_, Result<(), LogError>>;
@@ -37,7 +44,7 @@ pub struct Found {
 }
 
 /// The argument of a write.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Write {
     /// The stamp that the log must have.
     pub old: i64,

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
+use tokio::runtime::{self, Handle};
 use tokio::task::{coop, yield_now};
 use tokio::time::Instant;
 
@@ -30,6 +31,8 @@ pub(super) struct Socket {
     polling: Option<Polling>,
     /// True while a task waits until the socket can be written to.
     write_waits: bool,
+    /// The runtime that has opened the socket, until another one takes it over.
+    opened_on: Option<runtime::Id>,
 }
 
 #[derive(Debug)]
@@ -57,7 +60,13 @@ enum Stream {
 impl Socket {
     pub(super) fn new(stream: TcpStream, sensor: &Sensor) -> Self {
         let attachment = Some(sensor.attach(Descriptor::of(&stream)));
-        Self { attachment, stream: Stream::Registered(stream), polling: None, write_waits: false }
+        Self {
+            attachment,
+            stream: Stream::Registered(stream),
+            polling: None,
+            write_waits: false,
+            opened_on: current_runtime(),
+        }
     }
 
     /// Enables busy polling when it is faster, except while the node transfers much data. `None`
@@ -83,6 +92,18 @@ impl Socket {
         change(&mut self.stream).inspect_err(|_| self.attachment = None)
     }
 
+    /// Leaves the runtime of the handshake when another one first uses the socket. That one registers it at its
+    /// first wait, so the events of a data lane never pass through the control thread.
+    fn follow_task(&mut self) -> io::Result<()> {
+        let has_moved = |opened_on: &mut _| current_runtime().is_some_and(|it| it != *opened_on);
+        if self.opened_on.take_if(has_moved).is_some()
+            && matches!(self.stream, Stream::Registered(_))
+        {
+            self.change(Stream::unregister)?;
+        }
+        Ok(())
+    }
+
     fn has_read(&mut self, bytes: usize) {
         if let Some(Polling { busy_poll, bursts }) = &mut self.polling {
             busy_poll.busy(Instant::now);
@@ -102,6 +123,7 @@ impl Socket {
         registered: impl FnOnce(Pin<&mut TcpStream>, &mut Context<'_>) -> Poll<io::Result<usize>>,
         polled: impl Fn(&std::net::TcpStream) -> io::Result<usize>,
     ) -> Poll<io::Result<usize>> {
+        self.follow_task()?;
         while let Stream::Polled(stream) = &self.stream {
             let budget = ready!(coop::poll_proceed(cx));
             match polled(stream) {
@@ -140,6 +162,10 @@ impl Stream {
     }
 }
 
+fn current_runtime() -> Option<runtime::Id> {
+    Handle::try_current().ok().map(|runtime| runtime.id())
+}
+
 fn lost() -> io::Error {
     io::Error::other("cannot register or unregister the socket with the kernel")
 }
@@ -150,6 +176,7 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.follow_task()?;
         let before = buffer.filled().len();
         loop {
             match &mut self.stream {
