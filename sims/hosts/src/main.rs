@@ -74,7 +74,8 @@ enum Command {
     Bank(moves::BankArguments),
 }
 
-#[tokio::main(flavor = "current_thread")]
+// A build of the whole workspace has tokio's `test-util`, with which a `current_thread` runtime gets no control thread.
+#[tokio::main(worker_threads = 1)]
 async fn main() -> ExitCode {
     let mut arguments = Arguments::parse();
     let ended = match arguments.command.take() {

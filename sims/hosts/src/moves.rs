@@ -9,10 +9,12 @@ mod disk;
 mod event;
 mod fleet;
 mod ledger;
+mod overload;
 mod trial;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
@@ -37,6 +39,9 @@ pub(crate) struct Arguments {
     /// The number of nodes in `restarts`
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(3..=10))]
     nodes: u8,
+    /// The duration of `overload`
+    #[arg(long, default_value_t = 300)]
+    seconds: u16,
     /// The number of callers on each node
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..))]
     callers: u16,
@@ -94,6 +99,7 @@ async fn run(trial: Trial, arguments: &Arguments) -> Result<Balance> {
         sync_ms: arguments.sync_ms,
         // On earlier releases, moving entities that ask each other can block until their deadlines.
         transfers: trial != Trial::Upgrade,
+        processor: (trial == Trial::Overload).then(first_processor).transpose()?,
     };
     let mut fleet = Fleet::create(&new, load).await?;
     let began = now();
@@ -102,6 +108,9 @@ async fn run(trial: Trial, arguments: &Arguments) -> Result<Balance> {
             trial::restarts(&mut fleet, &new, (arguments.nodes, arguments.rounds)).await
         }
         (Trial::Scaling, _) => trial::scaling(&mut fleet, &new).await,
+        (Trial::Overload, _) => {
+            trial::overload(&mut fleet, &new, Duration::from_secs(arguments.seconds.into())).await
+        }
         (Trial::Upgrade, Some(old)) => trial::upgrade(&mut fleet, old, &new).await,
         (Trial::Upgrade, None) => return Err("this trial needs --old".into()),
     };
@@ -126,6 +135,14 @@ async fn run(trial: Trial, arguments: &Arguments) -> Result<Balance> {
         println!("  VIOLATED: {violation}");
     }
     Ok(balance)
+}
+
+/// Returns a processor on which this process may run.
+fn first_processor() -> Result<u32> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let list = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
+    let first = list.and_then(|list| list.trim().split(['-', ',']).next());
+    Ok(first.ok_or("the kernel lists no processor")?.parse()?)
 }
 
 fn row(name: &str, balance: &Balance) -> [String; 11] {

@@ -18,6 +18,7 @@ use umbel::{Actor, ActorResult, Address, Context, Message, Node, Reply};
 use super::accounts::{ACCOUNTS, Accounts, attempt};
 use super::disk::SlowDisk;
 use super::event::{Event, Order, Receipt, View};
+use super::overload;
 use crate::event::{Host, Time};
 use crate::process::{self, POLL, report};
 use crate::{Result, homes};
@@ -98,6 +99,7 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
                 report(&Event::Rests);
             }
             Some(Order::Audit) => audit(&accounts).await,
+            Some(Order::Compute(time)) => overload::run(node.system(), time).await?,
             Some(Order::Leave) | None => break,
         }
     }

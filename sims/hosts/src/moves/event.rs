@@ -64,5 +64,7 @@ pub(super) enum Order {
     Rest,
     /// Asks every account once, so that no loss stays unnoticed.
     Audit,
+    /// Overloads the runtime for this time, before the next order.
+    Compute(Duration),
     Leave,
 }

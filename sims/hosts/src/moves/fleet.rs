@@ -27,6 +27,8 @@ pub(super) struct Load {
     pub(super) callers: u16,
     pub(super) sync_ms: u64,
     pub(super) transfers: bool,
+    /// The only processor of all nodes.
+    pub(super) processor: Option<u32>,
 }
 
 pub(super) struct Fleet {
@@ -108,6 +110,18 @@ impl Fleet {
         Ok(())
     }
 
+    /// Overloads all nodes. Requests may fail until [`Self::close`], but no state and no lease may be lost.
+    pub(super) async fn overload(&mut self, time: Duration) -> Result<()> {
+        self.audit().await?;
+        self.ledger.lock().overload(now());
+        for host in self.hosts() {
+            self.note(host, "is overloaded");
+            self.processes.order(host, Order::Compute(time)).await?;
+        }
+        sleep(time).await;
+        Ok(())
+    }
+
     /// Waits until all nodes hold even shares, and returns their common view.
     pub(super) async fn settle(&mut self) -> Result<View> {
         let hosts: Vec<_> = self.hosts().iter().map(Host::to_string).collect();
@@ -135,6 +149,7 @@ impl Fleet {
             let member = self.rest(host).await?;
             self.members.insert(host, member);
         }
+        self.ledger.lock().recover(now());
         self.audit().await
     }
 
@@ -156,12 +171,17 @@ impl Fleet {
     fn spawn(&mut self, host: Host, programs: &Programs) -> Result<()> {
         self.started += 1;
         let number = self.started;
-        let mut command = Command::new(programs.directory.join("umbel-hosts"));
+        let program = programs.directory.join("umbel-hosts");
+        let mut command = Command::new(&program);
+        if let Some(processor) = self.load.processor {
+            command = Command::new("taskset");
+            command.args(["--cpu-list", &processor.to_string()]).arg(program);
+        }
         command.args(["bank", &host.0.to_string(), &number.to_string()]).arg(self.homes.of(host));
         command.arg(self.addresses.get(&host).cloned().unwrap_or_else(|| first_address(host)));
         command.args(self.members.keys().map(|peer| format!("--seed={}", self.addresses[peer])));
         command.args(self.first_voters.iter().map(|voter| format!("--voter={voter}")));
-        let Load { callers, sync_ms, transfers } = self.load;
+        let Load { callers, sync_ms, transfers, .. } = self.load;
         command.args([format!("--callers={callers}"), format!("--sync-ms={sync_ms}")]);
         command.args(transfers.then_some("--transfers"));
         let (events, logs) = (self.ledger.clone(), self.ledger.clone());

@@ -135,6 +135,11 @@ impl Ledger {
         self.kills.insert(process, at..Time::MAX);
     }
 
+    /// Lets requests fail until [`Self::recover`], but excuses no lost state: no process has the number 0.
+    pub(super) fn overload(&mut self, at: Time) {
+        self.kill(0, at);
+    }
+
     pub(super) fn recover(&mut self, at: Time) {
         self.kills.values_mut().for_each(|outage| outage.end = outage.end.min(at));
     }

@@ -1,5 +1,7 @@
 //! The trials of moves: each is a sequence of operations that an operator has planned.
 
+use std::time::Duration;
+
 use clap::ValueEnum;
 
 use super::fleet::Fleet;
@@ -17,6 +19,8 @@ pub(super) enum Trial {
     Scaling,
     /// The voters of `--old` are replaced and put back, and a leader of each build is killed halfway
     Upgrade,
+    /// Three voters share one processor, each with actors that compute and 100,000 ready tasks
+    Overload,
 }
 
 /// Restarts each node as soon as the one before has started. So moves for balance overlap with leaves.
@@ -79,6 +83,13 @@ pub(super) async fn upgrade(fleet: &mut Fleet, old: &Programs, new: &Programs) -
         restart(fleet, last, to).await?;
         settle(fleet).await?;
     }
+    fleet.close().await
+}
+
+pub(super) async fn overload(fleet: &mut Fleet, programs: &Programs, time: Duration) -> Result<()> {
+    fleet.form(&VOTERS, programs).await?;
+    settle(fleet).await?;
+    fleet.overload(time).await?;
     fleet.close().await
 }
 
