@@ -116,7 +116,7 @@ pub enum NotAdmitted {
     /// A [`ProcessFault`] has a number that is too large, or names a method at a sync.
     #[error(
         "fault {number}, {fault:?}, cannot occur: the limits are 95 % for `Reorder`, otherwise 100 % and \
-         {LONGEST_MS_MAX} ms, and a sync has no method"
+         {LONGEST_MS_MAX} ms, its machine must exist, and a sync has no method"
     )]
     #[non_exhaustive]
     Process {
@@ -148,7 +148,7 @@ pub(crate) fn admit(plan: &Plan, nodes: usize, lasts: Duration) -> Result<(), No
                     Err(NotAdmitted::Network { number, fault, last })
                 };
             }
-            AnyFault::Process(fault) if fault.fits(LONGEST_MS_MAX) => return in_time,
+            AnyFault::Process(fault) if fault.fits(nodes, LONGEST_MS_MAX) => return in_time,
             AnyFault::Process(fault) => return Err(NotAdmitted::Process { number, fault }),
             AnyFault::Store(fault) => {
                 let fits = fault.machine() <= Some(last) && fault.longest_ms() <= LONGEST_MS_MAX;

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use crate::disk::TimedSyncs;
 
-/// No node loses its lease during planned operations.
+/// No node loses its lease during planned operations, or because an application is busy.
 pub(crate) const LEASES_KEPT: &str = "leases-kept";
 
 /// A node that leaves as planned reports no loss.
@@ -27,6 +27,11 @@ pub(crate) struct Fleet {
     pub(crate) in_service: BTreeSet<usize>,
     /// True from the first fault on that is neither an operation nor a slow disk.
     pub(crate) is_disturbed: bool,
+    /// True once an application was busy. That excuses all harm but a lost lease.
+    pub(crate) was_busy: bool,
+    /// True if each process has a second runtime for its control thread. Only a busy application tells them apart, so
+    /// other worlds save its time.
+    pub(crate) has_control_threads: bool,
     /// True under [`check`](crate::check()).
     pub(crate) is_checked: bool,
     /// The host name of each machine, including those outside the cluster.
@@ -56,7 +61,7 @@ impl Fleet {
 
     /// Records a violation, unless a fault excuses it.
     pub(crate) fn harmed(&mut self, invariant: &'static str, what: String) {
-        if !self.is_disturbed {
+        if !self.is_disturbed && (!self.was_busy || invariant == LEASES_KEPT) {
             self.harm.entry(invariant).or_insert(what);
         }
     }

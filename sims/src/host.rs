@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use umbel_actors::storage::Storage;
 use umbel_actors::{Buggify, Clock, ShutdownReport, System};
 use umbel_cluster::__private::Simulation;
@@ -35,6 +36,7 @@ pub struct Host {
     place: Place,
     clock: MachineClock,
     storage: SimStorage,
+    control: Option<Handle>,
 }
 
 impl Host {
@@ -43,8 +45,9 @@ impl Host {
         place: Place,
         clock: MachineClock,
         storage: SimStorage,
+        control: Option<Handle>,
     ) -> Self {
-        Self { shared, place, clock, storage }
+        Self { shared, place, clock, storage, control }
     }
 
     /// Returns the machine's number, from 0.
@@ -179,7 +182,8 @@ impl Host {
     /// Returns whether a fault has occurred that is neither an operation nor a slow disk.
     #[cfg(feature = "command")]
     pub(crate) fn is_disturbed(&self) -> bool {
-        self.shared.fleet().is_disturbed
+        let fleet = self.shared.fleet();
+        fleet.is_disturbed || fleet.was_busy
     }
 
     /// Returns the bug that is planted in this world.
@@ -208,6 +212,10 @@ impl Simulation for Host {
 
     fn storage(&self) -> Option<Arc<dyn Storage>> {
         (self.number() < self.shared.fleet().clients_from).then(|| Host::storage(self))
+    }
+
+    fn control_runtime(&self) -> Option<Handle> {
+        self.control.clone()
     }
 
     fn left(&self, report: &ShutdownReport) {

@@ -1,9 +1,11 @@
 //! A simulated machine: one process, clocks, power.
 
 mod clock;
+mod executor;
 mod process;
 
 use std::any::Any;
+use std::ops::Range;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::task::Waker;
@@ -14,14 +16,15 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use tokio::time::Instant;
 use umbel_actors::Clock;
 use umbel_actors::supervision::__private::contained;
 use umbel_cluster::Node;
 
 pub(crate) use self::clock::MachineClock;
+use self::executor::Executor;
 use self::process::{Leaving, Process, Started};
 use crate::ambient::{Runtimes, set_now, set_wall};
+use crate::chance::Chance;
 use crate::disk::{DISK_BYTES, Disk, FailedSync, Syncs};
 use crate::host::Host;
 use crate::kernel::Kernel;
@@ -120,9 +123,10 @@ impl Machine {
     pub(crate) fn standing(&self) -> Option<Standing> {
         let process = self.process.as_ref()?;
         let mut standing = Standing::of(&self.node()?, self.number);
-        standing.tasks = Some(process.runtime.metrics().num_alive_tasks());
+        standing.tasks = Some(process.tasks());
         standing.awake_since = process.awake_since;
-        standing.is_paused = process.paused_until.is_some() || process.slow.is_some();
+        standing.is_paused =
+            process.paused_until.is_some() || process.slow.is_some() || process.busy.is_some();
         Some(standing)
     }
 
@@ -152,13 +156,16 @@ impl Machine {
         if self.has_kernel {
             Kernel::prepare(builder);
         }
-        let runtime = builder.build().expect("the process has file descriptors left");
+        let mut build = || builder.build().expect("the process has file descriptors left");
+        let runtime = build();
+        let control = self.shared.fleet().has_control_threads.then(build);
         let kernel = self
             .has_kernel
             .then(|| Kernel::new(self.shared.clone(), place, runtime.handle().clone()));
         self.shared.fleet().signals.remove(&self.number);
         let storage = self.disk.storage().with_syncs(Syncs::new(self.shared.clone(), place));
-        let host = Host::new(self.shared.clone(), place, self.clock.clone(), storage);
+        let handle = control.as_ref().map(|it| it.handle().clone());
+        let host = Host::new(self.shared.clone(), place, self.clock.clone(), storage, handle);
         let node = Arc::new(Mutex::new(Started::NotYet));
         let (program, slot, shared) = (self.program.clone(), node.clone(), self.shared.clone());
         let mutant = shared.mutant();
@@ -176,13 +183,14 @@ impl Machine {
             };
             *slot.lock() = started;
         });
-        let origin = runtime.block_on(async { Instant::now() });
         self.process = Some(Process {
             place,
-            runtime,
+            application: Executor::new(runtime),
+            control: control.map(Executor::new),
+            order: Chance::new(seed),
             kernel,
-            born: (self.clock.monotonic(), origin),
-            reached: Duration::ZERO,
+            born: self.clock.monotonic(),
+            busy: None,
             node,
             paused_until: None,
             slow: None,
@@ -282,6 +290,14 @@ impl Machine {
         }
     }
 
+    /// Keeps the application busy. Returns the whole time for which it then runs nothing.
+    pub(crate) fn occupy(&mut self, time: Range<Duration>) -> Duration {
+        let Some(process) = &mut self.process else { return Duration::ZERO };
+        let busy = process.busy.get_or_insert(time.clone());
+        busy.end = busy.end.max(time.end);
+        busy.end - busy.start
+    }
+
     pub(crate) fn slow_down(&mut self, turn: Duration, until: Duration) {
         if let Some(process) = &mut self.process {
             process.slow = Some((turn, until));
@@ -319,7 +335,9 @@ impl Machine {
         self.disk_ails = Ailments::default();
         self.disk.heal();
         if let Some(process) = &mut self.process {
-            let held_up = process.paused_until.take().is_some() | process.slow.take().is_some();
+            let held_up = process.paused_until.take().is_some()
+                | process.slow.take().is_some()
+                | process.busy.take().is_some();
             if held_up {
                 process.awake_since = self.shared.now();
             }
@@ -349,15 +367,7 @@ impl Machine {
         }
         let woken = self.shared.network().deliver(self.number);
         woken.into_iter().for_each(Waker::wake);
-        let behind = (self.clock.monotonic() - process.born.0).saturating_sub(process.reached);
-        let target = self.clock.monotonic_at(end) - process.born.0;
-        let until = process.born.1 + target;
-        // A process that was stopped finds that its clock has advanced.
-        let blocked = process.run((behind > end - now).then_some(behind), until);
-        if !blocked.is_zero() {
-            process.paused_until = Some(now + blocked);
-        }
-        process.reached = target;
+        process.run(now..end, self.clock.monotonic()..self.clock.monotonic_at(end));
         process.has_left(&self.shared, end)
     }
 }

@@ -175,6 +175,8 @@ pub enum Mutant {
     LapseKills,
     /// A frozen node goes on without a confirmation.
     EagerThaw,
+    /// Heartbeats and leases share the application's runtime.
+    NoControlThread,
 }
 
 impl Mutant {
@@ -351,7 +353,7 @@ impl Mutant {
             Self::LoudMinority => "members-stay",
             Self::NoRelay => "leases-stay",
             Self::NoSuccessor => "lead-passes",
-            Self::KeepsVote => "leases-kept",
+            Self::KeepsVote | Self::NoControlThread => "leases-kept",
             Self::HastyFounder => "one-group",
             Self::DropsQueue => "leaves-clean",
             Self::BlockedWorker => "keys-apart",

@@ -114,6 +114,10 @@ impl Entry {
 }
 
 impl AnyFault {
+    pub(crate) fn is_busy(&self) -> bool {
+        matches!(self, Self::Process(ProcessFault::Busy { .. }))
+    }
+
     /// Returns shorter or milder versions of the fault, for the reduction of a failed run.
     pub(crate) fn milder(&self) -> Vec<Self> {
         match self {

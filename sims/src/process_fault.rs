@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::chance::Chance;
+
 /// A fault within the processes of a world. A *turn* is the handling of one message, by any kind of actor.
 ///
 /// ```
@@ -64,6 +66,15 @@ pub enum ProcessFault {
         /// The delay.
         ms: u64,
     },
+    /// The application's runtime runs no task, as if its handlers computed. The node's control thread goes on, so this
+    /// costs neither its membership nor its lease, unless the application counts as hung.
+    #[non_exhaustive]
+    Busy {
+        /// The machine.
+        node: usize,
+        /// The duration.
+        ms: u64,
+    },
 }
 
 /// A moment in the work of a process.
@@ -102,8 +113,15 @@ pub enum Interruption {
 
 impl ProcessFault {
     /// The names of the variants in JSON.
-    pub(crate) const NAMES: [&str; 6] =
-        ["reorder", "slow_turns", "interrupt", "no_destructors", "lost_answers", "late_answers"];
+    pub(crate) const NAMES: [&str; 7] = [
+        "reorder",
+        "slow_turns",
+        "interrupt",
+        "no_destructors",
+        "lost_answers",
+        "late_answers",
+        "busy",
+    ];
 
     /// Creates [`ProcessFault::Reorder`].
     #[must_use]
@@ -141,8 +159,19 @@ impl ProcessFault {
         Self::LateAnswers { percent, ms }
     }
 
-    /// Returns whether the fault is possible, and takes at most `ms_max`.
-    pub(crate) fn fits(&self, ms_max: u64) -> bool {
+    /// Creates [`ProcessFault::Busy`].
+    #[must_use]
+    pub fn busy(node: usize, ms: u64) -> Self {
+        Self::Busy { node, ms }
+    }
+
+    /// Draws a busy application. Half of them outlast a default lease.
+    pub(crate) fn draw_busy(chance: &mut Chance, nodes: usize) -> Self {
+        Self::busy(chance.below(nodes), 1 + chance.below(11_000) as u64)
+    }
+
+    /// Returns whether the fault is possible among this many nodes, and takes at most `ms_max`.
+    pub(crate) fn fits(&self, nodes: usize, ms_max: u64) -> bool {
         match *self {
             Self::Reorder { percent } => percent <= 95,
             Self::SlowTurns { actors_percent, percent, max_ms } => {
@@ -151,6 +180,7 @@ impl ProcessFault {
             Self::Interrupt { at: Point::BeforeSync | Point::Sync, method: Some(_), .. } => false,
             Self::Interrupt { mut by, .. } => by.ms().is_none_or(|ms| *ms <= ms_max),
             Self::NoDestructors {} => true,
+            Self::Busy { node, ms } => node < nodes && ms <= ms_max,
             Self::LostAnswers { percent } => percent <= 100,
             Self::LateAnswers { percent, ms } => percent <= 100 && ms <= ms_max,
         }
@@ -171,6 +201,7 @@ impl ProcessFault {
                     *percent /= 2
                 }
                 Self::LateAnswers { ms, .. } => *ms /= 4,
+                Self::Busy { ms, .. } => *ms = if is_first { 0 } else { *ms / 2 },
                 Self::Reorder { .. } | Self::NoDestructors {} | Self::LostAnswers { .. } => {}
             }
             (fault != *self).then_some(fault)

@@ -26,6 +26,7 @@ use crate::invariants::WAITS_END;
 use crate::judge::Judge;
 use crate::logs;
 use crate::machine::{Machine, Program, panicked};
+use crate::mutant::Mutant;
 use crate::network::Network;
 use crate::outcome::Outcome;
 use crate::plan::{AnyFault, Plan};
@@ -87,6 +88,8 @@ impl<'a> Run<'a> {
         let shared = Shared::new(network, store, world.mutant);
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
         shared.fleet().is_checked = world.is_checked;
+        shared.fleet().has_control_threads = plan.faults().any(|(_, it)| it.is_busy())
+            && world.mutant != Some(Mutant::NoControlThread);
         shared.fleet().names.extend(world.outside.iter().map(|(name, _)| name.clone()));
         let seed = |machine: usize| Chance::of(world.seed, &[machine as u64]).next();
         let done = Arc::default();

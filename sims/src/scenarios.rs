@@ -5,6 +5,8 @@ pub(crate) mod actors;
 mod agents;
 mod attention;
 #[cfg(feature = "command")]
+mod busy;
+#[cfg(feature = "command")]
 mod durable;
 #[cfg(feature = "command")]
 mod leases;
@@ -146,6 +148,12 @@ pub fn scenarios() -> Vec<Scenario> {
             name: durable::NAME,
             about: "a bank of durable actors for ten seconds; three faults of nodes, and three of the store",
             kind: Kind::of(durable::world, &Mutant::OF_DURABLE),
+        },
+        #[cfg(feature = "command")]
+        Scenario {
+            name: busy::NAME,
+            about: "the worlds of other scenarios with control threads; a busy application costs no lease and no membership",
+            kind: Kind::of(busy::world, &[Mutant::NoControlThread]),
         },
     ]
 }

@@ -46,6 +46,11 @@ pub(crate) fn explore(chance: Chance, mixed: Plan, nodes: usize, span_ms: u64) -
             }
         }
         drawing.answers();
+        if drawing.chance.one_in(8) {
+            let (at, fault) =
+                (drawing.moment(), ProcessFault::draw_busy(&mut drawing.chance, nodes));
+            drawing.add(at, fault);
+        }
     }
     drawing.plan
 }

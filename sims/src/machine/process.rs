@@ -1,15 +1,15 @@
 //! A process on a simulated machine.
 
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::runtime::Runtime;
 use tokio::task::AbortHandle;
-use tokio::time::Instant;
 use umbel_cluster::Node;
 
-use crate::ambient::read_monotonic_clock;
+use super::executor::Executor;
+use crate::chance::Chance;
 use crate::fleet::LEAVES_CLEAN;
 use crate::kernel::Kernel;
 use crate::network::Place;
@@ -23,15 +23,19 @@ const TASKS_GONE_WITHIN: Duration = Duration::from_millis(50);
 /// Time for the last work of a program that has stopped its node after SIGTERM.
 const EXITS_WITHIN: Duration = Duration::from_millis(500);
 
-/// A process on the machine. It has its own runtime, so nothing outlives it.
+/// A process on the machine. It has its own runtimes, so nothing outlives it.
 pub(super) struct Process {
     pub(super) place: Place,
-    pub(super) runtime: Runtime,
+    pub(super) application: Executor,
+    /// The runtime of the node's control thread, in a world that has those.
+    pub(super) control: Option<Executor>,
+    /// The choice of the runtime that goes first in a step.
+    pub(super) order: Chance,
     pub(super) kernel: Option<Arc<Kernel>>,
-    /// The machine's time and the runtime's time at the start of the process.
-    pub(super) born: (Duration, Instant),
-    /// The runtime's current time.
-    pub(super) reached: Duration,
+    /// The machine's time at the start of the process.
+    pub(super) born: Duration,
+    /// The world's time in which the application's runtime runs nothing.
+    pub(super) busy: Option<Range<Duration>>,
     pub(super) node: Arc<Mutex<Started>>,
     pub(super) paused_until: Option<Duration>,
     pub(super) slow: Option<(Duration, Duration)>,
@@ -65,27 +69,46 @@ impl Process {
     pub(super) fn destroy(self) -> Option<Arc<Kernel>> {
         let entered = self.kernel.as_ref().map(Kernel::enter);
         // Drop the node before the runtime, so that no task drops the last handle of the node.
-        drop((self.node, self.runtime.enter()));
+        drop((self.node, self.application.runtime.enter()));
         // Does not wait for threads that the process may have started.
-        self.runtime.shutdown_background();
+        self.application.runtime.shutdown_background();
+        if let Some(control) = self.control {
+            control.runtime.shutdown_background();
+        }
         drop(entered);
         self.kernel.inspect(|it| it.stop()).filter(|it| it.has_had_threads())
     }
 
-    /// Runs the process until a time of its runtime. Returns for how long it has blocked that runtime.
-    pub(super) fn run(&self, behind: Option<Duration>, until: Instant) -> Duration {
+    /// Runs the process during a step of the world, which spans `times` of its machine.
+    pub(super) fn run(&mut self, step: Range<Duration>, times: Range<Duration>) {
         let _entered = self.kernel.as_ref().map(Kernel::enter);
-        let began = read_monotonic_clock().unwrap_or_default();
-        self.runtime.block_on(async {
-            if let Some(behind) = behind {
-                tokio::time::advance(behind).await;
+        let (now, times) = (step.start, times.start - self.born..times.end - self.born);
+        if self.busy.take_if(|busy| busy.end <= now).is_some() {
+            self.awake_since = now;
+        }
+        let kernel = self.kernel.as_deref();
+        let run = |executor: &mut Executor| executor.run(kernel, &times, step.end - now);
+        let application = self.busy.is_none().then_some(&mut self.application);
+        // Blocked code occupies the application, and pauses the whole process if it has held the control thread.
+        let (busy, paused) = match &mut self.control {
+            None => (None, application.map(run)),
+            Some(control) if self.order.one_in(2) => (application.map(run), Some(run(control))),
+            Some(control) => {
+                let paused = run(control);
+                (application.map(run), Some(paused))
             }
-            match &self.kernel {
-                Some(kernel) => kernel.run_until(until).await,
-                None => tokio::time::sleep_until(until).await,
-            }
-        });
-        read_monotonic_clock().unwrap_or_default().saturating_sub(began)
+        };
+        if let Some(time) = paused.filter(|it| !it.is_zero()) {
+            self.paused_until = Some(now + time);
+        }
+        if let Some(time) = busy.filter(|it| !it.is_zero()) {
+            self.busy = Some(now..now + time);
+        }
+    }
+
+    pub(super) fn tasks(&self) -> usize {
+        let executors = self.control.iter().chain([&self.application]);
+        executors.map(|it| it.runtime.metrics().num_alive_tasks()).sum()
     }
 
     /// Makes the node leave. A program that waits for signals gets SIGTERM, and the time to do that itself.
@@ -95,7 +118,7 @@ impl Process {
         let is_signalled = signals.is_some_and(|it| *it.borrow() || it.send(true).is_ok());
         let done = Arc::new(Mutex::new(None));
         self.leaving = Leaving::Begun(done.clone());
-        self.runtime.spawn(async move {
+        self.application.runtime.spawn(async move {
             if is_signalled && tokio::time::timeout(within, node.system().stopped()).await.is_ok() {
                 tokio::time::sleep(EXITS_WITHIN).await;
             } else if is_signalled {
@@ -156,7 +179,7 @@ impl Process {
             }
             Leaving::Done(since) if now < *since => false,
             Leaving::Done(_) | Leaving::Overdue => {
-                let tasks = self.runtime.metrics().num_alive_tasks();
+                let tasks = self.tasks();
                 if let Started::Up(node, _) = &*self.node.lock() {
                     shared.record(self.place, Record::Left { node: node.id(), tasks });
                 }

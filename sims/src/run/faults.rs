@@ -18,6 +18,9 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(5);
 /// Time for which the faults go on after an [`Interruption::Pause`], so that a workload meets its effects.
 const AFTER_PAUSE: Duration = Duration::from_secs(1);
 
+/// Time from which a node with the default settings may take its busy application for hung.
+const MAY_HANG_AFTER: Duration = Duration::from_secs(25);
+
 impl Run<'_> {
     /// Interrupts the processes that have reached their points.
     pub(super) fn interrupt(&mut self) {
@@ -47,7 +50,9 @@ impl Run<'_> {
 
     pub(super) fn befall(&mut self, fault: &AnyFault) {
         self.shared.network().note(format_args!("{fault:?}"));
-        if let AnyFault::Process(fault) = fault {
+        if !fault.is_busy()
+            && let AnyFault::Process(fault) = fault
+        {
             self.shared.fleet().is_disturbed |= matches!(fault, ProcessFault::SlowTurns { .. });
             return self.shared.turns().scheduler.befall(fault);
         }
@@ -56,6 +61,13 @@ impl Run<'_> {
     }
 
     fn apply(&mut self, fault: &AnyFault) {
+        if let AnyFault::Process(ProcessFault::Busy { node, ms }) = *fault {
+            let lasts = self.machines[node].occupy(self.now..self.now + Duration::from_millis(ms));
+            let mut fleet = self.shared.fleet();
+            fleet.was_busy |= !lasts.is_zero();
+            fleet.is_disturbed |= lasts >= MAY_HANG_AFTER;
+            return;
+        }
         self.shared.oracle::<Episode>().lock().befell(fault);
         self.shared.fleet().is_disturbed |=
             !matches!(fault, AnyFault::Operation(_) | AnyFault::Basic(Fault::DiskSlow { .. }));

@@ -76,6 +76,7 @@ impl World {
                 self.lasts.as_millis() as u64,
             );
         }
+        plan.0.retain(|it| !(self.has_deadlines && self.draws_faults() && it.fault.is_busy()));
         for entry in &mut plan.0 {
             if let AnyFault::Process(ProcessFault::SlowTurns {
                 percent: percent @ 1..,

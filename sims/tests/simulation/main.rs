@@ -5,6 +5,8 @@
 #[cfg(feature = "command")]
 mod approvals;
 mod attention;
+#[cfg(feature = "command")]
+mod busy;
 #[cfg(all(feature = "command", unix))]
 mod chaos;
 mod checking;

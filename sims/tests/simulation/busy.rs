@@ -1,0 +1,72 @@
+//! The fault of a busy application, and the control thread that it spares.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+use umbel_cluster::NodeConfig;
+use umbel_sims::__private::Mutant;
+use umbel_sims::{Plan, ProcessFault, Scenario, World};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Returns a world with owned actors, in which two of three nodes are busy for longer than a lease.
+fn owners(seed: u64) -> World {
+    let plan =
+        (0..2).fold(Plan::new(), |plan, node| plan.at(4_000, ProcessFault::busy(node, 9_000)));
+    Scenario::named("busy").unwrap().world(seed).unwrap().plan(plan)
+}
+
+#[test]
+fn busy_applications_cost_no_lease_with_voters_or_a_shared_log() {
+    for outcome in [owners(0).run_twice(), owners(1).run_once()] {
+        assert!(outcome.ok, "{outcome}");
+    }
+}
+
+#[test]
+fn without_a_control_thread_a_busy_application_costs_a_lease() {
+    let outcome = owners(0).mutant(Mutant::NoControlThread).run_once();
+    let violated = outcome.violations.first().map(|it| it.invariant.as_str());
+    assert_eq!(violated, Some(Mutant::NoControlThread.caught_by()), "{outcome}");
+}
+
+#[test]
+fn a_link_outlasts_a_busy_application_while_its_connections_are_replaced() {
+    let world = World::new(1).nodes(2, |host| async move {
+        let config = NodeConfig {
+            link_age_max: 5 * SECOND,
+            handshake_deadline: SECOND,
+            ..NodeConfig::default()
+        };
+        host.node().config(config).start().await
+    });
+    let world = world.invariant("linked", |it| {
+        let is_linked = it.now < SECOND || it.nodes.iter().all(|node| node.linked.len() == 1);
+        is_linked.then_some(()).ok_or_else(|| "the link is down".to_owned())
+    });
+    let plan = Plan::new().at(2_000, ProcessFault::busy(0, 12_000));
+    let outcome = world.lasts(16 * SECOND).plan(plan).run_once();
+    assert!(outcome.ok, "{outcome}");
+}
+
+#[test]
+fn a_busy_application_runs_nothing_and_then_has_the_clock_of_its_control_thread() {
+    let world = World::new(1).nodes(1, |host| async move {
+        let node = host.node().start().await.map_err(|why| why.to_string())?;
+        sleep(SECOND / 2).await;
+        assert!(host.now() >= SECOND, "a timer has fired at {:?}", host.now());
+        let here = Instant::now();
+        let there = node.runtimes().control.spawn(async { Instant::now() }).await.unwrap();
+        assert!((here..=Instant::now()).contains(&there) && here.elapsed() < SECOND / 100);
+        Ok::<_, String>(node)
+    });
+    let world = world.finally("first-start", |it| {
+        (it.nodes[0].awake_since == SECOND)
+            .then_some(())
+            .ok_or_else(|| "it has restarted".to_owned())
+    });
+    let plan: Plan = r#"[{"at_ms":100,"fault":{"busy":{"node":0,"ms":900}}}]"#.parse().unwrap();
+    let outcome = world.clone().lasts(2 * SECOND).plan(plan).run_once();
+    assert!(outcome.ok, "{outcome}");
+    assert!(world.plan(Plan::new().at(0, ProcessFault::busy(1, 1))).admits().is_err());
+}
