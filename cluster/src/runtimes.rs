@@ -33,7 +33,15 @@ impl Threads {
         let control = match (transport.simulation(), wanted) {
             (_, Some(false)) => None,
             (Some(machine), _) => machine.control_runtime(),
-            (None, None) if !transport.bulk_on_thread() || !RuntimeThread::suits_caller() => None,
+            (None, None) if !transport.bulk_on_thread() => None,
+            (None, None) if !RuntimeThread::suits_caller() => {
+                tracing::info!(
+                    target: "umbel",
+                    "this node has no control thread, because its `current_thread` runtime has tokio's `test-util` or \
+                     a local recorder: outside tests, set `NodeBuilder::control_thread`"
+                );
+                None
+            }
             (None, _) => threads.add("umbel-control"),
         };
         (threads, Runtimes { control: control.unwrap_or_else(|| application.clone()), application })
