@@ -138,6 +138,15 @@ pub trait Storage: fmt::Debug + Send + Sync + 'static {
     /// Returns [`StorageError::NotFound`], [`StorageError::Mismatch`] or
     /// [`StorageError::SyncFailed`].
     fn sync_directory(&self, path: &StoragePath) -> BoxFuture<'static, Result<(), StorageError>>;
+
+    /// Returns the identity of the exclusive lock that this storage holds, to the first caller only.
+    ///
+    /// If two calls in any processes return the same text, the storage of the earlier call was closed before the
+    /// later one. A copy of the files has another identity.
+    #[doc(hidden)]
+    fn take_lock_identity(&self) -> Option<String> {
+        None
+    }
 }
 
 /// An open file.

@@ -24,8 +24,8 @@ use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Myself, Reply, Timer};
 use umbel_observe::__private::{Peering, stall_of};
 use umbel_protocol::{
-    Control, Endpoint, Hello, InterestInput, Lane, LinkEnd, LinkId, NodeId, Peers, PeersInput,
-    PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, SeedDropped,
+    Control, Endpoint, Hello, InterestInput, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers,
+    PeersInput, PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, SeedDropped,
 };
 
 use self::extensions::Extensions;
@@ -122,7 +122,8 @@ pub(crate) struct Links {
     extensions: Extensions,
     /// The thread that drives the bulk lanes.
     bulk_thread: Arc<BulkThread>,
-    dials: BTreeMap<LinkId, AbortOnDropHandle<()>>,
+    /// The dials in progress, each with the peer that it expects.
+    dials: BTreeMap<LinkId, (Option<NodeName>, AbortOnDropHandle<()>)>,
     /// The verdict of the current step, if its input was a hello.
     verdict: Option<Verdict>,
     timer: Option<(Duration, Timer)>,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use thiserror::Error;
 use tokio::runtime::Handle;
 use umbel_derive::DebugAsDisplay;
-use umbel_protocol::{NodeId, Text, TextError};
+use umbel_protocol::{NodeId, NodeName, Text, TextError};
 
 use crate::context::NodeContext;
 
@@ -89,6 +89,10 @@ pub trait Extension: Send + Sync + 'static {
 
     /// Receives a packet of a peer that is up.
     fn heard(&self, from: &NodeId, packet: Vec<u8>);
+
+    /// Reports that nothing listens at the address of a peer.
+    #[doc(hidden)]
+    fn dial_refused(&self, _peer: &NodeName) {}
 }
 
 /// The sending side of an [`Extension`].

@@ -59,6 +59,9 @@ pub struct Disk(Arc<Mutex<State>>);
 struct State {
     /// The current incarnation of the machine. Storages of earlier ones are dead.
     life: u64,
+    power_losses: u64,
+    /// The last incarnation that has taken the identity of the lock.
+    identified: Option<u64>,
     names: Names,
     contents: BTreeMap<Inode, Content>,
     /// The number of open handles of each file. A file without a name exists as long as it has any.
@@ -142,6 +145,7 @@ impl Disk {
         for content in state.contents.values_mut() {
             content.power_loss(chance, &mut losses);
         }
+        state.power_losses += 1;
         state.next_life();
         losses
     }
@@ -234,6 +238,8 @@ impl Default for State {
     fn default() -> Self {
         Self {
             life: 0,
+            power_losses: 0,
+            identified: None,
             names: Names::new(),
             contents: BTreeMap::new(),
             handles: BTreeMap::new(),

@@ -96,6 +96,24 @@ impl Host {
             .join(seeds.into_iter().filter(|seed| *seed != self.place.machine).map(address))
     }
 
+    /// Returns a builder for a second node on this machine, under the name of another machine's node. It does not listen.
+    #[cfg(feature = "command")]
+    pub(crate) fn twin_of(&self, machine: usize) -> NodeBuilder {
+        let name = format!("n{machine}");
+        let identity = Identity::new(
+            "sim".parse().expect("letters are a name"),
+            name.parse().expect("it is a name"),
+        );
+        let system = System::builder(name.as_str()).clock(self.clock.clone()).seed(!self.seed());
+        let seeds = self.shared.fleet().seeds();
+        Node::builder()
+            .transport(
+                SimTransport::new(self.shared.clone(), self.place, identity).on(self.clone()),
+            )
+            .system(system.start())
+            .join(seeds.into_iter().filter(|seed| *seed != machine).map(address))
+    }
+
     /// Returns a random number of the world, which differs between incarnations of the process.
     #[must_use]
     pub fn seed(&self) -> u64 {

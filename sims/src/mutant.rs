@@ -177,6 +177,12 @@ pub enum Mutant {
     EagerThaw,
     /// Heartbeats and leases share the application's runtime.
     NoControlThread,
+    /// Evidence moves a kind that must keep its lease.
+    RevokesLeased,
+    /// A later incarnation of a node closes the session of the earlier one without its lock.
+    TrustsIncarnation,
+    /// A holder that was fenced claims its shard again without a look at the table.
+    ClaimsUnchecked,
 }
 
 impl Mutant {
@@ -305,6 +311,10 @@ impl Mutant {
         Self::OvertakesTells,
     ];
 
+    /// The unsafe shortcuts of a failover.
+    pub const OF_FAILOVER: [Self; 3] =
+        [Self::RevokesLeased, Self::TrustsIncarnation, Self::ClaimsUnchecked];
+
     /// Returns the name of the invariant that must catch this mutant.
     #[must_use]
     pub fn caught_by(self) -> &'static str {
@@ -368,6 +378,8 @@ impl Mutant {
             Self::ReceiptLater | Self::MissesOwnReceipt => "once-per-id",
             Self::UnknownAsRefused => "errors-true",
             Self::SkipsMissed | Self::FiresForgotten => "reminders-fire",
+            Self::RevokesLeased | Self::TrustsIncarnation => "effects-apart",
+            Self::ClaimsUnchecked => "no-fight",
             Self::OneCursor => "events-complete",
             Self::OnlyHints | Self::NeverClaimsAgain => "drains",
         }

@@ -9,6 +9,8 @@ mod busy;
 #[cfg(feature = "command")]
 mod durable;
 #[cfg(feature = "command")]
+mod failover;
+#[cfg(feature = "command")]
 mod leases;
 #[cfg(feature = "command")]
 mod network;
@@ -154,6 +156,12 @@ pub fn scenarios() -> Vec<Scenario> {
             name: busy::NAME,
             about: "the worlds of other scenarios with control threads; a busy application costs no lease and no membership",
             kind: Kind::of(busy::world, &[Mutant::NoControlThread]),
+        },
+        #[cfg(feature = "command")]
+        Scenario {
+            name: failover::NAME,
+            about: "durable actors with and without outside effects; one node is killed, cut off, paused or started twice",
+            kind: Kind::of(failover::world, &Mutant::OF_FAILOVER),
         },
     ]
 }

@@ -61,6 +61,7 @@ pub trait Durable: Default + Serialize + DeserializeOwned + Send + 'static {
 
     /// True if [`handle`](Self::handle) acts only on `self` and on its turn, and does not wait. A turn may
     /// then start before the previous one is committed, so one actor does many turns in each commit.
+    /// The actors also [fail over](crate::Options::failover) without a wait for a lease.
     const PURE: bool = false;
 
     /// The messages that an actor handles.

@@ -16,7 +16,7 @@ use crate::engine::Profile;
 use crate::home::{Home, StartError};
 use crate::host::Host;
 use crate::limits::KIND_BYTES_MAX;
-use crate::options::Options;
+use crate::options::{Failover, Options};
 use crate::runner::{self, Runner};
 use crate::shared::Shared;
 use crate::store::Store;
@@ -55,8 +55,8 @@ use crate::worker::Parts;
 #[derive(Clone)]
 pub struct Durables {
     shared: Arc<Shared>,
-    /// The type of each kind that runs on this node.
-    running: Arc<Mutex<BTreeMap<&'static str, TypeId>>>,
+    /// The type and the failover of each kind that runs on this node.
+    running: Arc<Mutex<BTreeMap<&'static str, (TypeId, Failover)>>>,
 }
 
 /// The facts about a type of durable actors.
@@ -125,7 +125,11 @@ impl Durables {
     async fn start_worker(&self, kind: Kind, options: Options) -> Result<(), StartError> {
         let Kind { name: kind, of, format, is_pure, runner } = kind;
         let (inbox, system) = (self.shared.inbox(kind), &self.shared.system);
-        let profile = Profile { kind, is_pure, options, probe: self.shared.probe.clone() };
+        let usual = if is_pure { Failover::OnEvidence } else { Failover::AfterLease };
+        let mut failover = options.failover.unwrap_or(usual);
+        let shares_shards = self.shared.cluster.is_some();
+        let profile =
+            Profile { kind, is_pure, shares_shards, options, probe: self.shared.probe.clone() };
         let parts = Parts { inbox: inbox.clone(), shared: self.shared.clone(), profile, runner };
         let invalid = |why| StartError::Invalid { kind, why };
         let not_started = |why: String| StartError::NotStarted { kind, why };
@@ -141,8 +145,10 @@ impl Durables {
         parts.profile.options.check().map_err(invalid)?;
         let mut running = self.running.lock().await;
         match running.get(kind) {
-            Some(known) if *known != of => return Err(invalid("another type has the same name")),
-            Some(_) => {}
+            Some((known, _)) if *known != of => {
+                return Err(invalid("another type has the same name"));
+            }
+            Some((_, first)) => failover = *first,
             None => {
                 self.shared.health.declare(kind, parts.profile.options.turn_within);
                 let name = format!("durable/{kind}");
@@ -150,12 +156,12 @@ impl Durables {
                     system.supervised(format!("{name}/worker"), move || Host::new(parts.clone()));
                 let tree = Supervisor::new(name, Strategy::OneForOne).child(host);
                 system.supervise(tree).await.map_err(|why| not_started(why.to_string()))?;
-                running.insert(kind, of);
+                running.insert(kind, (of, failover));
             }
         }
         drop(running);
         match &self.shared.cluster {
-            Some(cluster) => cluster.host(kind, inbox, self.shared.store.clone()).await,
+            Some(cluster) => cluster.host(kind, inbox, self.shared.store.clone(), failover).await,
             None => Ok(()),
         }
     }

@@ -51,6 +51,8 @@ pub(crate) struct Now {
 pub(crate) struct Profile {
     pub(crate) kind: &'static str,
     pub(crate) is_pure: bool,
+    /// True on a cluster, which may have granted a shard of this node to another one.
+    pub(crate) shares_shards: bool,
     pub(crate) options: Options,
     pub(crate) probe: Option<Arc<dyn Probe>>,
 }
@@ -105,6 +107,10 @@ pub(crate) struct Engine {
     pending: VecDeque<Done>,
     pending_bytes: usize,
     flight: Flight,
+    /// A bit for each shard that must not be claimed before the cluster has confirmed its grant.
+    doubted: u64,
+    /// The bits of those for which no check has begun.
+    unchecked: u64,
     /// The requests and the mail that this holder has taken and not finished.
     requests: Load,
     letters: Load,
@@ -138,6 +144,8 @@ impl Engine {
             pending: VecDeque::new(),
             pending_bytes: 0,
             flight: Flight::new(),
+            doubted: 0,
+            unchecked: 0,
             requests: Load::default(),
             letters: Load::default(),
             expiry: None,

@@ -9,6 +9,7 @@ use umbel_actors::System;
 use umbel_derive::DebugAsDisplay;
 
 use crate::inbox::Inbox;
+use crate::options::Failover;
 use crate::request::{Outcome, Request};
 use crate::store::{Deployment, Store};
 
@@ -40,7 +41,11 @@ pub trait Cluster: Send + Sync + 'static {
         kind: &'static str,
         inbox: Arc<Inbox>,
         store: Arc<dyn Store>,
+        failover: Failover,
     ) -> BoxFuture<'_, Result<(), StartError>>;
+
+    /// Returns the shards of a kind that this node has by the cluster's newest decisions. Waits while it cannot learn those.
+    fn granted(&self, kind: &'static str) -> BoxFuture<'static, Vec<u8>>;
 
     /// Sends a request to the holder of its key, once.
     fn send(

@@ -81,7 +81,7 @@ pub use self::home::{Home, StartError};
 pub use self::limits::{
     KEY_BYTES_MAX, REQUEST_DEADLINE, TURN_BYTES_MAX, TURN_ITEMS_MAX, VALUE_BYTES_MAX,
 };
-pub use self::options::Options;
+pub use self::options::{Failover, Options};
 #[doc(no_inline)]
 pub use self::store::{MemoryStore, Store, StoreError, Which};
 pub use self::when::When;

@@ -19,7 +19,21 @@ pub struct Options {
     pub(crate) keep_answers: Duration,
     pub(crate) keep_events: Option<Duration>,
     pub(crate) cache_bytes_max: usize,
+    pub(crate) failover: Option<Failover>,
     pub(crate) resources: BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>,
+}
+
+/// The time at which the actors of a failed node move to another one. The database keeps their states correct with both.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Failover {
+    /// The actors move as soon as no peer hears their node, and keep running while the cluster has no leader.
+    ///
+    /// A node that is only cut off can still run a turn while the next holder runs one of the same actor. Only one
+    /// of them commits, but their effects on other systems overlap.
+    OnEvidence,
+    /// The actors move when the lease of their node has expired, and stop while that node has none.
+    AfterLease,
 }
 
 impl Options {
@@ -33,6 +47,7 @@ impl Options {
             keep_answers: Duration::from_secs(24 * 3600),
             keep_events: None,
             cache_bytes_max: 64 << 20,
+            failover: None,
             resources: BTreeMap::new(),
         }
     }
@@ -73,6 +88,12 @@ impl Options {
     /// needed. Default: 64 MiB.
     pub fn cache_bytes_max(self, cache_bytes_max: usize) -> Self {
         Self { cache_bytes_max, ..self }
+    }
+
+    /// Sets when the actors of this node move after its failure. Default: [`Failover::OnEvidence`] for a kind that is
+    /// [pure](crate::Durable::PURE), as one without `async` methods is, and [`Failover::AfterLease`] for any other.
+    pub fn failover(self, failover: Failover) -> Self {
+        Self { failover: Some(failover), ..self }
     }
 
     /// Adds a value that turns get by its type from [`Turn::resource`](crate::Turn::resource), such as

@@ -107,4 +107,6 @@ pub enum Safeguard {
     ClaimsAgain,
     /// An ask waits for the earlier tells of its caller.
     FollowsTells,
+    /// A holder that was fenced asks its cluster before it claims again.
+    ChecksGrant,
 }

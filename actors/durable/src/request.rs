@@ -55,7 +55,7 @@ pub enum Caller {
 pub enum Outcome {
     /// The request is committed, and this is its answer as JSON.
     Answered(Arc<str>),
-    /// No turn has begun, so any request may be sent again.
+    /// No turn has had an effect, so any request may be sent again.
     Later(String),
     /// The request has failed.
     Failed(DurableError),

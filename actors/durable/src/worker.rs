@@ -7,6 +7,7 @@ use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 use tokio::task::coop::consume_budget;
 use tokio::task::{AbortHandle, JoinSet, yield_now};
@@ -46,6 +47,7 @@ struct Worker {
     running: BTreeMap<u64, AbortHandle>,
     call: Option<Stored<'static, Reply>>,
     lookup: Option<Stored<'static, Vec<i64>>>,
+    check: Option<BoxFuture<'static, Vec<u8>>>,
     /// The waiters for the release of shards.
     releases: Vec<(u8, oneshot::Sender<()>)>,
 }
@@ -70,6 +72,7 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
         running: BTreeMap::new(),
         call: None,
         lookup: None,
+        check: None,
         releases: Vec::new(),
     };
     let mut slice = TimeSlice::default();
@@ -118,6 +121,10 @@ impl Worker {
             let store = self.parts.shared.store.clone();
             self.lookup = Some(Box::pin(async move { in_time(store.waiting(&lookup)).await }));
         }
+        if self.check.is_none() && self.engine.next_check() {
+            self.check =
+                self.parts.shared.cluster.as_ref().map(|it| it.granted(self.parts.profile.kind));
+        }
         if let Some(call) = self.engine.next_call() {
             let (store, kind) = (self.parts.shared.store.clone(), self.parts.profile.kind);
             self.call = Some(Box::pin(async move { in_time(perform(&*store, kind, call)).await }));
@@ -134,6 +141,7 @@ impl Worker {
         tokio::select! {
             biased;
             waiting = outcome(&mut self.lookup) => self.engine.looked_up(waiting),
+            granted = outcome(&mut self.check) => self.engine.checked(&granted),
             called = outcome(&mut self.call) => result = Some(called),
             Some(ended) = self.turns.join_next() => turn = Some(ended),
             () = self.parts.inbox.changed.notified() => {}
@@ -203,7 +211,7 @@ async fn perform(store: &dyn Store, kind: &'static str, call: Call) -> Result<Re
 }
 
 /// Waits for the call in progress, or for ever if there is none.
-async fn outcome<T>(call: &mut Option<Stored<'_, T>>) -> Result<T, StoreError> {
+async fn outcome<T>(call: &mut Option<BoxFuture<'_, T>>) -> T {
     let Some(running) = call else { return pending().await };
     let result = running.await;
     *call = None;

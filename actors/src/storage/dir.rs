@@ -4,6 +4,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -40,6 +41,8 @@ struct Root {
     /// The open files that hold the locks. The operating system releases a lock when the last
     /// process that has its file open ends, even after a crash.
     locks: Vec<File>,
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "locks have no identity"))]
+    is_identity_taken: AtomicBool,
 }
 
 impl Drop for Root {
@@ -68,7 +71,7 @@ impl DirStorage {
                 fs::TryLockError::WouldBlock => StorageError::InUse { path: shown.clone() },
                 fs::TryLockError::Error(why) => failed(why),
             })?;
-            Ok(Root { path, locks })
+            Ok(Root { path, locks, is_identity_taken: false.into() })
         });
         Ok(Self { root: Arc::new(opened.await?) })
     }
@@ -107,6 +110,22 @@ impl DirStorage {
 }
 
 impl Storage for DirStorage {
+    #[cfg(target_os = "linux")]
+    fn take_lock_identity(&self) -> Option<String> {
+        use std::os::unix::fs::MetadataExt;
+        use std::sync::atomic::Ordering;
+
+        if self.root.is_identity_taken.swap(true, Ordering::Relaxed) {
+            return None;
+        }
+        let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+        // A container may hide the file behind an empty one.
+        let boot = boot.split_whitespace().next()?;
+        // The kernel gives these numbers to no other directory while this one is open.
+        let directory = self.root.locks.first()?.metadata().ok()?;
+        Some(format!("{boot}/{}/{}", directory.dev(), directory.ino()))
+    }
+
     fn open(
         &self,
         path: &StoragePath,

@@ -41,10 +41,9 @@ async function photograph(browser, url) {
   // The charts need some history.
   await reaches(page, "transfers are acknowledged", 1200);
   await page.getByRole("button", { name: "Kill a node" }).click();
-  await page.getByText("which is down").first().waitFor();
-  await reaches(page, "in transit", 2000);
+  await page.getByText("replaced it after").first().waitFor();
   await page.keyboard.press("f");
-  await page.locator("h1", { hasText: "was killed, and the sum is still $100,000" }).waitFor({ timeout: 1000 });
+  await page.locator("h1", { hasText: "ago, and the sum is still $100,000" }).waitFor({ timeout: 1000 });
   // The picture ends below the accounts, and cuts no event in half.
   const accounts = page.locator("section", { has: page.locator("h2", { hasText: "Accounts" }) });
   const height = await accounts.evaluate((it) => Math.floor(it.getBoundingClientRect().bottom) - 4);

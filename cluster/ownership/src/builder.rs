@@ -22,6 +22,7 @@ use crate::leader::voter::Voter;
 use crate::log::shared::SharedLog;
 use crate::on_application::OnApplication;
 use crate::ownership::{Ownership, has_dev_name};
+use crate::predecessor::Lock;
 use crate::probe::Probe;
 use crate::root;
 use crate::table::client::Client;
@@ -224,12 +225,13 @@ impl OwnershipBuilder {
                 state: Mutex::default(),
                 probe,
             });
+            let lock = storage.as_ref().and_then(Lock::of);
             let voter = Box::pin(start_voter(shared.clone(), storage, forms_after));
             let voter = run_on(&shared.node.runtimes().control, voter)
                 .await
                 .ok_or(StartError::Stopping)??;
             let (started, outcome) = oneshot::channel();
-            let mut root = tokio::spawn(root::run(shared.clone(), handle, voter, outcome));
+            let mut root = tokio::spawn(root::run(shared.clone(), handle, voter, lock, outcome));
             let refusal = || shared.log.as_ref().and_then(Client::refusal);
             let has_lease = tokio::select! {
                 biased;
@@ -253,6 +255,7 @@ impl OwnershipBuilder {
                 return Err(refusal().map_or(late, StartError::SharedLog));
             }
             let _ = started.send(());
+            shared.links.update(|status| status.has_started = true);
             for peer in
                 shared.node.linked().iter().filter(|it| !shared.links.reaches(it.name.as_str()))
             {

@@ -2,6 +2,7 @@
 
 mod clients;
 mod log;
+mod revocation;
 mod seats;
 pub(crate) mod shared_log;
 pub(crate) mod voter;
@@ -15,7 +16,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_cluster::PacketError;
@@ -24,6 +25,7 @@ use umbel_protocol::NodeName;
 
 use self::clients::Clients;
 pub(crate) use self::log::Log;
+use self::revocation::{FIRST_RENEWALS, revoke};
 use self::seats::Seats;
 use crate::clean_up::on_drop;
 use crate::format;
@@ -56,6 +58,8 @@ struct Leader<'a> {
     clients: Mutex<Clients>,
     /// The leaving nodes that the voters no longer need.
     dismissed: Mutex<BTreeSet<NodeName>>,
+    /// Notified after each of the first renewals, for which the plan may wait.
+    renewed: Notify,
 }
 
 /// Leads the group until another leader epoch begins.
@@ -78,8 +82,8 @@ pub(crate) async fn run(shared: &Shared, log: &Log) {
     });
     let (leader_epoch, leases) = (LeaderEpoch { group, number }, Mutex::new(Leases::new(number)));
     log.read(|table| leases.lock().proved(Duration::ZERO, &table.grants));
-    let (since, (clients, dismissed)) = (Instant::now(), Default::default());
-    let leader = Leader { links, log, leader_epoch, since, leases, clients, dismissed };
+    let (since, (clients, dismissed, renewed)) = (Instant::now(), Default::default());
+    let leader = Leader { links, log, leader_epoch, since, leases, clients, dismissed, renewed };
     let keep_voters = async {
         let Some(seats) = Seats::of(&leader) else { return pending().await };
         seats.keep(shared).await;
@@ -155,7 +159,13 @@ impl Leader<'_> {
                 Some(seats) => seats.abdicate(to).await,
                 None => Answer::Refused(Refusal::Invalid),
             },
-            Request::Renew(session) => self.confirm(Some(session)).await,
+            Request::Renew(session) => {
+                let answer = self.confirm(Some(session)).await;
+                if self.since.elapsed() < FIRST_RENEWALS {
+                    self.renewed.notify_one();
+                }
+                answer
+            }
             Request::Index | Request::Follow(_) => self.confirm(None).await,
         }
     }
@@ -237,6 +247,7 @@ impl Leader<'_> {
     /// Expires sessions and carries out the plan.
     async fn place(&self, probe: Option<&dyn Probe>) {
         let mut replan = self.log.read(|table| table.replan.subscribe());
+        let mut suspicions = self.links.suspects.subscribe();
         let (mut plan, mut planned_for, mut due) = (Plan::default(), None, Duration::ZERO);
         loop {
             let now = self.since.elapsed();
@@ -248,9 +259,11 @@ impl Leader<'_> {
                     let node = &grants.sessions()[id].enrolment.node.name;
                     self.links.reaches(node.as_str()) || self.clients.lock().is_relayed(node)
                 });
-                let facts = (responsive, self.links.lending());
+                let suspects = self.take_suspects(grants, &mut responsive);
+                let facts = (responsive, suspects, self.links.lending());
                 if now >= due || planned_for.as_ref() != Some(&facts) {
-                    let (responsive, lending) = &facts;
+                    let (responsive, suspects, lending) = &facts;
+                    commands.extend(revoke(grants, suspects, responsive));
                     let is_early =
                         |it: &_| matches!(it, Command::Move { epoch, .. } if lending.contains(epoch));
                     plan.expect_sessions(self.hears_node_without_session(grants));
@@ -269,6 +282,8 @@ impl Leader<'_> {
             tokio::select! {
                 biased;
                 Ok(()) = replan.changed() => due = Duration::ZERO,
+                Ok(()) = suspicions.changed() => {}
+                () = self.renewed.notified() => {}
                 () = self.tick() => {}
             }
         }

@@ -52,11 +52,14 @@ mod log;
 mod on_application;
 mod ownership;
 mod placed;
+mod predecessor;
 mod probe;
+mod revocable;
 mod root;
 mod session;
 mod signature;
 mod supervised;
+mod suspicion;
 mod table;
 mod voters;
 
@@ -81,6 +84,7 @@ pub mod __private {
     pub use crate::holding::database::{DATABASE, Marks};
     pub use crate::log::shared::{Found, LogError, Write};
     pub use crate::ownership::require_database;
+    pub use crate::revocable::{held_shards, holder_replaced};
 
     pub mod probe {
         pub use crate::probe::*;

@@ -57,6 +57,10 @@ impl SharedLog for OnApplication<dyn SharedLog> {
 }
 
 impl Marks for OnApplication<dyn Marks> {
+    fn is_revocable(&self) -> bool {
+        self.database.is_revocable()
+    }
+
     fn write(&self, mark: i64) -> Call<'_, ()> {
         self.call(|marks| Box::pin(async move { marks.write(mark).await }))
     }

@@ -48,4 +48,6 @@ pub enum Safeguard {
     OwnQueues,
     /// A frozen node goes on only after a confirmation.
     ConfirmedThaw,
+    /// Only the lock of its storage proves the end of a process, and a later incarnation does not.
+    Lock,
 }

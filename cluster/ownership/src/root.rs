@@ -20,11 +20,12 @@ use crate::holding::{database, follower, inbox, report, routes};
 use crate::leader::shared_log;
 use crate::leader::voter::Voter;
 use crate::placed::trial;
+use crate::predecessor::{self, Lock};
 use crate::probe::Safeguard;
 use crate::table::packet::Status;
 use crate::table::seeker;
 use crate::voters::{self, SECOND_QUORUM_ADVICE, SecondQuorum, second_quorum};
-use crate::{leave, session, supervised};
+use crate::{leave, session, supervised, suspicion};
 
 /// Interval at which a node looks for the leader of another group.
 const RIVAL_INTERVAL: Duration = Duration::from_millis(500);
@@ -34,6 +35,7 @@ pub(crate) async fn run(
     shared: Arc<Shared>,
     handle: ExtensionHandle,
     voter: Option<Voter>,
+    lock: Option<Lock>,
     started: oneshot::Receiver<()>,
 ) {
     let system = shared.node.system();
@@ -49,7 +51,7 @@ pub(crate) async fn run(
         drop(runners);
         shared.changed.send_replace(());
     });
-    let kept = keep(shared.clone(), voter, supervised::export(system, &inbox), started);
+    let kept = keep(shared.clone(), voter, lock, supervised::export(system, &inbox), started);
     tokio::select! {
         biased;
         _ = run_on(&shared.node.runtimes().control, Box::pin(kept)) => {}
@@ -62,6 +64,7 @@ pub(crate) async fn run(
 async fn keep(
     shared: Arc<Shared>,
     mut voter: Option<Voter>,
+    lock: Option<Lock>,
     inbox: u64,
     started: oneshot::Receiver<()>,
 ) {
@@ -97,6 +100,8 @@ async fn keep(
             () = shared.links.run() => false,
             () = seeker::run(&shared.links), if !shared.omits(Safeguard::Relay) => false,
             () = follower::run(&shared) => false,
+            () = suspicion::run(&shared) => false,
+            () = predecessor::run(&shared, lock.as_ref()) => false,
             why = keep_table => {
                 refusal = why;
                 false

@@ -31,6 +31,8 @@ impl Shared {
         kind: &Kind,
         own: &Signature,
     ) -> Result<u64, NotOffered> {
+        let is_revocable = self.database(kind).is_some_and(|it| it.marks.is_revocable());
+        let own = &if is_revocable { own.clone().revocable() } else { own.clone() };
         loop {
             let format = self.format();
             let offered = self.offer_in(format, session, kind, own).await;

@@ -2,6 +2,7 @@
 
 pub(crate) mod client;
 pub(crate) mod compat;
+pub(crate) mod evidence;
 pub(crate) mod links;
 pub(crate) mod packet;
 pub(crate) mod replicated;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 
-use umbel_protocol::NodeId;
+use umbel_protocol::{NodeId, NodeName};
 
 use crate::extension::{ExtendError, Extension, ExtensionName, Registration};
 
@@ -39,6 +39,10 @@ impl Extensions {
         if self.peers.remove(peer) {
             self.notify_all(|extension| extension.peer_down(peer));
         }
+    }
+
+    pub(super) fn dial_refused(&self, peer: &NodeName) {
+        self.notify_all(|extension| extension.dial_refused(peer));
     }
 
     pub(super) fn heard(&self, from: &NodeId, name: &ExtensionName, packet: Vec<u8>) {

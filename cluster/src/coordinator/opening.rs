@@ -1,5 +1,7 @@
 //! The steps from a dial or a hello to a link that is up.
 
+use std::io::ErrorKind;
+
 use umbel_protocol::{
     Endpoint, Held, InterestInput, Lane, LinkEnd, LinkId, NodeId, NodeName, PeersInput, Reason,
     Refusal, RegistryInput,
@@ -11,6 +13,7 @@ use super::link::{Link, Streams};
 use super::{Coordinate, Turn};
 use crate::greeting::{self, Admitted, DialError, Dialled};
 use crate::task::spawn_owned;
+use crate::transport::TransportError;
 
 /// A link that was accepted or dialled and is not up yet.
 #[derive(Default)]
@@ -42,7 +45,12 @@ impl Turn<'_> {
     }
 
     pub(super) fn dialled(&mut self, link: LinkId, result: Result<Dialled, DialError>) {
-        self.links.dials.remove(&link);
+        if let Some((Some(peer), _)) = self.links.dials.remove(&link)
+            && let Err(DialError::Transport(TransportError::Unreachable { source, .. })) = &result
+            && source.kind() == ErrorKind::ConnectionRefused
+        {
+            self.links.extensions.dial_refused(&peer);
+        }
         if let Err(why) = &result {
             *self.shell.context.dial_failure.lock() = Some(why.to_string());
         }
@@ -83,6 +91,7 @@ impl Turn<'_> {
     ) {
         let context = self.shell.context.clone();
         let (transport, own) = (self.shell.transport.clone(), self.own.clone());
+        let peer = expect.clone();
         let dial = spawn_owned(async move {
             let expect = expect.as_ref();
             let dialled =
@@ -90,7 +99,7 @@ impl Turn<'_> {
             context.simulate_delay("cluster.dial.tell-late").await;
             let _ = own.tell(Coordinate::Dialled(link, dialled)).await;
         });
-        self.links.dials.insert(link, dial);
+        self.links.dials.insert(link, (peer, dial));
     }
 
     pub(super) fn peer_up(&mut self, id: &NodeId, link: LinkId) {

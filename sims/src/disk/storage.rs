@@ -65,6 +65,13 @@ impl SimStorage {
 }
 
 impl Storage for SimStorage {
+    fn take_lock_identity(&self) -> Option<String> {
+        let (machine, mut state) = (self.syncs.as_ref()?.machine(), self.disk.0.lock());
+        let is_first =
+            state.life == self.life && state.identified.replace(self.life) != Some(self.life);
+        is_first.then(|| format!("{machine}/{}", state.power_losses))
+    }
+
     fn open(
         &self,
         path: &StoragePath,

@@ -56,6 +56,10 @@ pub(crate) struct Syncs {
 }
 
 impl Syncs {
+    pub(super) fn machine(&self) -> usize {
+        self.machine
+    }
+
     pub(crate) fn new(shared: Arc<Shared>, place: Place) -> Self {
         let chance = Chance::new(shared.network().draw(place, SYNCS)).into();
         Self { shared, machine: place.machine, chance }

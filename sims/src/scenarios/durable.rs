@@ -90,7 +90,7 @@ async fn run(host: &Host, durables: &Durables, seed: u64) -> Result<Branch, Fail
 }
 
 /// Repeats a step until it succeeds.
-async fn persist<T, F: Future<Output = Result<T, Failure>>>(
+pub(super) async fn persist<T, F: Future<Output = Result<T, Failure>>>(
     host: &Host,
     step: impl Fn() -> F,
 ) -> T {

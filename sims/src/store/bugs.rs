@@ -120,6 +120,7 @@ pub(super) fn omitted(mutant: Mutant) -> Option<Safeguard> {
         Mutant::OvertakesTells => Safeguard::FollowsTells,
         Mutant::OnlyHints => Safeguard::Polls,
         Mutant::NeverClaimsAgain => Safeguard::ClaimsAgain,
+        Mutant::ClaimsUnchecked => Safeguard::ChecksGrant,
         _ => return None,
     })
 }

@@ -147,6 +147,21 @@ fn every_mutant_of_durable_actors_is_caught_by_its_invariant() {
     }
 }
 
+/// Runs only the seeds with a partition, or those with a second process.
+#[cfg(feature = "command")]
+#[test]
+fn every_unsafe_shortcut_of_a_failover_is_caught_by_its_invariant() {
+    use umbel_sims::__private::Mutant;
+
+    if !crate::sweep::is_optimized() {
+        return;
+    }
+    for mutant in Mutant::OF_FAILOVER {
+        let first = if mutant == Mutant::TrustsIncarnation { 4 } else { 2 };
+        is_caught("failover", mutant, (first..150).step_by(5));
+    }
+}
+
 #[cfg(feature = "command")]
 #[test]
 fn every_mutant_of_leases_is_caught_by_its_invariant() {

@@ -13,7 +13,7 @@ use super::batch::{BATCH_TURNS_MAX, Done};
 use super::ending::Ending;
 use super::shard::MOVING;
 use super::{Engine, Note, Output};
-use crate::DurableError::{Failed, Unavailable, Unknown, Unreadable};
+use crate::DurableError::{Failed, Unknown, Unreadable};
 use crate::limits::reason;
 use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
@@ -129,7 +129,7 @@ impl Engine {
         }
         let is_malformed = matches!(why, StoreError::Malformed(_));
         match &call {
-            Call::Claim { .. } => {}
+            Call::Claim { shards, .. } => shards.iter().for_each(|it| self.doubt(*it)),
             Call::Read(read) => {
                 self.put_back();
                 self.read_again(read, 0);
@@ -231,7 +231,7 @@ impl Engine {
     pub(super) fn undone(&mut self, done: Done, why: &str) {
         let outcome = match done.job.is_tell() || !done.is_handled {
             true => Outcome::Later(why.into()),
-            false => Outcome::Failed(Unavailable(why.into())),
+            false => self.dropped(why),
         };
         self.finish(done.job, outcome);
     }

@@ -53,6 +53,7 @@ impl Engine {
         let shard = &mut self.shards[usize::from(number)];
         (shard.is_granted, shard.leaves_at) = (true, None);
         shard.claims_at = shard.held.is_none().then_some(self.now.instant);
+        self.doubted &= !(1 << number);
     }
 
     /// Starts no further turn in a shard, and ends its grant when the running ones are committed.
@@ -110,6 +111,7 @@ impl Engine {
         let pause = Duration::from_millis(CLAIM_PAUSE_MS + self.draw() % CLAIM_PAUSE_MS);
         let (claims, forgets) =
             (!self.omits(Safeguard::ClaimsAgain), !self.omits(Safeguard::DropsMemory));
+        self.doubt(number);
         let shard = &mut self.shards[usize::from(number)];
         (shard.held, shard.next_due) = (None, None);
         shard.claims_at = (shard.is_open() && claims).then(|| self.now.instant + pause);
@@ -117,7 +119,7 @@ impl Engine {
         for actor in take(&mut shard.actors).into_values() {
             if let Some((turn, job)) = actor.running {
                 self.cancel(turn);
-                self.finish(job, Outcome::Failed(Unavailable(why.into())));
+                self.finish(job, self.dropped(why));
             }
             for job in actor.queue.into_iter().chain(actor.tells).chain(actor.deferred) {
                 self.finish(job, Outcome::Later(why.into()));
@@ -128,12 +130,41 @@ impl Engine {
         }
     }
 
+    /// Returns the outcome of a turn that has run, and was certainly not committed.
+    pub(super) fn dropped(&self, why: &str) -> Outcome {
+        // A pure turn has left no trace. Its shard can move after a short stall, which must fail no call.
+        match self.profile.is_pure && self.profile.shares_shards {
+            true => Outcome::Later(why.into()),
+            false => Outcome::Failed(Unavailable(why.into())),
+        }
+    }
+
+    /// Lets the next claim of a shard wait until the cluster has confirmed its grant.
+    pub(super) fn doubt(&mut self, number: u8) {
+        let checks = self.profile.shares_shards && !self.omits(Safeguard::ChecksGrant);
+        if checks && self.shards[usize::from(number)].is_open() {
+            self.doubted |= 1 << number;
+            self.unchecked |= 1 << number;
+        }
+    }
+
+    /// Returns whether the shell must ask the cluster for this node's grants. No other check may be in progress.
+    pub(crate) fn next_check(&mut self) -> bool {
+        take(&mut self.unchecked) != 0
+    }
+
+    /// Takes the result of a check. It is too old for a shard that was lost after the check began.
+    pub(crate) fn checked(&mut self, granted: &[u8]) {
+        let granted = granted.iter().fold(0_u64, |all, number| all | 1 << number);
+        self.doubted &= !granted | self.unchecked;
+    }
+
     /// Returns the shards whose time for a claim has come.
     pub(super) fn unclaimed(&self) -> Vec<u8> {
         let is_due = |it: &u8| {
             self.shards[usize::from(*it)].claims_at.is_some_and(|at| at <= self.now.instant)
         };
-        shards().filter(is_due).collect()
+        shards().filter(is_due).filter(|it| self.doubted & (1 << it) == 0).collect()
     }
 
     pub(super) fn claimed(

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use umbel_durable::Store;
 use umbel_durable::store::{Read, SHARDS};
+use umbel_durable::{Failover, Store};
 use umbel_ownership::__private::{LogError, Marks};
 
 use crate::log::error;
@@ -15,6 +15,7 @@ const KIND: &str = "$umbel/marks/1";
 pub(crate) struct StoreMarks {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) kind: &'static str,
+    pub(crate) failover: Failover,
 }
 
 impl Marks for StoreMarks {
@@ -29,6 +30,10 @@ impl Marks for StoreMarks {
             let read = Read { kind: KIND, stamps: vec![shard(mark)], ..Read::default() };
             Ok(self.store.read(&read).await.map_err(error)?.stamps == [Some(mark)])
         })
+    }
+
+    fn is_revocable(&self) -> bool {
+        self.failover == Failover::OnEvidence
     }
 
     fn is_used(&self) -> BoxFuture<'_, Result<bool, LogError>> {

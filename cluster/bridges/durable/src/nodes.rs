@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::{AskError, System};
 use umbel_durable::__private::{Cluster, Inbox, Outcome, Request};
 use umbel_durable::store::{Deployment, SHARDS, shard_of};
-use umbel_durable::{DurableError, Home, StartError, Store};
-use umbel_ownership::__private::{DATABASE, require_database};
+use umbel_durable::{DurableError, Failover, Home, StartError, Store};
+use umbel_ownership::__private::{DATABASE, held_shards, holder_replaced, require_database};
 use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
 use crate::marks::StoreMarks;
@@ -113,9 +113,14 @@ impl Cluster for Nodes {
         kind: &'static str,
         inbox: Arc<Inbox>,
         store: Arc<dyn Store>,
+        failover: Failover,
     ) -> BoxFuture<'_, Result<(), StartError>> {
         Box::pin(async move {
-            require_database(&self.owned, &name(kind), Box::new(StoreMarks { store, kind }));
+            require_database(
+                &self.owned,
+                &name(kind),
+                Box::new(StoreMarks { store, kind, failover }),
+            );
             match self.declare(kind, &inbox).await {
                 Ok(()) => Ok(()),
                 // An outage of the database does not fail a start.
@@ -128,6 +133,13 @@ impl Cluster for Nodes {
                 }
                 Err(why) => Err(StartError::NotStarted { kind, why: why.to_string() }),
             }
+        })
+    }
+
+    fn granted(&self, kind: &'static str) -> BoxFuture<'static, Vec<u8>> {
+        let owned = self.owned.clone();
+        Box::pin(async move {
+            held_shards(&owned, &name(kind)).await.into_iter().map(|it| it as u8).collect()
         })
     }
 
@@ -146,14 +158,22 @@ impl Cluster for Nodes {
                     return Outcome::Later("the leader of the cluster has not answered".into());
                 }
             };
-            let (key, left) =
-                (self.keys.of(shard_of(&request.key)), within.saturating_sub(began.elapsed()));
+            let (shard, may_repeat) = (shard_of(&request.key), request.once.is_some());
+            let (key, left) = (self.keys.of(shard), within.saturating_sub(began.elapsed()));
             let unordered = request.after.map(|_| Request { after: None, ..request.clone() });
             let message = |reply| match request.after {
                 Some(id) => ToShard::RequestAfter(id, request, left, reply),
                 None => ToShard::Request(request, left, reply),
             };
-            match shards.ask_within(left, key, message).await {
+            let answer = tokio::select! {
+                biased;
+                answer = shards.ask_within(left, key, message) => answer,
+                // Any other request can only wait for the answer of the former holder.
+                () = holder_replaced(&shards, shard.into()), if may_repeat => {
+                    return Outcome::Failed(DurableError::Unknown("its holder was replaced".into()));
+                }
+            };
+            match answer {
                 Ok(outcome) => outcome,
                 // The shard has moved to an older node since the tell, and that node keeps no order.
                 Err(AskError::Undecodable(why))

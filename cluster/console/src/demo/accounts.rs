@@ -48,6 +48,7 @@ What --json prints, as one object:
   in_transit                 the dollars that never arrived
   most_in_transit            the most dollars in transit in one reading
   readings, wrong_readings   how often the sum was read, and how often it was wrong
+  longest_pause_ms           the longest time for which a transfer has waited for its answer
   nodes, seconds             how many nodes hold accounts; how long all of it took
   kills                      for each: node, and recovered_in_ms until its accounts had all moved
 
@@ -126,7 +127,6 @@ async fn kill(live: &mut Live<'_, Bank>, screen: &Screen, node: NodeName) -> Res
     let held = live.subject.held_by(&node);
     screen.say(format!("killing {node} with SIGKILL; it holds {held} of the accounts"))?;
     live.story.plot.lock().planned = Some(Fault::kill(node.clone(), Instant::now()));
-    // The other nodes go on meanwhile, so this sum usually has money in transit.
     transfer(live, screen).await?;
     live.run_until(|plot| plot.recovered_in().is_some()).await?;
     let recovered_in_ms = live.story.plot.lock().recovered_in().unwrap_or_default().as_millis();
@@ -149,6 +149,7 @@ impl Report {
         text += &format!("\ntransfers acknowledged: {acknowledged}, applied: {applied}, ");
         text += &format!("declined for lack of money: {declined}\n");
         text += &format!("readings of the sum: {readings}, wrong: {wrong}\n");
+        text += &format!("longest pause of a transfer: {} ms\n", self.audit.longest_pause_ms);
         text + match self.correct {
             true => {
                 "each acknowledged transfer was applied exactly once, and the sum never changed"

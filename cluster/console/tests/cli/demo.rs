@@ -57,7 +57,10 @@ fn when_nodes_with_accounts_are_killed_each_acknowledged_transfer_is_applied_onc
     assert_eq!(figure("applied"), figure("acknowledged"));
     assert_eq!(["opened_with", "sum", "nodes"].map(figure), [100_000, 100_000, 3]);
     assert_eq!(["wrong_accounts", "wrong_readings", "in_transit"].map(figure), [0; 3]);
-    assert!(figure("readings") > 2 && figure("most_in_transit") > 0, "{report}");
+    assert!(
+        figure("readings") > 2 && figure("most_in_transit") > 0 && figure("longest_pause_ms") > 0,
+        "{report}"
+    );
     let kills = report["kills"].as_array().unwrap();
     assert!(kills.len() == 2 && kills[0]["node"] != kills[1]["node"], "{report}");
     assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0, "the database is removed");

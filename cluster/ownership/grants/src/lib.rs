@@ -28,6 +28,7 @@ mod format;
 mod grants;
 mod leases;
 mod plan;
+mod revocation;
 mod row;
 mod session;
 mod signature;

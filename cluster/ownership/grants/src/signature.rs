@@ -10,10 +10,13 @@ pub const SHAPE_BYTES_MAX: usize = 100;
 /// The end of a shape of which only the beginning is known.
 pub const SHAPE_CUT: &str = "..";
 
+/// The beginning of the message's name in a revocable signature. No release compares that name, and each stores it.
+const REVOCABLE: &str = "$umbel/revocable/";
+
 /// The types with which a node declares a kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Signature {
-    /// The name of the type of the messages. It is only for people to read.
+    /// The name of the type of the messages. Nodes do not compare it.
     pub message: String,
     /// The fingerprint of that type.
     pub fingerprint: u32,
@@ -23,6 +26,17 @@ pub struct Signature {
 }
 
 impl Signature {
+    /// Declares that the node's shards of this kind may move before its lease has ended, because a database fences them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn revocable(self) -> Self {
+        Self { message: format!("{REVOCABLE}{}", self.message), ..self }
+    }
+
+    pub(crate) fn is_revocable(&self) -> bool {
+        self.message.starts_with(REVOCABLE)
+    }
+
     /// Returns whether nodes with the two signatures understand each other.
     #[must_use]
     pub fn matches(&self, other: &Self) -> bool {
@@ -37,7 +51,8 @@ impl Signature {
 
 impl fmt::Display for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the message `{}` of fingerprint {:08x}", self.message, self.fingerprint)?;
+        let message = self.message.trim_start_matches(REVOCABLE);
+        write!(f, "the message `{message}` of fingerprint {:08x}", self.fingerprint)?;
         if self.shape.is_empty() { Ok(()) } else { write!(f, " for `{}`", self.shape) }
     }
 }

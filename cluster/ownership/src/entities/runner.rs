@@ -167,9 +167,7 @@ impl OpenShard<'_> {
         &self,
         call: impl FnOnce(&mut Scheduler) -> R + Send + 'static,
     ) -> Result<R, String> {
-        let (reply, answer) = oneshot::channel();
-        self.worker.send(Box::new(|worker| drop(reply.send(call(worker))))).await;
-        answer.await.map_err(|_| WORKER_ENDED.to_owned())
+        call_in(&*self.worker, call).await
     }
 
     /// Runs `call` on this shard, in its worker.
@@ -289,6 +287,24 @@ impl OpenShard<'_> {
     }
 }
 
+impl Drop for OpenShard<'_> {
+    /// Takes a revoked shard out of its worker, which other shards may keep running.
+    fn drop(&mut self) {
+        let is_revoked =
+            self.holding.orders.has_changed().is_err() && self.holding.lease.is_valid();
+        if !is_revoked {
+            return;
+        }
+        let (worker, number, epoch) =
+            (Arc::downgrade(&self.worker), self.number, self.holding.epoch);
+        self.holding.shared.runtime.spawn(async move {
+            if let Some(worker) = worker.upgrade() {
+                let _ = call_in(&*worker, move |it| it.discard(number, epoch)).await;
+            }
+        });
+    }
+}
+
 impl Runner for ShardRunner {
     fn run<'a>(&'a self, holding: &'a Holding, transfer: Transfer) -> BoxFuture<'a, Outcome> {
         Box::pin(self.hold(holding, transfer))
@@ -309,6 +325,15 @@ impl Runner for ShardRunner {
     fn census(&self) -> Option<Census> {
         Some(self.ledger.census())
     }
+}
+
+async fn call_in<R: Send + 'static>(
+    worker: &dyn LocalWorker,
+    call: impl FnOnce(&mut Scheduler) -> R + Send + 'static,
+) -> Result<R, String> {
+    let (reply, answer) = oneshot::channel();
+    worker.send(Box::new(|worker| drop(reply.send(call(worker))))).await;
+    answer.await.map_err(|_| WORKER_ENDED.to_owned())
 }
 
 /// Returns whether a sample of the idle entities has a state that travels by order.

@@ -112,6 +112,13 @@ impl Scheduler {
         self.shards[usize::from(number)] = Some(shard);
     }
 
+    /// Drops a shard with its entities, if it is still open under this epoch.
+    pub(super) fn discard(&mut self, number: u16, epoch: u64) {
+        if held(&mut self.shards, number, epoch).is_some() {
+            self.close(number);
+        }
+    }
+
     /// Closes a shard, and returns it with the entities that were in it.
     pub(super) fn close(&mut self, number: u16) -> Option<(Shard, Vec<Migrating>)> {
         let mut shard = self.shards[usize::from(number)].take()?;

@@ -54,11 +54,14 @@ pub trait Marks: Send + Sync + 'static {
 
     /// Returns whether any node has held a shard of the type in this database.
     fn is_used(&self) -> BoxFuture<'_, Result<bool, LogError>>;
+
+    /// Returns whether the database alone makes a former holder harmless, so that the shards need no lease.
+    fn is_revocable(&self) -> bool;
 }
 
 /// The database of a type of entities, and this node's progress with its check.
 pub(crate) struct Database {
-    marks: Box<dyn Marks>,
+    pub(crate) marks: Box<dyn Marks>,
     own: Mutex<Report>,
     /// The time at which the last check has refused this node, and the reason.
     pub(crate) refusal: Mutex<Option<(Instant, String)>>,

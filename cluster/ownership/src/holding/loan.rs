@@ -60,6 +60,8 @@ impl Loan {
         let Holding { shared, key, epoch, .. } = holding;
         let (shared, key, epoch) = (shared.clone(), key.clone(), *epoch);
         let interval = next.enrolment.lease / RENEWALS;
+        // The next process of a lender that crashes must see this loan.
+        shared.links.update(|status| status.loans += 1);
         let loan = Self { shared, key, epoch, lender: next.session, interval, permit };
         loan.renew(next.enrolment.lease).await.ok().map(|()| loan)
     }
@@ -115,6 +117,12 @@ impl Loan {
         let Some(inbox) = self.inbox() else { return };
         // Otherwise the loan ends by itself.
         let _ = timeout(self.interval, inbox.tell(returned)).await;
+    }
+}
+
+impl Drop for Loan {
+    fn drop(&mut self) {
+        self.shared.links.update(|status| status.loans = status.loans.saturating_sub(1));
     }
 }
 

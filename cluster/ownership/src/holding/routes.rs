@@ -102,7 +102,9 @@ impl Routes {
         };
         let stays = |known: &_| matches!(&location, Location::At(it) if Arc::ptr_eq(it, known));
         for (target, route) in routes {
-            route.set_frozen(view.holdings.is_some_and(|it| it.is_frozen));
+            route.set_frozen(
+                view.holdings.is_some_and(|it| it.is_frozen) && !view.table.is_revocable(key),
+            );
             let exists = row.is_some_and(|row| target.created.is_none_or(|it| it == row.created));
             let location = match route.get() {
                 Location::Gone if target.created.is_some() => continue,

@@ -25,6 +25,8 @@ pub(crate) struct Holdings {
     lease: Arc<Lease>,
     /// The lease of the holdings with [`Lapse::End`]. Each thaw begins a new one.
     unbroken: Arc<Lease>,
+    /// The lease of revocable shards, which ends only with the session.
+    endless: Arc<Lease>,
     /// True from the moment at which the node has noticed a lapse.
     pub(crate) is_frozen: bool,
     freezes: watch::Sender<()>,
@@ -64,10 +66,13 @@ impl Holdings {
         let (lease, unbroken, loans) = (Lease::freezing(now), Lease::new(now), Loans::new(end));
         lease.end_at(end);
         unbroken.end_at(end);
+        let endless = Lease::new(now);
+        endless.set_end(Duration::from_nanos(u64::MAX));
         Self {
             session,
             lease,
             unbroken,
+            endless,
             is_frozen: false,
             freezes: watch::Sender::default(),
             held,
@@ -105,7 +110,7 @@ impl Holdings {
 
     /// Returns all leases under which actors run.
     pub(crate) fn leases(&self) -> Vec<Arc<Lease>> {
-        vec![self.lease.clone(), self.unbroken.clone()]
+        vec![self.lease.clone(), self.unbroken.clone(), self.endless.clone()]
     }
 
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
@@ -143,6 +148,7 @@ impl Holdings {
             let transfer =
                 arrived.filter(|it| grant.follows == Some(it.epoch)).unwrap_or_default().transfer;
             let lease = match (&row.purpose, runner.map(|it| it.at_lapse())) {
+                _ if table.is_revocable(key) => &self.endless,
                 // A program may use a claim as a lock, and learns of its loss by the actor's end.
                 (Purpose::Claimed { .. }, _) | (_, Some(Lapse::End)) => &self.unbroken,
                 (_, Some(Lapse::Freeze) | None) => &self.lease,

@@ -54,6 +54,7 @@ fn leader_timeout(shared: &Shared) -> Duration {
 async fn wait_for_turn(shared: &Shared, client: &Client) {
     let (mut watch, mut pause) = (Watch::new(leader_timeout(shared)), Duration::ZERO);
     let mut leaders = shared.links.leader.subscribe();
+    let (mut gone_leaders, mut gone) = (shared.links.gone_leader.subscribe(), None);
     loop {
         // The index comes first, so that a log that has not gone back is at least as long.
         let index = shared.index();
@@ -62,6 +63,9 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
             Ok((stamp, head)) => {
                 if watch.has_moved(stamp) {
                     client.works();
+                }
+                if let Some(head) = head.as_ref().filter(|it| Some(&it.leader) == gone.as_ref()) {
+                    watch.suspect(head);
                 }
                 let mut candidate = candidate(shared, index, head.as_ref());
                 if newest.as_ref().is_some_and(|(index, _)| {
@@ -87,7 +91,11 @@ async fn wait_for_turn(shared: &Shared, client: &Client) {
             }
         }
         let since = Instant::now();
-        let _ = timeout(HEARTBEAT, leaders.changed()).await;
+        gone = tokio::select! {
+            biased;
+            Ok(()) = gone_leaders.changed() => gone_leaders.borrow().as_ref().map(ToString::to_string),
+            _ = timeout(HEARTBEAT, leaders.changed()) => None,
+        };
         pause = since.elapsed();
     }
 }

@@ -147,9 +147,10 @@ impl<T: Table> Quorum<T> {
             cluster_name: cluster.clone(),
             heartbeat_interval: millis(HEARTBEAT),
             enable_elect: false,
-            election_timeout_min: millis(HEARTBEAT),
-            // openraft refuses votes for this long after it has heard a leader.
-            election_timeout_max: millis(election_timeout),
+            // openraft refuses votes for this long after it has heard a leader, even one that is gone.
+            // The pre-vote protects a leader instead.
+            election_timeout_min: 1,
+            election_timeout_max: 2,
             install_snapshot_timeout: millis(PART_TIMEOUT),
             snapshot_max_chunk_size: PART_BYTES,
             snapshot_policy: SnapshotPolicy::Never,
@@ -294,6 +295,13 @@ impl<T: Table> Quorum<T> {
     /// Panics outside a tokio runtime.
     pub fn heard(&self, node: &str, packet: &[u8]) {
         self.peers.heard(&self.raft, node, packet);
+    }
+
+    /// Begins or supports an election at once if the leader is on this node, until a leader is heard again.
+    pub(crate) fn suspect(&self, node: &str) {
+        if self.leadership.borrow().leader.as_ref().is_some_and(|it| it.node == node) {
+            self.peers.suspect_leader();
+        }
     }
 
     /// Replaces the voters of the group. New ones first get the table, and the group works all the

@@ -8,7 +8,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 use umbel_cluster::{Extension, ExtensionHandle, PacketError};
-use umbel_grants::{Name, Refusal};
+use umbel_grants::{Name, Refusal, SessionId};
 use umbel_protocol::{NodeId, NodeName};
 
 use crate::log::quorum::format::{decode, encode, encode_as};
@@ -42,6 +42,10 @@ pub(crate) struct Links {
     pub(crate) leader: watch::Sender<Option<(Path, LeaderEpoch)>>,
     /// Notified when a link, the leader, or a status has changed. A new index alone does not count.
     pub(crate) changed: watch::Sender<()>,
+    /// The sessions whose nodes no node hears.
+    pub(crate) suspects: watch::Sender<BTreeSet<SessionId>>,
+    /// Notified once for each leader that is gone, with its name.
+    pub(crate) gone_leader: watch::Sender<Option<NodeName>>,
     pub(crate) requests: Requests,
     pub(crate) lookups: Requests<Report>,
     pub(crate) receivers: RwLock<Receivers>,
@@ -69,11 +73,29 @@ pub(crate) struct Call {
 
 impl Links {
     pub(crate) fn new(me: NodeName, random: u64) -> Arc<Self> {
-        let (handle, leader, changed, receivers, losses) = Default::default();
+        let (handle, leader, changed, suspects, gone_leader, receivers, losses) =
+            Default::default();
         let roster = Mutex::new(Roster::new(me.clone()));
         let requests = Requests::new(random);
         let lookups = Requests::new(random);
-        Arc::new(Self { me, handle, roster, leader, changed, requests, lookups, receivers, losses })
+        Arc::new(Self {
+            me,
+            handle,
+            roster,
+            leader,
+            changed,
+            suspects,
+            gone_leader,
+            requests,
+            lookups,
+            receivers,
+            losses,
+        })
+    }
+
+    /// Reads the roster, under its lock.
+    pub(crate) fn read<R>(&self, look: impl FnOnce(&Roster) -> R) -> R {
+        look(&self.roster.lock())
     }
 
     /// Returns the status of this node.
@@ -361,6 +383,11 @@ impl Extension for Links {
         let mut roster = self.roster.lock();
         roster.unlink(peer);
         self.choose_leader(&mut roster);
+    }
+
+    fn dial_refused(&self, peer: &NodeName) {
+        self.roster.lock().dial_refused(peer);
+        self.changed.send_replace(());
     }
 
     fn heard(&self, from: &NodeId, packet: Vec<u8>) {

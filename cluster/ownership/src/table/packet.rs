@@ -128,6 +128,16 @@ pub(crate) struct Status {
     pub(crate) format: u8,
     /// True if the cluster has had no node with an older format since it was formed. Nodes copy it from their leader.
     pub(crate) is_new: bool,
+    /// True once the start of the node's ownership has returned.
+    pub(crate) has_started: bool,
+    /// The node's session. The table names a new incarnation in it only later.
+    pub(crate) session: Option<SessionId>,
+    /// The sessions whose nodes this node does not hear.
+    pub(crate) unheard: Vec<(SessionId, Absence)>,
+    /// The number of [loans](crate::holding::loan) that the node has taken, or is asking for.
+    pub(crate) loans: u32,
+    /// The session of an earlier process, whose end this node has proved.
+    pub(crate) predecessor: Option<SessionId>,
 }
 
 impl Status {
@@ -135,6 +145,14 @@ impl Status {
     pub(crate) fn leaves(&self) -> bool {
         self.is_leaving || self.is_resigning
     }
+}
+
+/// The way in which a node misses another one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Absence {
+    Silent,
+    /// A dial was refused after the end of the link, or a later incarnation runs without the session.
+    Gone,
 }
 
 /// The time in which one node leads a group. Its number is [`Grants::reign`](umbel_grants::Grants::reign).

@@ -10,7 +10,7 @@ use umbel_grants::{FORMAT_MAX, SESSIONS_MAX};
 use umbel_protocol::{NodeId, NodeName};
 
 use crate::table::compat::Version;
-use crate::table::packet::{LeaderEpoch, Path, Status};
+use crate::table::packet::{Absence, LeaderEpoch, Path, Status};
 
 /// Time without a status after which a node counts as absent.
 const SILENCE_MAX: Duration = Duration::from_millis(2500);
@@ -30,7 +30,7 @@ pub(crate) struct Roster {
     /// The time of the last status of each node that lacks the format of the table. These nodes count as absent.
     pub(crate) refused: BTreeMap<NodeName, Instant>,
     /// The incarnations that were present, and no longer are.
-    lost: BTreeSet<NodeId>,
+    lost: BTreeMap<NodeId, Absence>,
     /// The best answer in the current round of seeking.
     best: Option<Finding>,
     /// The best answer of the last round that had one, if it came through a relay.
@@ -107,7 +107,33 @@ impl Roster {
 
     /// Returns whether an incarnation was present, and no longer is.
     pub(crate) fn has_lost(&self, node: &NodeId) -> bool {
-        self.lost.contains(node) && !self.has(node)
+        self.lost.contains_key(node) && !self.has(node)
+    }
+
+    /// Returns the arrival of the last status of another node that is present.
+    pub(crate) fn heard_at(&self, node: &NodeName) -> Option<Instant> {
+        self.heard.get(node).map(|(at, _)| *at)
+    }
+
+    /// Returns the way in which an incarnation was lost, unless it is linked or never was.
+    pub(crate) fn absence(&self, node: &NodeId) -> Option<Absence> {
+        match self.linked.get(&node.name) {
+            Some(linked) if linked.incarnation <= node.incarnation => None,
+            Some(_) if self.heard.contains_key(&node.name) => Some(Absence::Gone),
+            _ => self.lost.get(node).copied(),
+        }
+    }
+
+    /// Records that nothing listens at the address of a node.
+    pub(crate) fn dial_refused(&mut self, node: &NodeName) {
+        for (_, absence) in self.lost.iter_mut().filter(|(lost, _)| lost.name == *node) {
+            *absence = Absence::Gone;
+        }
+    }
+
+    /// Returns the last leader, while this node has none.
+    pub(crate) fn missing_leader(&self) -> Option<&NodeName> {
+        self.last_leader.as_ref().map(|(node, _)| node).filter(|_| self.leader().is_none())
     }
 
     /// Records the status of a linked node. Returns its previous one.
@@ -168,7 +194,7 @@ impl Roster {
         if self.lost.len() >= SESSIONS_MAX {
             self.lost.pop_first();
         }
-        self.lost.insert(node);
+        self.lost.insert(node, Absence::Silent);
     }
 
     /// Begins a round of seeking. Returns the nodes to ask: the last leader and some relays.

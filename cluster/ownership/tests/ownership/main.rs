@@ -17,6 +17,8 @@ mod placement;
 #[cfg(unix)]
 mod processes;
 mod resizing;
+#[cfg(target_os = "linux")]
+mod restarts;
 mod signatures;
 mod steering;
 mod voters;

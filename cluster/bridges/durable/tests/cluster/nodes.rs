@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use umbel::cluster::{Identity, MemoryNetwork};
-use umbel::durable::{Actors, Durables, MemoryStore, Turn, When};
+use umbel::durable::{Actors, Durables, Failover, MemoryStore, Options, Turn, When};
 use umbel::ownership::entities::{AsyncEntity, EntityError};
 use umbel::ownership::{EntityContext, EntityOptions, Ownership};
 use umbel::{ActorResult, Message, Node, Reply, System};
@@ -44,6 +44,16 @@ struct Relay;
 impl Relay {
     pub fn pass(&self, turn: &mut Turn<Self>) {
         turn.send(turn.to::<Counter>(turn.key()).add(Duration::ZERO));
+    }
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Pure;
+
+#[umbel::actor(durable)]
+impl Pure {
+    pub fn holder(&self, turn: &mut Turn<Self>) -> String {
+        turn.system().name().into()
     }
 }
 
@@ -162,6 +172,41 @@ async fn an_ask_follows_the_tells_of_its_caller_over_a_move_and_over_a_crash() {
         let ask = async { counters.get(&key).get().once("id").within(60 * SECOND).await };
         assert_eq!(tokio::join!(ask, end).0, Ok((40, "c".into())));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_crash_the_failover_that_the_holder_has_chosen_decides_the_pause() {
+    let after_lease = Options::new().failover(Failover::AfterLease);
+    for (holder, next, is_fast) in
+        [(Options::new(), after_lease.clone(), true), (after_lease, Options::new(), false)]
+    {
+        let (_cluster, [.., staying, crashing], _) = Cluster::start().await;
+        crashing.durables.run_with::<Pure>(holder).await.unwrap();
+        let actor = staying.durables.run_with::<Pure>(next).await.unwrap().get("a");
+        sleep(3 * SECOND).await;
+        assert_eq!(actor.holder().await.unwrap(), "d");
+        crashing.node.system().shutdown(Duration::ZERO).await;
+        let since = Instant::now();
+        assert_eq!(actor.holder().once("id").await.unwrap(), "c");
+        let expected = if is_fast { Duration::ZERO..SECOND / 2 } else { 4 * SECOND..7 * SECOND };
+        assert!(expected.contains(&since.elapsed()), "{:?}", since.elapsed());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_majority_of_the_voters_only_a_pure_kind_runs_on() {
+    let (_cluster, [a, b, caller, holder], _) = Cluster::start().await;
+    holder.durables.run::<Pure>().await.unwrap();
+    let actor = caller.durables.actors::<Pure>().get("a");
+    sleep(3 * SECOND).await;
+    assert_eq!(actor.holder().await.unwrap(), "d");
+    join_all([&a, &b].map(|it| it.node.system().shutdown(Duration::ZERO))).await;
+    for _ in 0..20 {
+        sleep(SECOND).await;
+        assert_eq!(actor.holder().within(SECOND).await.unwrap(), "d");
+    }
+    assert!(!caller.owned.has_lease() && !holder.owned.has_lease());
+    assert!(caller.durables.actors::<Counter>().get("a").get().within(SECOND).await.is_err());
 }
 
 /// A holder with the messages of 0ac809c. It answers a tell as the newer holder before it would have.

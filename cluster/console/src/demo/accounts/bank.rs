@@ -73,6 +73,7 @@ pub(super) struct Audit {
     pub(super) most_in_transit: u64,
     pub(super) readings: u64,
     pub(super) wrong_readings: u64,
+    pub(super) longest_pause_ms: u64,
 }
 
 struct Answer {
@@ -142,12 +143,14 @@ impl Bank {
 
     fn record(&mut self, Answer { transfer, from, to, is_accepted, took }: Answer) {
         self.slow += u64::from(took >= SLOW);
+        let mut audit = self.audit.lock();
+        audit.longest_pause_ms = audit.longest_pause_ms.max(took.as_millis() as u64);
         if is_accepted {
             self.expected.entry(from).or_default().withdraw(transfer);
             self.expected.entry(to).or_default().deposit(transfer);
-            self.audit.lock().acknowledged += 1;
+            audit.acknowledged += 1;
         } else {
-            self.audit.lock().declined += 1;
+            audit.declined += 1;
         }
     }
 }
@@ -205,12 +208,15 @@ impl Subject for Bank {
         if self.asks.len() < OPEN_MAX {
             self.send();
         }
-        let Audit { acknowledged, sum, wrong_readings, .. } = self.audit();
+        let Audit { acknowledged, sum, wrong_readings, longest_pause_ms, .. } = self.audit();
         Ok(Progress {
             done: acknowledged,
             hindered: self.slow,
             busiest: self.nodes().into_iter().max_by_key(|node| self.held_by(node)),
-            so_far: format!("{} are acknowledged so far.", count(acknowledged, "transfer")),
+            so_far: format!(
+                "{} are acknowledged so far, the slowest after {longest_pause_ms} ms.",
+                count(acknowledged, "transfer")
+            ),
             verdict: match wrong_readings {
                 0 => format!("the sum is still {}", dollars(sum)),
                 wrong => format!("the sum was WRONG in {}", count(wrong, "reading")),

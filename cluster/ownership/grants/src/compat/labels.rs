@@ -42,9 +42,13 @@ impl Session {
         self.kinds.contains(&Kind::Actor(Name::cut(DATABASE)))
     }
 
+    pub(crate) fn labelled_types(&self, kind: &Kind) -> Vec<Signature> {
+        signatures(self, &prefix(kind)).collect()
+    }
+
     /// Removes all labels, and returns the types of the offered kinds.
     pub(super) fn take_labels(&mut self) -> BTreeMap<Kind, Vec<Signature>> {
-        let types = |kind: &Kind| (kind.clone(), Vec::from_iter(signatures(self, &prefix(kind))));
+        let types = |kind: &Kind| (kind.clone(), self.labelled_types(kind));
         let labelled = self.kinds.iter().map(types).filter(|(_, it)| !it.is_empty()).collect();
         self.kinds.retain(|kind| !kind.is_label());
         labelled

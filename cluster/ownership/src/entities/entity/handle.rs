@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use umbel_actors::{AskError, Reply, TellError};
-use umbel_grants::Name;
+use umbel_grants::{Key, Name};
 
 use super::AsyncEntity;
 use crate::entities::gates::Wait;
@@ -23,6 +23,11 @@ pub struct Entities<E: AsyncEntity>(pub(in crate::entities) Sender<E::Key, E::Me
 impl<E: AsyncEntity> Entities<E> {
     pub(crate) fn new(shared: &Arc<Shared>, name: Name, shards: u16, since: u64) -> Self {
         Self(Sender::new(shared, name, shards, since))
+    }
+
+    /// Returns the state of the node, and the key of a shard in its table.
+    pub(crate) fn row(&self, shard: u16) -> (&Shared, Key) {
+        (&self.0.router.shared, self.0.router.row(shard))
     }
 
     /// Sends a message to an entity, which starts if it does not run. Waits while the entity's queue is

@@ -15,6 +15,7 @@ use super::records::Head;
 use super::{HEARTBEAT, leader_timeout, voter};
 use crate::holding::shared::Shared;
 use crate::table::client::{Client, Comparison};
+use crate::table::compat::Version;
 use crate::table::packet::{Answer, LeaderEpoch, Path, Request};
 
 /// Time for which a starting node waits for its first links.
@@ -93,9 +94,13 @@ pub(super) fn newest_peer(shared: &Shared, client: &Client) -> Option<(u64, Node
     peers.into_iter().map(|(node, status)| (status.index, node)).max()
 }
 
-/// Returns whether any peer may have finished its start, given the index of the [`newest_peer`]. That needs a
-/// session, and a leader can stop before any other node has one.
+/// Returns whether any peer may have finished its start, given the index of the [`newest_peer`]. An older node
+/// does not announce that. It needs a session for it, and a leader can stop before any other node has one.
 pub(super) fn peer_may_run(shared: &Shared, newest: u64, head: Option<&Head>) -> bool {
+    let present = shared.links.present();
+    if present.keys().all(|node| shared.links.version(node) >= Version::V3) {
+        return present.values().any(|status| status.has_started && !status.leaves());
+    }
     let enrolled: Vec<_> = {
         let table = &shared.state.lock().table;
         if table.index() < newest {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::HEARTBEAT;
 use super::records::Head;
 
 /// Time for which a candidate waits for each one before it.
@@ -20,6 +21,8 @@ pub(super) struct Watch {
     invited: Option<Duration>,
     /// The number of claims in a row that no write has followed.
     claims: u32,
+    /// The last write of a leader that is gone.
+    abandoned: Option<i64>,
 }
 
 /// The node that watches.
@@ -35,12 +38,24 @@ pub(super) struct Candidate {
 
 impl Watch {
     pub(super) fn new(leader_timeout: Duration) -> Self {
-        Self { leader_timeout, stamp: None, still: Duration::ZERO, invited: None, claims: 0 }
+        Self {
+            leader_timeout,
+            stamp: None,
+            still: Duration::ZERO,
+            invited: None,
+            claims: 0,
+            abandoned: None,
+        }
     }
 
     /// Returns whether a node has written since the last observation.
     pub(super) fn has_moved(&self, stamp: Option<i64>) -> bool {
         self.stamp.is_some() && self.stamp != stamp
+    }
+
+    /// Treats the log as vacant, unless the leader writes again after this head.
+    pub(super) fn suspect(&mut self, head: &Head) {
+        self.abandoned = Some(head.stamp);
     }
 
     /// Counts the wait for the candidate's turn anew, so that candidates that cannot claim yet keep their order.
@@ -77,6 +92,11 @@ impl Watch {
             // The larger side of a partition gets the lead. Nodes notice a death at different times.
             Some(head) if head.reach < candidate.reach => {
                 Some(if candidate.has_leader { self.leader_timeout } else { Duration::ZERO })
+            }
+            Some(head) if self.abandoned == stamp => {
+                // Otherwise the leader may run with half of the nodes, or in a new incarnation, and will write again.
+                let is_most = candidate.reach < head.reach && 2 * candidate.reach > head.reach;
+                Some(if is_most { Duration::ZERO } else { 2 * HEARTBEAT })
             }
             Some(_) => None,
         };

@@ -63,7 +63,8 @@ pub(super) async fn run(raft: Raft<Group>, peers: Peers, system: System) {
     let election_timeout = peers.election_timeout();
     loop {
         let jitter = Duration::from_millis(50 + system.random() % 300);
-        sleep(election_timeout.saturating_sub(peers.silence()) + jitter).await;
+        let wait = election_timeout.saturating_sub(peers.silence()) + jitter;
+        let _ = timeout(wait, peers.leader_suspected()).await;
         if blocks_election(&raft, &peers) {
             peers.mute(true);
             sleep(2 * election_timeout).await;

@@ -20,7 +20,7 @@ use openraft::raft::{
 use openraft::{BasicNode, Membership, Raft, SnapshotSegmentId};
 use parking_lot::Mutex;
 use thiserror::Error;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
 
 use super::election::Stance;
@@ -50,8 +50,9 @@ struct Inner {
     is_muted: AtomicBool,
     /// The time of each voter's last answer.
     answered_at: Mutex<BTreeMap<u64, Instant>>,
-    /// The last time at which this voter followed a leader or voted for a candidate.
-    followed_at: Mutex<Instant>,
+    /// The last time at which this voter followed a leader or voted for a candidate. `None` if that leader is gone.
+    followed_at: Mutex<Option<Instant>>,
+    suspicions: Notify,
     /// The number of the next request. The first one is random, so that no answer to an earlier
     /// incarnation of this voter fits.
     next: AtomicU64,
@@ -69,7 +70,8 @@ impl Peers {
             is_muted: AtomicBool::new(false),
             answered_at: Mutex::default(),
             log,
-            followed_at: Mutex::new(Instant::now()),
+            followed_at: Mutex::new(Some(Instant::now())),
+            suspicions: Notify::new(),
             next: AtomicU64::new(first),
             waiting: Mutex::default(),
             requests: Arc::new(Semaphore::new(REQUESTS_MAX)),
@@ -105,7 +107,7 @@ impl Peers {
     pub(super) async fn serve(&self, raft: &Raft<Group>, from: u64, request: Request) -> Answer {
         let answer = request.serve(raft, self, from).await;
         if answer.accepts_sender() {
-            *self.0.followed_at.lock() = Instant::now();
+            *self.0.followed_at.lock() = Some(Instant::now());
         }
         answer
     }
@@ -140,7 +142,18 @@ impl Peers {
 
     /// Returns the time since this voter last followed a leader or voted for a candidate.
     pub(super) fn silence(&self) -> Duration {
-        self.0.followed_at.lock().elapsed()
+        self.0.followed_at.lock().map_or(Duration::MAX, |at| at.elapsed())
+    }
+
+    /// Counts the leader as silent for longer than any timeout.
+    pub(super) fn suspect_leader(&self) {
+        *self.0.followed_at.lock() = None;
+        self.0.suspicions.notify_one();
+    }
+
+    /// Waits for a call of [`suspect_leader`](Self::suspect_leader).
+    pub(super) async fn leader_suspected(&self) {
+        self.0.suspicions.notified().await;
     }
 
     /// Returns the time since another voter last answered this one.

@@ -109,3 +109,24 @@ async fn a_shard_moves_again_only_after_its_late_entities_have_arrived_and_serve
     assert!(tokio::join!(d.node.leave(60 * SECOND), second_move).0.is_clean());
     assert_eq!(bank.events(1).last().unwrap(), "arrived on a");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lender_that_restarts_at_once_frees_its_shard_only_after_the_end_of_its_loan() {
+    let (cluster, bank) = (Cluster::new(), Bank::default());
+    let [a, _b, _c, d, e] = cluster.members(["a", "b", "c", "d", "e"]).await;
+    let wallets = held_by(&d, &e, || bank.options()).await;
+    wallets.tell(1, Order::Spin).await.unwrap();
+    let restart = async {
+        until(async || wallets.holders()[0].as_ref().unwrap().node == e.node.id()).await;
+        let wallets = a.owned.entities_with("wallets", bank.options()).await.unwrap();
+        e.crash().await;
+        let _e = cluster.members(["e"]).await;
+        let before = bank.events(1).len();
+        assert_eq!(wallets.ask(1, Order::Read).await, Ok(vec![]));
+        let steps = bank.events(1).len();
+        assert!(steps > before + 100, "the old turn has gone on under its loan");
+        sleep(SECOND).await;
+        assert_eq!(bank.events(1).len(), steps, "the old turn still runs");
+    };
+    tokio::join!(d.node.leave(60 * SECOND), restart);
+}

@@ -51,3 +51,13 @@ fn a_node_that_hears_more_nodes_takes_the_lead_and_sooner_if_it_has_no_leader() 
 fn a_second_claimer_that_does_not_write_gets_twice_the_time() {
     assert_eq!(claims_after(&FIRST, |read| (2 + read.min(1), head(1))), Some(17));
 }
+
+#[test]
+fn the_log_of_a_suspected_leader_is_claimed_at_once_only_by_a_majority_and_never_after_a_write() {
+    let after = |reach, stamp| {
+        let (mut watch, candidate) = (Watch::new(8 * PAUSE), Candidate { reach, ..FIRST });
+        watch.suspect(&head(1));
+        (0..8).find(|_| watch.observe(PAUSE, Some(stamp), Some(&head(stamp)), &candidate))
+    };
+    assert_eq!([after(2, 1), after(1, 1), after(2, 2)], [Some(0), Some(2), None]);
+}

@@ -1,0 +1,50 @@
+//! The questions that durable actors ask the table, because their shards can move while the holder still runs.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tokio::time::sleep;
+use umbel_grants::Key;
+
+use crate::entities::{AsyncEntity, Entities};
+use crate::holding::shared::Shared;
+use crate::ownership::Ownership;
+
+/// Interval at which a call without an answer looks at its holder. Changes of the table would wake each call far too often.
+const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Returns this node's shards of some entities, after all changes that were committed before the call. Waits for a leader.
+pub async fn held_shards(owned: &Ownership, name: &str) -> BTreeSet<u16> {
+    let shared = &owned.shared;
+    while shared.refresh().await.is_err() {
+        sleep(shared.lease).await;
+    }
+    let state = shared.state.lock();
+    (state.table.rows().iter())
+        .filter(|(key, _)| key.name.as_str() == name)
+        .filter(|(_, row)| row.grant.is_some_and(|it| Some(it.session) == state.session()))
+        .filter_map(|(key, _)| key.shard)
+        .collect()
+}
+
+/// Returns when a shard was taken from a holder whose link is still open. An ask would wait for the end of that link.
+pub async fn holder_replaced<E: AsyncEntity>(entities: &Entities<E>, shard: u16) {
+    let (shared, key) = entities.row(shard);
+    replaced(shared, &key).await;
+}
+
+async fn replaced(shared: &Shared, key: &Key) {
+    let holder = || shared.state.lock().table.holder(key).map(|(node, it)| (node.clone(), it));
+    let mut last = holder();
+    loop {
+        sleep(LOOK_INTERVAL).await;
+        let Some((node, grant)) = holder() else { continue };
+        if let Some((former, ended)) = last.replace((node, grant))
+            && grant.epoch != ended.epoch
+            && grant.follows.is_none()
+            && shared.node.linked().contains(&former)
+        {
+            return;
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! The scenario `failover`: one of four nodes fails, and its durable actors must move as fast as is safe, and no faster.
+
+mod actors;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{sleep, timeout};
+use umbel_actors::storage::{OpenMode, Storage};
+use umbel_cluster::{Node, StartError};
+use umbel_cluster_durable::{OnCluster, StoreLog};
+use umbel_durable::store::shard_of;
+use umbel_durable::{Actors, Durable, Durables, Failover, Failure, Options};
+use umbel_grants::{Command, Grants};
+use umbel_ownership::__private::probe::{Probe, Safeguard};
+use umbel_ownership::__private::quorum::Progress;
+use umbel_ownership::Ownership;
+
+use self::actors::{Effects, Job, Tally};
+use super::durable::persist;
+use crate::chance::Chance;
+use crate::fault::Fault;
+use crate::host::Host;
+use crate::mutant::Mutant;
+use crate::plan::Plan;
+use crate::world::World;
+
+pub(super) const NAME: &str = "failover";
+
+const NODES: usize = 4;
+
+/// The earliest time of the fault. All shards have holders by then.
+const FAULT_MS: u64 = 5_000;
+
+/// The choices of one seed.
+#[derive(Clone, Copy)]
+struct Story {
+    victim: usize,
+    has_voters: bool,
+    /// True if the fault is so short that it must fail no call, even one without an id.
+    is_brief: bool,
+}
+
+/// The disk of the victim.
+#[derive(Default)]
+struct Original(Option<Arc<dyn Storage>>);
+
+#[derive(Debug)]
+struct Planted(Option<Mutant>);
+
+/// Returns a world with one fault, which the seed modulo 5 selects. Odd seeds have a shared log, unless the fault needs disks.
+pub(super) fn world(seed: u64) -> World {
+    let mut chance = Chance::new(seed);
+    let has_twin = seed % 5 == 4;
+    // The first node usually leads, and the last one does not vote.
+    let node = if has_twin { NODES - 1 } else { chance.below(NODES + 2).saturating_sub(2) };
+    let is_brief = matches!(seed % 20, 12 | 13 | 17 | 18);
+    let ms = if is_brief { 2_000 } else { 7_000 };
+    let story = Story { victim: node, is_brief, has_voters: has_twin || seed.is_multiple_of(2) };
+    let (fault, pause_max_ms) = match seed % 5 {
+        0 => (Some(Fault::Kill { node, down_ms: 7_000 }), 1_500),
+        1 => (Some(Fault::Kill { node, down_ms: 1 + chance.below(300) as u64 }), 2_500),
+        2 => (Some(Fault::Partition { side: vec![node], ms }), 4_500),
+        3 => (Some(Fault::Pause { node, ms }), 4_500),
+        _ => (None, 2_500),
+    };
+    let has_proof = seed % 5 == 1 && story.has_voters;
+    let at_ms = FAULT_MS + chance.below(1_000) as u64;
+    let plan = fault.into_iter().fold(Plan::new(), |plan, fault| plan.at(at_ms, fault));
+    let mut world = World::new(seed)
+        .named(NAME)
+        .nodes(NODES, move |host| start(host, story))
+        .plan(plan)
+        .lasts(Duration::from_secs(14))
+        .invariant("effects-apart", |it| it.oracle::<Effects>().lock().are_apart())
+        .invariant("stalls-pass", |it| {
+            it.oracle::<Effects>().lock().failure.clone().map_or(Ok(()), Err)
+        })
+        .invariant("no-fight", actors::no_fight)
+        .invariant("pause-short", move |it| {
+            let effects = it.oracle::<Effects>();
+            let effects = effects.lock();
+            let pause = effects.longest_call.max(if has_proof {
+                effects.longest_gap
+            } else {
+                Duration::ZERO
+            });
+            if pause.as_millis() > pause_max_ms {
+                Err(format!("actors have paused for {pause:?}"))
+            } else {
+                Ok(())
+            }
+        });
+    world.step = Duration::from_millis(10);
+    if has_twin { world.workload(move |host, _| twin(host, node, at_ms)) } else { world }
+}
+
+async fn start(host: Host, story: Story) -> Result<Node, StartError> {
+    let node = host.node().start().await?;
+    if host.number() == story.victim {
+        host.oracle::<Original>().lock().0 = Some(host.storage());
+    }
+    let started = node.clone();
+    tokio::spawn(async move {
+        tokio::select! {
+            biased;
+            () = node.system().stopped() => {}
+            () = work(&host, &node, story) => {}
+        }
+    });
+    Ok(started)
+}
+
+async fn work(host: &Host, node: &Node, story: Story) {
+    let open = || async {
+        let mut builder = Ownership::builder(node);
+        if !story.has_voters {
+            builder = builder.shared_log(StoreLog::new(host.store()));
+        }
+        Ok(Durables::start::<OnCluster>(&builder.start().await?, host.store()).await?)
+    };
+    let durables = persist(host, open).await;
+    let mut options = Options::new().resource(host.clone());
+    if host.mutant() == Some(Mutant::RevokesLeased) {
+        options = options.failover(Failover::OnEvidence);
+    }
+    let run = || async {
+        Ok(tokio::try_join!(durables.run::<Tally>(), durables.run_with::<Job>(options.clone()))?)
+    };
+    let (tallies, jobs) = persist(host, run).await;
+    // Neighbouring shards have different holders.
+    let key = |shard| (0_u32..).map(|it| it.to_string()).find(|it| shard_of(it) == shard);
+    let keys: Vec<_> = (0..NODES as u8).filter_map(key).collect();
+    tokio::join!(
+        join_all(keys.iter().map(|key| call(host, &tallies, key, story))),
+        join_all(keys.iter().map(|key| call(host, &jobs, key, story))),
+    );
+}
+
+/// Calls an actor until the faults have ended. Each node but the victim times its calls of a pure one.
+async fn call<A: Durable<Message = ()>>(host: &Host, actors: &Actors<A>, key: &str, story: Story) {
+    while !host.faults_are_over() {
+        let began = host.now();
+        let id = format!("{} {began:?}", host.name());
+        let answer = match story.is_brief {
+            true => actors.ask(key, ()).await,
+            false => actors.ask_once(key, &id, ()).await,
+        };
+        if let Some(why) = answer.err().filter(|_| story.is_brief) {
+            host.oracle::<Effects>().lock().failure = Some(why.to_string());
+        }
+        if A::PURE && host.number() != story.victim && host.now().as_millis() > u128::from(FAULT_MS)
+        {
+            let effects = host.oracle::<Effects>();
+            let longest = &mut effects.lock().longest_call;
+            *longest = (host.now() - began).max(*longest);
+        }
+        sleep(Duration::from_millis(200)).await;
+    }
+}
+
+/// Runs a second process under the name of a running node for some seconds, with a copy of the record of its session.
+async fn twin(host: Host, of: usize, at_ms: u64) -> Result<(), Failure> {
+    sleep(Duration::from_millis(at_ms).saturating_sub(host.now())).await;
+    let original = host.oracle::<Original>().lock().0.clone().ok_or("the node has not started")?;
+    let path = "ownership.session".parse()?;
+    let line = original.open(&path, OpenMode::Existing).await?.read(0, 1024).await?;
+    host.storage().open(&path, OpenMode::New).await?.write(0, line).await?;
+    let node = host.twin_of(of).start().await?;
+    let builder = Ownership::builder(&node).voters(["n0", "n1", "n2"]).storage(host.storage());
+    let _ = timeout(Duration::from_secs(3), builder.probe(Planted(host.mutant())).start()).await;
+    sleep(Duration::from_secs(2)).await;
+    node.system().shutdown(Duration::ZERO).await;
+    Ok(())
+}
+
+impl Probe for Planted {
+    fn applied(&self, _: &Grants, _: Option<Command>) {}
+
+    fn voter(&self, _: Progress) {}
+
+    fn planned(&self, _: &Grants, _: &mut Vec<Command>) {}
+
+    fn omits(&self, safeguard: Safeguard) -> bool {
+        safeguard == Safeguard::Lock && self.0 == Some(Mutant::TrustsIncarnation)
+    }
+}
