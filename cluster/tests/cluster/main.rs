@@ -6,6 +6,7 @@
 mod backpressure;
 mod certs;
 mod clocks;
+mod control_thread;
 mod crossing;
 mod echo;
 mod endings;

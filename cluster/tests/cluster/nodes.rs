@@ -75,6 +75,7 @@ impl House {
         let credentials = self.0.issue(&name.parse().unwrap(), &IssueOptions::new()).unwrap();
         crate::builder()
             .credentials(credentials)
+            .control_thread(true)
             .config(patient())
             .listen("127.0.0.1:0")
             .join(seeds.iter().map(|seed| seed.address().unwrap()))

@@ -51,7 +51,7 @@ const SOON: Duration = Duration::from_secs(20);
 async fn start(authority: &Authority, name: &str, seed: Option<String>) -> Node {
     let credentials = authority.issue(&name.parse().unwrap(), &IssueOptions::new()).unwrap();
     let node = crate::builder().credentials(credentials).listen("127.0.0.1:0").join(seed);
-    node.start().await.unwrap()
+    node.control_thread(true).start().await.unwrap()
 }
 
 /// Starts an actor on `a`. Returns its address on `a`, and its address as `b` resolves it.

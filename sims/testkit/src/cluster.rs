@@ -15,7 +15,7 @@ impl Cluster {
         let credentials = self.0.issue(&name.parse().unwrap(), &IssueOptions::new()).unwrap();
         let join = join.and_then(Node::address);
         let node = Node::builder().credentials(credentials).listen("127.0.0.1:0").join(join);
-        node.start().await.unwrap()
+        node.control_thread(true).start().await.unwrap()
     }
 }
 

@@ -20,7 +20,7 @@ use umbel::cluster::{NodeBuilder, Observe};
 const DEADLINE: Duration = Duration::from_secs(120);
 
 fn node() -> NodeBuilder {
-    Node::builder().listen("127.0.0.1:0").observe(Observe::off())
+    Node::builder().listen("127.0.0.1:0").observe(Observe::off()).control_thread(true)
 }
 
 /// Repeats `check` until it holds.

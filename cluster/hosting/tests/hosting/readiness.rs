@@ -72,3 +72,18 @@ async fn the_probes_serve_the_histograms_of_the_program_and_refuse_a_second_reco
     }
     assert!(matches!(Probes::listen("127.0.0.1:0").await, Err(HostError::RecorderTaken)));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_probes_answer_while_the_only_worker_is_blocked() {
+    use std::io::{Read, Write};
+
+    let probes = Probes::with_metrics("127.0.0.1:0", String::new).await.unwrap();
+    let address = probes.address().unwrap();
+    let blocking = tokio::spawn(async move {
+        let (mut stream, mut response) = (std::net::TcpStream::connect(address)?, String::new());
+        stream.set_read_timeout(Some(DEADLINE))?;
+        stream.write_all(b"GET /healthz HTTP/1.0\r\n\r\n")?;
+        stream.read_to_string(&mut response).map(|_| response)
+    });
+    assert!(blocking.await.unwrap().unwrap().contains("200 OK"));
+}
