@@ -13,12 +13,13 @@ use std::time::Duration;
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use self::choice::Choice;
 pub(crate) use self::instance::Instance;
 use crate::system::System;
+use crate::watch::{EarlyWatches, Watch};
 use crate::wire::{ActorPath, Imported};
 
 /// The actors that have one name, and the one among them that this node sends to. All addresses of
@@ -81,6 +82,7 @@ struct State {
     instances: BTreeMap<ActorPath, Arc<Instance>>,
     /// The [identity](Instance::identity) of the actor that got the last tell.
     pinned: Option<(Arc<str>, u64)>,
+    watches: EarlyWatches,
 }
 
 impl Named {
@@ -145,6 +147,14 @@ impl Named {
         }
     }
 
+    /// Watches the next instance that is chosen.
+    pub(crate) fn watch_next(&self) -> oneshot::Receiver<Watch> {
+        let begun = self.state.lock().watches.add();
+        // Another thread may have just chosen one.
+        self.choose(Purpose::Look);
+        begun
+    }
+
     /// Records that an instance has answered a request.
     #[inline]
     pub(crate) fn answered(&self, instance: &Instance) {
@@ -196,6 +206,7 @@ impl Named {
             return None;
         };
         let asked = instances[index].clone();
+        std::mem::take(&mut state.watches).begin(|| asked.actor.borrowed().watch());
         let mut pinned = pinned.map(|_| instances[0].clone());
         if pinned.is_none() && purpose == Purpose::Tell {
             (pinned, trial) = (Some(asked.clone()), None);

@@ -108,6 +108,30 @@ impl Watch {
     }
 }
 
+/// The watches of an address that leads to no actor yet. They begin before a sender can find the actor.
+#[derive(Default)]
+pub(crate) struct EarlyWatches(Vec<oneshot::Sender<Watch>>);
+
+impl EarlyWatches {
+    /// Adds a watch. The receiver gets it when it has begun.
+    pub(crate) fn add(&mut self) -> oneshot::Receiver<Watch> {
+        if self.0.len() == self.0.capacity() {
+            self.0.retain(|watcher| !watcher.is_closed());
+            self.0.reserve(self.0.len());
+        }
+        let (watcher, begun) = oneshot::channel();
+        self.0.push(watcher);
+        begun
+    }
+
+    /// Begins all watches that are still awaited.
+    pub(crate) fn begin(self, watch: impl Fn() -> Watch) {
+        for watcher in self.0.into_iter().filter(|watcher| !watcher.is_closed()) {
+            let _ = watcher.send(watch());
+        }
+    }
+}
+
 impl Future for Watch {
     type Output = Exit;
 

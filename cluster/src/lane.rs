@@ -13,6 +13,7 @@ mod host;
 mod inbound;
 mod outbox;
 mod send_pauses;
+mod signals;
 mod watches;
 mod write_buffer;
 

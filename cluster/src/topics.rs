@@ -256,8 +256,9 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
     /// is full.
     ///
     /// Other nodes learn of the subscription over their links, a moment after this method returns.
-    /// Messages that they publish before that are not delivered. Call
-    /// [`ClusterSubscription::wait_until_known`] before anything depends on them.
+    /// Messages that they publish before that are not delivered. A later message of this node does not
+    /// overtake the subscription, so its receiver can publish at once. For any other publisher, call
+    /// [`ClusterSubscription::wait_until_known`].
     ///
     /// # Errors
     /// Returns [`TopicError::TooMany`] if this node subscribes to too many topics.

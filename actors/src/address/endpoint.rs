@@ -28,7 +28,7 @@ pub(crate) enum Endpoint {
 
 /// A borrowed [`Endpoint`].
 #[derive(Clone, Copy)]
-pub(super) enum EndpointRef<'a> {
+pub(crate) enum EndpointRef<'a> {
     Local(&'a dyn AnySlot),
     Remote(&'a RemoteActor),
 }
@@ -59,7 +59,7 @@ impl Endpoint {
         }
     }
 
-    pub(super) fn borrowed(&self) -> EndpointRef<'_> {
+    pub(crate) fn borrowed(&self) -> EndpointRef<'_> {
         match self {
             Self::Local(slot) => EndpointRef::Local(&**slot),
             Self::Remote(remote) => EndpointRef::Remote(remote),
@@ -73,7 +73,7 @@ impl EndpointRef<'_> {
         matches!(self, Self::Local(slot) if hooks::is_own(slot.head()))
     }
 
-    pub(super) fn watch(self) -> Watch {
+    pub(crate) fn watch(self) -> Watch {
         match self {
             Self::Local(slot) => slot.head().watch(),
             Self::Remote(remote) => remote.route.watch(&remote.path),

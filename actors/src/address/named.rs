@@ -188,11 +188,12 @@ impl Named {
             return instance.actor.borrowed().watch();
         }
         let Some(runtime) = &self.runtime else { return Watch::ended(Exit::NoSuchActor) };
-        let this = self.clone();
+        let (this, mut begun) = (self.clone(), self.watch_next());
         Watch::deferred(runtime, async move {
             tokio::select! {
                 biased;
-                instance = this.other_than(None, Purpose::Look) => Some(instance.actor.borrowed().watch()),
+                watch = &mut begun => watch.ok(),
+                _ = this.other_than(None, Purpose::Look) => begun.await.ok(),
                 () = this.system.stopped() => None,
             }
         })

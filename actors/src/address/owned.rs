@@ -1,6 +1,5 @@
 //! Sending to an actor that the cluster owns.
 
-use std::any::TypeId;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +17,6 @@ use crate::message::{Addressee, Message, RemoteMessage};
 use crate::owned::{Grant, Location, Locator};
 use crate::slot::{Outgoing, Sent};
 use crate::task;
-use crate::watch::{Exit, Watch};
 use crate::wire::Unanswered;
 
 impl<M: RemoteMessage> Address<M> {
@@ -201,31 +199,4 @@ impl Locator {
             _ => self.name.clone(),
         }
     }
-
-    /// Watches the actor, or the next one if it is starting or moving.
-    pub(super) fn watch(&self, slot_type: TypeId) -> Watch {
-        let mut location = self.location.subscribe();
-        if let Some(watch) = watch_at(&self.get(), slot_type) {
-            return watch;
-        }
-        Watch::deferred(&self.runtime, async move {
-            loop {
-                location.changed().await.ok()?;
-                if let Some(watch) = watch_at(&location.borrow(), slot_type) {
-                    return Some(watch);
-                }
-            }
-        })
-    }
-}
-
-/// Returns a watch, unless the actor is starting or moving.
-fn watch_at(location: &Location, slot_type: TypeId) -> Option<Watch> {
-    let actor = match location {
-        Location::Pending | Location::Moving => return None,
-        Location::At(placement) => placement.actor.as_ref(),
-        Location::NoOwner | Location::Gone => None,
-    };
-    let actor = actor.filter(|it| !matches!(it, Endpoint::Local(slot) if !slot.is_of(slot_type)));
-    Some(actor.map_or_else(|| Watch::ended(Exit::NoSuchActor), |it| it.borrowed().watch()))
 }

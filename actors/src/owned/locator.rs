@@ -1,16 +1,19 @@
 //! The target of an address that follows its actor from node to node.
 
+use std::any::TypeId;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use super::held_back::HeldBack;
 use crate::address::{ASK_DEADLINE, Endpoint};
 use crate::system::System;
+use crate::watch::{EarlyWatches, Exit, Watch};
 use crate::wire::{ActorPath, Imported};
 
 /// The changing location of an owned actor.
@@ -27,6 +30,8 @@ pub struct Locator {
     pub(crate) patience: Duration,
     pub(crate) runtime: Handle,
     pub(crate) location: watch::Sender<Location>,
+    /// By the type of the slot that they expect. The location changes only under this lock.
+    watches: Mutex<Vec<(TypeId, EarlyWatches)>>,
 }
 
 /// The location of an owned actor, as far as this node knows it.
@@ -62,7 +67,7 @@ impl Locator {
         patience: Duration,
         runtime: Handle,
     ) -> Arc<Self> {
-        let (since, is_frozen, held_back) = Default::default();
+        let (since, is_frozen, held_back, watches) = Default::default();
         let location = watch::Sender::new(Location::Pending);
         Arc::new(Self {
             name,
@@ -74,6 +79,7 @@ impl Locator {
             patience,
             runtime,
             location,
+            watches,
         })
     }
 
@@ -131,7 +137,43 @@ impl Locator {
 
     /// Sets the location and wakes the waiting senders. Returns the previous one.
     pub fn replace(&self, location: Location) -> Location {
+        let mut watches = self.watches.lock();
+        if location.is_settled() {
+            for (slot_type, early) in std::mem::take(&mut *watches) {
+                early.begin(|| location.watch(slot_type));
+            }
+        }
         self.location.send_replace(location)
+    }
+
+    /// Watches the actor, or the next one if it is starting or moving.
+    pub(crate) fn watch(&self, slot_type: TypeId) -> Watch {
+        let mut watches = self.watches.lock();
+        let location = self.get();
+        if location.is_settled() {
+            drop(watches);
+            return location.watch(slot_type);
+        }
+        let place = watches.iter().position(|(of, _)| *of == slot_type).unwrap_or_else(|| {
+            watches.push((slot_type, EarlyWatches::default()));
+            watches.len() - 1
+        });
+        let begun = watches[place].1.add();
+        Watch::deferred(&self.runtime, async { begun.await.ok() })
+    }
+}
+
+impl Location {
+    fn is_settled(&self) -> bool {
+        !matches!(self, Self::Pending | Self::Moving)
+    }
+
+    fn watch(&self, slot_type: TypeId) -> Watch {
+        let Self::At(placement) = self else { return Watch::ended(Exit::NoSuchActor) };
+        let actor = placement.actor.as_ref();
+        let actor =
+            actor.filter(|it| !matches!(it, Endpoint::Local(slot) if !slot.is_of(slot_type)));
+        actor.map_or_else(|| Watch::ended(Exit::NoSuchActor), |it| it.borrowed().watch())
     }
 }
 

@@ -45,7 +45,8 @@ impl LaneChecks {
         SentBytes {
             data: written(Lane::Data).map(|bytes| {
                 data.send_sign_of_life();
-                bytes + 1
+                // A lane that waits for the control lane has not stalled.
+                bytes + u64::from(!data.signals.are_outstanding())
             }),
             bulk: written(Lane::Bulk).map(|bytes| {
                 data.bulk.send_sign_of_life();

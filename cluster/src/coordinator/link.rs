@@ -93,7 +93,7 @@ impl Link {
     ) -> Self {
         let bounds = context.config.lane_bounds();
         let data = DataLane::new(context.clone(), peer.id.name.as_str().into(), &bounds);
-        let control = ControlSender::new(streams.protocol);
+        let control = ControlSender::new(streams.protocol).ahead_of(&data);
         let (reader, writer) = ControlLane::new(streams.control).split();
         let mut lane_checks = LaneChecks::default();
         let stream = lane_checks.watch(Lane::Data, streams.data);
@@ -164,6 +164,7 @@ impl Link {
     }
 
     pub(super) fn ponged(&mut self, token: u64) {
+        self.data.ponged(token);
         if let Some((_, at)) = self.pinged.take_if(|(sent, _)| *sent == token) {
             self.round_trip = Some(self.heard_at - at);
         }

@@ -10,8 +10,10 @@ use umbel_actors::__private::deadlock::Wait;
 use umbel_actors::codec::{self, DecodeError, EncodeError, Limits};
 use umbel_protocol::{Control, ReplicaMessage, Topic};
 
+use super::data::DataLane;
 use super::frame::{FrameError, skip_field};
 use super::outbox::Outbox;
+use super::signals::{Signals, is_signal};
 use crate::extension::{ExtensionName, PacketError};
 use crate::transport::ByteStream;
 
@@ -92,6 +94,7 @@ pub(crate) struct ControlSender {
     outbox: Arc<Outbox>,
     /// The protocol version of the link.
     protocol: u16,
+    signals: Arc<Signals>,
 }
 
 /// The reason why a control lane ended.
@@ -119,14 +122,19 @@ impl ControlEnd {
 impl ControlSender {
     /// Creates the sending half of a lane that uses this protocol version.
     pub(crate) fn new(protocol: u16) -> Self {
-        Self { outbox: Arc::new(Outbox::new(BACKLOG_BYTES_MAX)), protocol }
+        Self { outbox: Arc::new(Outbox::new(BACKLOG_BYTES_MAX)), protocol, signals: Arc::default() }
+    }
+
+    /// Makes the messages of `data` wait for the earlier [signals](Signals) of this lane.
+    pub(crate) fn ahead_of(self, data: &DataLane) -> Self {
+        Self { signals: data.signals.clone(), ..self }
     }
 
     /// Queues a message. Does nothing if the lane is closed.
     pub(crate) fn send(&self, message: &Control) {
         let mut bytes = vec![0; 4];
         let encoded = codec::encode(message, &mut bytes, CONTROL_BYTES_MAX);
-        Self::append([self], bytes, &encoded);
+        Self::append([self], bytes, &encoded, is_signal(message));
     }
 
     /// Queues a message on several lanes. Lanes whose protocol version does not know the message
@@ -167,7 +175,8 @@ impl ControlSender {
             }
         };
         let lanes = lanes.into_iter().filter(|lane| lane.protocol >= since);
-        Self::append(lanes, bytes, &encoded);
+        let is_signal = matches!(message, ControlMessage::Core(message) if is_signal(message));
+        Self::append(lanes, bytes, &encoded, is_signal);
     }
 
     /// Returns whether the peer can receive packets of extensions.
@@ -205,6 +214,7 @@ impl ControlSender {
         lanes: impl IntoIterator<Item = &'a Self>,
         mut bytes: Vec<u8>,
         encoded: &Result<(), EncodeError>,
+        is_signal: bool,
     ) {
         let length = (bytes.len() - 4) as u32;
         bytes[..4].copy_from_slice(&length.to_le_bytes());
@@ -216,7 +226,12 @@ impl ControlSender {
                 lane.close();
                 continue;
             }
-            let waiting = lane.outbox.send_exempt(|buffer| buffer.extend_from_slice(&bytes));
+            let waiting = lane.outbox.send_exempt(|buffer| {
+                buffer.extend_from_slice(&bytes);
+                if is_signal {
+                    lane.signals.add();
+                }
+            });
             if waiting.is_ok_and(|bytes| bytes > BACKLOG_BYTES_MAX) {
                 lane.close();
             }
@@ -340,6 +355,9 @@ impl ControlWriter {
         let mut output = Vec::new();
         loop {
             let taken = std::future::poll_fn(|cx| {
+                if let Some(ping) = sender.signals.next_ping() {
+                    sender.send(&ping);
+                }
                 if sender.outbox.take(&mut output, cx.waker()) {
                     Poll::Ready(true)
                 } else if sender.outbox.is_closed() {

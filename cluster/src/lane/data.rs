@@ -27,6 +27,7 @@ use super::host::LaneHost;
 use super::inbound::{Inbound, WINDOW_BYTES};
 use super::outbox::{LaneClosed, Outbox};
 use super::send_pauses::{SendPauses, Target};
+use super::signals::Signals;
 use super::watches::OwnWatches;
 use crate::transport::ByteStream;
 
@@ -45,6 +46,7 @@ pub(crate) struct DataLane {
     pub(super) own_asks: OwnAsks,
     pub(super) peers_asks: PeersAsks,
     pub(crate) own_watches: OwnWatches,
+    pub(crate) signals: Arc<Signals>,
     pub(super) inbound: Arc<Inbound>,
     pub(super) frame_bytes_max: usize,
     pub(super) limits: Limits,
@@ -102,6 +104,7 @@ impl DataLane {
             own_asks: OwnAsks::default(),
             peers_asks: PeersAsks::default(),
             own_watches: OwnWatches::default(),
+            signals: Arc::default(),
             inbound: Arc::new(Inbound::new(me.clone())),
             frame_bytes_max: bounds.frame_bytes_max,
             limits: Limits::default(),
@@ -321,6 +324,7 @@ impl DataLane {
     /// written everything. The caller must enforce a time limit.
     pub(crate) fn close(&self) {
         self.peer_shuts_down_first.store(false, Ordering::Release);
+        self.signals.close();
         self.outbox.close();
         self.send_pauses.wake_all();
     }
@@ -329,6 +333,7 @@ impl DataLane {
     /// its side or `close` is called. The peer then learns the reason before the lane ends.
     pub(crate) fn close_after_peer(&self) {
         self.peer_shuts_down_first.store(true, Ordering::Release);
+        self.signals.close();
         self.outbox.close();
         self.send_pauses.wake_all();
     }

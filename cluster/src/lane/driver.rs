@@ -36,6 +36,8 @@ pub(super) struct Driver {
     input: Vec<u8>,
     filled: usize,
     write_buffer: WriteBuffer,
+    /// The number of signals that the peer must confirm before the buffer is written.
+    after_signals: u64,
     yielded: bool,
     /// True after the peer has shut down its writing side.
     peer_done: bool,
@@ -101,6 +103,7 @@ impl Driver {
             input: vec![0; READ_BYTES],
             filled: 0,
             write_buffer: WriteBuffer::new(0),
+            after_signals: 0,
             yielded: false,
             peer_done: false,
             last: None,
@@ -408,8 +411,16 @@ impl Driver {
             {
                 return self.finish(cx);
             }
+            if !self.write_buffer.is_empty() {
+                self.after_signals = lane.signals.sent();
+            }
         }
-        let wrote = self.write_buffer.write(&mut self.stream, cx)?;
+        let wrote = if lane.signals.must_wait_for(self.after_signals, cx.waker()) {
+            self.write_buffer.flush(&mut self.stream, cx)?;
+            false
+        } else {
+            self.write_buffer.write(&mut self.stream, cx)?
+        };
         if !self.write_buffer.is_empty() {
             lane.outbox.set_blocked(cx.waker());
             if lane.outbox.has_overflowed() {

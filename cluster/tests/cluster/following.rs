@@ -355,3 +355,14 @@ async fn a_request_that_a_node_with_protocol_version_2_refuses_is_not_repeated()
     })
     .await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_watch_of_a_name_without_an_actor_begins_before_the_first_message() {
+    let a = Network::default().node("a").await;
+    let (clerk, address) = (a.follow("clerk"), a.system().start(Clerk::new("ada")).await.unwrap());
+    let end = clerk.watch();
+    a.register("clerk", &address).await.unwrap();
+    clerk.try_tell(Job::Note(1)).unwrap();
+    address.drain();
+    assert_eq!(tokio::time::timeout(LONG, end).await, Ok(Exit::Stopped));
+}

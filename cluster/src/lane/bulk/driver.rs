@@ -234,7 +234,7 @@ impl Driver {
         }
         if self.write_buffer.is_empty() {
             let mut state = self.lane.bulk.state.lock();
-            if !state.outgoing.write(self.write_buffer.buffer()) {
+            if !state.outgoing.write(self.write_buffer.buffer(), &self.lane.signals) {
                 match &mut state.waker {
                     Some(kept) => kept.clone_from(cx.waker()),
                     none => *none = Some(cx.waker().clone()),

@@ -13,6 +13,11 @@ use super::Bulk;
 use super::incoming::STALL_TIMEOUT;
 
 impl Bulk {
+    /// Makes the lane's task look again for messages that it may write.
+    pub(in crate::lane) fn wake(&self) {
+        self.change(|_| ());
+    }
+
     /// Waits until each message and answer that is queued now has an outcome. Returns `false` if
     /// the lane has closed, because some of them may then be lost.
     ///

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::super::send_pauses::Flow;
+use super::super::signals::Signals;
 use super::flush::Ticket;
 use super::part::{CHUNK_BYTES, Part};
 use super::{WINDOW_BYTES, charge_of};
@@ -50,6 +51,8 @@ struct Transfer {
     message: OutgoingMessage,
     /// The number of bytes that are written. `None` until the message is announced to the peer.
     sent: Option<usize>,
+    /// The number of signals that the peer must confirm first. `None` until the next write.
+    after_signals: Option<u64>,
 }
 
 /// A large message that was cancelled at this end.
@@ -64,7 +67,12 @@ impl Outgoing {
     /// Queues a message or an answer for which credit was acquired.
     pub(super) fn send(&mut self, message: OutgoingMessage) {
         self.latest += 1;
-        self.active.push_back(Transfer { id: self.latest, message, sent: None });
+        self.active.push_back(Transfer {
+            id: self.latest,
+            message,
+            sent: None,
+            after_signals: None,
+        });
     }
 
     /// Queues an answer until it has credit. The caller must have checked that there is room for
@@ -120,13 +128,13 @@ impl Outgoing {
     }
 
     /// Writes all queued replies or else one chunk. Returns `false` if there is nothing to write.
-    pub(super) fn write(&mut self, into: &mut Vec<u8>) -> bool {
+    pub(super) fn write(&mut self, into: &mut Vec<u8>, signals: &Signals) -> bool {
         if !self.replies.is_empty() {
             into.append(&mut self.replies);
             return true;
         }
-        let Some(mut next) = self.active.pop_front() else { return false };
-        let Transfer { id, message, sent } = &mut next;
+        let Some(mut next) = self.take_next(signals) else { return false };
+        let Transfer { id, message, sent, .. } = &mut next;
         let payload = message.payload.as_slice();
         let offset = sent.unwrap_or_else(|| {
             let (length, after) = (payload.len() as u64, message.after);
@@ -148,6 +156,14 @@ impl Outgoing {
         true
     }
 
+    /// Takes the first transfer that waits for no signal. New ones still begin in the order of their ids.
+    fn take_next(&mut self, signals: &Signals) -> Option<Transfer> {
+        let (sent, confirmed) = (signals.sent(), signals.confirmed());
+        let is_free = |one: &mut Transfer| *one.after_signals.get_or_insert(sent) <= confirmed;
+        let place = self.active.iter_mut().position(is_free)?;
+        self.active.remove(place)
+    }
+
     /// Removes a message that the peer delivered or refused. Returns `None` if its id is unknown.
     pub(super) fn finish(&mut self, id: u64) -> Option<OutgoingMessage> {
         self.written.remove(&id).or_else(|| {
@@ -163,7 +179,7 @@ impl Outgoing {
             let asks = &one.message.asks;
             asks.contains(&ask) && !asks.iter().any(|ask| is_open(*ask))
         })?;
-        let Transfer { id, message, sent } = self.active.remove(place)?;
+        let Transfer { id, message, sent, .. } = self.active.remove(place)?;
         if sent.is_some() {
             Part::Abort { id }.write(&mut self.replies);
         }
@@ -223,7 +239,7 @@ mod tests {
         outgoing.send(message(4 * CHUNK_BYTES, &[]));
         outgoing.send(message(CHUNK_BYTES + 1, &[]));
         let mut bytes = Vec::new();
-        while outgoing.write(&mut bytes) {}
+        while outgoing.write(&mut bytes, &Signals::default()) {}
         assert_eq!(ids(&bytes), [1, 2, 1, 2, 1, 1]);
         assert!(outgoing.is_written() && !outgoing.is_idle());
         assert!(outgoing.finish(1).is_some() && outgoing.finish(2).is_some());
@@ -236,7 +252,7 @@ mod tests {
         outgoing.send(message(CHUNK_BYTES, &[]));
         outgoing.reply(&Part::Delivered { id: 9 });
         let mut bytes = Vec::new();
-        assert!(outgoing.write(&mut bytes));
+        assert!(outgoing.write(&mut bytes, &Signals::default()));
         assert_eq!(parts(&bytes), [Part::Delivered { id: 9 }]);
     }
 
@@ -246,7 +262,7 @@ mod tests {
         outgoing.send(message(4 * CHUNK_BYTES, &[1]));
         outgoing.send(message(4 * CHUNK_BYTES, &[2, 3]));
         let mut bytes = Vec::new();
-        outgoing.write(&mut bytes);
+        outgoing.write(&mut bytes, &Signals::default());
         assert!(!outgoing.cancel(1, |_| false).unwrap().unsent);
         assert!(
             outgoing.cancel(2, |ask| ask == 3).is_none(),
@@ -254,7 +270,7 @@ mod tests {
         );
         assert!(outgoing.cancel(3, |_| false).unwrap().unsent);
         bytes.clear();
-        while outgoing.write(&mut bytes) {}
+        while outgoing.write(&mut bytes, &Signals::default()) {}
         assert_eq!(parts(&bytes), [Part::Abort { id: 1 }]);
         assert!(outgoing.is_idle());
     }
@@ -266,9 +282,9 @@ mod tests {
         outgoing.send(message(CHUNK_BYTES, &[]));
         assert_eq!(outgoing.bytes(), 2 * CHUNK_BYTES);
         let mut bytes = Vec::new();
-        while outgoing.write(&mut bytes) {}
+        while outgoing.write(&mut bytes, &Signals::default()) {}
         outgoing.grant_answers(u64::MAX);
-        while outgoing.write(&mut bytes) {}
+        while outgoing.write(&mut bytes, &Signals::default()) {}
         let ids = ids(&bytes);
         assert!(ids.len() == 2 && ids[0] < ids[1], "{ids:?}");
         assert_eq!(outgoing.bytes(), 0);

@@ -1,4 +1,4 @@
-//! The reports about the end of actors that the peer watches.
+//! The frames that wait for other lanes: reports about the end of actors, and messages behind signals.
 
 use umbel_actors::codec;
 use umbel_protocol::Ended;
@@ -7,6 +7,13 @@ use super::DataLane;
 use crate::lane::frame;
 
 impl DataLane {
+    /// Handles the peer's answer to a ping, for which messages may be waiting.
+    pub(crate) fn ponged(&self, token: u64) {
+        if self.signals.ponged(token) {
+            self.bulk.wake();
+        }
+    }
+
     /// Reports the end of an actor, behind all messages and answers that this node has queued for
     /// the peer. The protocol version of the link must know the frame.
     ///

@@ -344,3 +344,59 @@ async fn with_an_older_node_on_either_side_the_end_takes_the_control_lane() {
         }
     }
 }
+
+/// Holds back the control lane from `a` to `b`, and returns the address of the boss on `a`.
+async fn boss_behind_slow_signals(pair: &Pair) -> Address<Report> {
+    pair.b.register("boss", &pair.boss).await.unwrap();
+    let boss = pair.a.resolve("boss").await.unwrap();
+    pair.hold(LARGE).await;
+    pair.valve.hold(Lane::Control);
+    boss
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tell_of_any_size_is_accepted_at_once_and_waits_only_for_an_earlier_watch() {
+    for bytes in [SMALL, LARGE] {
+        let pair = Pair::new().await;
+        let boss = boss_behind_slow_signals(&pair).await;
+        let tell = async || {
+            boss.try_tell(Report::Result("x".repeat(bytes))).unwrap();
+            tokio::time::sleep(MOMENT).await;
+            pair.received().await
+        };
+        assert_eq!(tell().await, 1);
+        let _watch = boss.watch();
+        assert_eq!(tell().await, 1, "{bytes} bytes have overtaken the watch");
+        pair.valve.release();
+        assert_eq!(boss.ask(Report::Count).await, Ok(2));
+    }
+}
+
+#[derive(Clone, Message, Serialize, Deserialize)]
+#[message(remote)]
+struct News;
+
+#[tokio::test(start_paused = true)]
+async fn a_publication_reaches_a_subscriber_whose_later_answer_has_arrived() {
+    for bytes in [SMALL, LARGE] {
+        let pair = Pair::new().await;
+        boss_behind_slow_signals(&pair).await;
+        let mut news = pair.a.topic::<News>("news").unwrap().subscribe().unwrap();
+        let publish = async {
+            pair.worker.ask(|reply| Job::Answer(bytes, reply)).await.unwrap();
+            pair.b.topic("news").unwrap().publish(News).await.unwrap();
+        };
+        tokio::join!(publish, tokio::time::sleep(MOMENT).map(|()| pair.valve.release()));
+        assert!(timeout(SOON, news.recv()).await.is_ok(), "{bytes} bytes");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tell_that_waits_for_a_watch_is_delivered_when_its_node_leaves() {
+    let pair = Pair::new().await;
+    let boss = boss_behind_slow_signals(&pair).await;
+    let _watch = boss.watch();
+    boss.try_tell(Report::Result(String::new())).unwrap();
+    pair.a.leave(SOON).await;
+    assert_eq!(pair.received().await, 1);
+}

@@ -1,0 +1,92 @@
+//! The order between the signals and the messages of a link.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Waker;
+
+use futures_util::task::AtomicWaker;
+use umbel_protocol::{Change, Control, ReplicaMessage};
+
+/// First token of the pings that follow signals. The tokens of other pings never reach it.
+const FIRST_TOKEN: u64 = 3 << 62;
+
+/// The count of the *signals* on a link: the watches and subscriptions of this node.
+///
+/// They travel on the control lane, followed by a ping. A peer of any version answers a ping after it
+/// has handled everything before it. The other lanes write no later message until then.
+#[derive(Debug, Default)]
+pub(crate) struct Signals {
+    sent: AtomicU64,
+    pinged: AtomicU64,
+    confirmed: AtomicU64,
+    data_lane: AtomicWaker,
+}
+
+impl Signals {
+    /// Counts a signal. The caller holds the lock under which it is queued, so its ping follows it.
+    pub(super) fn add(&self) {
+        self.sent.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Returns the number of signals so far.
+    #[inline]
+    pub(super) fn sent(&self) -> u64 {
+        self.sent.load(Ordering::Acquire)
+    }
+
+    /// Returns the number of signals for which no message has to wait any more.
+    #[inline]
+    pub(super) fn confirmed(&self) -> u64 {
+        self.confirmed.load(Ordering::Acquire)
+    }
+
+    /// Returns whether a message that is sent now has to wait.
+    pub(crate) fn are_outstanding(&self) -> bool {
+        self.confirmed() < self.sent()
+    }
+
+    /// Returns one ping for all signals since the last one.
+    pub(super) fn next_ping(&self) -> Option<Control> {
+        let sent = self.sent();
+        let is_due = self.pinged.swap(sent, Ordering::AcqRel) < sent;
+        is_due.then_some(Control::Ping { token: FIRST_TOKEN + sent })
+    }
+
+    /// Handles the answer to a ping. Returns whether it confirms signals.
+    pub(super) fn ponged(&self, token: u64) -> bool {
+        token.checked_sub(FIRST_TOKEN).map(|count| self.confirm(count.min(self.sent()))).is_some()
+    }
+
+    /// Lets all messages pass. A link that closes gets no more answers, and its signals end with it.
+    pub(super) fn close(&self) {
+        self.confirm(u64::MAX);
+    }
+
+    /// Returns whether the data lane must wait for the first `count` signals, and then wakes it later.
+    #[inline]
+    pub(super) fn must_wait_for(&self, count: u64, waker: &Waker) -> bool {
+        self.confirmed() < count && {
+            self.data_lane.register(waker);
+            self.confirmed() < count
+        }
+    }
+
+    fn confirm(&self, count: u64) {
+        self.confirmed.fetch_max(count, Ordering::AcqRel);
+        self.data_lane.wake();
+    }
+}
+
+/// Returns whether later messages must not overtake `message`.
+pub(super) fn is_signal(message: &Control) -> bool {
+    match message {
+        Control::Watch { .. } => true,
+        Control::Interest(ReplicaMessage::Delta { changes, .. }) => {
+            changes.iter().any(|change| matches!(change, Change::Put { .. }))
+        }
+        // A new link does not wait for all parts of a long snapshot.
+        Control::Interest(ReplicaMessage::Snapshot { last, entries, .. }) => {
+            *last && !entries.is_empty()
+        }
+        _ => false,
+    }
+}
