@@ -336,6 +336,8 @@ impl Node {
     /// # }
     /// ```
     ///
+    /// - If no actor is healthy, messages go to one that fails [`HealthCheck::Mailbox`], because it
+    ///   may only be in a long call. An actor that fails a custom check gets none.
     /// - Without an actor, an ask waits until its deadline and `tell` for 5 s. They then fail with
     ///   `NoInstance`, whose text is that of a [`ResolveError`].
     /// - A message goes to a second actor only if the first one certainly did not handle it.

@@ -252,7 +252,10 @@ impl Registry {
         Found { name, node, actor, entry }
     }
 
-    fn own(&self, key: &EntryKey) -> Option<&Entry> {
+    /// Returns an entry of this node.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own(&self, key: &EntryKey) -> Option<&Entry> {
         self.replica.get(self.replica.me(), key)
     }
 

@@ -13,7 +13,7 @@ use umbel_actors::__private::named::{Directory, Listing, Named};
 use umbel_actors::__private::rendezvous;
 use umbel_actors::wire::{ActorPath, Encode, Imported, Route, RouteError, WireError};
 use umbel_actors::{Exit, System, Watch};
-use umbel_protocol::{Found, Query, RegistryEvent, ReplicaEventKind};
+use umbel_protocol::{Entry, Found, Query, RegistryEvent, ReplicaEventKind};
 
 use super::schema_of;
 use crate::context::NodeContext;
@@ -93,11 +93,12 @@ impl FollowedNames {
         if table.names.is_empty() {
             return;
         }
+        let is_busy_changed = is.is_some_and(Entry::is_busy) != was.is_some_and(Entry::is_busy);
         for name in [None, Some(event.key.name.to_string())] {
             let from = table.names.range((name.clone(), Arc::<str>::from(""), String::new())..);
             for (_, (query, named)) in from.take_while(|(key, _)| key.0 == name) {
                 let matches = |entry| query.matches(&event.key.name, entry);
-                if is.is_some_and(matches) != was.is_some_and(matches) {
+                if is_busy_changed || is.is_some_and(matches) != was.is_some_and(matches) {
                     named.invalidate();
                 }
             }
@@ -114,7 +115,7 @@ struct Lookup {
 
 impl Directory for Lookup {
     /// Puts the actors of this node first. Rendezvous hashing gives each node an order of its own,
-    /// which spreads the nodes over the actors.
+    /// which spreads the nodes over the actors. Without a healthy actor, returns the busy ones.
     fn instances(&self) -> Vec<Listing> {
         let Some(context) = self.context.upgrade() else { return Vec::new() };
         let me = &context.identity.node;
@@ -134,8 +135,14 @@ impl Directory for Lookup {
             refusals_are_exact: context.refusals_are_exact(node),
         };
         context.with_registry(|registry| {
-            let mut found = registry.find(&self.query);
+            let mut found = registry.find(&self.query.clone().whatever_health());
             found.retain(|found| found.entry.message_type().as_str() == self.schema);
+            let matches = |found: &Found<'_>| self.query.matches(found.name, found.entry);
+            if found.iter().any(matches) {
+                found.retain(matches);
+            } else {
+                found.retain(|found| found.entry.is_busy());
+            }
             // A query by tag finds an actor once for each of its names.
             found.dedup_by_key(|found| (found.node, found.actor));
             found.sort_by_cached_key(rank);

@@ -254,7 +254,10 @@ impl NodeContext {
                         }
                         _ => tracing::debug!(target: "umbel", %name, actor = key.0, %health),
                     }
-                    let _ = self.publish_health(key, health);
+                    let _ = match (health, &checked.check) {
+                        (Health::Unhealthy, HealthCheck::Mailbox) => self.publish_busy(key),
+                        _ => self.publish_health(key, health),
+                    };
                 }
                 CheckupOutput::Restart if checked.actor.is_frozen() => {}
                 CheckupOutput::Restart => {
@@ -269,6 +272,17 @@ impl NodeContext {
     fn publish_health(&self, key: &EntryKey, health: Health) -> Result<(), ReplicaError> {
         let (actor, name) = key.clone();
         self.registry(RegistryInput::Health { name, actor, health })
+    }
+
+    /// Publishes that an actor is unhealthy, but still better than none for an address that follows its name.
+    fn publish_busy(&self, (actor, name): &EntryKey) -> Result<(), ReplicaError> {
+        let key = umbel_protocol::EntryKey { name: name.clone(), actor: *actor };
+        let Some(entry) = self.with_registry(|it| it.own(&key).cloned()) else { return Ok(()) };
+        self.registry(RegistryInput::Register {
+            name: key.name,
+            actor: *actor,
+            entry: entry.busy(),
+        })
     }
 
     fn check_finished(&self, result: CheckResult) -> Option<DueCheck> {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use umbel_actors::simple::{Actor, ActorResult, Context};
+use umbel_actors::simple::{Actor, ActorResult, Context, Pool};
 use umbel_actors::{Address, AskError, Exit, Message, Reply, TellError};
 use umbel_cluster::{
     Connection, HealthCheck, Identity, Listener, MemoryNetwork, MemoryTransport, Node, NodeConfig,
@@ -365,4 +365,44 @@ async fn the_watch_of_a_name_without_an_actor_begins_before_the_first_message() 
     clerk.try_tell(Job::Note(1)).unwrap();
     address.drain();
     assert_eq!(tokio::time::timeout(LONG, end).await, Ok(Exit::Stopped));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_actor_or_a_pool_in_a_long_call_gets_messages_until_a_healthy_one_appears() {
+    for is_pool in [false, true] {
+        let ((a, b), ada) = (Network::default().pair().await, Clerk::new("ada"));
+        let worker = ada.clone();
+        let address = match is_pool {
+            true => a.system().start(Pool::new(1, move || worker.clone())).await,
+            false => a.system().start(worker).await,
+        };
+        a.register("clerk", &address.unwrap()).await.unwrap();
+        let clerk = b.follow("clerk");
+        ada.block(true);
+        clerk.tell(Job::Note(1)).await.unwrap();
+        until_clerks(&b, 0).await;
+        clerk.try_tell(Job::Note(2)).unwrap();
+        Clerk::on(&b, "bob").await;
+        assert_eq!(who(&clerk).await.unwrap(), "bob");
+        ada.block(false);
+        until_clerks(&b, 2).await;
+        assert_eq!(ada.done(), [1, 2]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_actor_that_fails_a_custom_check_or_is_drained_in_a_long_call_gets_no_messages() {
+    for is_custom in [false, true] {
+        let (a, ada) = (Network::default().node("a").await, Clerk::new("ada"));
+        let (clerk, address) = (a.follow("clerk"), a.system().start(ada.clone()).await.unwrap());
+        let check =
+            if is_custom { HealthCheck::custom(async || false) } else { HealthCheck::Mailbox };
+        a.register_with("clerk", &address, Offer::new().check(check)).await.unwrap();
+        ada.block(true);
+        address.tell(Job::Note(1)).await.unwrap();
+        tokio::time::sleep(20 * SECOND).await;
+        assert_eq!(clerk.try_tell(Job::Note(2)).is_err(), is_custom);
+        assert!(a.drain("clerk", &address).await);
+        assert!(clerk.try_tell(Job::Note(3)).is_err());
+    }
 }

@@ -22,6 +22,9 @@ pub type Tag = Text<63>;
 /// A metadata value, of at most 255 bytes.
 pub type Detail = Text<255>;
 
+/// The metadata key of a busy actor. [`Health`] can gain no variant that older nodes do not know.
+const BUSY: &str = "$umbel/busy";
+
 /// The key of an entry, unique within its node. An actor can have several names, and a name several
 /// actors.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -83,8 +86,27 @@ impl Entry {
 
     /// Returns the entry with this health.
     #[must_use]
-    pub fn in_health(self, health: Health) -> Self {
+    pub fn in_health(mut self, health: Health) -> Self {
+        self.metadata.remove(BUSY);
         Self { health, ..self }
+    }
+
+    /// Returns the entry of an actor that is unhealthy only because a call takes long. An entry
+    /// without room for more metadata is just unhealthy.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn busy(mut self) -> Self {
+        if self.metadata.len() < Self::METADATA_MAX {
+            self.metadata.insert(Tag::cut(BUSY), Detail::cut(""));
+        }
+        Self { health: Health::Unhealthy, ..self }
+    }
+
+    /// Returns whether the actor is unhealthy only because a call takes long.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_busy(&self) -> bool {
+        self.metadata.contains_key(BUSY)
     }
 
     /// Returns the entry with this load.

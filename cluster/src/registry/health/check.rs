@@ -10,7 +10,8 @@ use umbel_actors::wire::Deliver;
 #[non_exhaustive]
 pub enum HealthCheck {
     /// Through its mailbox: the check fails if the actor handles the same message for too long. It
-    /// costs nothing while the actor makes progress.
+    /// costs nothing while the actor makes progress. [`Node::follow`](crate::Node::follow) still sends
+    /// to such an actor if no other one is healthy.
     #[default]
     Mailbox,
     /// A custom check: see [`HealthCheck::custom`].
