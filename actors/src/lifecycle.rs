@@ -2,6 +2,8 @@
 
 pub(crate) mod cycles;
 mod dependents;
+mod grace;
+mod piped;
 mod state;
 
 use std::any::Any;
@@ -16,6 +18,8 @@ use tokio::sync::Notify;
 
 use self::dependents::Dependents;
 pub(crate) use self::dependents::TaskGuard;
+pub(crate) use self::grace::Grace;
+pub(crate) use self::piped::{Work, WorkGuard};
 pub(crate) use self::state::{Event, Phase, Request, State};
 use crate::mailbox::gate::Gate;
 use crate::mailbox::progress::Progress;
@@ -85,6 +89,11 @@ impl Lifecycle {
     #[inline]
     pub(crate) fn state(&self) -> State {
         State(self.state.load(Ordering::SeqCst))
+    }
+
+    /// Returns whether its streams and timers must bring the actor no more work.
+    pub(crate) fn winds_down(&self) -> bool {
+        self.gate.is_closed() || self.state().has(Event::WindsDown)
     }
 
     /// Records an event. Returns the state before it.

@@ -1,12 +1,14 @@
 //! The interface between actors and `umbel-ownership`: the right of an actor to run, and addresses
 //! that follow an actor from node to node.
 
+mod departure;
 mod fencing_scope;
 mod grant;
 mod held_back;
 mod lease;
 mod locator;
 
+pub use self::departure::wind_down;
 pub use self::fencing_scope::FencingScope;
 pub use self::grant::{Grant, Stamp};
 pub use self::lease::Lease;

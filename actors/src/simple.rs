@@ -71,6 +71,7 @@ mod children;
 mod context;
 mod inbox;
 mod on_thread;
+mod pipe;
 mod pool;
 mod running;
 mod start;

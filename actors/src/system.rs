@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use ractor::{ActorCell, SpawnErr};
@@ -21,6 +21,7 @@ use crate::clock::Clock;
 use crate::dead_letter::DeadLetter;
 use crate::deadlock::Detector;
 use crate::inspect::{AnyTopic, Running, Threads, View};
+use crate::lifecycle::Grace;
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
 use crate::slot::{AnySlot, Place, Slot, SlotHead, SlotOwner};
@@ -40,7 +41,7 @@ mod turns;
 
 pub use self::builder::SystemBuilder;
 pub use self::options::{ChildOptions, SpawnError, SpawnOptions};
-use self::report::Losses;
+pub(crate) use self::report::Losses;
 pub use self::report::ShutdownReport;
 use self::root::EndEvents;
 pub use self::shutdown::SHUTDOWN_PER_ACTOR;
@@ -92,6 +93,8 @@ struct Inner {
     stopping: AtomicBool,
     /// Set when a shutdown has no time left for drains.
     is_hurried: AtomicBool,
+    /// The grace period of the first shutdown.
+    grace: OnceLock<Grace>,
     losses: Mutex<Losses>,
     stopped: watch::Sender<bool>,
     end_events: EndEvents,

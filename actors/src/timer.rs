@@ -186,7 +186,8 @@ impl<M: Message> Schedule<M> {
 
     async fn fire(&self, message: M, charge: Option<Charge>) {
         // A timer ends with its owner, and the next incarnation must not get its message.
-        if self.owner.as_ref().is_some_and(|owner| owner.lifecycle().gate.is_closed()) {
+        let owner = self.owner.as_ref().map(|owner| owner.lifecycle());
+        if owner.is_some_and(|it| if self.is_own { it.winds_down() } else { it.gate.is_closed() }) {
             return pending().await;
         }
         let name = name_of(&message);

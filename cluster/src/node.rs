@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -307,7 +308,7 @@ impl Node {
     /// 1. Stops accepting connections and unregisters all actors, so that other nodes no longer
     ///    find them. From now on, nothing can be registered.
     /// 2. Waits until the running asks in both directions have finished, for at most half of
-    ///    `deadline`.
+    ///    `deadline`, or three quarters if asks have moved with an entity. The report counts the rest.
     /// 3. Says goodbye to all peers. Answers, messages and publications that were sent before still
     ///    arrive, in both directions. The node waits for that for half of the remaining time, or for
     ///    two seconds if that is more. A link on which nothing moves for a second is given up, and its
@@ -339,20 +340,39 @@ impl Node {
         });
     }
 
+    /// Waits for the running asks, for a part of the time that is `left`. Describes those that remain.
+    async fn finish_asks(&self, left: Duration) -> Vec<String> {
+        let mut quiet = pin!(self.context().wait_until_quiet());
+        let has_moved_asks = || self.context().owner().is_some_and(|it| it.has_moved_asks());
+        if tokio::time::timeout(left / 2, &mut quiet).await.is_ok()
+            || (has_moved_asks() && tokio::time::timeout(left / 4, quiet).await.is_ok())
+        {
+            return Vec::new();
+        }
+        let open = self.open_asks().into_iter().filter(|(_, asks)| *asks != OpenAsks::default());
+        let describe = |(peer, OpenAsks { ours, theirs }): (NodeId, _)| {
+            format!(
+                "the link with {} ({theirs} asks from it and {ours} to it had no answer)",
+                peer.name
+            )
+        };
+        open.map(describe).collect()
+    }
+
     async fn leave_and_wait(&self, deadline: Duration) -> ShutdownReport {
         let begun = Instant::now();
         let left = || deadline.saturating_sub(begun.elapsed());
         let mut losses = None;
         if let Some(owner) = self.context().owner() {
             let account = owner.account();
-            let _ = tokio::time::timeout(deadline / 2, owner.hand_over()).await;
+            let _ = tokio::time::timeout(deadline / 2, owner.hand_over(deadline / 2)).await;
             losses = Some((account, owner.unmoved()));
         }
         if let Some(acceptor) = &self.inner.acceptor {
             acceptor.abort();
         }
         self.context().withdraw();
-        let _ = tokio::time::timeout(left() / 2, self.context().wait_until_quiet()).await;
+        let unanswered = self.finish_asks(left()).await;
         let farewell = (left() / 2).max(farewell::CLOSE_TIMEOUT * 2).min(left());
         let _ = self.inner.coordinator.ask_within(farewell, Coordinate::Leave).await;
         if let Some(observer) = self.observer() {
@@ -362,6 +382,7 @@ impl Node {
         if let Some(owner) = self.context().owner() {
             let _ = tokio::time::timeout(left(), owner.ended()).await;
         }
+        report.failed.extend(unanswered);
         if let Some((account, unmoved)) = losses {
             report.failed.extend(unmoved);
             account(&mut report);

@@ -2,6 +2,7 @@
 
 use std::any::Any;
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use umbel_actors::__private::owned::{Locator, Stamp};
@@ -23,7 +24,10 @@ pub trait Owner: Any + Send + Sync {
     fn is_ready(&self) -> bool;
 
     /// Moves the owned actors to other nodes, because this one leaves.
-    fn hand_over(&self) -> BoxFuture<'_, ()>;
+    fn hand_over(&self, within: Duration) -> BoxFuture<'_, ()>;
+
+    /// Returns whether asks have moved to another node, whose answers still pass through this one.
+    fn has_moved_asks(&self) -> bool;
 
     /// Begins to count the messages and states that this node loses.
     fn account(&self) -> Account;

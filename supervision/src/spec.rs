@@ -33,6 +33,8 @@ pub(crate) struct Spec {
     pub(crate) is_expendable: bool,
     pub(crate) shutdown: Shutdown,
     pub(crate) mailbox: Option<Arc<dyn Fn() -> Option<usize> + Send + Sync>>,
+    /// True if the user has set `shutdown`.
+    pub(crate) is_shutdown_set: bool,
     pub(crate) on_stop: Option<OnStop>,
     pub(crate) stopper: Option<Arc<dyn Stopper>>,
     pub(crate) ping: Option<Ping>,
@@ -160,6 +162,7 @@ impl ChildSpec<()> {
             is_expendable: false,
             shutdown,
             mailbox: None,
+            is_shutdown_set: false,
             on_stop: None,
             stopper: None,
             ping: None,
@@ -224,9 +227,13 @@ impl<H> ChildSpec<H> {
 
     /// Sets how the child is stopped. Default: 5 s for actors, [`Shutdown::Infinity`] for
     /// supervisors.
+    ///
+    /// The shutdown of a system extends the default to half of its deadline. It never extends a time
+    /// that is set here.
     #[must_use]
     pub fn shutdown(mut self, shutdown: Shutdown) -> Self {
         self.spec.shutdown = shutdown;
+        self.spec.is_shutdown_set = true;
         self
     }
 

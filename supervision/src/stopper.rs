@@ -15,6 +15,11 @@ pub trait Stopper: Send + Sync + 'static {
 
     /// Kills the child.
     fn kill(&self, actor: &ActorCell);
+
+    /// Returns the time that a child has beyond the default, because its end has a longer deadline.
+    fn extra_time(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// The reason that ractor reports for a child that its supervisor has stopped.

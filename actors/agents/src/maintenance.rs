@@ -46,13 +46,13 @@ impl Actor for Maintenance {
                     sleep(SECOND).await;
                     resume(agents).await
                 };
-                context.pipe_to_self(later, Chore::Resume);
+                context.pipe_in_background(later, Chore::Resume);
             }
             Chore::Sweep => {
                 let ages = [least_age(&self.0), self.0.0.config.memory_keep];
                 if let Some(age) = ages.into_iter().flatten().min() {
                     let pause = (age / 10).clamp(SECOND, 3600 * SECOND);
-                    context.pipe_to_self(sweep(self.0.clone(), pause), |()| Chore::Sweep);
+                    context.pipe_in_background(sweep(self.0.clone(), pause), |()| Chore::Sweep);
                 }
             }
         }

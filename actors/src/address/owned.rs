@@ -1,6 +1,7 @@
 //! Sending to an actor that the cluster owns.
 
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -118,6 +119,10 @@ impl<'a> Sending<'a> {
             }
             (_, Mode::TellUntil(_)) => return Err(why),
             (
+                TellError::Restarting(()) | TellError::Unreachable { .. },
+                Mode::HeldBack | Mode::Ask(_),
+            ) => now >= owned.after_move(search.since) + owned.patience,
+            (
                 TellError::Restarting(()) | TellError::NoOwner(()) | TellError::Unreachable { .. },
                 _,
             ) => waited >= owned.patience,
@@ -160,8 +165,8 @@ impl Locator {
         if !matches!(*location, Location::Moving) || self.is_frozen() {
             return false;
         }
-        let until = Instant::now() + 2 * self.patience;
-        let send = || self.clone().send_held_back(message.detach(), until).boxed();
+        let since = Instant::now();
+        let send = || self.clone().send_held_back(message.detach(), since).boxed();
         let Some(is_first) = self.held_back.push(send) else { return false };
         drop(location);
         if is_first {
@@ -175,15 +180,25 @@ impl Locator {
         true
     }
 
-    async fn send_held_back(self: Arc<Self>, mut message: Box<dyn Outgoing>, until: Instant) {
+    async fn send_held_back(self: Arc<Self>, mut message: Box<dyn Outgoing>, since: Instant) {
         let (addressee, name) = message.describe();
         let mut sending = Sending::new(Destination::Owned(&self), Mode::HeldBack);
         let send = async move {
             let Err(stall) = sending.offer(&mut *message) else { return Ok(()) };
             sending.finish(&mut *message, stall).await
         };
+        let until = || self.after_move(since) + 2 * self.patience;
+        let limited = async {
+            let mut send = pin!(send);
+            loop {
+                let sent = timeout_at(until(), &mut send).await;
+                if sent.is_ok() || until() <= Instant::now() {
+                    return sent;
+                }
+            }
+        };
         // The user's `Serialize` or `Drop` must not end the task that sends the others.
-        let sent = AssertUnwindSafe(timeout_at(until, send)).catch_unwind().await;
+        let sent = AssertUnwindSafe(limited).catch_unwind().await;
         if !matches!(sent, Ok(Ok(Ok(())))) {
             let why = DeadLetterReason::Refused(Unanswered::NoSuchActor);
             self.system.dead_letter(DeadLetter::new(self.receiver(addressee), name, 1, why));

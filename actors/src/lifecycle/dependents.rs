@@ -15,12 +15,13 @@ use tokio::time::{Instant, timeout_at};
 use umbel_supervision::__private::{contained, time_to_drain};
 
 use super::cycles::Awaited;
+use super::piped::Piped;
 use super::{AnyIncarnation, Event, Lifecycle, Request};
 use crate::address::AddressKey;
 use crate::slot::{AnySlot, while_draining};
-use crate::system::System;
 
 /// Time that the children of an actor have to stop, from the last message that one of them has taken.
+/// A [grace period](super::Grace) extends it.
 const STOP_WITHIN: Duration = Duration::from_secs(4);
 
 /// The number of a task, after the actor that it watches, if it is a watch.
@@ -33,6 +34,7 @@ pub(super) struct Dependents {
     /// A task has no handle while it is being spawned, or if it is a thread.
     tasks: BTreeMap<TaskKey, Option<AbortHandle>>,
     tasks_spawned: u64,
+    pub(super) piped: Piped,
     /// The waits of the running hook.
     pub(super) awaited: Vec<Awaited>,
     /// The number of start hooks that wait for room in this mailbox, directly or through others.
@@ -98,7 +100,7 @@ impl Lifecycle {
 
     /// Stops all children together, and waits for their ends. They drain their mailboxes, unless
     /// this incarnation was asked to stop without that. Late ones are killed.
-    pub(crate) async fn stop_children(&self, system: &System) {
+    pub(crate) async fn stop_children(&self) {
         let mut begun = Instant::now();
         let is_hurried = |it: &Self| it.state().has(Event::Asked(Request::Stop));
         if !is_hurried(self) {
@@ -112,15 +114,19 @@ impl Lifecycle {
                 self.progress.end();
                 self.progress.begin();
             };
+            let extra = children.first().map_or(Duration::ZERO, |it| it.head().extra_time());
             begun =
-                while_draining(&children, time_to_drain(STOP_WITHIN), drained, on_progress).await;
+                while_draining(&children, extra, time_to_drain(STOP_WITHIN), drained, on_progress)
+                    .await;
+            // A stop ends the grace period.
+            begun = begun.min(Instant::now());
         }
         self.dismiss_children(Request::Stop);
         let _ = timeout_at(begun + STOP_WITHIN, self.until(|it| !it.has_children())).await;
         for child in self.dismiss_children(Request::Kill) {
             let child = child.head();
             tracing::warn!(target: "umbel", actor = %child, "killed a child: it did not stop in time");
-            system.record_loss(|losses| losses.add_killed(child));
+            child.record_loss(|losses| losses.add_killed(child));
         }
         self.until(|it| !it.has_children()).await;
     }

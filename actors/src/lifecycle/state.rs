@@ -24,6 +24,8 @@ pub(crate) enum Request {
 pub(crate) enum Event {
     /// The start hook has returned.
     Started,
+    /// The actor is about to move to another node.
+    WindsDown,
     /// A request has arrived.
     Asked(Request),
     /// The supervisor, the parent or the system waits for the end.
@@ -64,6 +66,7 @@ impl Event {
             Self::Dismissed => 1 << 4,
             Self::Closed => 1 << 5,
             Self::Ended => 1 << 6,
+            Self::WindsDown => 1 << 7,
         }
     }
 }
@@ -107,7 +110,8 @@ impl State {
 mod tests {
     use super::*;
 
-    const EVENTS: [Event; 7] = [
+    const EVENTS: [Event; 8] = [
+        Event::WindsDown,
         Event::Started,
         Event::Asked(Request::Drain),
         Event::Asked(Request::Stop),
@@ -119,7 +123,7 @@ mod tests {
 
     #[test]
     fn in_every_state_no_event_leads_back() {
-        for before in (0..1 << EVENTS.len()).map(State) {
+        for before in (0..=u8::MAX).map(State) {
             for event in EVENTS {
                 let after = State(before.0 | event.bit());
                 assert!(after.phase() >= before.phase(), "{before:?} {event:?}");

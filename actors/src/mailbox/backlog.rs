@@ -38,7 +38,7 @@ pub(crate) enum Refill {
     Filled,
     /// There is no message, and the next sender wakes the actor.
     Idle,
-    /// There is no message, and there will be none.
+    /// There is no message, and only a late one can follow.
     Closed,
 }
 
@@ -59,6 +59,13 @@ impl<T> Backlog<T> {
         state.waiting.push_back(message);
         wake(state);
         Ok(())
+    }
+
+    /// Adds a message although the backlog may be closed, and wakes the actor if it is not.
+    pub(crate) fn push_late(&self, message: T) {
+        let mut state = self.state.lock();
+        state.waiting.push_back(message);
+        wake(state);
     }
 
     /// Moves all messages out of `batch`, and wakes the actor. They stay if the backlog is closed.

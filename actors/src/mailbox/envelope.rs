@@ -49,6 +49,8 @@ pub(crate) struct RareMeta {
     pub(crate) charge: Option<Charge>,
     /// Dropped when the actor has handled the message.
     pub(crate) job: Option<Box<dyn Send + Sync>>,
+    /// True for the result of background work.
+    pub(crate) is_background: bool,
     /// The trace that the handler continues.
     pub(crate) trace: Option<TraceContext>,
     /// The span in which the message was sent.

@@ -1,9 +1,10 @@
 //! The right of an owned actor to run.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use super::Lease;
+use super::departure::Departure;
 use crate::hooks;
 
 /// The right of an actor to run. It is checked whenever one of the actor's hooks is polled, and
@@ -13,6 +14,7 @@ pub struct Grant {
     pub(crate) lease: Arc<Lease>,
     stamp: Option<Stamp>,
     is_revoked: AtomicBool,
+    pub(crate) departure: OnceLock<Departure>,
 }
 
 /// The mark on messages from an owned actor, by which other nodes reject those of a former holder.
@@ -28,7 +30,12 @@ impl Grant {
     /// Creates a grant that ends with the lease.
     #[must_use]
     pub fn new(lease: Arc<Lease>, stamp: Option<Stamp>) -> Arc<Self> {
-        Arc::new(Self { lease, stamp, is_revoked: AtomicBool::new(false) })
+        Arc::new(Self {
+            lease,
+            stamp,
+            is_revoked: AtomicBool::new(false),
+            departure: OnceLock::new(),
+        })
     }
 
     /// Returns whether the actor may run now.

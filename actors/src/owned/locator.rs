@@ -9,6 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::held_back::HeldBack;
 use crate::address::{ASK_DEADLINE, Endpoint};
@@ -30,6 +31,8 @@ pub struct Locator {
     pub(crate) patience: Duration,
     pub(crate) runtime: Handle,
     pub(crate) location: watch::Sender<Location>,
+    /// The end of the last move.
+    moved_at: Mutex<Option<Instant>>,
     /// By the type of the slot that they expect. The location changes only under this lock.
     watches: Mutex<Vec<(TypeId, EarlyWatches)>>,
 }
@@ -67,7 +70,7 @@ impl Locator {
         patience: Duration,
         runtime: Handle,
     ) -> Arc<Self> {
-        let (since, is_frozen, held_back, watches) = Default::default();
+        let (since, is_frozen, held_back, moved_at, watches) = Default::default();
         let location = watch::Sender::new(Location::Pending);
         Arc::new(Self {
             name,
@@ -79,6 +82,7 @@ impl Locator {
             patience,
             runtime,
             location,
+            moved_at,
             watches,
         })
     }
@@ -143,7 +147,19 @@ impl Locator {
                 early.begin(|| location.watch(slot_type));
             }
         }
+        if matches!(*self.location.borrow(), Location::Moving) {
+            *self.moved_at.lock() = Some(Instant::now());
+        }
         self.location.send_replace(location)
+    }
+
+    /// Returns `since`, or the last time after it at which the actor was moving. The holder limits the
+    /// time of a move, so it does not count against a sender's patience.
+    pub(crate) fn after_move(&self, since: Instant) -> Instant {
+        if matches!(*self.location.borrow(), Location::Moving) {
+            return Instant::now();
+        }
+        self.moved_at.lock().map_or(since, |at| at.max(since))
     }
 
     /// Watches the actor, or the next one if it is starting or moving.

@@ -7,10 +7,11 @@ use tokio::task::AbortHandle;
 
 use super::Actor;
 use super::inbox::Inbox;
+use super::pipe::pipe;
 use super::stream::feed;
 use crate::address::{Address, AddressKey};
 use crate::error::TellError;
-use crate::lifecycle::{AnyIncarnation, Request, TaskGuard};
+use crate::lifecycle::{AnyIncarnation, Request, TaskGuard, Work};
 use crate::mailbox::envelope::Admission;
 use crate::message::Message;
 use crate::slot::{Incarnation, Slot, SlotHead};
@@ -118,7 +119,12 @@ impl<A: Actor> Context<A> {
         other: &Address<M>,
         message: impl FnOnce(Exit) -> A::Message + Send + 'static,
     ) {
-        self.pipe(Some(other.key()), other.watch(), message);
+        let (myself, end) = (self.inbox.incarnation.clone(), other.watch());
+        self.task(Some(other.key())).spawn(async move {
+            let message = message(end.await);
+            // The actor refuses it only if it is ending, which would have cancelled the watch.
+            drop(myself.send_beyond(myself.envelope(message, Admission::Beyond)));
+        });
     }
 
     /// Ends all watches of `other`. A message that one of them has already sent still arrives.
@@ -130,7 +136,11 @@ impl<A: Actor> Context<A> {
     /// mailbox is full.
     ///
     /// The actor handles other messages meanwhile. If `work` panics, the actor fails. `work` is
-    /// cancelled when the actor ends, and a drain does not wait for it.
+    /// cancelled when the actor ends.
+    ///
+    /// A shutdown or a planned move first waits for `work`, and reports the actor if that takes too
+    /// long. No other drain waits. Work that `started` pipes is
+    /// [background work](Self::pipe_in_background), because no accepted message has caused it.
     pub fn pipe_to_self<W>(
         &self,
         work: W,
@@ -139,7 +149,28 @@ impl<A: Actor> Context<A> {
         W: Future + Send + 'static,
         W::Output: Send,
     {
-        self.pipe(None, work, message);
+        self.task(None).spawn(pipe(self.inbox.incarnation.clone(), self.inbox.work, work, message));
+    }
+
+    /// Runs `work` as [`Context::pipe_to_self`] does, but a shutdown or a move cancels it without a
+    /// report. Use it for work that may never end, such as the wait for a connection to close.
+    ///
+    /// Work that the actor pipes while it handles the result is background work, too. A shutdown or a
+    /// move waits for such work only while the actor has stashed messages.
+    pub fn pipe_in_background<W>(
+        &self,
+        work: W,
+        message: impl FnOnce(W::Output) -> A::Message + Send + 'static,
+    ) where
+        W: Future + Send + 'static,
+        W::Output: Send,
+    {
+        self.task(None).spawn(pipe(
+            self.inbox.incarnation.clone(),
+            Work::Background,
+            work,
+            message,
+        ));
     }
 
     /// Sends each item of `stream` to the actor itself, and `None` after the last one.
@@ -147,7 +178,7 @@ impl<A: Actor> Context<A> {
     /// The stream is read at most 16 items ahead of the actor, or as many as the capacity of a smaller
     /// mailbox. They have their own places, so a busy stream leaves the capacity to other senders.
     ///
-    /// The stream is no longer read when the actor drains. It is dropped when the actor ends, or when
+    /// The stream is no longer read when the actor drains or moves. It is dropped when the actor ends, or when
     /// the returned handle aborts it. An item that was read and not handled is a
     /// [dead letter](crate::DeadLetter). If the stream panics, the actor fails.
     pub fn attach<S>(
@@ -198,20 +229,6 @@ impl<A: Actor> Context<A> {
 
     fn schedule(&self) -> Schedule<A::Message> {
         Schedule::to_owner(&self.system, &self.address, self.inbox.incarnation.clone())
-    }
-
-    fn pipe<W: Future + Send + 'static>(
-        &self,
-        watched: Option<AddressKey>,
-        work: W,
-        message: impl FnOnce(W::Output) -> A::Message + Send + 'static,
-    ) {
-        let myself = self.inbox.incarnation.clone();
-        self.task(watched).spawn(async move {
-            let message = message(work.await);
-            // The actor refuses it only if it is ending, which would have cancelled the work.
-            drop(myself.send_beyond(myself.envelope(message, Admission::Beyond)));
-        });
     }
 }
 

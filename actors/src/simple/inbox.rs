@@ -9,9 +9,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Sleep, sleep_until};
 
+use super::pipe::WorkWait;
 use super::stash::Stash;
 use crate::clock::after;
 use crate::error::TellError;
+use crate::lifecycle::Work;
 use crate::mailbox::backlog::Refill;
 use crate::mailbox::coop_budget::Pace;
 use crate::mailbox::envelope::Envelope;
@@ -22,6 +24,9 @@ use crate::slot::{Incarnation, Turn};
 /// that the actor has not handled.
 pub(crate) struct Inbox<M: Message> {
     pub(super) incarnation: Arc<Incarnation<M>>,
+    /// The kind of the work that the running hook pipes.
+    pub(super) work: Work,
+    work_wait: WorkWait,
     /// In a mutex only so that a context is `Sync` although its messages are not. It is never locked.
     held: Mutex<Held<M>>,
     pub(super) pace: Pace,
@@ -46,13 +51,19 @@ struct IdleTimeout<M> {
 impl<M: Message> Inbox<M> {
     pub(super) fn new(incarnation: Arc<Incarnation<M>>) -> Self {
         let held = Held { batch: VecDeque::new(), stash: None, is_asked: false, idle: None };
-        Self { incarnation, held: Mutex::new(held), pace: Pace::default() }
+        Self {
+            incarnation,
+            work: Work::Background,
+            work_wait: WorkWait::default(),
+            held: Mutex::new(held),
+            pace: Pace::default(),
+        }
     }
 
     /// Returns the next message, or `None` if the actor has to stop.
     #[inline]
     pub(crate) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<(M, Turn)>> {
-        let (incarnation, Held { batch, idle, is_asked, .. }) =
+        let (incarnation, Held { batch, idle, is_asked, stash }) =
             (&*self.incarnation, self.held.get_mut());
         loop {
             ready!(self.pace.poll(cx, batch.is_empty()));
@@ -62,14 +73,24 @@ impl<M: Message> Inbox<M> {
             let Some(next) = incarnation.pop_urgent().or_else(|| batch.pop_front()) else {
                 match incarnation.backlog.refill(batch, Some(cx.waker())) {
                     Refill::Filled => continue,
-                    Refill::Closed => return Poll::Ready(None),
+                    Refill::Closed => {
+                        let is_done = ready!(self.work_wait.poll(cx, incarnation, stash.is_some()));
+                        // The last result may have just arrived.
+                        if is_done && incarnation.backlog.refill(batch, None) == Refill::Filled {
+                            continue;
+                        }
+                        return Poll::Ready(None);
+                    }
                     Refill::Idle => self.pace.reset(),
                 }
                 let Some(idle) = idle else { return Poll::Pending };
                 *is_asked = false;
+                self.work = Work::Job;
                 return idle.poll(cx).map(|message| Some((message, Turn::default())));
             };
             self.pace.record(next.meta.ask.is_some());
+            let is_background = next.meta.rare.as_ref().is_some_and(|rare| rare.is_background);
+            self.work = if is_background { Work::Background } else { Work::Job };
             if let Some(idle) = idle {
                 idle.is_set = false;
             }

@@ -111,7 +111,7 @@ impl<A: Actor> Running<A> {
             (Ok(()), Some(actor)) => {
                 let stopped = Guarded::new(guard, async {
                     if lifecycle.has_children() {
-                        Box::pin(lifecycle.stop_children(&guard.hooks.system)).await;
+                        Box::pin(lifecycle.stop_children()).await;
                     }
                     actor.stopped(context).await
                 });
@@ -126,6 +126,9 @@ impl<A: Actor> Running<A> {
         lifecycle.set_exit(if outcome.is_ok() { Exit::Stopped } else { Exit::Killed });
         // A task may have failed meanwhile. From now on the exit no longer changes.
         let outcome = with_failure(outcome, lifecycle);
+        if lifecycle.has_jobs() {
+            report_cancelled(guard.hooks.slot.head());
+        }
         let has_dependents = lifecycle.end_dependents();
         let Self { actor, context, guard } = *self;
         drop(actor);
@@ -195,6 +198,11 @@ async fn within_limit(failed: Pin<&mut (dyn Future<Output = ActorResult> + Send)
             Err(format!("it has not returned within {FAILED_WITHIN:?}").into())
         }
     }
+}
+
+#[cold]
+fn report_cancelled(head: &SlotHead) {
+    head.record_loss(|losses| losses.add_cancelled(head));
 }
 
 #[cold]

@@ -38,11 +38,10 @@ pub(super) async fn feed<M: Message, S: Stream>(
     loop {
         slice.next_turn().await;
         slice.wait(pin!(places.0.acquire())).await.expect("the semaphore is never closed").forget();
-        // After the mailbox has closed, the task waits to be cancelled.
-        let next =
-            poll_fn(
-                |cx| if gate.is_closed() { Poll::Pending } else { stream.as_mut().poll_next(cx) },
-            );
+        // Once the actor winds down, the task waits to be cancelled.
+        let next = poll_fn(|cx| {
+            if to.lifecycle.winds_down() { Poll::Pending } else { stream.as_mut().poll_next(cx) }
+        });
         let item = slice.wait(pin!(next)).await;
         let has_item = item.is_some();
         let mut envelope = to.envelope(message(item), Admission::Beyond);

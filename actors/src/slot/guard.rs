@@ -140,8 +140,6 @@ fn report_exit(head: &SlotHead, lifecycle: &Lifecycle, exit: &Exit, is_of_ractor
         if !is_of_ractor && !matches!(head.place, Place::Supervised) {
             tracing::warn!(target: "umbel", actor = %head.label(), %why, "an actor failed");
         }
-        if let Some(system) = head.system.upgrade() {
-            system.record_loss(|losses| losses.add_failed(head, why));
-        }
+        head.record_loss(|losses| losses.add_failed(head, why));
     }
 }

@@ -254,7 +254,7 @@ impl SlotHead {
             }
             Addressee::Internal => return,
         };
-        system.record_loss(|losses| losses.messages += count);
+        self.record_loss(|losses| losses.messages += count);
         system.dead_letter(DeadLetter::new(to, message, count, why));
     }
 }

@@ -146,6 +146,7 @@ impl SystemBuilder {
                 dead_letters,
                 stopping: AtomicBool::new(false),
                 is_hurried: AtomicBool::new(false),
+                grace: Default::default(),
                 losses: Mutex::default(),
                 stopped: watch::Sender::new(false),
                 end_events: EndEvents::default(),

@@ -26,32 +26,39 @@ pub struct ShutdownReport {
     /// Number of accepted messages that were not handled. Each is in a
     /// [dead letter](crate::DeadLetter).
     pub lost_messages: u64,
+    /// The first 1,000 actors whose [piped work](crate::simple::Context::pipe_to_self) was cancelled.
+    pub cancelled: Vec<String>,
     /// The signal that started the shutdown, if any.
     pub signal: Option<Signal>,
 }
 
-/// The losses since a shutdown has started, anywhere in the system.
-#[derive(Default)]
+/// The losses since a shutdown or a move has started.
+#[derive(Debug, Default)]
 pub(crate) struct Losses {
     pub(crate) messages: u64,
     failed: Vec<String>,
     killed: Vec<String>,
+    cancelled: Vec<String>,
 }
 
 impl ShutdownReport {
-    /// Returns whether every actor handled its messages, and stopped without a failure or a kill.
+    /// Returns whether every actor finished its messages and its piped work, and stopped without a failure or a kill.
     #[must_use]
     pub fn is_clean(&self) -> bool {
         self.killed.is_empty()
             && self.unasked == 0
             && self.failed.is_empty()
             && self.lost_messages == 0
+            && self.cancelled.is_empty()
     }
 
     /// Returns the numbers of the losses, for the log.
-    pub(super) fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         let (killed, failed) = (self.killed.len() + self.unasked, self.failed.len());
-        format!("{killed} killed, {failed} failed, {} messages not handled", self.lost_messages)
+        let (cancelled, lost) = (self.cancelled.len(), self.lost_messages);
+        format!(
+            "{killed} killed, {failed} failed, {lost} messages not handled, {cancelled} with cancelled work"
+        )
     }
 }
 
@@ -71,6 +78,9 @@ impl fmt::Display for ShutdownReport {
         if self.lost_messages > 0 {
             write!(f, "; accepted messages that were not handled: {}", self.lost_messages)?;
         }
+        if !self.cancelled.is_empty() {
+            write!(f, "; piped work was cancelled: {}", self.cancelled.join(", "))?;
+        }
         Ok(())
     }
 }
@@ -88,7 +98,14 @@ impl Losses {
         }
     }
 
-    pub(super) fn add_to(&self, report: &mut ShutdownReport) {
+    pub(crate) fn add_cancelled(&mut self, actor: &SlotHead) {
+        if self.cancelled.len() < NAMES_MAX {
+            self.cancelled.push(actor.to_string());
+        }
+    }
+
+    pub(crate) fn add_to(&self, report: &mut ShutdownReport) {
+        report.cancelled.clone_from(&self.cancelled);
         report.lost_messages = self.messages;
         report.failed.clone_from(&self.failed);
         report.killed.extend_from_slice(&self.killed);

@@ -12,19 +12,20 @@ use std::time::Duration;
 use futures_util::future::{join, maybe_done};
 use ractor::ActorCell;
 use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use umbel_supervision::__private::time_to_drain;
 use umbel_supervision::SupervisorRef;
 
 use super::turns::{Pace, turns};
 use super::{Losses, ShutdownReport, SpawnError, System};
-use crate::clock::after;
+use crate::clock::{FAR_OFF, after};
 use crate::hooks;
-use crate::lifecycle::{Phase, Request};
+use crate::lifecycle::{Grace, Phase, Request};
 use crate::signal::Signal;
 use crate::slot::{AnySlot, Place, SlotHead, while_draining};
 
-/// The time that an actor without a supervisor has to stop during a shutdown, from the last message
+/// The least time that an actor without a supervisor has to stop during a shutdown, from the last message
 /// that it has taken: OTP's default for a worker.
 pub const SHUTDOWN_PER_ACTOR: Duration = Duration::from_secs(5);
 
@@ -41,6 +42,13 @@ type Actor = Arc<dyn AnySlot>;
 enum Part {
     Actor(Actor),
     Tree(SupervisorRef),
+}
+
+/// The outcome for the actors of a turn that older ones have not waited for.
+#[derive(Default)]
+struct LateTurn {
+    stopped: usize,
+    killed: Vec<String>,
 }
 
 /// An actor that awaits the shutdown in one of its own hooks. It cannot stop before that hook
@@ -75,21 +83,25 @@ impl System {
     /// tree stops in its own order, and has all the remaining time. One that is still starting stops
     /// last, or is killed if its start takes another [`SHUTDOWN_PER_ACTOR`].
     ///
-    /// Drains end after three quarters of `deadline`, so that the last hooks still run. An actor is
-    /// killed at the deadline, or if it neither takes a message nor ends within
-    /// [`SHUTDOWN_PER_ACTOR`]. Killed actors that block their threads can delay the return by 200 ms.
+    /// Drains end after three quarters of `deadline`, so that the last hooks still run. Long calls and
+    /// piped work can use about the first half. From then on, older actors no longer wait for one that has
+    /// neither taken a message nor ended within [`SHUTDOWN_PER_ACTOR`]. It is killed when the drains end,
+    /// or at once if it has a supervisor or a parent. With `Duration::MAX`, only that constant applies.
+    ///
+    /// All actors are killed at the deadline. Killed actors that block their threads can delay the return by 200 ms.
     ///
     /// The shutdown continues if the wait is cancelled.
     ///
     /// An actor can await the shutdown in one of its own hooks. The wait then ends when it is the
     /// turn of that actor, or of its supervision tree, to stop, and the report covers the actors
-    /// that were stopped before. The hook has [`SHUTDOWN_PER_ACTOR`] to return. Older actors stop
+    /// that were stopped before. The hook then has the time of any long call. Older actors stop
     /// only later, so do not end the process in the hook: end it in `main`, after
     /// [`stopped`](Self::stopped).
     ///
     /// # Panics
     /// Panics outside a tokio runtime.
     pub async fn shutdown(&self, deadline: Duration) -> ShutdownReport {
+        self.inner.grace.get_or_init(|| Grace::of_shutdown(deadline));
         self.inner.stopping.store(true, Ordering::Release);
         let (turn, its_turn) = oneshot::channel();
         let top = hooks::with(|current| current.slot.head().top());
@@ -139,6 +151,7 @@ impl System {
 
     async fn stop_all(self, deadline: Duration, caller: Option<Caller>) -> ShutdownReport {
         let (drains_end, end) = (after(time_to_drain(deadline)), after(deadline));
+        let kill_at = if deadline < FAR_OFF { drains_end } else { Instant::now() };
         let hurry = async {
             sleep_until(drains_end).await;
             self.end_drains();
@@ -147,7 +160,7 @@ impl System {
         let mut report = tokio::select! {
             biased;
             report = hurry => report,
-            report = self.stop_in_turns(drains_end, end, caller) => report,
+            report = self.stop_in_turns(drains_end, kill_at, end, caller) => report,
         };
         self.root().stop(None);
         let _ = self.root().wait(None).await;
@@ -180,6 +193,7 @@ impl System {
     async fn stop_in_turns(
         &self,
         drains_end: Instant,
+        kill_at: Instant,
         end: Instant,
         mut caller: Option<Caller>,
     ) -> ShutdownReport {
@@ -187,12 +201,18 @@ impl System {
         let is_top_level = |actor: &&Actor| matches!(actor.head().place, Place::TopLevel);
         let mut actors: Vec<_> = self.running().slots().filter(is_top_level).cloned().collect();
         let mut seen = BTreeSet::new();
+        let mut late: Vec<JoinHandle<LateTurn>> = Vec::new();
         // No actor can start any more, but a tree may have been starting: repeat until there is none.
         loop {
             let trees: Vec<_> = self.inner.supervisors.lock().running().cloned().collect();
             let trees = trees.into_iter().filter(|(_, tree)| seen.insert(tree.cell().get_id()));
             let parts = youngest_first(trees, std::mem::take(&mut actors));
             if parts.is_empty() && !self.await_tree_starts(end, &mut report).await {
+                for turn in late.into_iter().rev() {
+                    let LateTurn { stopped, killed } = turn.await.unwrap_or_default();
+                    report.stopped += stopped;
+                    report.killed.splice(0..0, killed);
+                }
                 return report;
             }
             let kind = |part: &Part| part.actor().map(|actor| actor.head().kind);
@@ -210,7 +230,12 @@ impl System {
                         let actors: Vec<_> = turn.filter_map(Part::actor).cloned().collect();
                         let now = Instant::now();
                         let pace = Pace::new(actors.len(), end - now, drains_end - now);
-                        stop_actors(actors, pace, end, &mut report).await;
+                        let left = stop_actors(actors, pace, end, &mut report).await;
+                        if !left.is_empty() && Instant::now() < kill_at {
+                            late.push(tokio::spawn(await_late(left, kill_at)));
+                        } else {
+                            report.killed.extend(kill(&left, end).await);
+                        }
                     }
                 }
             }
@@ -250,6 +275,11 @@ impl System {
         } else {
             Ok(())
         }
+    }
+
+    /// Returns the grace period of the shutdown, if one has started.
+    pub(crate) fn grace(&self) -> Option<Grace> {
+        self.inner.grace.get().copied()
     }
 
     /// Returns whether a shutdown has no time left for drains.
@@ -312,13 +342,13 @@ async fn stop_tree(tree: &SupervisorRef, end: Instant, report: &mut ShutdownRepo
     report.unasked += stopped.unasked;
 }
 
-/// Drains the actors of one turn, and kills those that do not stop in time.
+/// Drains the actors of one turn, and returns those for which the next turn cannot wait.
 async fn stop_actors(
     mut actors: Vec<Actor>,
     pace: Pace,
     end: Instant,
     report: &mut ShutdownReport,
-) {
+) -> Vec<Actor> {
     let is_left = |actor: &Actor| !actor.head().is_gone();
     let (all, is_in_time) = (actors.len(), Instant::now() < end);
     if is_in_time {
@@ -326,14 +356,26 @@ async fn stop_actors(
     }
     actors.retain(is_left);
     report.stopped += all - actors.len();
-    actors.iter().for_each(|actor| actor.dismiss(Request::Kill));
     if !is_in_time {
         report.unasked += actors.len();
-    } else if !actors.is_empty() {
-        report.killed.extend(actors.iter().map(|actor| actor.head().to_string()));
-        // A kill takes effect at the actor's next await point, which it may never reach.
-        let _ = timeout_at(end.min(after(KILL_TAKES)), all_gone(&actors)).await;
+        actors.drain(..).for_each(|actor| actor.dismiss(Request::Kill));
     }
+    actors
+}
+
+/// Lets actors go on beside the later turns, and kills those that still run at `kill_at`.
+async fn await_late(mut actors: Vec<Actor>, kill_at: Instant) -> LateTurn {
+    let _ = timeout_at(kill_at, all_gone(&actors)).await;
+    let stopped = actors.extract_if(.., |actor| actor.head().is_gone()).count();
+    LateTurn { stopped, killed: kill(&actors, kill_at).await }
+}
+
+/// Kills actors, and returns their names by `end`.
+async fn kill(actors: &[Actor], end: Instant) -> Vec<String> {
+    actors.iter().for_each(|actor| actor.dismiss(Request::Kill));
+    // A kill takes effect at the actor's next await point, which it may never reach.
+    let _ = timeout_at(end.min(after(KILL_TAKES)), all_gone(actors)).await;
+    actors.iter().map(|actor| actor.head().to_string()).collect()
 }
 
 /// Drains actors one by one until one is too slow, and then the rest together. Returns when all have
@@ -343,15 +385,16 @@ async fn drain(actors: &[Actor], pace: Pace) {
     for (place, actor) in actors.iter().enumerate() {
         let left = &actors[place..];
         let (youngest, older) = left.split_at(1);
-        let ended = |patience| while_draining(youngest, patience, all_gone(youngest), || ());
+        let ended =
+            |extra, patience| while_draining(youngest, extra, patience, all_gone(youngest), || ());
         let wait = pace.wait(began.elapsed(), left.len());
-        let mut own_time = pin!(maybe_done(ended(SHUTDOWN_PER_ACTOR)));
+        let mut own_time = pin!(maybe_done(ended(actor.head().extra_time(), SHUTDOWN_PER_ACTOR)));
         actor.dismiss(Request::Drain);
         if !wait.is_zero() {
             tokio::select! {
                 biased;
                 () = &mut own_time => {}
-                _ = timeout(wait, ended(STALL)) => {}
+                _ = timeout(wait, ended(Duration::ZERO, STALL)) => {}
             }
             if actor.head().is_gone() {
                 continue;
@@ -364,7 +407,17 @@ async fn drain(actors: &[Actor], pace: Pace) {
             );
         }
         older.iter().for_each(|actor| actor.dismiss(Request::Drain));
-        join(own_time, while_draining(left, SHUTDOWN_PER_ACTOR, all_gone(older), || ())).await;
+        join(
+            own_time,
+            while_draining(
+                left,
+                actor.head().extra_time(),
+                SHUTDOWN_PER_ACTOR,
+                all_gone(older),
+                || (),
+            ),
+        )
+        .await;
         return;
     }
 }

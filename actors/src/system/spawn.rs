@@ -3,6 +3,7 @@
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use ractor::{Actor, ActorCell, ActorRuntime, SpawnErr};
@@ -196,5 +197,9 @@ impl Stopper for Control {
 
     fn kill(&self, actor: &ActorCell) {
         self.dismiss(actor, Request::Kill);
+    }
+
+    fn extra_time(&self) -> Duration {
+        self.0.head().extra_time()
     }
 }

@@ -65,8 +65,8 @@ async fn an_older_actor_of_either_kind_handles_what_a_younger_one_sends_when_it_
 
 #[tokio::test(start_paused = true)]
 async fn a_mailbox_drains_for_three_quarters_of_the_time_and_the_rest_is_reported() {
-    // A supervised child has 5 s. Another actor has the whole deadline while it makes progress.
-    for (is_supervised, handled) in [(true, 4), (false, 14)] {
+    // A supervised child has half of it. Another actor has all while it makes progress.
+    for (is_supervised, handled) in [(true, 8), (false, 14)] {
         let (system, log) = (System::new("test"), Log::default());
         let (make, goodbyes) = (log.maker(), log.clone());
         let make = move || {

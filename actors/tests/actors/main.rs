@@ -16,6 +16,7 @@ mod ends;
 mod errors;
 mod flood;
 mod full_mailboxes;
+mod grace;
 mod hooks;
 mod journal;
 mod journal_killed;

@@ -51,7 +51,7 @@ pub struct OwnershipBuilder {
     log: Option<Box<dyn SharedLog>>,
     lease: Duration,
     freeze_max: Duration,
-    move_within: Duration,
+    move_within: Option<Duration>,
     start_within: Duration,
     may_form: bool,
     format_max: u8,
@@ -86,7 +86,7 @@ impl OwnershipBuilder {
             log: None,
             lease,
             freeze_max: Duration::from_secs(300),
-            move_within: Duration::from_secs(5),
+            move_within: None,
             start_within,
             may_form: true,
             format_max: FORMAT_MAX,
@@ -143,12 +143,16 @@ impl OwnershipBuilder {
     }
 
     /// Sets the time in which an owned actor must handle its mailbox and stop, when it moves from this
-    /// node. It is killed afterwards. Its senders wait meanwhile, for at most their lease plus 6 s.
-    /// Less than 2 s count as 2 s, and more than an hour as an hour. Default: 5 s.
+    /// node. It is killed afterwards. Its senders wait meanwhile.
+    /// Less than 2 s count as 2 s, and more than an hour as an hour. Default: 5 s, and in
+    /// [`Node::leave`] up to three eighths of its deadline.
     ///
     /// Entities have [`finish_within`](crate::EntityOptions::finish_within) instead.
     pub fn move_within(self, time: Duration) -> Self {
-        Self { move_within: time.clamp(Duration::from_secs(2), Duration::from_secs(3600)), ..self }
+        Self {
+            move_within: Some(time.clamp(Duration::from_secs(2), Duration::from_secs(3600))),
+            ..self
+        }
     }
 
     /// Sets the time for which [`start`](Self::start) waits for the voters. Default: 60 s.
@@ -216,7 +220,8 @@ impl OwnershipBuilder {
                 node,
                 lease,
                 freeze_max: self.freeze_max,
-                move_within,
+                move_within: move_within.unwrap_or(Duration::from_secs(5)),
+                is_move_within_set: move_within.is_some(),
                 first_voters,
                 log: log.map(|log| Client::new(log, lease, listening_max)),
                 runtime: Handle::current(),

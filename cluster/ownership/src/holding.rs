@@ -286,13 +286,13 @@ impl Holding {
         }
     }
 
-    /// Reports that an actor was killed, because it has not ended in the time for a move.
-    pub(crate) fn report_overdue(&self) {
-        let (name, within) = (&self.key, self.shared.move_within);
-        tracing::error!(target: "umbel", %name, ?within, "an owned actor has not finished its work in the time for a move");
+    /// Reports that the move of an actor has lost work.
+    pub(crate) fn report_loss(&self, why: &str) {
+        let name = &self.key;
+        tracing::error!(target: "umbel", %name, why, "an owned actor has not finished its work in a move");
         let overdue = &mut self.shared.state.lock().overdue;
         if overdue.len() < OVERDUE_MAX {
-            overdue.push(format!("{name} (it has not finished its work within {within:?})"));
+            overdue.push(format!("{name} ({why})"));
         }
     }
 }

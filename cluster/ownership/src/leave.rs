@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
+use umbel_actors::__private::{FAR_OFF, after};
 use umbel_grants::{Command, Grants, SessionId};
 
 use crate::clean_up::on_drop;
@@ -21,8 +22,12 @@ const OPENING: Duration = Duration::from_millis(500);
 /// Interval at which a leaving node looks whether its tasks have ended and its messages are sent.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Moves everything that can move, stops the rest, and closes the session. The caller limits the time.
-pub(crate) async fn hand_over(shared: &Shared) {
+/// Moves everything that can move, stops the rest, and closes the session. The caller gives up after `within`.
+pub(crate) async fn hand_over(shared: &Shared, within: Duration) {
+    // The rest is for the actors that cannot move, which stop last. Without a deadline, only the default
+    // limits end an actor that is stuck.
+    let for_work = within.saturating_sub(shared.move_within.max(within / 4));
+    shared.state.lock().leave_until = (within < FAR_OFF).then(|| after(for_work));
     shared.links.update(|status| status.is_resigning = true);
     let _report = on_drop(|| report_majority(shared));
     // The vote goes at the same time, so that slow actors cannot use up its time.

@@ -170,8 +170,12 @@ impl Owner for Shared {
         voters::unready(self).is_none()
     }
 
-    fn hand_over(&self) -> BoxFuture<'_, ()> {
-        Box::pin(leave::hand_over(self))
+    fn hand_over(&self, within: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(leave::hand_over(self, within))
+    }
+
+    fn has_moved_asks(&self) -> bool {
+        self.state.lock().has_moved_asks
     }
 
     fn account(&self) -> Account {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::Instant;
 use umbel_actors::__private::owned::Grant;
 use umbel_actors::supervision::{EventKind, EventStream, Observed};
 use umbel_actors::{
@@ -73,27 +73,10 @@ impl<M: RemoteMessage> Supervised<M> {
         }
     }
 
-    /// Waits until the actor has handled its mailbox, and leaves time for its stop before the deadline.
-    /// Returns `false` if that time has come first.
-    pub(crate) async fn drain(&self, deadline: Instant) -> bool {
-        let actor = self.address.deliver().expect("the actor is local");
-        let drained = async {
-            loop {
-                let was_empty = actor.depth() == 0;
-                actor.clone().gets_on().await;
-                // Also lets an actor end that has stopped itself in its last message.
-                sleep(Duration::from_millis(1)).await;
-                if was_empty && actor.takes_messages() {
-                    return;
-                }
-            }
-        };
-        timeout_at(deadline - STOP_TIME_MIN, drained).await.is_ok()
-    }
-
-    /// Stops the actor, and kills it at the deadline.
-    pub(crate) async fn stop(&self, deadline: Instant) {
-        self.supervisor.stop_within(deadline.saturating_duration_since(Instant::now())).await;
+    /// Drains and stops the actor. Returns `false` if it was killed at the deadline.
+    pub(crate) async fn stop(&self, deadline: Instant) -> bool {
+        let within = deadline.saturating_duration_since(Instant::now());
+        self.supervisor.stop_within(within).await.is_clean()
     }
 }
 

@@ -15,6 +15,7 @@ use crate::{
 pub(super) struct Stopping {
     kind: ChildKind,
     shutdown: Shutdown,
+    is_shutdown_set: bool,
     on_stop: Option<OnStop>,
     stopper: Option<Arc<dyn Stopper>>,
 }
@@ -22,7 +23,13 @@ pub(super) struct Stopping {
 impl Stopping {
     pub(super) fn of(spec: &Spec) -> Self {
         let (on_stop, stopper) = (spec.on_stop.clone(), spec.stopper.clone());
-        Self { kind: spec.start.kind(), shutdown: spec.shutdown, on_stop, stopper }
+        Self {
+            kind: spec.start.kind(),
+            shutdown: spec.shutdown,
+            is_shutdown_set: spec.is_shutdown_set,
+            on_stop,
+            stopper,
+        }
     }
 
     /// Stops an actor, and returns when it has ended. Returns true if the actor was killed. Calls
@@ -62,7 +69,8 @@ impl Stopping {
             return actor.wait(timeout).await.is_ok();
         };
         let draining = time_to_drain(timeout);
-        if actor.wait(Some(draining)).await.is_ok() {
+        let extra = if self.is_shutdown_set { Duration::ZERO } else { stopper.extra_time() };
+        if actor.wait(Some(draining + extra)).await.is_ok() {
             return true;
         }
         stopper.stop(actor);

@@ -158,7 +158,7 @@ impl Actor for Filler {
                     shared.refill.notified().await;
                     tokio::time::sleep(REFILL_AFTER).await;
                 };
-                context.pipe_to_self(woken, |()| Fill::Woken);
+                context.pipe_in_background(woken, |()| Fill::Woken);
             }
             Fill::Retry => {}
             Fill::Started(template, generation, Ok(sandbox)) => {
@@ -182,7 +182,7 @@ impl Actor for Filler {
             while pool.begin(Instant::now(), self.0.cores) {
                 let (shared, template) = (self.0.clone(), template.clone());
                 let (create, generation) = (Create::new("").template(&template), pool.generation);
-                context.pipe_to_self(
+                context.pipe_in_background(
                     async move { shared.start_sandbox(create, "pool".into()).await },
                     move |started| Fill::Started(template, generation, started),
                 );

@@ -204,7 +204,7 @@ impl Departure {
 
     /// Sends each late entity when its turn has ended, as long as the loan lasts.
     async fn follow(self: Arc<Self>, late: Vec<Late>, loan: Loan) {
-        let deadline = after(self.host.settings.finish_within);
+        let deadline = self.host.settings.finish_by(&self.host.router.shared);
         let worker = &loan.worker().shared();
         let transfers = &Semaphore::new(TRANSFERS_MAX);
         let (this, within) = (&*self, deadline.saturating_duration_since(Instant::now()));
@@ -247,7 +247,8 @@ impl Departure {
         queue.take_if(|_| self.host.omits(Safeguard::QueueMoves));
         while let Some((message, envelope)) = queue.as_mut().and_then(Queue::pop) {
             match next.requeue(key, message.take_boxed()).await {
-                Ok(()) => sent += usize::from(envelope.caller.is_none()),
+                Ok(()) if envelope.caller.is_none() => sent += 1,
+                Ok(()) => self.host.router.shared.state.lock().has_moved_asks = true,
                 Err(why) => {
                     let exit = Exit::Failed(format!("its queue could not move: {why}"));
                     self.host.totals().lost_messages += 1;

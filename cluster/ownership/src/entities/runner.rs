@@ -204,7 +204,7 @@ impl OpenShard<'_> {
         let lender = next.as_ref().filter(|next| next.is_current);
         let deadline = match why {
             Parting::Moving => deadline,
-            _ => after(self.runner.settings.finish_within),
+            _ => self.runner.settings.finish_by(&holding.shared),
         };
         // A node of an earlier release takes a state by order only ahead of its shard.
         let must_drain = match lender {

@@ -3,12 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+use umbel_actors::__private::after;
 use umbel_actors::MAILBOX_CAPACITY;
 use umbel_grants::SHARDS_MAX;
 
 use super::remembered::AnyKeyStore;
 use crate::error::OwnershipError;
 use crate::holding::Lapse;
+use crate::holding::shared::Shared;
 
 /// The part of [`EntityOptions`](crate::EntityOptions) that does not depend on the type.
 #[derive(Clone)]
@@ -16,6 +19,8 @@ pub(super) struct Settings {
     pub(super) queue_capacity: usize,
     pub(super) finish_within: Duration,
     pub(super) at_lapse: Lapse,
+    /// True if the user has set that time, so that a leave does not extend it.
+    pub(super) is_finish_within_set: bool,
     pub(super) shards: u16,
     pub(super) workers: u16,
     pub(super) idle_max: Duration,
@@ -24,6 +29,12 @@ pub(super) struct Settings {
 }
 
 impl Settings {
+    /// Returns the time by which an entity that begins to move now must have finished.
+    pub(super) fn finish_by(&self, shared: &Shared) -> Instant {
+        let deadline = after(self.finish_within);
+        if self.is_finish_within_set { deadline } else { shared.extend(deadline) }
+    }
+
     /// Checks the settings, and returns the number of shards.
     pub(super) fn check(&self) -> Result<u16, OwnershipError> {
         let (what, rule) = if !self.shards.is_power_of_two() || self.shards > SHARDS_MAX {
@@ -49,6 +60,7 @@ impl Default for Settings {
             queue_capacity: MAILBOX_CAPACITY,
             finish_within: Duration::from_secs(30),
             at_lapse: Lapse::Freeze,
+            is_finish_within_set: false,
             shards: 256,
             workers: 1,
             idle_max: Duration::from_secs(120),

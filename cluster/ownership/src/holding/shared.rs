@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use umbel_actors::__private::owned::Locator;
 use umbel_cluster::Node;
@@ -33,6 +34,8 @@ pub(crate) struct Shared {
     pub(crate) freeze_max: Duration,
     /// The time for which an actor or a shard that moves may keep its senders waiting.
     pub(crate) move_within: Duration,
+    /// True if the user has set that time, so that a leave does not extend it.
+    pub(crate) is_move_within_set: bool,
     /// The nodes that form the quorum. Empty on a development node, and with a shared log.
     pub(crate) first_voters: BTreeSet<NodeName>,
     /// The database that takes the place of voters.
@@ -56,12 +59,16 @@ pub(crate) struct State {
     /// The back-pressure of each type of entities, which all its handles share. Only entities know its type.
     pub(crate) gates: BTreeMap<Name, Arc<dyn Any + Send + Sync>>,
     pub(crate) families: Families,
-    /// The actors that a move has killed, for the report of a leave.
+    /// The actors whose moves have lost work, for the report of a leave.
     pub(crate) overdue: Vec<String>,
     /// True if the end of a session has killed actors, for the same report.
     pub(crate) has_killed: bool,
     /// Cancelled when a leave has no more time for its hand-over.
     pub(crate) out_of_time: CancellationToken,
+    /// The time until which a leave lets actors and entities finish their work.
+    pub(crate) leave_until: Option<Instant>,
+    /// True if asks have moved with the queue of an entity. Their answers pass through this node.
+    pub(crate) has_moved_asks: bool,
 }
 
 /// The families that a node has used: by name, by the type of the messages, and by whether the
@@ -106,6 +113,11 @@ impl State {
 }
 
 impl Shared {
+    /// Extends a deadline that follows from a default, if this node leaves and has more time.
+    pub(crate) fn extend(&self, deadline: Instant) -> Instant {
+        self.state.lock().leave_until.map_or(deadline, |until| until.max(deadline))
+    }
+
     /// Returns whether the voters are temporary.
     pub(crate) fn is_dev(&self) -> bool {
         self.first_voters.is_empty() && self.log.is_none()

@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
-use tokio::time::Instant;
-use umbel_actors::__private::owned::{Grant, Stamp};
+use tokio::time::timeout_at;
+use umbel_actors::__private::owned::{Grant, Stamp, wind_down};
 use umbel_actors::__private::rendezvous;
 use umbel_actors::codec::{DecodeError, Reader};
 use umbel_actors::supervision::__private::contained;
@@ -17,7 +17,7 @@ use super::{Ownable, arguments};
 use crate::clean_up::on_drop;
 use crate::holding::{Fate, Holding, Outcome, Runner, Transfer};
 use crate::probe::Safeguard;
-use crate::supervised::Supervised;
+use crate::supervised::{STOP_TIME_MIN, Supervised};
 
 /// A function that declares an actor, from its name and its encoded arguments.
 type Declare<M> =
@@ -80,18 +80,27 @@ impl<M: RemoteMessage> ActorRunner<M> {
         self.first_start.get_or_init(|| started.as_ref().map(drop).map_err(String::clone));
         shared.changed.send_replace(());
         let (actor, events) = started?;
-        let drained = async {
-            let deadline = holding.serve(actor.id).await;
-            (deadline, actor.drain(deadline).await)
+        let wound_down = async {
+            let usual = holding.serve(actor.id).await;
+            let deadline = if shared.is_move_within_set { usual } else { shared.extend(usual) };
+            grant.depart(deadline - STOP_TIME_MIN, deadline);
+            // Local senders can keep an open mailbox busy for ever, so any further time is for the drain.
+            let is_idle =
+                timeout_at(usual - STOP_TIME_MIN, wind_down(&actor.address)).await.is_ok();
+            (deadline, shared.move_within + (deadline - usual), is_idle)
         };
-        let (deadline, is_drained) = tokio::select! {
+        let (deadline, within, is_idle) = tokio::select! {
             biased;
-            ended = actor.ended(events) => return ended.map(|()| Fate::Stopped),
-            drained = drained => drained,
+            ended = actor.ended(events) => {
+                grant.losses().inspect(|losses| holding.report_loss(losses));
+                return ended.map(|()| Fate::Stopped);
+            }
+            wound_down = wound_down => wound_down,
         };
-        actor.stop(deadline).await;
-        if !is_drained || Instant::now() >= deadline {
-            holding.report_overdue();
+        match (actor.stop(deadline).await, grant.losses()) {
+            (true, None) => {}
+            (true, Some(losses)) if is_idle => holding.report_loss(&losses),
+            _ => holding.report_loss(&format!("it has not finished its work within {within:.0?}")),
         }
         Ok(Fate::Released)
     }

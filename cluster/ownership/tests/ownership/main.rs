@@ -11,6 +11,7 @@ mod fencing;
 mod findings;
 mod fleet;
 mod format;
+mod leaves;
 mod order;
 mod placed;
 mod placement;

@@ -123,7 +123,7 @@ impl Actor for Sandbox {
             SandboxMessage::View(reply) => reply
                 .send(self.plan.shared.view(&self.plan.id).ok_or(self.wrong_state(State::Running))),
             SandboxMessage::Ping(reply) => match self.occupy() {
-                Ok(instance) => context.pipe_to_self(
+                Ok(instance) => context.pipe_in_background(
                     async move { Event::Pinged(instance.ask(Request::Ping).await, reply) },
                     SandboxMessage::Event,
                 ),
@@ -289,7 +289,7 @@ impl Sandbox {
             let done = instance.run(command, record.agent_id.clone()).await;
             Event::Ran(Box::new((record, done, reply)))
         };
-        context.pipe_to_self(running, SandboxMessage::Event);
+        context.pipe_in_background(running, SandboxMessage::Event);
     }
 
     /// Counts one more command, and returns the instance for it.
@@ -314,7 +314,7 @@ impl Sandbox {
         }
         self.steps += 1;
         let step = self.steps;
-        context.pipe_to_self(outcome, move |result| {
+        context.pipe_in_background(outcome, move |result| {
             SandboxMessage::Event(Event::Worked(step, result))
         });
         if let Work::Hibernate(_) = work {
@@ -349,7 +349,7 @@ impl Sandbox {
             if let Some(instance) = self.body.instance() {
                 self.has_run = true;
                 let watched = Arc::downgrade(instance);
-                context.pipe_to_self(instance.death(), |why| {
+                context.pipe_in_background(instance.death(), |why| {
                     SandboxMessage::Event(Event::Died(watched, why))
                 });
             }

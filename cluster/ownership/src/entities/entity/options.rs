@@ -86,9 +86,13 @@ impl<E: AsyncEntity> EntityOptions<E> {
     }
 
     /// Sets the time in which a moving entity must finish its turn and its hook `stopped`. Otherwise it
-    /// starts anew on the next holder, with its queue. Other entities do not wait for it. Default: 30 s.
+    /// starts anew on the next holder, with its queue. Other entities do not wait for it. Default: 30 s,
+    /// or three eighths of the deadline of a leave if that is more.
     pub fn finish_within(self, finish_within: Duration) -> Self {
-        Self { settings: Settings { finish_within, ..self.settings }, ..self }
+        Self {
+            settings: Settings { finish_within, is_finish_within_set: true, ..self.settings },
+            ..self
+        }
     }
 
     /// Sends the states along in planned moves: when a node leaves, and when shards are rebalanced.

@@ -276,3 +276,23 @@ async fn a_moved_state_is_read_by_the_names_of_its_fields() {
     b.leave().await;
     assert_eq!(new.ask(0, Note::Read).await, Ok(vec![100, 7, 0, 1]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_waits_for_a_long_turn_and_for_moved_asks_and_reports_those_that_fail() {
+    for (count, seconds, fits) in [(1, 40, true), (16, 5, true), (30, 5, false)] {
+        let ((_cluster, [a, b, _c]), bank) = (Cluster::of_three().await, Bank::default());
+        let wallets = held_by(&b, &a, || bank.options().move_states()).await;
+        let ask =
+            |_| wallets.ask_within(600 * SECOND, 1, |it| Order::ReadAfter(seconds * SECOND, it));
+        let leave = async {
+            sleep(2 * SECOND).await;
+            b.node.leave(120 * SECOND).await
+        };
+        let (answers, report) = tokio::join!(join_all((0..count).map(ask)), leave);
+        assert_eq!(
+            (answers.iter().all(Result::is_ok), report.is_clean()),
+            (fits, fits),
+            "{report}"
+        );
+    }
+}
