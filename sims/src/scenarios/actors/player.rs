@@ -35,12 +35,14 @@ pub(crate) enum Part {
     Muse(String, u64, Reply<String>),
     /// Do not answer.
     Forget(Reply<String>),
-    /// Fail.
+    /// Fail, with the name of this incarnation as the reason.
     Fall,
     /// Do nothing.
     Wait,
     /// The timer of this incarnation has fired.
     Tick(String),
+    /// Answer with the name of this incarnation, and fail.
+    LastWords(Reply<String>),
 }
 
 /// A supervised actor that every node can find.
@@ -91,6 +93,11 @@ impl Billing {
     fn next_night(&self, player: &str) -> String {
         format!("{}/{player}#{}", self.node, self.nights.fetch_add(1, Ordering::Relaxed))
     }
+}
+
+/// Returns the number in the name of a player's incarnation. Later ones have higher numbers.
+pub(super) fn number_of(incarnation: &str) -> Option<u64> {
+    incarnation.rsplit_once('#')?.1.parse().ok()
 }
 
 /// An incarnation of a player. Its end is recorded when it is dropped.
@@ -174,7 +181,11 @@ impl Actor for Player {
                 let (child, supervisor) = (self.name.clone(), self.supervisor.clone());
                 self.recorder.record(Record::Lives { actor, child, supervisor });
             }
-            Part::Fall => return Err("fell".into()),
+            Part::Fall => return Err(life.mark.actor.clone().into()),
+            Part::LastWords(reply) => {
+                reply.send(life.mark.actor.clone());
+                return Err(life.mark.actor.clone().into());
+            }
         }
         Ok(())
     }

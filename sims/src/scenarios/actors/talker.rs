@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
-use umbel_actors::{Address, AskError};
+use umbel_actors::{Address, AskError, Exit};
 use umbel_cluster::{ClusterForwarding, ClusterTopic, Instance, Node, Query};
 
 use super::listener::{Hear, Listener, NEWS, News};
-use super::player::{PLAYER, Part};
+use super::player::{PLAYER, Part, number_of};
 use super::{Calm, CastError, Recorder, Staging};
 use crate::mutant::Mutant;
 use crate::record::{Conclusion, Record};
@@ -104,6 +104,7 @@ impl Talker {
             8..13 => self.ask(),
             13..16 => self.publish().await,
             16..18 if !self.calm.is_on() => self.listen_or_rest().await,
+            18 if !self.calm.is_on() && self.below(2) == 0 => self.watch_and_fell(),
             18 if !self.calm.is_on() => self.fell(),
             19 => self.flood(),
             _ => {}
@@ -230,6 +231,26 @@ impl Talker {
             // A player with a full mailbox is left alone.
             let _ = player.address.try_tell(Part::Fall);
         }
+    }
+
+    /// Watches a player of any node, and makes it fail. The watch must not reach a later incarnation.
+    fn watch_and_fell(&mut self) {
+        let Some(player) = self.player().filter(|_| self.questions.len() < QUESTIONS_MAX) else {
+            return;
+        };
+        self.asked += 1;
+        let (question, recorder) = (format!("{}?{}", self.name, self.asked), self.recorder.clone());
+        self.questions.spawn(async move {
+            let end = player.address.watch();
+            if let Ok(asked) = player.address.ask(Part::LastWords).await
+                && let Exit::Failed(watched) = end.await
+                && number_of(&watched) > number_of(&asked)
+            {
+                let why =
+                    format!("the ask of {asked} has overtaken a watch, which reports {watched}");
+                Question::ask(question, Duration::ZERO, recorder).conclude(Conclusion::Wrong(why));
+            }
+        });
     }
 
     /// Fills the mailbox of a player of this node.

@@ -68,7 +68,11 @@ impl Actor for Beacon {
         }
         match signal {
             Signal::Tick => self.notify_sink(epoch),
-            Signal::Ping(reply) => reply.send(()),
+            // A planned move must wait for this answer.
+            Signal::Ping(reply) => context.pipe_to_self(tokio::time::sleep(PAUSE), |()| {
+                reply.send(());
+                Signal::Tick
+            }),
         }
         Ok(())
     }
