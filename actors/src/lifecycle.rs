@@ -91,7 +91,7 @@ impl Lifecycle {
         State(self.state.load(Ordering::SeqCst))
     }
 
-    /// Returns whether its streams and timers must bring the actor no more work.
+    /// Returns whether its streams and intervals must bring the actor no more work.
     pub(crate) fn winds_down(&self) -> bool {
         self.gate.is_closed() || self.state().has(Event::WindsDown)
     }

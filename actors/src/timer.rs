@@ -13,7 +13,7 @@ use crate::clock::after;
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::error::TellError;
 use crate::hooks;
-use crate::lifecycle::{AnyIncarnation, TaskGuard};
+use crate::lifecycle::{AnyIncarnation, TaskGuard, Work};
 use crate::mailbox::envelope::{Charge, Credit};
 use crate::message::{Message, name_of};
 use crate::system::System;
@@ -137,10 +137,12 @@ impl<M: Message> Schedule<M> {
     }
 
     pub(crate) fn once(self, delay: Duration, message: M) -> Timer {
+        let own = self.to.slot().filter(|_| self.is_own).and_then(|slot| slot.incarnation());
+        let work = own.map_or(Work::Job, |it| it.work());
         let due = after(delay);
         self.spawn(|timer| async move {
             sleep_until(due).await;
-            timer.fire(message, None).await;
+            timer.fire(message, None, work).await;
         })
     }
 
@@ -156,7 +158,12 @@ impl<M: Message> Schedule<M> {
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 ticks.tick().await;
-                timer.fire(message(), Some(Charge::new(taken.clone(), 0))).await;
+                if timer.is_own
+                    && timer.owner.as_ref().is_some_and(|it| it.lifecycle().winds_down())
+                {
+                    return pending().await;
+                }
+                timer.fire(message(), Some(Charge::new(taken.clone(), 0)), Work::Job).await;
                 taken.0.notified().await;
             }
         })
@@ -184,15 +191,14 @@ impl<M: Message> Schedule<M> {
         Timer { task }
     }
 
-    async fn fire(&self, message: M, charge: Option<Charge>) {
+    async fn fire(&self, message: M, charge: Option<Charge>, work: Work) {
         // A timer ends with its owner, and the next incarnation must not get its message.
-        let owner = self.owner.as_ref().map(|owner| owner.lifecycle());
-        if owner.is_some_and(|it| if self.is_own { it.winds_down() } else { it.gate.is_closed() }) {
+        if self.owner.as_ref().is_some_and(|owner| owner.lifecycle().gate.is_closed()) {
             return pending().await;
         }
         let name = name_of(&message);
         let sent = match self.to.slot() {
-            Some(slot) => slot.offer_beyond(message, charge),
+            Some(slot) => slot.offer_beyond(message, charge, work),
             None => match self.to.try_tell(message) {
                 Err(TellError::Full(message)) => self.to.tell(message).await,
                 sent => sent,

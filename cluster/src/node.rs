@@ -349,7 +349,9 @@ impl Node {
         {
             return Vec::new();
         }
-        let open = self.open_asks().into_iter().filter(|(_, asks)| *asks != OpenAsks::default());
+        // Other asks of this node are no work that it has accepted.
+        let is_loss = |asks: &OpenAsks| asks.theirs > 0 || (asks.ours > 0 && has_moved_asks());
+        let open = self.open_asks().into_iter().filter(|(_, asks)| is_loss(asks));
         let describe = |(peer, OpenAsks { ours, theirs }): (NodeId, _)| {
             format!(
                 "the link with {} ({theirs} asks from it and {ours} to it had no answer)",

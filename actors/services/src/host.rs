@@ -147,17 +147,21 @@ impl<S: Service> ServiceHost<S> {
     /// own. That supervisor's restart intensity then limits the restarts.
     pub fn child(self, system: &System) -> ServiceChild {
         let options = self.options.sane();
-        let drain = options.drain;
+        let shutdown = Shutdown::Timeout(options.drain);
         let shared = Arc::new(Shared::new(self.name.clone(), options, &**system.clock()));
         let (make, methods) = (self.make, Arc::new(Methods::<S>::of_service()));
         let (actor_shared, child) = (shared.clone(), ChildOptions::default());
         let child = ChildOptions { throughput: Some(THROUGHPUT), ..child };
-        let spec = system
-            .child_with(format!("service/{}/{}", self.name, self.instance), child, move || {
+        let spec = system.child_with(
+            format!("service/{}/{}", self.name, self.instance),
+            child,
+            move || {
                 let (make, methods, shared) = (make.clone(), methods.clone(), actor_shared.clone());
                 (ServiceActor { make, methods, shared }, ())
-            })
-            .shutdown(Shutdown::Timeout(drain));
+            },
+        );
+        // The shutdown of a system extends only a time that is not set.
+        let spec = if shutdown == Shutdown::DEFAULT { spec } else { spec.shutdown(shutdown) };
         let view = ServiceView { address: spec.handle().clone(), shared };
         ServiceChild { spec, view }
     }

@@ -3,12 +3,15 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use super::{AnyIncarnation, Lifecycle};
+use tokio::time::Instant;
+
+use super::{AnyIncarnation, Grace, Lifecycle};
 
 /// The kind of piped work.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Work {
     /// The rest of the work for an accepted message.
+    #[default]
     Job,
     /// Work that may last as long as the actor, such as the wait for a connection to close.
     Background,
@@ -22,6 +25,7 @@ pub(super) struct Piped {
     /// True if the drain also waits for background work.
     awaits_background: bool,
     drain: Option<Waker>,
+    deadline: Option<Instant>,
 }
 
 /// A guard that counts one piece of work.
@@ -34,6 +38,11 @@ impl Lifecycle {
 
     pub(crate) fn awaits_background(&self) -> bool {
         self.read(|it| it.piped.awaits_background)
+    }
+
+    /// Returns the time from which the drain takes no more results. The first call fixes it.
+    pub(crate) fn work_deadline(&self, grace: Grace) -> Instant {
+        self.change(|it| *it.piped.deadline.get_or_insert_with(|| grace.work_deadline()))
     }
 
     /// Waits for all jobs. Stashed messages may need the result of background work, too.

@@ -10,6 +10,7 @@ use tracing::level_filters::LevelFilter;
 use tracing::{Level, Span};
 use umbel_supervision::__private::contained;
 
+use crate::lifecycle::Work;
 use crate::trace::{TraceContext, Traces};
 
 /// A message with its metadata.
@@ -49,8 +50,8 @@ pub(crate) struct RareMeta {
     pub(crate) charge: Option<Charge>,
     /// Dropped when the actor has handled the message.
     pub(crate) job: Option<Box<dyn Send + Sync>>,
-    /// True for the result of background work.
-    pub(crate) is_background: bool,
+    /// The kind of the work that the handler pipes.
+    pub(crate) work: Work,
     /// The trace that the handler continues.
     pub(crate) trace: Option<TraceContext>,
     /// The span in which the message was sent.
@@ -83,6 +84,13 @@ impl Meta {
     #[inline]
     pub(crate) fn is_request(&self) -> bool {
         self.ask.is_some() || self.rare.as_ref().is_some_and(|rare| !rare.asks.is_empty())
+    }
+
+    /// Sets the kind of the work that the handler of a new message pipes.
+    pub(crate) fn set_work(&mut self, work: Work) {
+        if work != Work::default() {
+            self.rare().work = work;
+        }
     }
 
     /// Returns the rare metadata, to add to it.

@@ -11,6 +11,8 @@ use crate::lifecycle::{Event, Grace, Lifecycle, Phase};
 use crate::message::Message;
 use crate::system::{Losses, ShutdownReport};
 
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
 /// The time and the losses of a move, which an owned actor shares with its children.
 #[derive(Debug)]
 pub(crate) struct Departure {
@@ -34,12 +36,20 @@ impl Grant {
     }
 }
 
-/// Ends the streams and timers of a local actor, and waits until it has nothing more to do.
+/// Ends the streams and intervals of a local actor, and waits until it has nothing more to do.
 ///
 /// Unlike in a drain, the mailbox stays open. So the actor can finish a task in steps, and get the
 /// results of its children.
 pub async fn wind_down<M: Message>(actor: &Address<M>) {
     let Some(slot) = actor.slot() else { return };
+    // The messages that are waiting now may still need them.
+    if let Some(incarnation) = slot.incarnation() {
+        let Lifecycle { progress, gate, .. } = &incarnation.lifecycle;
+        let last_step = progress.steps() + 2 * gate.depth();
+        while progress.steps() < last_step && gate.depth() > 0 && !gate.is_closed() {
+            sleep(POLL_INTERVAL).await;
+        }
+    }
     loop {
         let mut emptied = None;
         if let Some(incarnation) = slot.incarnation() {
@@ -51,7 +61,7 @@ pub async fn wind_down<M: Message>(actor: &Address<M>) {
             }
         }
         // Also lets an actor end that has stopped itself in its last message.
-        sleep(Duration::from_millis(1)).await;
+        sleep(POLL_INTERVAL).await;
         if emptied.is_some_and(|it| it.lifecycle.state().phase() == Phase::Running) {
             return;
         }

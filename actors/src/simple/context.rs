@@ -120,10 +120,13 @@ impl<A: Actor> Context<A> {
         message: impl FnOnce(Exit) -> A::Message + Send + 'static,
     ) {
         let (myself, end) = (self.inbox.incarnation.clone(), other.watch());
+        let work = self.inbox.work;
         self.task(Some(other.key())).spawn(async move {
             let message = message(end.await);
+            let mut envelope = myself.envelope(message, Admission::Beyond);
+            envelope.meta.set_work(work);
             // The actor refuses it only if it is ending, which would have cancelled the watch.
-            drop(myself.send_beyond(myself.envelope(message, Admission::Beyond)));
+            drop(myself.send_beyond(envelope));
         });
     }
 
@@ -140,7 +143,8 @@ impl<A: Actor> Context<A> {
     ///
     /// A shutdown or a planned move first waits for `work`, and reports the actor if that takes too
     /// long. No other drain waits. Work that `started` pipes is
-    /// [background work](Self::pipe_in_background), because no accepted message has caused it.
+    /// [background work](Self::pipe_in_background), because no accepted message has caused it. So is
+    /// the work for its result, and for other messages that `started` sends to its own actor.
     pub fn pipe_to_self<W>(
         &self,
         work: W,
@@ -149,14 +153,15 @@ impl<A: Actor> Context<A> {
         W: Future + Send + 'static,
         W::Output: Send,
     {
-        self.task(None).spawn(pipe(self.inbox.incarnation.clone(), self.inbox.work, work, message));
+        let kind = self.inbox.work;
+        self.task(None).spawn(pipe(self.inbox.incarnation.clone(), kind, kind, work, message));
     }
 
     /// Runs `work` as [`Context::pipe_to_self`] does, but a shutdown or a move cancels it without a
     /// report. Use it for work that may never end, such as the wait for a connection to close.
     ///
-    /// Work that the actor pipes while it handles the result is background work, too. A shutdown or a
-    /// move waits for such work only while the actor has stashed messages.
+    /// The result is a message like any other, so the work that it causes is finished. A shutdown or a
+    /// move waits for `work` itself only while the actor has stashed messages.
     pub fn pipe_in_background<W>(
         &self,
         work: W,
@@ -165,12 +170,8 @@ impl<A: Actor> Context<A> {
         W: Future + Send + 'static,
         W::Output: Send,
     {
-        self.task(None).spawn(pipe(
-            self.inbox.incarnation.clone(),
-            Work::Background,
-            work,
-            message,
-        ));
+        let myself = self.inbox.incarnation.clone();
+        self.task(None).spawn(pipe(myself, Work::Background, Work::Job, work, message));
     }
 
     /// Sends each item of `stream` to the actor itself, and `None` after the last one.

@@ -41,6 +41,7 @@ struct Held<M> {
 }
 
 struct IdleTimeout<M> {
+    work: Work,
     period: Duration,
     message: Box<dyn FnMut() -> M + Send>,
     timer: Pin<Box<Sleep>>,
@@ -50,6 +51,7 @@ struct IdleTimeout<M> {
 
 impl<M: Message> Inbox<M> {
     pub(super) fn new(incarnation: Arc<Incarnation<M>>) -> Self {
+        incarnation.set_work(Work::Background);
         let held = Held { batch: VecDeque::new(), stash: None, is_asked: false, idle: None };
         Self {
             incarnation,
@@ -85,12 +87,15 @@ impl<M: Message> Inbox<M> {
                 }
                 let Some(idle) = idle else { return Poll::Pending };
                 *is_asked = false;
-                self.work = Work::Job;
+                self.work = idle.work;
+                incarnation.set_work(idle.work);
                 return idle.poll(cx).map(|message| Some((message, Turn::default())));
             };
             self.pace.record(next.meta.ask.is_some());
-            let is_background = next.meta.rare.as_ref().is_some_and(|rare| rare.is_background);
-            self.work = if is_background { Work::Background } else { Work::Job };
+            let work = next.meta.rare.as_ref().map_or(Work::Job, |rare| rare.work);
+            if std::mem::replace(&mut self.work, work) != work {
+                incarnation.set_work(work);
+            }
             if let Some(idle) = idle {
                 idle.is_set = false;
             }
@@ -124,7 +129,7 @@ impl<M: Message> Inbox<M> {
             // With zero, an idle actor would never let other tasks run.
             let period = period.max(Duration::from_millis(1));
             let timer = Box::pin(sleep_until(after(period)));
-            Box::new(IdleTimeout { period, message, timer, is_set: false })
+            Box::new(IdleTimeout { work: self.work, period, message, timer, is_set: false })
         });
     }
 

@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use tokio::time::{Sleep, sleep_until};
+use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::lifecycle::{AnyIncarnation, Lifecycle, Work, WorkGuard};
 use crate::mailbox::envelope::Admission;
@@ -30,15 +30,19 @@ impl WorkWait {
         let Some(grace) = of.slot().and_then(|slot| slot.head().grace()) else {
             return Poll::Ready(false);
         };
-        let limit = self.0.get_or_insert_with(|| Box::pin(sleep_until(grace.work_deadline())));
+        let limit = self
+            .0
+            .get_or_insert_with(|| Box::pin(sleep_until(of.lifecycle().work_deadline(grace))));
         limit.as_mut().poll(cx).map(|()| false)
     }
 }
 
 /// Counts `work` from now on, and returns the future that runs it and sends its result.
+/// `next` is the kind of the work that the actor pipes for that result.
 pub(super) fn pipe<M: Message, W: Future>(
     to: Arc<Incarnation<M>>,
     kind: Work,
+    next: Work,
     work: W,
     message: impl FnOnce(W::Output) -> M,
 ) -> impl Future<Output = ()> {
@@ -46,22 +50,22 @@ pub(super) fn pipe<M: Message, W: Future>(
     async move {
         let _counted = counted;
         let message = message(work.await);
-        send_result(&to, kind, message).await;
+        send_result(&to, kind, next, message).await;
     }
 }
 
 /// Sends the result of piped work. It passes a closed mailbox if the drain waits for it.
-async fn send_result<M: Message>(to: &Incarnation<M>, kind: Work, message: M) {
+async fn send_result<M: Message>(to: &Incarnation<M>, kind: Work, next: Work, message: M) {
     let mut envelope = to.envelope(message, Admission::Beyond);
-    if kind == Work::Background {
-        envelope.meta.rare().is_background = true;
-    }
+    envelope.meta.set_work(next);
     let Err(mut envelope) = to.send_beyond(envelope) else { return };
-    if to.slot().and_then(|slot| slot.head().grace()).is_none() {
-        return;
-    }
+    let Some(grace) = to.slot().and_then(|slot| slot.head().grace()) else { return };
     if kind == Work::Background {
         to.lifecycle.until(Lifecycle::awaits_background).await;
+    }
+    if Instant::now() >= to.lifecycle.work_deadline(grace) {
+        // Otherwise results could keep the drain busy for ever. The work still counts, so it is reported.
+        return std::future::pending().await;
     }
     if let Some(receipt) = to.receipt(&mut envelope.meta, Position::Any) {
         receipt.report();

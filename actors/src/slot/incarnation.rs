@@ -15,7 +15,7 @@ use crate::ask::pending_asks::PendingAsks;
 use crate::ask::reply;
 use crate::dead_letter::DeadLetterReason;
 use crate::hooks;
-use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Phase, Request};
+use crate::lifecycle::{AnyIncarnation, Event, Lifecycle, Phase, Request, Work};
 use crate::mailbox::MailboxOptions;
 use crate::mailbox::backlog::Backlog;
 use crate::mailbox::caller::Caller;
@@ -45,6 +45,8 @@ pub(crate) struct Incarnation<M: Message> {
     pending_asks: OnceLock<Option<Arc<PendingAsks>>>,
     /// True if the system has an audit.
     pub(super) is_audited: bool,
+    /// True while the running hook pipes background work. It rarely changes.
+    is_in_background: AtomicBool,
     /// The runtime that the actor runs on.
     pub(super) runtime: Handle,
     pub(super) slot: Weak<Slot<M>>,
@@ -91,6 +93,7 @@ impl<M: Message> Incarnation<M> {
             traces: system.traces().cloned(),
             handled,
             slot: Arc::downgrade(slot),
+            is_in_background: AtomicBool::new(false),
             is_audited: slot.head.is_audited,
             methods: MethodCounts::new(kind, M::METHOD_NAMES),
         });
@@ -106,7 +109,21 @@ impl<M: Message> Incarnation<M> {
     /// Puts a message from this node into an envelope. No lock may be held.
     #[inline]
     pub(crate) fn envelope(&self, message: M, admission: Admission) -> Envelope<M> {
-        Envelope { meta: Meta::local(admission, self.traces.as_ref()), message }
+        let mut meta = Meta::local(admission, self.traces.as_ref());
+        if self.work() == Work::Background {
+            inherit_background(&mut meta, &self.lifecycle);
+        }
+        Envelope { meta, message }
+    }
+
+    /// Returns the kind of the work that the running hook pipes.
+    #[inline]
+    pub(crate) fn work(&self) -> Work {
+        if self.is_in_background.load(Ordering::Relaxed) { Work::Background } else { Work::Job }
+    }
+
+    pub(crate) fn set_work(&self, work: Work) {
+        self.is_in_background.store(work == Work::Background, Ordering::Relaxed);
     }
 
     /// Puts a message into the mailbox. The gate has admitted it. Returns it if the mailbox has
@@ -411,6 +428,14 @@ fn span(
         traces.go_on(&span, trace);
     }
     (!span.is_disabled()).then(|| Box::new(span))
+}
+
+/// Marks a message if the receiver's own hook sends it.
+#[cold]
+fn inherit_background(meta: &mut Meta, receiver: &Lifecycle) {
+    if hooks::with(|hook| std::ptr::eq(hook.incarnation.lifecycle(), receiver)) == Some(true) {
+        meta.set_work(Work::Background);
+    }
 }
 
 /// Counts the start of an incarnation, and returns the counter of its messages.

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use super::{Incarnation, Slot};
 use crate::error::TellError;
 use crate::hooks;
-use crate::lifecycle::Phase;
+use crate::lifecycle::{Phase, Work};
 use crate::mailbox::envelope::{Admission, Charge, Envelope, Meta, PendingAsk};
 use crate::mailbox::gate::EnterError;
 use crate::mailbox::restart_buffer::Rejected;
@@ -62,9 +62,11 @@ impl<M: Message> Slot<M> {
         &self,
         message: M,
         charge: Option<Charge>,
+        work: Work,
     ) -> Result<(), TellError<M>> {
         let Some(incarnation) = self.incarnation() else { return Err(self.absent(message)) };
         let mut envelope = incarnation.envelope(message, Admission::Beyond);
+        envelope.meta.set_work(work);
         if charge.is_some() {
             envelope.meta.rare().charge = charge;
         }

@@ -12,14 +12,13 @@ use std::time::Duration;
 use futures_util::future::{join, maybe_done};
 use ractor::ActorCell;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use umbel_supervision::__private::time_to_drain;
 use umbel_supervision::SupervisorRef;
 
 use super::turns::{Pace, turns};
 use super::{Losses, ShutdownReport, SpawnError, System};
-use crate::clock::{FAR_OFF, after};
+use crate::clock::after;
 use crate::hooks;
 use crate::lifecycle::{Grace, Phase, Request};
 use crate::signal::Signal;
@@ -42,13 +41,6 @@ type Actor = Arc<dyn AnySlot>;
 enum Part {
     Actor(Actor),
     Tree(SupervisorRef),
-}
-
-/// The outcome for the actors of a turn that older ones have not waited for.
-#[derive(Default)]
-struct LateTurn {
-    stopped: usize,
-    killed: Vec<String>,
 }
 
 /// An actor that awaits the shutdown in one of its own hooks. It cannot stop before that hook
@@ -84,9 +76,9 @@ impl System {
     /// last, or is killed if its start takes another [`SHUTDOWN_PER_ACTOR`].
     ///
     /// Drains end after three quarters of `deadline`, so that the last hooks still run. Long calls and
-    /// piped work can use about the first half. From then on, older actors no longer wait for one that has
-    /// neither taken a message nor ended within [`SHUTDOWN_PER_ACTOR`]. It is killed when the drains end,
-    /// or at once if it has a supervisor or a parent. With `Duration::MAX`, only that constant applies.
+    /// piped work can use about the first half. From then on, an actor is killed if it has neither
+    /// taken a message nor ended within [`SHUTDOWN_PER_ACTOR`], so that older ones still have time. With
+    /// `Duration::MAX`, that rule applies at once.
     ///
     /// All actors are killed at the deadline. Killed actors that block their threads can delay the return by 200 ms.
     ///
@@ -151,7 +143,6 @@ impl System {
 
     async fn stop_all(self, deadline: Duration, caller: Option<Caller>) -> ShutdownReport {
         let (drains_end, end) = (after(time_to_drain(deadline)), after(deadline));
-        let kill_at = if deadline < FAR_OFF { drains_end } else { Instant::now() };
         let hurry = async {
             sleep_until(drains_end).await;
             self.end_drains();
@@ -160,7 +151,7 @@ impl System {
         let mut report = tokio::select! {
             biased;
             report = hurry => report,
-            report = self.stop_in_turns(drains_end, kill_at, end, caller) => report,
+            report = self.stop_in_turns(drains_end, end, caller) => report,
         };
         self.root().stop(None);
         let _ = self.root().wait(None).await;
@@ -193,7 +184,6 @@ impl System {
     async fn stop_in_turns(
         &self,
         drains_end: Instant,
-        kill_at: Instant,
         end: Instant,
         mut caller: Option<Caller>,
     ) -> ShutdownReport {
@@ -201,18 +191,12 @@ impl System {
         let is_top_level = |actor: &&Actor| matches!(actor.head().place, Place::TopLevel);
         let mut actors: Vec<_> = self.running().slots().filter(is_top_level).cloned().collect();
         let mut seen = BTreeSet::new();
-        let mut late: Vec<JoinHandle<LateTurn>> = Vec::new();
         // No actor can start any more, but a tree may have been starting: repeat until there is none.
         loop {
             let trees: Vec<_> = self.inner.supervisors.lock().running().cloned().collect();
             let trees = trees.into_iter().filter(|(_, tree)| seen.insert(tree.cell().get_id()));
             let parts = youngest_first(trees, std::mem::take(&mut actors));
             if parts.is_empty() && !self.await_tree_starts(end, &mut report).await {
-                for turn in late.into_iter().rev() {
-                    let LateTurn { stopped, killed } = turn.await.unwrap_or_default();
-                    report.stopped += stopped;
-                    report.killed.splice(0..0, killed);
-                }
                 return report;
             }
             let kind = |part: &Part| part.actor().map(|actor| actor.head().kind);
@@ -230,12 +214,7 @@ impl System {
                         let actors: Vec<_> = turn.filter_map(Part::actor).cloned().collect();
                         let now = Instant::now();
                         let pace = Pace::new(actors.len(), end - now, drains_end - now);
-                        let left = stop_actors(actors, pace, end, &mut report).await;
-                        if !left.is_empty() && Instant::now() < kill_at {
-                            late.push(tokio::spawn(await_late(left, kill_at)));
-                        } else {
-                            report.killed.extend(kill(&left, end).await);
-                        }
+                        stop_actors(actors, pace, end, &mut report).await;
                     }
                 }
             }
@@ -342,13 +321,13 @@ async fn stop_tree(tree: &SupervisorRef, end: Instant, report: &mut ShutdownRepo
     report.unasked += stopped.unasked;
 }
 
-/// Drains the actors of one turn, and returns those for which the next turn cannot wait.
+/// Drains the actors of one turn, and kills those that do not stop in time.
 async fn stop_actors(
     mut actors: Vec<Actor>,
     pace: Pace,
     end: Instant,
     report: &mut ShutdownReport,
-) -> Vec<Actor> {
+) {
     let is_left = |actor: &Actor| !actor.head().is_gone();
     let (all, is_in_time) = (actors.len(), Instant::now() < end);
     if is_in_time {
@@ -356,26 +335,14 @@ async fn stop_actors(
     }
     actors.retain(is_left);
     report.stopped += all - actors.len();
+    actors.iter().for_each(|actor| actor.dismiss(Request::Kill));
     if !is_in_time {
         report.unasked += actors.len();
-        actors.drain(..).for_each(|actor| actor.dismiss(Request::Kill));
+    } else if !actors.is_empty() {
+        report.killed.extend(actors.iter().map(|actor| actor.head().to_string()));
+        // A kill takes effect at the actor's next await point, which it may never reach.
+        let _ = timeout_at(end.min(after(KILL_TAKES)), all_gone(&actors)).await;
     }
-    actors
-}
-
-/// Lets actors go on beside the later turns, and kills those that still run at `kill_at`.
-async fn await_late(mut actors: Vec<Actor>, kill_at: Instant) -> LateTurn {
-    let _ = timeout_at(kill_at, all_gone(&actors)).await;
-    let stopped = actors.extract_if(.., |actor| actor.head().is_gone()).count();
-    LateTurn { stopped, killed: kill(&actors, kill_at).await }
-}
-
-/// Kills actors, and returns their names by `end`.
-async fn kill(actors: &[Actor], end: Instant) -> Vec<String> {
-    actors.iter().for_each(|actor| actor.dismiss(Request::Kill));
-    // A kill takes effect at the actor's next await point, which it may never reach.
-    let _ = timeout_at(end.min(after(KILL_TAKES)), all_gone(actors)).await;
-    actors.iter().map(|actor| actor.head().to_string()).collect()
 }
 
 /// Drains actors one by one until one is too slow, and then the rest together. Returns when all have

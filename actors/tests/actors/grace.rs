@@ -32,6 +32,14 @@ fn piped(time: Duration, next: Do) -> Do {
     Do::Run(code!(|context| context.pipe_to_self(sleep(time), |()| next)))
 }
 
+/// Returns a message whose piped work brings the next one before the actor has finished with it.
+fn prefetch() -> Do {
+    Do::Run(code!(|context| {
+        context.pipe_to_self(async {}, |()| prefetch());
+        sleep(SECOND / 10).await
+    }))
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_shutdown_finishes_a_long_call_and_a_chain_of_piped_work() {
     for host in HOSTS {
@@ -51,9 +59,11 @@ async fn endless_work_is_reported_and_leaves_older_actors_their_time() {
     for (host, deadline) in
         HOSTS.into_iter().flat_map(|it| [(it, 60 * SECOND), (it, Duration::MAX)])
     {
-        for (job, cancelled) in [(Do::Work(endless), 0), (piped(endless, note("never")), 1)] {
+        for (job, cancelled) in
+            [(Do::Work(endless), 0), (piped(endless, note("never")), 1), (prefetch(), 1)]
+        {
             let (system, log) = (System::new("test"), Log::default());
-            let writer = start("tree", &system, &log).await;
+            let writer = in_tree(&system, system.supervised("writer", log.maker())).await;
             let buffer = log.actor().on_stopped(code!(|_| writer.tell(Do::Work(SECOND)).await?));
             system.start(buffer).await.unwrap();
             start(host, &system, &log).await.tell(job).await.unwrap();
@@ -63,13 +73,6 @@ async fn endless_work_is_reported_and_leaves_older_actors_their_time() {
             assert_eq!(report.killed.is_empty(), cancelled == 1, "{host}: {report}");
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn an_actor_without_a_supervisor_goes_on_when_older_ones_no_longer_wait() {
-    let (system, log) = (System::new("test"), Log::default());
-    start("alone", &system, &log).await.tell(Do::Work(20 * SECOND)).await.unwrap();
-    assert_eq!(system.shutdown(30 * SECOND).await.to_string(), "1 stopped");
 }
 
 #[tokio::test(start_paused = true)]
@@ -84,7 +87,12 @@ async fn a_shutdown_does_not_extend_a_limit_that_was_set() {
 #[tokio::test(start_paused = true)]
 async fn background_work_delays_no_shutdown_and_a_job_no_plain_drain() {
     let (system, log, begun) = (System::new("test"), Log::default(), Instant::now());
-    let poll = code!(|context| context.pipe_to_self(async {}, |()| piped(9 * SECOND, note(1))));
+    let poll = code!(|context| {
+        let wait = || piped(9 * SECOND, note(1));
+        context.pipe_to_self(async {}, move |()| wait());
+        context.send_after(SECOND / 2, wait());
+        context.address().tell(wait()).await?
+    });
     let poller = system.start(log.actor().on_started(poll)).await.unwrap();
     let listen = code!(|context| context.pipe_in_background(pending::<u8>(), note));
     poller.tell(Do::Run(listen)).await.unwrap();

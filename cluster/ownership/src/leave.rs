@@ -27,6 +27,7 @@ pub(crate) async fn hand_over(shared: &Shared, within: Duration) {
     // The rest is for the actors that cannot move, which stop last. Without a deadline, only the default
     // limits end an actor that is stuck.
     let for_work = within.saturating_sub(shared.move_within.max(within / 4));
+    shared.state.lock().has_moved_asks = false;
     shared.state.lock().leave_until = (within < FAR_OFF).then(|| after(for_work));
     shared.links.update(|status| status.is_resigning = true);
     let _report = on_drop(|| report_majority(shared));

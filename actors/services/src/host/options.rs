@@ -65,7 +65,7 @@ pub struct HostOptions {
     /// first one, it gets no requests while other instances are healthy. Default: 3.
     pub health_failures: u32,
     /// Maximum time for which accepted requests may continue when the service is stopped. Default:
-    /// 5 s.
+    /// 5 s. The shutdown of a system extends that value, and no other, to half of its deadline.
     pub drain: Duration,
     /// Middleware that each request passes through before it is executed.
     pub middleware: Chain,

@@ -18,6 +18,7 @@ use crate::clean_up::on_drop;
 use crate::holding::{Fate, Holding, Outcome, Runner, Transfer};
 use crate::probe::Safeguard;
 use crate::supervised::{STOP_TIME_MIN, Supervised};
+use crate::table::compat::Version;
 
 /// A function that declares an actor, from its name and its encoded arguments.
 type Declare<M> =
@@ -82,7 +83,12 @@ impl<M: RemoteMessage> ActorRunner<M> {
         let (actor, events) = started?;
         let wound_down = async {
             let usual = holding.serve(actor.id).await;
-            let deadline = if shared.is_move_within_set { usual } else { shared.extend(usual) };
+            // An older node drops the tells that it holds back if a move takes long.
+            let links = &shared.links;
+            let has_older =
+                links.present().keys().any(|it| *it != links.me && links.version(it) < Version::V3);
+            let deadline =
+                if shared.is_move_within_set || has_older { usual } else { shared.extend(usual) };
             grant.depart(deadline - STOP_TIME_MIN, deadline);
             // Local senders can keep an open mailbox busy for ever, so any further time is for the drain.
             let is_idle =

@@ -94,7 +94,7 @@ async fn an_address_in_a_message_reaches_the_owned_actor() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handler_that_hangs_delays_a_move_for_five_seconds() {
+async fn a_handler_that_hangs_delays_a_leave_of_thirty_seconds_for_ten() {
     let (_cluster, [a, b, _c]) = Cluster::of_three().await;
     b.owned.singleton("one", Scout::default).await.unwrap().ask(Order::Where).await.unwrap();
     let one = a.owned.singleton("one", Scout::default).await.unwrap();
@@ -103,7 +103,7 @@ async fn a_handler_that_hangs_delays_a_move_for_five_seconds() {
     b.leave().await;
     assert_eq!(
         (one.ask(Order::Where).await.unwrap().0.as_str(), since.elapsed().as_secs()),
-        ("a", 5)
+        ("a", 10)
     );
 }
 

@@ -109,6 +109,12 @@ impl Entry {
         self.metadata.contains_key(BUSY)
     }
 
+    /// Returns the metadata that the actor was registered with.
+    #[doc(hidden)]
+    pub fn offered_metadata(&self) -> impl Iterator<Item = (&Tag, &Detail)> {
+        self.metadata.iter().filter(|(key, _)| key.as_str() != BUSY)
+    }
+
     /// Returns the entry with this load.
     #[must_use]
     pub fn under_load(self, load: Load) -> Self {

@@ -282,17 +282,15 @@ async fn a_leave_waits_for_a_long_turn_and_for_moved_asks_and_reports_those_that
     for (count, seconds, fits) in [(1, 40, true), (16, 5, true), (30, 5, false)] {
         let ((_cluster, [a, b, _c]), bank) = (Cluster::of_three().await, Bank::default());
         let wallets = held_by(&b, &a, || bank.options().move_states()).await;
-        let ask =
-            |_| wallets.ask_within(600 * SECOND, 1, |it| Order::ReadAfter(seconds * SECOND, it));
+        for _ in 0..count {
+            wallets.tell(1, Order::Add(0, seconds * 1000)).await.unwrap();
+        }
+        let read = wallets.ask_within(600 * SECOND, 1, Order::Read);
         let leave = async {
             sleep(2 * SECOND).await;
             b.node.leave(120 * SECOND).await
         };
-        let (answers, report) = tokio::join!(join_all((0..count).map(ask)), leave);
-        assert_eq!(
-            (answers.iter().all(Result::is_ok), report.is_clean()),
-            (fits, fits),
-            "{report}"
-        );
+        let (answer, report) = tokio::join!(read, leave);
+        assert_eq!((answer.is_ok(), report.is_clean()), (fits, fits), "{report}");
     }
 }
