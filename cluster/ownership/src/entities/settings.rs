@@ -18,6 +18,7 @@ use crate::holding::shared::Shared;
 pub(super) struct Settings {
     pub(super) queue_capacity: usize,
     pub(super) finish_within: Duration,
+    pub(super) turn_within: Option<Duration>,
     pub(super) at_lapse: Lapse,
     /// True if the user has set that time, so that a leave does not extend it.
     pub(super) is_finish_within_set: bool,
@@ -47,6 +48,8 @@ impl Settings {
             ("`entities_max`", "choose at least 1 for each worker")
         } else if self.queue_capacity == 0 {
             ("`queue_capacity`", "choose at least 1")
+        } else if self.turn_within == Some(Duration::ZERO) {
+            ("`turn_within`", "choose more than zero")
         } else {
             return Ok(self.shards);
         };
@@ -61,6 +64,7 @@ impl Default for Settings {
             finish_within: Duration::from_secs(30),
             at_lapse: Lapse::Freeze,
             is_finish_within_set: false,
+            turn_within: None,
             shards: 256,
             workers: 1,
             idle_max: Duration::from_secs(120),

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all, select};
-use tokio::sync::oneshot;
+use futures_util::future::{BoxFuture, join, join_all, select};
+use tokio::sync::{SemaphorePermit, oneshot};
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
@@ -118,14 +118,26 @@ pub(super) fn conclude(
     })
 }
 
-/// Runs the hook `stopped`. Only an entity that moves outlives it.
-async fn part(mut entity: Box<dyn Instance>, why: Parting, mut effects: Effects) -> Outcome {
+/// Waits for a permit, and stops an entity. The time limit begins after that wait.
+async fn part(entity: Box<dyn Instance>, why: Parting, effects: Effects) -> Outcome {
     let host = entity.host().clone();
     let permit = match host.partings.try_acquire() {
         _ if why == Parting::Stopped => None,
         Ok(permit) => Some(permit),
         Err(_) => host.partings.acquire().await.ok(),
     };
+    let limit = time_limit(&host, &host.lease, Method::STOPPED);
+    select(pin!(stop(&host, entity, why, effects, permit)), limit).await.factor_first().0
+}
+
+/// Runs the hook `stopped`. Only an entity that moves outlives it.
+async fn stop(
+    host: &Host,
+    mut entity: Box<dyn Instance>,
+    why: Parting,
+    mut effects: Effects,
+    permit: Option<SemaphorePermit<'_>>,
+) -> Outcome {
     let yield_permit = async move {
         sleep(PERMIT_TIME_MAX).await;
         drop(permit);
@@ -159,6 +171,23 @@ async fn finish_waits(entity: &mut dyn Instance, effects: &mut Effects) {
     }
 }
 
+/// Returns the failure of a turn, when its time has passed without a freeze of the node's lease or of `permit`.
+fn time_limit(
+    host: &Arc<Host>,
+    permit: &Arc<Lease>,
+    method: Method,
+) -> BoxFuture<'static, Outcome> {
+    let Some(within) = host.settings.turn_within else { return Box::pin(pending()) };
+    let host = host.clone();
+    let permit = permit.clone();
+    Box::pin(async move {
+        join(host.lease.timeout(within, pending::<()>()), permit.timeout(within, pending::<()>()))
+            .await;
+        let method = host.label.methods()[method.0];
+        Outcome::Failed(format!("`{method}` has not finished within {within:?}, and was cancelled"))
+    })
+}
+
 fn text(why: EntityError) -> String {
     let text = chain(&*why);
     contained::discard(why);
@@ -176,6 +205,11 @@ impl Parked {
     ) -> Self {
         let mut turn = Contained::new(turn);
         let (sender, outcome) = oneshot::channel();
+        let limit: BoxFuture<'_, _> = match subject.method {
+            // `part` limits this hook.
+            Method::STOPPED => Box::pin(pending()),
+            method => time_limit(&host, &permit, method),
+        };
         let rest = poll_fn(move |cx| {
             ready!(host.lease.poll_thaw(cx));
             ready!(permit.poll_thaw(cx));
@@ -185,7 +219,8 @@ impl Parked {
             poll(&host, subject, &mut turn, cx)
         });
         let task = async move {
-            if sender.send(rest.await).is_ok() {
+            let outcome = select(rest, limit).await.factor_first().0;
+            if sender.send(outcome).is_ok() {
                 done();
             }
         };

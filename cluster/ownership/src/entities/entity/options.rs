@@ -95,6 +95,15 @@ impl<E: AsyncEntity> EntityOptions<E> {
         }
     }
 
+    /// Sets the time after which a method or a hook is cancelled at its next `await`. Default: no limit.
+    ///
+    /// The entity then fails as after a panic: it loses its state and its timers, and starts anew for the rest of its
+    /// queue. The caller gets [`AskError::Dropped`](umbel_actors::AskError::Dropped). The time counts from the turn's
+    /// first wait, and begins anew after the node was frozen.
+    pub fn turn_within(self, turn_within: Duration) -> Self {
+        Self { settings: Settings { turn_within: Some(turn_within), ..self.settings }, ..self }
+    }
+
     /// Sends the states along in planned moves: when a node leaves, and when shards are rebalanced.
     ///
     /// Fields and variants are identified by their names, so a new version may reorder them, and add
@@ -139,6 +148,7 @@ impl<E: AsyncEntity> fmt::Debug for EntityOptions<E> {
             .field("entities_max", &self.settings.entities_max)
             .field("queue_capacity", &self.settings.queue_capacity)
             .field("finish_within", &self.settings.finish_within)
+            .field("turn_within", &self.settings.turn_within)
             .finish_non_exhaustive()
     }
 }

@@ -80,3 +80,27 @@ async fn an_entity_that_asks_itself_is_told_so() {
     let paid = wallets.ask_within(10 * SECOND, 1, |reply| Order::Pay(1, reply)).await;
     assert_eq!(paid, Ok(Err(AskError::AskedItself.to_string())));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_turn_over_its_time_limit_is_cancelled_and_a_new_entity_handles_the_queue() {
+    let bank = Bank::default();
+    let (_a, wallets) = alone(bank.options().turn_within(SECOND / 200)).await;
+    for order in [Order::Add(1, 0), Order::Spin, Order::Add(2, 3), Order::Add(3, 3)] {
+        wallets.tell(1, order).await.unwrap();
+    }
+    assert_eq!(wallets.ask(1, Order::Read).await, Ok(vec![2, 3]));
+    assert_eq!(wallets.ask(1, |reply| Order::Write(4, reply)).await, Err(AskError::Dropped));
+    sleep(SECOND).await;
+    assert_eq!(bank.events(1), ["start on a", "step on a", "start on a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_limit_covers_the_hook_stopped_but_not_its_wait_for_a_permit() {
+    for (limit, is_clean) in [(SECOND / 2, false), (2 * SECOND, true)] {
+        let (a, wallets) = alone(Bank::default().options().turn_within(limit)).await;
+        for key in 0..200 {
+            wallets.ask(2 * key, Order::Read).await.unwrap();
+        }
+        assert_eq!(a.node.leave(30 * SECOND).await.is_clean(), is_clean);
+    }
+}
