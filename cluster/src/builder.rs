@@ -24,12 +24,16 @@ use crate::rider::{Rider, RiderError};
 use crate::runtimes::{Threads, run_on};
 use crate::seeds::{self, AnySource, SeedSource};
 use crate::transport::{AddressError, TcpTransport, Transport, TransportError};
+use crate::watchdog;
 
 /// Mailbox capacity of the coordinator, which handles the control traffic of all peers. When the
 /// mailbox is full, peers have to wait.
 const COORDINATOR_CAPACITY: usize = 4096;
 
 const THREAD_RUNS: &str = "the control thread runs while its node starts";
+
+/// The default of [`NodeBuilder::hung_after`].
+const HUNG_AFTER: Duration = Duration::from_secs(30);
 
 /// Configures and starts a [`Node`].
 #[must_use = "a builder does nothing until `start`"]
@@ -49,6 +53,7 @@ pub struct NodeBuilder {
     observe: Option<Observe>,
     control_thread: Option<bool>,
     config: NodeConfig,
+    hung_after: Option<Duration>,
 }
 
 /// An error that prevented a node from starting. Everything that was started before it has been
@@ -235,6 +240,16 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets the time without progress of any task after which the application counts as hung, from 1 s on.
+    /// `Duration::MAX` switches that off. Default: 30 s.
+    ///
+    /// A hung node does not renew its lease, so other nodes take over its owned actors. It also fails `/healthz`.
+    /// Choose more than the longest time for which your code blocks all threads of its runtime.
+    pub fn hung_after(mut self, hung_after: Duration) -> Self {
+        self.hung_after = Some(hung_after);
+        self
+    }
+
     /// Sets what operators can see and change with the command `umbel`.
     ///
     /// By default a node answers on a local socket and allows no changes. A development node allows
@@ -364,6 +379,7 @@ impl NodeBuilder {
             });
             stop_with_coordinator(&coordinator, &system);
             tokio::spawn(warn_before_expiry(transport.clone(), system.clone()));
+            watchdog::start(context.clone(), self.hung_after.unwrap_or(HUNG_AFTER));
             let node = Node::new(context, transport, coordinator.clone(), acceptor);
             if let Some(options) = observe {
                 let runtime = threads.add_observer().unwrap_or(control);

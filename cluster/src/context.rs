@@ -18,6 +18,7 @@ use umbel_actors::__private::owned::Locator;
 use umbel_actors::codec::CODEC_ID;
 use umbel_actors::wire::{ActorPath, Charge, Deliver, Imported, WireError};
 use umbel_actors::{DeadLetter, System, Traces};
+use umbel_observe::__private::Lateness;
 use umbel_observe::Observer;
 use umbel_protocol::{
     CodecId, Control, Endpoint, Identity, Incarnation, InterestInput, MemberEvent, MemberState,
@@ -98,6 +99,8 @@ pub(crate) struct NodeContext {
     pub(crate) held_credit: HeldCredit,
     pub(crate) profile: Profile,
     pub(crate) fences: Fences,
+    /// The state of the application's runtime, while it is late.
+    pub(crate) lateness: watch::Sender<Option<Lateness>>,
     pub(crate) observer: OnceLock<Weak<Observer>>,
     pub(crate) owner: RwLock<Option<Weak<dyn Owner>>>,
 }
@@ -152,6 +155,7 @@ impl NodeContext {
             sinks: Mutex::default(),
             losses: Losses::default(),
             held_credit: HeldCredit::default(),
+            lateness: watch::Sender::new(None),
             profile,
             fences: Fences::default(),
             observer: OnceLock::new(),

@@ -97,6 +97,7 @@ mod task;
 mod tls;
 pub mod topics;
 pub mod transport;
+mod watchdog;
 
 pub use builder::{NodeBuilder, StartError};
 pub use config::NodeConfig;
@@ -137,6 +138,8 @@ pub use transport::{
 /// Items for Umbel's own crates. They can change in any release.
 #[doc(hidden)]
 pub mod __private {
+    pub use umbel_observe::__private::Lateness;
+
     pub use crate::owner::{Account, Owner};
     pub use crate::runtimes::{RuntimeThread, Runtimes, run_on};
     pub use crate::simulation::Simulation;

@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use umbel_actors::__private::inspect::TopicReading;
 use umbel_actors::Address;
-use umbel_observe::__private::{NodeFacts, ObservedNode, Peering};
+use umbel_observe::__private::{Lateness, NodeFacts, ObservedNode, Peering};
 use umbel_observe::{Observe, Observer};
 use umbel_protocol::{NodeId, Registry};
 
@@ -91,6 +91,10 @@ impl ObservedNode for Observed {
 
     fn refusals(&self) -> Vec<(&'static str, u64, String)> {
         self.node.context().refusals.latest()
+    }
+
+    fn lateness(&self) -> Option<Lateness> {
+        self.node.context().lateness.borrow().clone()
     }
 
     fn certificate_dates(&self) -> Option<Range<Duration>> {

@@ -67,6 +67,15 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations: { summary: "{{ $labels.instance }} is paused again and again", command: umbel why node_paused }
+      - alert: UmbelRuntimeLate
+        expr: max_over_time(umbel_runtime_late[1m]) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations: { summary: "{{ $labels.instance }} is late because of {{ $labels.actor }} {{ $labels.method }}", command: umbel why runtime_late }
+      - alert: UmbelRuntimeHung
+        expr: max_over_time(umbel_runtime_hung[5m]) > 0
+        labels: { severity: critical }
+        annotations: { summary: "{{ $labels.instance }} has hung in {{ $labels.actor }} {{ $labels.method }}", command: umbel why runtime_hung }
       - alert: UmbelStuck
         expr: umbel_attention{rule="stuck"} > 0
         for: 2m

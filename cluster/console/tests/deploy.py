@@ -68,6 +68,8 @@ def alerts():
         "UmbelLinkBroken": {'umbel_members{state="suspect"}': 1},
         "UmbelNotScraped": {'up{job="umbel"}': 0},
         "UmbelCreditUsedUp": {"umbel_links_paused": 1},
+        "UmbelRuntimeLate": {'umbel_runtime_late{actor="carts",method="add"}': 1},
+        "UmbelRuntimeHung": {'umbel_runtime_hung{actor="carts",method="add"}': 1},
         "UmbelCertificate": {"umbel_certificate_expires_seconds": 21_000},
         # A text is a counter, with its first value and its growth in a minute.
         "UmbelLeaseLost": {"umbel_leases_lost_total": "0+0x9 1+0"},

@@ -124,6 +124,7 @@ impl HostBuilder {
             });
             let signals = Signals::new().map_err(HostError::Signals)?;
             let node = node.start().await?;
+            probes.attach(&node);
             let watch = files.map(|files| CertificateWatch::new(&node, files));
             let process = Process { node: node.clone(), probes: probes.clone(), signals };
             let task = AbortOnDropHandle::new(tokio::spawn(process.run(watch, leave_within)));

@@ -13,7 +13,8 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use umbel_cluster::__private::RuntimeThread;
+use tokio_util::task::AbortOnDropHandle;
+use umbel_cluster::__private::{Lateness, RuntimeThread};
 use umbel_cluster::Node;
 
 use crate::error::HostError;
@@ -32,8 +33,8 @@ const SECONDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 
 /// A server for `/healthz`, `/readyz` and `/metrics`. It has a thread of its own, so busy actors do not delay its
 /// answers. It stops when it is dropped.
 ///
-/// `/healthz` answers 200 for as long as the process serves, because a restart cures no fault of the
-/// cluster. `/readyz` answers 503 with the reason, except while [`follow`](Self::follow) finds the
+/// `/healthz` answers 200 unless the application is [hung](umbel_cluster::NodeBuilder::hung_after), because a restart
+/// cures no fault of the cluster. `/readyz` answers 503 with the reason, except while [`follow`](Self::follow) finds the
 /// node ready:
 ///
 /// * A node with an ownership needs a lease. If it votes, it must also have caught up.
@@ -44,6 +45,8 @@ const SECONDS: [f64; 11] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 
 pub struct Probes {
     address: Option<SocketAddr>,
     state: watch::Sender<Readiness>,
+    /// The state of the application's runtime, once there is a node.
+    lateness: watch::Sender<Option<watch::Receiver<Option<Lateness>>>>,
     tasks: JoinSet<()>,
     _thread: Option<RuntimeThread>,
 }
@@ -113,7 +116,17 @@ impl Probes {
         let _entered = runtime.enter();
         let mut probes = Self { address: Some(address), _thread: thread, ..Self::default() };
         let state = probes.state.subscribe();
+        let lateness = probes.lateness.subscribe();
+        let is_hung = move || {
+            lateness
+                .borrow()
+                .as_ref()
+                .is_some_and(|it| it.borrow().as_ref().is_some_and(|it| it.is_hung))
+        };
         let answer = move |path: &str| match path {
+            "/healthz" | "/readyz" if is_hung() => {
+                plain(503, "the application is hung; see `umbel why runtime_hung`")
+            }
             "/healthz" => plain(200, "alive"),
             "/readyz" => state.borrow().response(),
             "/metrics" => plain(200, render().trim_end()),
@@ -133,16 +146,18 @@ impl Probes {
     }
 
     /// Keeps the readiness current. Notifies systemd that the process has started, and feeds its
-    /// watchdog while the node answers.
+    /// watchdog while the node answers and the application is not hung.
     ///
     /// Call it when the program has started its ownership and its actors. Before that, a voter would
     /// count as ready with a link alone.
     pub async fn follow(&self, node: &Node) -> Infallible {
+        self.attach(node);
         notify("READY=1");
+        let _feeder =
+            AbortOnDropHandle::new(node.runtimes().control.spawn(feed_watchdog(node.clone())));
         loop {
             let linked = node.linked();
             if let Ok(view) = node.peers().await {
-                notify("WATCHDOG=1");
                 self.set(match node.owner() {
                     _ if is_asked_to_leave(node) => Readiness::Leaving,
                     Some(owner) if !owner.is_ready() => Readiness::OutsideQuorum,
@@ -158,6 +173,11 @@ impl Probes {
     pub fn leaving(&self) {
         self.set(Readiness::Leaving);
         notify("STOPPING=1");
+    }
+
+    /// Makes the probes fail while the application of `node` is hung.
+    pub(crate) fn attach(&self, node: &Node) {
+        self.lateness.send_replace(Some(node.lateness()));
     }
 
     fn set(&self, next: Readiness) {
@@ -181,6 +201,16 @@ impl Readiness {
             Self::Leaving => "leaving",
         };
         plain(503, reason)
+    }
+}
+
+/// Feeds the watchdog of systemd. On the application's runtime, mere load would cause a restart.
+async fn feed_watchdog(node: Node) {
+    loop {
+        if node.peers().await.is_ok() && !node.is_hung() {
+            notify("WATCHDOG=1");
+        }
+        sleep(INTERVAL).await;
     }
 }
 

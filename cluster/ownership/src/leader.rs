@@ -260,9 +260,12 @@ impl Leader<'_> {
                     self.links.reaches(node.as_str()) || self.clients.lock().is_relayed(node)
                 });
                 let suspects = self.take_suspects(grants, &mut responsive);
-                let facts = (responsive, suspects, self.links.lending());
+                let facts = (responsive, suspects, self.links.lending(), self.links.late());
                 if now >= due || planned_for.as_ref() != Some(&facts) {
-                    let (responsive, suspects, lending) = &facts;
+                    let (responsive, suspects, lending, late) = &facts;
+                    let sessions = grants.sessions().iter();
+                    let late = sessions.filter(|(_, it)| late.contains(&it.enrolment.node.name));
+                    plan.set_late(late.map(|(id, _)| *id).collect());
                     commands.extend(revoke(grants, suspects, responsive));
                     let is_early =
                         |it: &_| matches!(it, Command::Move { epoch, .. } if lending.contains(epoch));

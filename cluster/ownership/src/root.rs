@@ -98,6 +98,7 @@ async fn keep(
             () = &mut stopped => false,
             () = session::run(&shared, inbox) => false,
             () = shared.links.run() => false,
+            () = announce_lateness(&shared) => false,
             () = seeker::run(&shared.links), if !shared.omits(Safeguard::Relay) => false,
             () = follower::run(&shared) => false,
             () = suspicion::run(&shared) => false,
@@ -158,6 +159,16 @@ async fn outranked(shared: &Shared) {
                 "a second quorum exists, so owned actors can run twice"
             );
         }
+    }
+}
+
+/// Keeps the other nodes informed of whether this node's application is late.
+async fn announce_lateness(shared: &Shared) {
+    let mut lateness = shared.node.lateness();
+    lateness.mark_changed();
+    while lateness.changed().await.is_ok() {
+        let is_late = lateness.borrow().is_some();
+        shared.links.update(|status| status.is_late = is_late);
     }
 }
 

@@ -32,6 +32,9 @@ const ENDED: &str = "the cluster has ended its session";
 /// Opens a session, and another one whenever it has ended, until the node leaves.
 pub(crate) async fn run(shared: &Arc<Shared>, inbox: u64) {
     while !shared.links.own().is_leaving {
+        // The node has the sender, so the wait cannot fail.
+        let _ =
+            shared.node.lateness().wait_for(|it| it.as_ref().is_none_or(|it| !it.is_hung)).await;
         let (node, profile) = (shared.node.id(), shared.node.profile().clone());
         let enrolment = Enrolment { node: node.clone(), profile, lease: shared.lease, inbox };
         match shared.links.decide(Command::Enrol(enrolment)).await {
@@ -132,7 +135,9 @@ async fn renew(shared: &Arc<Shared>, session: SessionId) -> &'static str {
         } else if shared.node.system().is_stopping() && shared.state.lock().session().is_some() {
             return "it shuts down";
         }
-        if let Some(renewal) = tenure.renew(now) {
+        if let Some(renewal) = tenure.renew(now)
+            && !shared.node.is_hung()
+        {
             renewals.push(async move { (renewal, confirm(shared, session).await) });
         }
         tokio::select! {

@@ -2,6 +2,7 @@
 
 mod check;
 mod presence;
+mod stall;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::AssertUnwindSafe;

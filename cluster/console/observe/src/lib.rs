@@ -46,7 +46,7 @@ pub use options::{Observe, Permission};
 pub mod __private {
     pub use crate::change::Director;
     pub use crate::conduct::stall_of;
-    pub use crate::observed::{LinkReading, NodeFacts, ObservedNode, Peering};
+    pub use crate::observed::{Lateness, LinkReading, NodeFacts, ObservedNode, Peering};
     pub use crate::options::run_directories;
     pub use crate::ownership::{
         JournalReading, ObservedOwnership, OwnershipReading, RivalReading, Steering,

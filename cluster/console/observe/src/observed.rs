@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
-use umbel_actors::__private::inspect::TopicReading;
+use umbel_actors::__private::inspect::{Occupant, TopicReading};
 use umbel_actors::{System, Watch};
 use umbel_protocol::{Identity, Lane, NodeId, PeersConfig, PeersView, Profile, Registry};
 
@@ -23,6 +23,10 @@ pub trait ObservedNode: Send + Sync {
     fn topics(&self, max: usize) -> Vec<TopicReading>;
     /// Returns each cause of refusals, its count and a recent text.
     fn refusals(&self) -> Vec<(&'static str, u64, String)>;
+    /// Returns the state of the application's runtime, if it is late.
+    fn lateness(&self) -> Option<Lateness> {
+        None
+    }
     /// Returns the Unix times between which the node's certificate is valid.
     fn certificate_dates(&self) -> Option<Range<Duration>>;
     /// Queues at most 32 KiB for the observer of a peer.
@@ -47,6 +51,19 @@ pub struct NodeFacts {
     pub directories: fn() -> Vec<PathBuf>,
     /// The end of the node.
     pub end: Watch,
+}
+
+/// The state of an application whose runtime is late.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Lateness {
+    /// The latest long wait of a new task.
+    pub lag: Duration,
+    /// The time since the last progress of any task.
+    pub stalled: Duration,
+    /// True if that time has reached `hung_after`.
+    pub is_hung: bool,
+    /// The actors that held a thread during that wait, the most frequent one first. Empty if other tasks did.
+    pub occupants: Vec<Occupant>,
 }
 
 /// The peers of a node.

@@ -12,8 +12,8 @@ pub(crate) mod ownership;
 pub(crate) use self::cluster::{SETTLED_MS, Standing, Witnesses, cluster};
 pub(crate) use self::link::{link, merge};
 pub(crate) use self::node::{
-    PAUSE_MS, STUCK_MS, actor, alone, certificate, dead_letters, gave_up, is_near_limit, paused,
-    refused, restarts, same_failure, topic_loses, trouble, unhealthy,
+    PAUSE_MS, STUCK_MS, actor, alone, certificate, dead_letters, gave_up, is_near_limit, late,
+    paused, refused, restarts, same_failure, topic_loses, trouble, unhealthy,
 };
 use crate::collect::sort;
 use crate::schema::{Data, Finding, Severity};
@@ -29,7 +29,7 @@ pub(crate) const COUNTED_MAX: usize = 100;
 const UNLISTED: &str = " This node has at least";
 
 /// The names of all rules.
-pub(crate) const NAMES: [&str; 45] = [
+pub(crate) const NAMES: [&str; 47] = [
     "node_down",
     "suspect_by_all",
     "suspect_by_some",
@@ -41,6 +41,8 @@ pub(crate) const NAMES: [&str; 45] = [
     "link_flaps",
     "asks_time_out",
     "node_paused",
+    "runtime_late",
+    "runtime_hung",
     "links_refused",
     "alone",
     "certificate",

@@ -109,6 +109,7 @@ impl Sampler {
                 .filter(|(at, _)| at.elapsed() < PAUSE_SHOWN)
                 .map(|(_, ms)| rules::paused(me, ms)),
         );
+        findings.extend(observer.node.lateness().map(|it| rules::late(me, &it)));
         findings.extend(self.sample_certificate());
         findings.extend(self.held.confirmed());
         findings.extend(observer.state.lock().actor_findings.confirmed());

@@ -5,6 +5,7 @@
 #![cfg(unix)]
 
 mod certificates;
+mod hangs;
 mod readiness;
 mod volume;
 

@@ -3,12 +3,14 @@
 //! The [`Plan`] decides when a pool of rows is due for assignments and moves. A [`Draft`] decides where
 //! each row goes.
 
+mod backoff;
 mod draft;
 mod quarantine;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use self::backoff::Backoff;
 use self::draft::{Draft, Pool};
 use self::quarantine::Quarantine;
 use crate::command::Command;
@@ -33,6 +35,8 @@ pub struct Plan {
     /// The time at which the plan first saw each event.
     seen: BTreeMap<Event, Duration>,
     quarantine: Quarantine,
+    backoff: Backoff,
+    late: BTreeSet<SessionId>,
     wakes_at: Option<Duration>,
     expects_sessions: bool,
 }
@@ -57,7 +61,7 @@ impl Plan {
         table: &Grants,
         responsive: &BTreeSet<SessionId>,
     ) -> Vec<Command> {
-        let (mut draft, mut pools) = Draft::new(table, responsive);
+        let (mut draft, mut pools) = Draft::new(table, responsive, &self.late);
         self.observe(now, table, responsive, &pools);
         let leaving: BTreeSet<_> = (table.sessions().iter())
             .filter(|(id, it)| it.is_leaving && !self.waits(now, Event::Leaves(**id), FAREWELL))
@@ -65,7 +69,7 @@ impl Plan {
             .collect();
         for pool in &mut pools {
             if !self.gathers(now, table, pool) {
-                draft.place(pool, &leaving);
+                draft.place(pool, &leaving, |key| self.backoff.delays(now, key));
             }
         }
         for pool in pools.iter_mut().filter(|pool| pool.is_balanced_by_moves()) {
@@ -80,6 +84,11 @@ impl Plan {
     /// Records whether the leader hears nodes that have no session, as it does after an outage.
     pub fn expect_sessions(&mut self, expects: bool) {
         self.expects_sessions = expects;
+    }
+
+    /// Records the sessions whose applications are late. They get only the rows that no other session can take.
+    pub fn set_late(&mut self, late: BTreeSet<SessionId>) {
+        self.late = late;
     }
 
     /// Returns the end of the first short wait that has held back a command in the last step.
@@ -124,6 +133,7 @@ impl Plan {
             }
         }
         self.quarantine.forget(now);
+        self.backoff.observe(now, table, &self.late);
         self.wakes_at = None;
     }
 

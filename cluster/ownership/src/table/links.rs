@@ -129,6 +129,16 @@ impl Links {
         self.roster.lock().statuses().flat_map(|(_, it)| &it.lending).copied().collect()
     }
 
+    /// Returns the present nodes whose applications are late.
+    pub(crate) fn late(&self) -> BTreeSet<NodeName> {
+        self.roster
+            .lock()
+            .statuses()
+            .filter(|(_, it)| it.is_late)
+            .map(|(node, _)| node.clone())
+            .collect()
+    }
+
     /// Returns the status of the leader.
     pub(crate) fn status_of_leader(&self) -> Option<Status> {
         self.roster.lock().leader().map(|(_, status)| status.clone())

@@ -128,6 +128,8 @@ pub(crate) struct Status {
     pub(crate) format: u8,
     /// True if the cluster has had no node with an older format since it was formed. Nodes copy it from their leader.
     pub(crate) is_new: bool,
+    /// True while the runtime of the node's application is late or hung.
+    pub(crate) is_late: bool,
     /// True once the start of the node's ownership has returned.
     pub(crate) has_started: bool,
     /// The node's session. The table names a new incarnation in it only later.

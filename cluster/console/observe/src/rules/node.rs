@@ -1,10 +1,11 @@
 //! The rules that a node applies to itself.
 
-use umbel_actors::__private::inspect::Trouble;
+use umbel_actors::__private::inspect::{Occupant, Trouble};
 use umbel_protocol::SeedView;
 
+use crate::observed::Lateness;
 use crate::schema::{Actor, Child, Finding, Letter, Link, Time};
-use crate::text::{clean, count, list, number, quoted, span};
+use crate::text::{clean, count, list, millis, number, quoted, short_type, span};
 
 /// Time in one message from which an actor with a queue is stuck.
 pub(crate) const STUCK_MS: u64 = 2000;
@@ -156,12 +157,41 @@ pub(crate) fn unhealthy(node: &str, name: &str) -> Finding {
 }
 
 pub(crate) fn paused(node: &str, ms: u64) -> Finding {
-    Finding::warning("node_paused", "cluster", format!("{node} was paused for at least {}.", span(ms)))
-        .about(node, &[node])
-        .cause("Its process was stopped or got no processor, or handlers blocked all threads of its runtime.")
-        .evidence(format!("A timer of {node} fired {} late.", span(ms)))
-        .consequence("After a pause of a few seconds, the other nodes declare it down.")
-        .next("Check its machine for swapping and CPU limits, and its handlers for blocking calls.")
+    Finding::warning(
+        "node_paused",
+        "cluster",
+        format!("{node} was paused for at least {}.", span(ms)),
+    )
+    .about(node, &[node])
+    .cause("Its process was stopped or got no processor.")
+    .evidence(format!("A timer of {node} fired {} late.", span(ms)))
+    .consequence("After a pause of a few seconds, the other nodes declare it down.")
+    .next("Check its machine for swapping and CPU limits.")
+}
+
+pub(crate) fn late(node: &str, lateness: &Lateness) -> Finding {
+    let name = |it: &Occupant| {
+        let actor = if it.actor == it.kind { short_type(&it.kind) } else { clean(&it.actor) };
+        format!("{actor} holds a thread in `{}`", it.method)
+    };
+    let mut names = lateness.occupants.iter().map(name);
+    let first =
+        names.next().unwrap_or_else(|| "other tasks than actors hold its threads".to_owned());
+    let mut finding = if lateness.is_hung {
+        Finding::critical("runtime_hung", "cluster", format!("The application on {node} is hung: {first}."))
+            .cause("All threads of its runtime are in an endless loop, a deadlock or a blocking call.")
+            .evidence(format!("No task has made progress for {}.", span(millis(lateness.stalled))))
+            .consequence("The node renews no lease, so other nodes take over its owned actors. It fails `/healthz`.")
+            .next("Save the stacks of its threads with a debugger, then restart the process.")
+    } else {
+        Finding::warning("runtime_late", "cluster", format!("The runtime of {node} is late: {first}."))
+            .cause("Code computes or blocks for long without an `await`, or the node has more work than processor time.")
+            .evidence(format!("A new task has waited for at least {}.", span(millis(lateness.lag))))
+            .consequence("Calls and timers on this node are late. It keeps its lease, but new shards go to other nodes.")
+            .next("Move long computations and blocking calls to `spawn_blocking`, or add processors.")
+    };
+    finding.evidence.extend(names.map(|other| format!("{other}, too.")));
+    finding.about(node, &[node])
 }
 
 /// Judges refusals that repeat. Those that a port scanner or a lost packet causes are no finding.

@@ -32,6 +32,7 @@ pub(super) struct Draft<'a> {
 struct Node<'a> {
     name: &'a NodeName,
     version: Vec<u64>,
+    is_late: bool,
     /// The number of its rows that are not shards.
     names: usize,
     /// The number of moves in progress from or to it.
@@ -52,9 +53,12 @@ impl<'a> Draft<'a> {
     pub(super) fn new(
         table: &'a Grants,
         responsive: &BTreeSet<SessionId>,
+        late: &BTreeSet<SessionId>,
     ) -> (Self, Vec<Pool<'a>>) {
         let nodes = table.sessions().iter().map(|(id, it)| {
-            (*id, Node { name: &it.enrolment.node.name, version: it.version(), names: 0, moves: 0 })
+            let name = &it.enrolment.node.name;
+            let is_late = late.contains(id);
+            (*id, Node { name, version: it.version(), is_late, names: 0, moves: 0 })
         });
         let mut draft = Self { nodes: nodes.collect(), moves: 0, commands: Vec::new() };
         table.moves().for_each(|(_, it)| draft.count_move(it.session, it.destination()));
@@ -81,9 +85,15 @@ impl<'a> Draft<'a> {
     }
 
     /// Assigns the rows that have no holder, and moves those of the `leaving` sessions.
-    pub(super) fn place(&mut self, pool: &mut Pool<'a>, leaving: &BTreeSet<SessionId>) {
+    pub(super) fn place(
+        &mut self,
+        pool: &mut Pool<'a>,
+        leaving: &BTreeSet<SessionId>,
+        is_delayed: impl Fn(&Key) -> bool,
+    ) {
         for (key, row) in pool.rows.clone() {
-            let is_due = row.grant.map_or(self.commands.len() < ASSIGNMENTS_MAX, |grant| {
+            let may_assign = self.commands.len() < ASSIGNMENTS_MAX && !is_delayed(key);
+            let is_due = row.grant.map_or(may_assign, |grant| {
                 leaving.contains(&grant.session)
                     && can_move(row, grant)
                     && self.nodes[&grant.session].moves < EVACUATIONS_MAX
@@ -100,8 +110,8 @@ impl<'a> Draft<'a> {
         if loads.clone().min().zip(loads.max()).is_none_or(|(least, most)| least + 1 >= *most) {
             return;
         }
-        let targets =
-            pool.loads.keys().copied().filter(|id| is_open(self.nodes[id].name)).collect();
+        let is_target = |id: &SessionId| !self.nodes[id].is_late && is_open(self.nodes[id].name);
+        let targets = pool.loads.keys().copied().filter(is_target).collect();
         for (key, row) in pool.rows.clone() {
             if let Some(to) = self.relief(pool, key, row, &targets) {
                 self.give(pool, key, row.grant, to);
@@ -109,15 +119,15 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Returns the session for a row: not where it has just failed, then the newest version unless it
-    /// has too many, then the lowest load.
+    /// Returns the session for a row: not where it has just failed, then not a late one, then the newest version
+    /// unless it has too many, then the lowest load.
     fn best(&self, pool: &Pool<'a>, key: &Key, row: &Row) -> Option<SessionId> {
         let load_max = pool.load_max(1);
         let ranks = pool.loads.iter().map(|(id, load)| {
-            let Node { name, version, names, .. } = &self.nodes[id];
+            let Node { name, version, is_late, names, .. } = &self.nodes[id];
             let has_failed = row.failed_on.as_ref() == Some(name);
             let names = if key.shard.is_none() { *names } else { 0 };
-            (has_failed, *load >= load_max, Reverse(version), *load, names, *id)
+            (has_failed, *is_late, *load >= load_max, Reverse(version), *load, names, *id)
         });
         ranks.min().map(|(.., id)| id)
     }

@@ -215,3 +215,46 @@ fn nodes_that_leave_within_a_moment_move_each_shard_once() {
     assert_eq!([1.125, 1.25, 1.5].map(|now| cluster.settle(now)), [0, 6, 5]);
     assert_eq!(cluster.loads(), [0, 0, 16]);
 }
+
+#[test]
+fn a_late_node_gets_shards_only_if_no_other_can_take_them() {
+    let mut cluster = Cluster::default();
+    let (a, b) = (cluster.join("a", ""), cluster.join("b", ""));
+    cluster.plan.set_late([a].into());
+    cluster.settle(0.0);
+    cluster.settle(60.0);
+    assert_eq!(cluster.loads(), [0, 16]);
+    cluster.leave(b, 61.0);
+    assert_eq!(cluster.loads(), [16]);
+}
+
+#[test]
+fn rows_wait_from_the_second_end_of_a_late_holder_on_and_longer_if_they_never_start() {
+    for (is_late, starts, waits) in [
+        (false, false, [0; 7]),
+        (true, true, [0, 10, 10, 10, 10, 10, 10]),
+        (true, false, [0, 10, 20, 40, 80, 160, 300]),
+    ] {
+        let mut cluster = Cluster::default();
+        let mut now = 0;
+        for wait in [0].into_iter().chain(waits) {
+            let session = cluster.join("a", "");
+            cluster.plan.set_late(is_late.then_some(session).into_iter().collect());
+            let step = |it: &mut Cluster, now: u64| {
+                it.plan.step(Duration::from_secs(now), &it.table, &[session].into())
+            };
+            assert!((now..now + wait).all(|now| step(&mut cluster, now).is_empty()));
+            now += wait;
+            for command in step(&mut cluster, now) {
+                cluster.apply(command).unwrap();
+            }
+            assert_eq!(cluster.loads(), [16]);
+            if starts {
+                cluster.settle(now as f64);
+            }
+            now += 35;
+            step(&mut cluster, now);
+            cluster.apply(Command::Close { session }).unwrap();
+        }
+    }
+}

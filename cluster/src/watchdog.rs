@@ -1,0 +1,147 @@
+//! The task that watches the application's runtime from the control thread.
+//!
+//! It spawns an empty task there, the *canary*, and counts the time until that has run. The spawn also wakes an
+//! idle worker, which polls timers and sockets while another one computes.
+
+mod lag;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use metrics::gauge;
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+use umbel_observe::__private::Lateness;
+
+use self::lag::{INTERVAL, Lag, Sample};
+use crate::context::NodeContext;
+use crate::node::Node;
+
+/// The name in logs and metrics for code that belongs to no actor.
+const OTHER_TASKS: &str = "other tasks";
+
+/// The figures of a runtime that show its progress, although the canary still waits in a long queue.
+#[derive(Default)]
+struct Counters {
+    turns: u64,
+    /// A worker adds to it only between two tasks, by default after every 61.
+    busy: Duration,
+    queued: usize,
+    alive: usize,
+}
+
+/// Starts the watchdog, unless the node has only one runtime. It ends with the system.
+pub(crate) fn start(context: Arc<NodeContext>, hung_after: Duration) {
+    let control = context.runtimes.control.clone();
+    if control.id() == context.runtimes.application.id() {
+        return;
+    }
+    control.spawn(async move {
+        tokio::select! {
+            biased;
+            () = context.system.stopped() => {}
+            () = measure(&context, hung_after) => {}
+            () = context.publish_stalls() => {}
+        }
+        report(&context, None);
+    });
+}
+
+async fn measure(context: &NodeContext, hung_after: Duration) {
+    let application = &context.runtimes.application;
+    let mut lag = Lag::new(hung_after);
+    let mut counters = Counters::default();
+    let mut canary = application.spawn(async {});
+    for is_hung in [false, true] {
+        export(&Lateness { is_hung, ..Lateness::default() }, 0.0);
+    }
+    loop {
+        gauge!("umbel_runtime_lag_seconds").set(lag.waited());
+        let since = Instant::now();
+        sleep(INTERVAL).await;
+        let sample = if canary.is_finished() {
+            canary = application.spawn(async {});
+            Sample::Ran
+        } else {
+            let threads = context.system.read_threads(application);
+            let before =
+                std::mem::replace(&mut counters, Counters::read(application, threads.progress));
+            Sample::Waits {
+                has_progress: counters.show_progress(&before),
+                occupants: threads.occupants,
+            }
+        };
+        report(context, lag.step(since.elapsed(), sample));
+    }
+}
+
+/// Publishes the state of the runtime, and logs each change between timely, late and hung.
+fn report(context: &NodeContext, now: Option<Lateness>) {
+    if *context.lateness.borrow() == now {
+        return;
+    }
+    let before = context.lateness.send_replace(now.clone());
+    let node = &context.identity.node;
+    if let Some(before) = &before {
+        export(before, 0.0);
+    }
+    let Some(now) = now else {
+        return tracing::info!(target: "umbel", %node, "the application's runtime is no longer late");
+    };
+    export(&now, 1.0);
+    let (actor, method) =
+        now.occupants.first().map_or((OTHER_TASKS, ""), |it| (&it.actor, it.method));
+    match (before.map(|it| it.is_hung), now.is_hung) {
+        (None | Some(false), true) => tracing::error!(
+            target: "umbel", %node, actor, method, stalled = ?now.stalled,
+            "the application is hung, so the node renews no lease and fails `/healthz`: look for an endless loop or a deadlock"
+        ),
+        (None | Some(true), false) => tracing::warn!(
+            target: "umbel", %node, actor, method, lag = ?now.lag,
+            "the application's runtime is late: move long computations and blocking calls to `spawn_blocking`"
+        ),
+        _ => {}
+    }
+}
+
+/// Sets the gauge of a state. Its label is the actor's kind, because a recorder never forgets a label.
+fn export(lateness: &Lateness, value: f64) {
+    let (kind, method) =
+        lateness.occupants.first().map_or((OTHER_TASKS, ""), |it| (&it.kind, it.method));
+    let name = if lateness.is_hung { "umbel_runtime_hung" } else { "umbel_runtime_late" };
+    gauge!(name, "actor" => kind.to_owned(), "method" => method).set(value);
+}
+
+impl Counters {
+    fn read(runtime: &Handle, turns: u64) -> Self {
+        let metrics = runtime.metrics();
+        let busy = (0..metrics.num_workers())
+            .map(|worker| metrics.worker_total_busy_duration(worker))
+            .sum();
+        Self { turns, busy, queued: metrics.global_queue_depth(), alive: metrics.num_alive_tasks() }
+    }
+
+    /// Returns whether the runtime has done anything. Other threads can add tasks to it, so only a fall counts.
+    fn show_progress(&self, before: &Self) -> bool {
+        self.turns != before.turns
+            || self.busy != before.busy
+            || self.queued < before.queued
+            || self.alive < before.alive
+    }
+}
+
+#[doc(hidden)]
+impl Node {
+    /// Returns the state of the application's runtime, which is `None` while that is on time.
+    #[must_use]
+    pub fn lateness(&self) -> watch::Receiver<Option<Lateness>> {
+        self.context().lateness.subscribe()
+    }
+
+    /// Returns whether the application has made no progress for the time of `hung_after`.
+    #[must_use]
+    pub fn is_hung(&self) -> bool {
+        self.context().lateness.borrow().as_ref().is_some_and(|it| it.is_hung)
+    }
+}
