@@ -311,7 +311,8 @@ impl Node {
     ///    `deadline`, or three quarters if asks have moved with an entity. The report counts the rest.
     /// 3. Says goodbye to all peers. Answers, messages and publications that were sent before still
     ///    arrive, in both directions. The node waits for that for half of the remaining time, or for
-    ///    two seconds if that is more. A link on which nothing moves for a second is given up, and its
+    ///    two seconds if that is more. A link on which nothing moves for a second is given up. That time is
+    ///    30 s if the peer has answered the goodbye, because its application may be busy. Such a link's
     ///    data is lost. Asks to this node that are still pending fail with [`AskError::LinkLost`].
     /// 4. Shuts the system down as [`System::shutdown`] does, with the rest of `deadline`.
     ///

@@ -8,23 +8,31 @@ use tokio::time::{Instant, timeout};
 /// Maximum time for which a closed link waits for its peer while no data moves.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The same limit for a peer that has answered a goodbye. It runs, but its application may be busy.
+pub(super) const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Maximum time of a farewell, so that a peer cannot keep it open by sending slowly.
 const FAREWELL_MAX: Duration = Duration::from_secs(60);
 
 /// The time between two readings of the progress.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Runs `delivery` until it ends, until `moved_bytes` has not changed for [`CLOSE_TIMEOUT`], or for
-/// [`FAREWELL_MAX`].
-pub(super) async fn while_moving(delivery: impl Future, moved_bytes: impl Fn() -> u64) {
+/// Runs `delivery` until it ends, until `moved_bytes` has not changed for `still_max`, or for
+/// [`FAREWELL_MAX`]. Returns whether it has ended.
+pub(super) async fn while_moving(
+    delivery: impl Future,
+    still_max: Duration,
+    moved_bytes: impl Fn() -> u64,
+) -> bool {
     let mut delivery = pin!(delivery);
     let (began, mut moved, mut still) = (Instant::now(), moved_bytes(), Duration::ZERO);
-    while still < CLOSE_TIMEOUT && began.elapsed() < FAREWELL_MAX {
+    while still < still_max && began.elapsed() < FAREWELL_MAX {
         if timeout(CHECK_INTERVAL, &mut delivery).await.is_ok() {
-            return;
+            return true;
         }
         // Intervals are counted, so that a pause of this process is not blamed on the peer.
         let before = std::mem::replace(&mut moved, moved_bytes());
         still = if moved == before { still + CHECK_INTERVAL } else { Duration::ZERO };
     }
+    false
 }

@@ -17,7 +17,7 @@ use umbel_protocol::{Control, Ended, Endpoint, Lane, LinkEnd, LinkId, Reason};
 
 use super::Coordinate;
 use super::bulk::BulkDial;
-use super::farewell::{self, CLOSE_TIMEOUT};
+use super::farewell::{self, BUSY_TIMEOUT, CLOSE_TIMEOUT};
 use super::lane_checks::LaneChecks;
 use super::lane_connection::LaneConnection;
 use super::progress::Progress;
@@ -272,13 +272,13 @@ impl Link {
         let Tasks { data, control_reader, control_writer, bulk } = tasks;
         let watches = WatchesGuard(lane.clone());
         spawn_owned_on(&self.application, async move {
-            let done = async {
-                let _ = control_reader.await;
+            let moved_bytes = || lane_checks.moved_bytes();
+            if farewell::while_moving(control_reader, CLOSE_TIMEOUT, moved_bytes).await {
                 lane.close();
                 lane.bulk.close();
-                let _ = tokio::join!(data, control_writer, end_of_bulk(&lane, bulk));
-            };
-            farewell::while_moving(done, || lane_checks.moved_bytes()).await;
+                let done = async { tokio::join!(data, control_writer, end_of_bulk(&lane, bulk)) };
+                farewell::while_moving(done, BUSY_TIMEOUT, moved_bytes).await;
+            }
             // The bulk lane needs its thread until here.
             drop((watches, thread));
         })
@@ -295,7 +295,7 @@ impl Link {
         spawn_owned_on(&self.application, async move {
             let bulk = end_of_bulk(&lane, bulk);
             let done = async { tokio::join!(data, control_reader, control_writer, bulk) };
-            farewell::while_moving(done, || lane_checks.moved_bytes()).await;
+            farewell::while_moving(done, CLOSE_TIMEOUT, || lane_checks.moved_bytes()).await;
             drop((watches, thread));
         })
     }

@@ -47,10 +47,10 @@ impl Settings {
     /// # Errors
     /// Fails if the database or the address cannot be used.
     pub async fn on(&self, node: &Node) -> Result<Server, Failure> {
-        // The database also keeps the ownership, so a node needs no disk. That has its own connections.
-        let log = StoreLog::new(SqlStore::open(&self.database).await?);
-        let owned = Ownership::builder(node).shared_log(log).start().await?;
+        // The database also keeps the ownership, so a node needs no disk.
         let store = SqlStore::open(&self.database).await?;
+        let log = StoreLog::new(store.clone());
+        let owned = Ownership::builder(node).shared_log(log).start().await?;
         let durables = Durables::start(&owned, store.clone()).await?;
         let server = self.serve(durables, store, node.system().clone()).await?;
         Ok(Server { node: Some(node.clone()), ..server })

@@ -1,11 +1,15 @@
 //! The fault of a busy application, and the control thread that it spares.
 
+use std::error::Error;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 use umbel_cluster::NodeConfig;
+use umbel_ownership::{EntityOptions, Ownership};
 use umbel_sims::__private::Mutant;
-use umbel_sims::{Plan, ProcessFault, Scenario, World};
+use umbel_sims::{Operation, Plan, ProcessFault, Scenario, World};
+
+type Checked<T> = Result<T, Box<dyn Error + Send + Sync>>;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -69,4 +73,79 @@ fn a_busy_application_runs_nothing_and_then_has_the_clock_of_its_control_thread(
     let outcome = world.clone().lasts(2 * SECOND).plan(plan).run_once();
     assert!(outcome.ok, "{outcome}");
     assert!(world.plan(Plan::new().at(0, ProcessFault::busy(1, 1))).admits().is_err());
+}
+
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Cart(usize);
+
+#[umbel::actor(entity(key = u64))]
+impl Cart {
+    pub fn add(&mut self, item: String) -> usize {
+        self.0 += item.len();
+        self.0
+    }
+}
+
+#[test]
+fn a_shard_that_moves_to_a_busy_node_keeps_its_states() {
+    let world = World::new(1).strict().nodes(3, |host| async move {
+        let node = host.node().start().await?;
+        let options = EntityOptions::<Cart>::new().shards(12).move_states();
+        Ownership::start(&node).await?.entities_with("carts", options).await?;
+        Checked::Ok(node)
+    });
+    let world = world.workload(|host, node| async move {
+        let owned = Ownership::start(&node).await?;
+        sleep((3 * SECOND).saturating_sub(host.now())).await;
+        let carts = owned.find_entities::<Cart>("carts").await?.ok_or("no carts")?;
+        for total in [1, 2] {
+            for key in 0..50_u64 {
+                assert_eq!(CartRef::entity(&carts, key).add("x".to_owned()).await?, total);
+            }
+            host.wait_for_end_of_faults().await;
+        }
+        Checked::Ok(())
+    });
+    let plan = Plan::new()
+        .at(5_000, Operation::Remove { node: 0 })
+        .at(5_000, ProcessFault::busy(1, 9_000));
+    let outcome = world.lasts(15 * SECOND).plan(plan).check_operations().run_once();
+    assert!(outcome.ok, "{outcome}");
+}
+
+struct Sink(usize);
+
+#[umbel::actor(remote)]
+impl Sink {
+    pub fn add(&mut self, item: String) -> usize {
+        self.0 += item.len();
+        self.0
+    }
+}
+
+#[test]
+fn a_busy_node_gets_the_last_messages_of_a_peer_that_leaves() {
+    let world = World::new(1).nodes(2, |host| async move {
+        let node = host.node().config(NodeConfig::default()).start().await?;
+        if host.number() == 0 {
+            node.register("sink", &SinkRef::start(node.system(), Sink(0)).await?).await?;
+        } else {
+            let sink = SinkRef::resolve(&node, "sink").await?;
+            sleep(SECOND).await;
+            for _ in 0..10 {
+                sink.add("x".repeat(50_000)).tell().await?;
+            }
+        }
+        Checked::Ok(node)
+    });
+    let world = world.workload(|host, node| async move {
+        host.wait_for_end_of_faults().await;
+        assert_eq!(SinkRef::resolve(&node, "sink").await?.add(String::new()).await?, 500_000);
+        Checked::Ok(())
+    });
+    let plan = Plan::new()
+        .at(1_000, ProcessFault::busy(0, 4_000))
+        .at(2_000, Operation::Remove { node: 1 });
+    let outcome = world.lasts(6 * SECOND).plan(plan).run_once();
+    assert!(outcome.ok, "{outcome}");
 }

@@ -3,6 +3,9 @@
 pub(crate) mod statements;
 
 use futures_util::TryStreamExt;
+use futures_util::future::{BoxFuture, Either, select};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
 use umbel_database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor, SqlSafeStr};
 use umbel_database::{Database, OperationError};
 use umbel_durable::StoreError;
@@ -11,6 +14,7 @@ use umbel_durable::store::{Commit, Committed, LIST_BYTES, Read};
 use self::statements as sql;
 use crate::rows::{Lists, Row};
 use crate::statement::{Argument, Route};
+use crate::store::SqlStore;
 use crate::{arguments, error};
 
 pub(crate) const SCHEMA: &str = include_str!("sqlite/1.sql");
@@ -38,15 +42,18 @@ pub(crate) async fn query(
 }
 
 pub(crate) async fn change(
-    database: &Database,
+    store: &SqlStore,
     sql: &'static str,
     arguments: Vec<Argument>,
 ) -> Result<Vec<Row>, StoreError> {
-    let rows = database.transact(async |connection| Ok(list(connection, sql, arguments).await?));
-    rows.await.map_err(error::of_sqlite)
+    let database = store.database().clone();
+    let rows = Box::pin(async move {
+        database.transact(async |connection| Ok(list(connection, sql, arguments).await?)).await
+    });
+    drive(store, rows).await?.map_err(error::of_sqlite)
 }
 
-pub(crate) async fn commit(database: &Database, commit: &Commit) -> Result<Committed, StoreError> {
+pub(crate) async fn commit(store: &SqlStore, commit: &Commit) -> Result<Committed, StoreError> {
     let forgets = |by_name| commit.forgotten.iter().any(|it| it.name.is_some() == by_name);
     let parts = [
         (sql::CHECK_SHARDS, true),
@@ -62,13 +69,18 @@ pub(crate) async fn commit(database: &Database, commit: &Commit) -> Result<Commi
     let script: String =
         parts.into_iter().filter_map(|(sql, is_used)| is_used.then_some(sql)).collect();
     let script = Route::Direct.statement(AssertSqlSafe(script), arguments::of_commit(commit));
-    let written = database.transact(async |connection| {
-        // Only the checks return rows. The driver may run later statements meanwhile, which are undone.
-        let objection =
-            connection.fetch(script).try_next().await.map_err(OperationError::Failed)?;
-        objection.map_or(Ok(()), |row| Err(Undone::Checked(Row(row))))
+    let database = store.database().clone();
+    let written = Box::pin(async move {
+        database
+            .transact(async |connection| {
+                // Only the checks return rows. The driver may run later statements meanwhile, which are undone.
+                let objection =
+                    connection.fetch(script).try_next().await.map_err(OperationError::Failed)?;
+                objection.map_or(Ok(()), |row| Err(Undone::Checked(Row(row))))
+            })
+            .await
     });
-    match written.await {
+    match drive(store, written).await? {
         Ok(()) => Ok(Committed::Done),
         // SQLite shows a transaction only after it has synced it, so a repetition need not write.
         Err(Undone::Checked(row)) => match row.head::<(u8, u8)>()? {
@@ -77,6 +89,29 @@ pub(crate) async fn commit(database: &Database, commit: &Commit) -> Result<Commi
         },
         Err(Undone::Failed(why)) => Err(error::of_sqlite(why)),
     }
+}
+
+/// Runs a transaction. In a cluster it gets a thread: a busy runtime would keep the file locked between two
+/// statements, and with it the shared log of all nodes.
+async fn drive<T: Send + 'static>(
+    store: &SqlStore,
+    transaction: BoxFuture<'static, T>,
+) -> Result<T, StoreError> {
+    if !store.is_shared_file() {
+        return Ok(transaction.await);
+    }
+    let (_waiting, cancelled) = oneshot::channel::<()>();
+    let outcome = tokio::task::spawn_blocking(|| {
+        match Handle::current().block_on(select(cancelled, transaction)) {
+            Either::Left(_) => None,
+            Either::Right((outcome, _)) => Some(outcome),
+        }
+    });
+    outcome
+        .await
+        .ok()
+        .flatten()
+        .ok_or_else(|| StoreError::Unknown("the transaction's thread has ended".into()))
 }
 
 /// Reads each list on its own. The stamps come last, so they are not older than any row.

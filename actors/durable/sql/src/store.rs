@@ -83,7 +83,7 @@ struct Inner {
     database: Database,
     /// `None` on SQLite.
     postgres: Option<Postgres>,
-    lock: Arc<Mutex<Option<Lock>>>,
+    lock: Arc<Mutex<Option<(Lock, Deployment)>>>,
 }
 
 impl SqlStore {
@@ -187,6 +187,11 @@ impl SqlStore {
         self.postgres().map_or(Route::Direct, |it| it.route)
     }
 
+    /// Returns whether this is a file of SQLite that the nodes of a cluster share.
+    pub(crate) fn is_shared_file(&self) -> bool {
+        self.0.lock.lock().as_ref().is_some_and(|(_, deployment)| *deployment != Deployment::Alone)
+    }
+
     /// Checks that SQLite can serve a deployment, and locks its file.
     pub(crate) fn lock(&self, deployment: Deployment) -> Result<(), String> {
         // The machines of a simulation can share a file, which takes the place of PostgreSQL.
@@ -197,7 +202,7 @@ impl SqlStore {
         }
         let mut lock = self.0.lock.lock();
         if let (Some(path), None) = (self.database().url().path(), &*lock) {
-            *lock = Some(Lock::take(path, deployment)?);
+            *lock = Some((Lock::take(path, deployment)?, deployment));
         }
         Ok(())
     }

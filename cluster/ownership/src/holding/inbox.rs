@@ -20,6 +20,9 @@ use crate::holding::{Holding, Successor, Transfer};
 /// Length from which a message takes no further state.
 const PART_BYTES: usize = 64 << 10;
 
+/// Time in which the next holder must answer. Its application may be busy, and a move without its answer loses the states.
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Encoded states. The fingerprint of [`Handoff`] covers this name, so earlier releases depend on it.
@@ -194,9 +197,24 @@ async fn send_in_parts(
             items.push(item);
         }
         let (key, epoch) = (holding.key.clone(), holding.epoch);
-        inbox.ask(|reply| part(key, epoch, items, reply)).await?;
+        let ask = inbox.ask_within(ANSWER_TIMEOUT, |reply| part(key, epoch, items, reply));
+        while_enrolled(&holding.shared, next.session, ask).await?;
     }
     Ok(())
+}
+
+/// Waits for an answer of the next holder, until its session ends.
+pub(crate) async fn while_enrolled(
+    shared: &Shared,
+    next: SessionId,
+    ask: impl Future<Output = Result<(), AskError>>,
+) -> Result<(), AskError> {
+    let ended = shared.until(|it| (!it.table.sessions().contains_key(&next)).then_some(()));
+    tokio::select! {
+        biased;
+        answer = ask => answer,
+        () = ended => Err(AskError::NoSuchActor),
+    }
 }
 
 #[cfg(test)]

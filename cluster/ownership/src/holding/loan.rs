@@ -63,7 +63,9 @@ impl Loan {
         // The next process of a lender that crashes must see this loan.
         shared.links.update(|status| status.loans += 1);
         let loan = Self { shared, key, epoch, lender: next.session, interval, permit };
-        loan.renew(next.enrolment.lease).await.ok().map(|()| loan)
+        let renewal = loan.renew(inbox::ANSWER_TIMEOUT);
+        inbox::while_enrolled(&holding.shared, next.session, renewal).await.ok()?;
+        Some(loan)
     }
 
     /// Renews the loan. Returns when the lender has confirmed nothing for a lease. The turns are

@@ -3,10 +3,12 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use tokio::runtime::{Builder, Runtime};
 use umbel::actors::storage::DirStorage;
 use umbel::cluster::{Authority, IssueOptions, NodeConfig};
-use umbel::durable::{SqlStore, StoreLog};
+use umbel::durable::store::{Deployment, Read};
+use umbel::durable::{SqlStore, Store, StoreLog};
 use umbel::ownership::{Ownership, OwnershipBuilder};
 use umbel::{Actor, ActorResult, Address, Context, Message, Node, Reply};
 use umbel_testkit::postgres::Server;
@@ -119,4 +121,22 @@ fn a_shared_log_on_sqlite_works_beside_a_blocked_runtime_and_an_exhausted_pool()
 fn a_shared_log_on_postgres_works_beside_a_blocked_runtime_and_an_exhausted_pool() {
     let Some(server) = Server::start() else { return };
     with_shared_log(server.url("postgres").as_str());
+}
+
+#[tokio::test]
+async fn a_write_whose_task_is_not_polled_does_not_keep_sqlite_locked() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = SqlStore::open(&format!("sqlite:{}", directory.path().join("log.db").display()))
+        .await
+        .unwrap();
+    store.attach(Deployment::Development).unwrap();
+    let log = store.dedicated().unwrap();
+    let mut starved = store.claim("cart", &[0], 7);
+    let _ = (&mut starved).now_or_never();
+    let read = Read { kind: "cart", stamps: vec![0], ..Read::default() };
+    until(LONG, "the write ends", async || log.read(&read).await.unwrap().stamps == [Some(7)])
+        .await;
+    log.claim("log", &[0], 1).await.unwrap();
+    store.database().close().await.unwrap();
+    assert!(log.read(&read).await.is_err(), "its connections close with the database");
 }
