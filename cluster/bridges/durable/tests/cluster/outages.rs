@@ -38,7 +38,7 @@ enum Step {
     Epoch(Reply<u64>),
 }
 
-/// Counts the steps of its timer, of its piped work and of its child.
+/// Counts the steps of its timers, of its piped work and of its child.
 #[derive(Clone, Default)]
 struct Busy {
     steps: Arc<AtomicU64>,
@@ -58,7 +58,12 @@ impl Actor for Busy {
         };
         context.pipe_to_self(work, |()| Step::Tick);
         if !self.is_child {
-            context.start(Self { is_child: true, ..self.clone() }).await?;
+            let child = context.start(Self { is_child: true, ..self.clone() }).await?;
+            let steps = self.steps.clone();
+            context.system().send_interval(20 * SECOND, &child, move || {
+                steps.fetch_add(1, SeqCst);
+                Step::Tick
+            });
         }
         Ok(())
     }
@@ -202,6 +207,40 @@ async fn entities_that_finish_their_turns_under_a_loan_outlast_a_freeze() {
     sleep(100 * SECOND).await;
     cluster.repair();
     b.counts(3).await;
+}
+
+/// Has a reference to its node's token for as long as it exists.
+#[derive(Default)]
+struct Seat(Option<Arc<()>>);
+
+#[umbel::actor(entity(key = u64))]
+impl Seat {
+    pub async fn work(&mut self) {
+        let _token = self.0.take();
+        sleep(1000 * SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_entity_that_cannot_be_frozen_is_dropped_before_its_loan_ends() {
+    let ((cluster, a), token) = (Cluster::of_one().await, Arc::new(()));
+    let declare = async |member: &Member| {
+        let (options, token) = (EntityOptions::new().shards(2), Arc::downgrade(&token));
+        let options = options.prepare(move |it: &mut Seat| it.0 = token.upgrade());
+        member.owned.entities_with("seats", options.end_with_lease()).await.unwrap()
+    };
+    let seats = declare(&a).await;
+    for key in 0..20u64 {
+        SeatRef::entity(&seats, key).work().tell().await.unwrap();
+    }
+    let holders = seats.holders();
+    let b = Member::start(&cluster.network, "b", cluster.switch.clone()).await;
+    declare(&b).await;
+    until(30 * SECOND, "a shard moves", async || seats.holders() != holders).await;
+    assert_eq!(Arc::strong_count(&token), 21);
+    b.owned.node().system().shutdown(Duration::ZERO).await;
+    sleep(5 * SECOND).await;
+    assert!(Arc::strong_count(&token) < 21);
 }
 
 #[cfg(unix)]
