@@ -5,6 +5,7 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use tokio::task::coop::has_budget_remaining;
 use tokio::task::yield_now;
 use tokio::time::Instant;
 
@@ -48,7 +49,8 @@ impl TimeSlice {
     #[inline]
     pub fn is_used_up(&mut self) -> bool {
         let Some(began) = self.began.filter(|_| self.is_check_due()) else { return false };
-        if self.turns >= TURNS_MAX || began.elapsed() >= LENGTH {
+        // A worker that polls turns in place would not notice otherwise that they have used tokio's budget.
+        if self.turns >= TURNS_MAX || began.elapsed() >= LENGTH || !has_budget_remaining() {
             return true;
         }
         self.unchecked = self.turns.min(STRIDE_MAX);

@@ -188,6 +188,23 @@ async fn a_worker_yields_between_timers_and_between_passivations() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_queue_of_an_entity_does_not_fall_behind_later_calls_of_other_keys() {
+    let (_, entities) = keyed().await;
+    let [queued, other] = [0_usize, 1].map(|key| KeyedRef::entity(&entities, key));
+    let calls = async |to: &KeyedRef| {
+        join_all((0..CALLS).map(async |_| to.hash().await.unwrap())).await;
+        RECORD.with_borrow(|it| it.timers.len())
+    };
+    queued.pause().tell().await.unwrap();
+    let later = async {
+        sleep(SECOND + SECOND / 50).await;
+        calls(&other).await
+    };
+    let (computed, _) = tokio::join!(calls(&queued), later);
+    assert!(computed <= CALLS + 4, "{computed}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_leaving_node_yields_between_the_hooks_of_its_entities() {
     let (owner, entities) = keyed().await;
     join_all((0..CALLS).map(async |key| KeyedRef::entity(&entities, key).pause().await.unwrap()))

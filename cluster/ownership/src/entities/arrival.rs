@@ -1,5 +1,7 @@
 //! The arrival of entities from the previous holder of their shard.
 
+use std::collections::VecDeque;
+
 use super::executor::Executor;
 use super::key::SharedKey;
 use super::losses::Losses;
@@ -8,29 +10,38 @@ use super::snapshot::{Record, Snapshot};
 use crate::holding::Transfer;
 use crate::probe::Safeguard;
 
-/// Takes in everything that the previous holder has sent ahead.
+/// Takes in everything that the previous holder has sent ahead, before the worker's next message.
 pub(super) fn restore_all(shard: &mut Shard, executor: &mut Executor, transfer: Transfer) {
     let losses = Losses::new(&executor.host, shard.number);
-    for state in transfer.states {
-        match executor.idle.read_bare(&state, shard.epoch) {
-            Ok(entity) => shard.adopt(executor, entity.key().to_shared(), Some(entity), Vec::new()),
-            Err(why) => losses.add(None, why),
-        }
-    }
-    let mut unsaved = Vec::new();
-    for record in transfer.records {
-        match executor.host.codec.decode(&record) {
-            Ok(Record::Entity(key, snapshot)) => restore(shard, executor, key, snapshot, &losses),
-            Ok(Record::Late(_)) if executor.host.omits(Safeguard::BusyWaits) => {}
-            Ok(Record::Late(key)) => shard.expect(executor, key),
-            Ok(Record::Unsaved(key, runs)) => {
-                shard.record(&*key, runs);
-                unsaved.push(key);
+    let mut states = transfer.states.into_iter();
+    let mut records = transfer.records.into_iter();
+    let mut unsaved = VecDeque::new();
+    executor.repeat(shard.number, move |shard, executor| {
+        if let Some(state) = states.next() {
+            match executor.idle.read_bare(&state, shard.epoch) {
+                Ok(entity) => {
+                    shard.adopt(executor, entity.key().to_shared(), Some(entity), Vec::new())
+                }
+                Err(why) => losses.add(None, why),
             }
-            Err(why) => losses.add(None, why),
+        } else if let Some(record) = records.next() {
+            match executor.host.codec.decode(&record) {
+                Ok(Record::Entity(key, snapshot)) => {
+                    restore(shard, executor, key, snapshot, &losses)
+                }
+                Ok(Record::Late(_)) if executor.host.omits(Safeguard::BusyWaits) => {}
+                Ok(Record::Late(key)) => shard.expect(executor, key),
+                Ok(Record::Unsaved(key, runs)) => {
+                    shard.record(&*key, runs);
+                    unsaved.push_back(key);
+                }
+                Err(why) => losses.add(None, why),
+            }
+        } else {
+            shard.revive(executor, unsaved.pop_front()?);
         }
-    }
-    unsaved.into_iter().for_each(|key| shard.revive(executor, key));
+        Some(())
+    });
 }
 
 /// Takes in one entity.

@@ -12,6 +12,7 @@ use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Semaphore;
+use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, timeout_at};
 use umbel_actors::__private::methods::Asking;
 use umbel_actors::__private::owned::Lease;
@@ -89,6 +90,7 @@ impl Departure {
         let mut late = Vec::new();
         let mut slice = TimeSlice::default();
         for entity in entities {
+            consume_budget().await;
             slice.next_turn().await;
             late.extend(self.add(&mut migration, entity));
         }

@@ -1,9 +1,11 @@
 //! The state that all shards of a worker share to run their turns.
 
+use std::collections::VecDeque;
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use umbel_actors::__private::TimeSlice;
 
 use super::host::Host;
@@ -12,6 +14,7 @@ use super::key::SharedKey;
 use super::map::Seed;
 use super::message::Next;
 use super::method::Method;
+use super::shard::Shard;
 use super::timers::Timers;
 use super::turn::{self, Polled, Subject};
 
@@ -29,6 +32,8 @@ pub(super) struct Executor {
     hook_turn: Turn,
     /// The slice of the current message of the worker, which can cause any number of turns.
     pub(super) slice: TimeSlice,
+    /// The rest of the work for that message. The worker does it in steps, before it takes the next message.
+    pub(super) agenda: VecDeque<Step>,
 }
 
 /// A reason for a worker to act. There is at most one for each busy entity, and one alarm.
@@ -36,6 +41,18 @@ pub(super) enum Event {
     Finished { shard: u16, key: SharedKey },
     Alarm,
 }
+
+/// A piece of work after which a worker can yield.
+pub(super) enum Step {
+    React(Event),
+    /// Fires the next of at most so many timers that were due at this time.
+    Fire(usize, Instant),
+    /// Calls a job on a shard.
+    Repeat(u16, Job),
+}
+
+/// A function that deals with one entity in each call, and returns `None` when none is left.
+pub(super) type Job = Box<dyn FnMut(&mut Shard, &mut Executor) -> Option<()> + Send>;
 
 impl Executor {
     pub(super) fn new(
@@ -53,12 +70,22 @@ impl Executor {
             message_turn: turn::vacant(),
             hook_turn: turn::vacant(),
             slice: TimeSlice::default(),
+            agenda: VecDeque::new(),
         }
     }
 
     #[inline]
     pub(super) fn advance_clock(&mut self) {
         self.clock = self.clock.saturating_add(1);
+    }
+
+    /// Adds a job to the agenda.
+    pub(super) fn repeat(
+        &mut self,
+        shard: u16,
+        job: impl FnMut(&mut Shard, &mut Self) -> Option<()> + Send + 'static,
+    ) {
+        self.agenda.push_back(Step::Repeat(shard, Box::new(job)));
     }
 
     /// Begins the turn for a message from a queue.

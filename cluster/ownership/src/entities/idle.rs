@@ -127,21 +127,6 @@ impl<E: AsyncEntity> IdleEntities for IdleTable<E> {
         chosen
     }
 
-    fn remove_unused(
-        &mut self,
-        shard: u16,
-        epoch: u64,
-        key: &dyn AnyKey,
-        since: NonZeroU64,
-    ) -> Option<Box<dyn Instance>> {
-        let entities = &mut self.shards[usize::from(shard)];
-        let key = key.typed::<E::Key>();
-        let idle = entities.get_mut(key)?.get_mut().take_if(|idle| idle.used <= since)?;
-        let (key, _) = entities.remove_entry(key)?;
-        self.total -= 1;
-        Some(self.activator.activate(key, epoch, Some(idle.state)))
-    }
-
     fn shrink(&mut self, shard: u16) {
         let entities = &mut self.shards[usize::from(shard)];
         entities.shrink_to(2 * entities.len());

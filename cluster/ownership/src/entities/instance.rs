@@ -52,15 +52,6 @@ pub(super) trait IdleEntities: Any + Send {
     /// Removes the entities that `is_chosen` selects.
     fn extract(&mut self, shard: u16, epoch: u64, is_chosen: Choose<'_>) -> Vec<Box<dyn Instance>>;
 
-    /// Removes an entity, unless it was used after this time of the worker's clock.
-    fn remove_unused(
-        &mut self,
-        shard: u16,
-        epoch: u64,
-        key: &dyn AnyKey,
-        since: NonZeroU64,
-    ) -> Option<Box<dyn Instance>>;
-
     /// Frees the memory of removed entities.
     fn shrink(&mut self, shard: u16);
 

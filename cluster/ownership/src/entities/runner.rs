@@ -124,6 +124,8 @@ impl ShardRunner {
             worker.with(number, |shard, executor| arrival::restore_all(shard, executor, transfer));
         });
         opened.await?;
+        // The worker takes this message when all entities have arrived.
+        open.call(|_| ()).await?;
         let serve = async {
             // In this order, the leader knows of a loan before it may move the shard again.
             let (arrived, deadline) =

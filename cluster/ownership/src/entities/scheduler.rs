@@ -19,7 +19,7 @@ use umbel_actors::{DeadLetterReason, Reply};
 
 use super::arrival;
 use super::census::Sampler;
-use super::executor::{Event, Executor};
+use super::executor::{Event, Executor, Step};
 use super::gates::Room;
 use super::host::Host;
 use super::instance::IdleEntities;
@@ -52,8 +52,6 @@ pub(super) struct Scheduler {
     /// The clock at each of the last sweeps.
     sweeps: VecDeque<NonZeroU64>,
     next_sweep: Instant,
-    /// The next shard of the sweep in progress.
-    swept: u16,
     next_chores: Instant,
     alarm: Option<(Instant, AbortOnDropHandle<()>)>,
     sampler: Sampler,
@@ -83,7 +81,6 @@ impl Scheduler {
             executor: Executor::new(host, idle, seed, sender),
             sweeps: VecDeque::new(),
             next_sweep: Instant::now(),
-            swept: 0,
             next_chores: after(CHORES_INTERVAL),
             alarm: None,
             events: Some(events),
@@ -214,18 +211,37 @@ impl Scheduler {
         }
     }
 
-    /// Keeps the number of entities within its bound, and renews the alarm.
-    pub(super) fn after_mail(&mut self) {
+    /// Does the rest of the work for a message, and renews the alarm. It is pending only to yield.
+    #[inline]
+    pub(super) fn poll_agenda(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.evict();
+        loop {
+            ready!(self.executor.slice.poll_yield(cx));
+            let Some(step) = self.executor.agenda.pop_front() else { break };
+            self.take_step(step);
+        }
+        self.executor.slice.reset();
         self.set_alarm();
+        Poll::Ready(())
     }
 
-    /// Ends the time slice of a message, and yields if it is used up.
-    #[inline]
-    pub(super) fn poll_yield(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        ready!(self.executor.slice.poll_yield(cx));
-        self.executor.slice.reset();
-        Poll::Ready(())
+    fn take_step(&mut self, step: Step) {
+        match step {
+            Step::React(Event::Finished { shard, key }) => {
+                self.with(shard, |shard, executor| shard.resume(executor, &*key));
+            }
+            Step::React(Event::Alarm) => self.wake(),
+            Step::Fire(left, now) => {
+                if left > 0 && self.fire(now) {
+                    self.executor.agenda.push_front(Step::Fire(left - 1, now));
+                }
+            }
+            Step::Repeat(shard, mut job) => {
+                if self.with(shard, &mut job).flatten().is_some() {
+                    self.executor.agenda.push_front(Step::Repeat(shard, job));
+                }
+            }
+        }
     }
 
     /// Returns the wait of a worker that lacks [`Safeguard::OwnQueues`], while a queue is full.
@@ -237,16 +253,7 @@ impl Scheduler {
 
     /// Returns the instruction that handles a batch of events.
     pub(super) fn reaction(events: Option<Vec<Event>>) -> Call {
-        Box::new(|this| {
-            for event in events.unwrap_or_default() {
-                match event {
-                    Event::Finished { shard, key } => {
-                        this.with(shard, |shard, executor| shard.resume(executor, &*key));
-                    }
-                    Event::Alarm => this.wake(),
-                }
-            }
-        })
+        Box::new(|this| this.executor.agenda.extend(events.into_iter().flatten().map(Step::React)))
     }
 
     #[inline]
@@ -261,36 +268,38 @@ impl Scheduler {
         }
     }
 
-    /// Does everything that is due.
+    /// Fires the next timer. Returns `false` if none is due.
+    fn fire(&mut self, now: Instant) -> bool {
+        let decode = self.host().codec.decode_message;
+        let tick = self.tick;
+        let Some(Fired { shard, key, firing }) = self.executor.timers.fire(now, decode) else {
+            return false;
+        };
+        self.host().check_lease();
+        self.executor.advance_clock();
+        self.executor.slice.begin_turn();
+        match firing {
+            Firing::Message(message, envelope) => {
+                self.with(shard, |shard, executor| match shard.queue(&*key) {
+                    Some(queue) => queue.insert(queue.len(), message, envelope),
+                    None => tick(shard, executor, &*key, message),
+                });
+            }
+            Firing::Undecodable => {
+                self.host().report(&*key, 1, DeadLetterReason::Timer("it cannot be decoded"));
+            }
+            Firing::Skipped => {}
+        }
+        true
+    }
+
+    /// Begins everything that is due.
     fn wake(&mut self) {
         let now = Instant::now();
         self.alarm = None;
-        let decode = self.host().codec.decode_message;
-        let tick = self.tick;
-        for _ in 0..BATCH_MAX {
-            let Some(Fired { shard, key, firing }) = self.executor.timers.fire(now, decode) else {
-                break;
-            };
-            self.host().check_lease();
-            self.executor.advance_clock();
-            self.executor.slice.begin_turn();
-            match firing {
-                Firing::Message(message, envelope) => {
-                    self.with(shard, |shard, executor| match shard.queue(&*key) {
-                        Some(queue) => queue.insert(queue.len(), message, envelope),
-                        None => tick(shard, executor, &*key, message),
-                    });
-                }
-                Firing::Undecodable => {
-                    self.host().report(&*key, 1, DeadLetterReason::Timer("it cannot be decoded"));
-                }
-                Firing::Skipped => {}
-            }
-            if self.executor.slice.is_used_up() {
-                break;
-            }
-        }
-        if now >= self.next_sweep && self.sweep() {
+        self.executor.agenda.push_front(Step::Fire(BATCH_MAX, now));
+        if now >= self.next_sweep {
+            self.sweep();
             self.next_sweep = after(self.host().settings.idle_max / SWEEPS);
         }
         if now >= self.next_chores {
@@ -301,27 +310,20 @@ impl Scheduler {
         }
     }
 
-    /// Ends the entities that were idle for too long. Returns `false` if it needs another time slice.
-    fn sweep(&mut self) -> bool {
+    /// Ends the entities that were idle for too long.
+    fn sweep(&mut self) {
         if self.host().settings.store.is_some() {
-            return true;
-        }
-        if self.sweeps.len() == SWEEPS as usize {
-            let before = self.sweeps[0];
-            while self.swept < self.host().settings.shards {
-                if self.with(self.swept, |shard, executor| shard.passivate(executor, before))
-                    == Some(false)
-                {
-                    return false;
-                }
-                self.swept += 1;
-            }
-            self.swept = 0;
-            self.sweeps.pop_front();
+            return;
         }
         self.sweeps.push_back(self.executor.clock);
         self.executor.advance_clock();
-        true
+        if self.sweeps.len() > SWEEPS as usize
+            && let Some(before) = self.sweeps.pop_front()
+        {
+            for shard in self.shards.iter().flatten() {
+                shard.passivate(&mut self.executor, before);
+            }
+        }
     }
 
     fn restart_remembered(&mut self, now: Instant) {

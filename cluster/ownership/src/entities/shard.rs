@@ -9,7 +9,7 @@ use umbel_actors::__private::owned::{Caller, Lease};
 use umbel_actors::supervision::__private::contained;
 use umbel_actors::{DeadLetterReason, Exit, Reply};
 
-use super::executor::{Event, Executor};
+use super::executor::{Event, Executor, Step};
 use super::gates::Room;
 use super::instance::{Hook, Instance, Outcome, Parting};
 use super::key::{AnyKey, SharedKey};
@@ -31,8 +31,6 @@ pub(super) struct Shard {
     /// The entities that could not start, and whose timers have moved here. Each timer tries again.
     dormant: Map<SharedKey, ()>,
     pub(super) remembered: Option<Remembered>,
-    /// The entities that the sweep in progress has found, and not yet passivated.
-    unused: Vec<SharedKey>,
 }
 
 struct Busy {
@@ -42,6 +40,8 @@ struct Busy {
 
 enum Work {
     Turn(Parked, Kind),
+    /// The turn has ended, and the worker yields before the next one. No other message of the worker sees this.
+    Paused(Outcome, Kind),
     /// The entity is still on the previous holder. So many messages of its queue have arrived.
     Awaited(usize),
 }
@@ -96,15 +96,7 @@ impl Shard {
         };
         permit.set_end(Duration::from_nanos(u64::MAX));
         let busy = Map::with_hasher(seed.clone());
-        Self {
-            number,
-            epoch,
-            permit,
-            busy,
-            dormant: Map::with_hasher(seed),
-            remembered,
-            unused: Vec::new(),
-        }
+        Self { number, epoch, permit, busy, dormant: Map::with_hasher(seed), remembered }
     }
 
     /// Returns the queues of the busy entities.
@@ -178,10 +170,14 @@ impl Shard {
 
     /// Continues an entity whose turn has ended.
     pub(super) fn resume(&mut self, executor: &mut Executor, key: &dyn AnyKey) {
-        if let Some(Busy { work: Work::Turn(parked, kind), .. }) = self.busy.get_mut(key)
-            && let kind = *kind
+        let Some(Busy { work, .. }) = self.busy.get_mut(key) else { return };
+        if let Work::Turn(parked, kind) = work
             && let Some(outcome) = parked.try_finish()
-            && let Some(Busy { queue, .. }) = self.busy.remove(key)
+        {
+            *work = Work::Paused(outcome, *kind);
+        }
+        if matches!(work, Work::Paused(..))
+            && let Some(Busy { work: Work::Paused(outcome, kind), queue }) = self.busy.remove(key)
         {
             self.proceed(executor, queue, Polled::Ended(outcome), kind);
         }
@@ -217,6 +213,13 @@ impl Shard {
                 Polled::Waits(subject, turn) => break (subject, turn),
             };
             drop(span.take());
+            if queue.len() > 0 && executor.slice.is_used_up() {
+                let finished = Event::Finished { shard: self.number, key: queue.key.clone() };
+                executor.agenda.push_front(Step::React(finished));
+                self.busy
+                    .insert(queue.key.clone(), Busy { work: Work::Paused(outcome, kind), queue });
+                return;
+            }
             let entity = self.settle(executor, &mut queue, outcome, kind);
             if queue.len() > 0 {
                 executor.host.check_lease();
@@ -298,31 +301,22 @@ impl Shard {
     }
 
     /// Ends the entities without a timer that were last used before this time of the worker's clock.
-    /// Returns `false` if the time slice has ended first. The next call then goes on.
-    pub(super) fn passivate(&mut self, executor: &mut Executor, before: NonZeroU64) -> bool {
-        if self.unused.is_empty() {
-            executor.idle.extract(self.number, self.epoch, &mut |key, used| {
-                if used <= before && !executor.timers.has(key) {
-                    self.unused.push(key.to_shared());
-                }
-                false
+    pub(super) fn passivate(&self, executor: &mut Executor, before: NonZeroU64) {
+        let mut due = None;
+        executor.repeat(self.number, move |shard, executor| {
+            // No other step comes between those of this job, so none misses an entity that waits here.
+            let due = due.get_or_insert_with(|| {
+                let mut is_due =
+                    |key: &dyn AnyKey, used| used <= before && !executor.timers.has(key);
+                let due = executor.idle.extract(shard.number, shard.epoch, &mut is_due);
+                executor.host.totals().passivated += due.len() as u64;
+                executor.idle.shrink(shard.number);
+                shard.busy.shrink_to(2 * shard.busy.len());
+                due.into_iter()
             });
-        }
-        while let Some(key) = self.unused.pop() {
-            if let Some(entity) =
-                executor.idle.remove_unused(self.number, self.epoch, &*key, before)
-            {
-                executor.host.totals().passivated += 1;
-                self.part(executor, key, entity, Parting::Idle);
-            }
-            if executor.slice.is_used_up() {
-                return false;
-            }
-        }
-        self.unused = Vec::new();
-        executor.idle.shrink(self.number);
-        self.busy.shrink_to(2 * self.busy.len());
-        true
+            shard.part(executor, due.next()?, Parting::Idle);
+            Some(())
+        });
     }
 
     /// Ends the least recently used entities: one in 64, so that the search is shared.
@@ -343,17 +337,12 @@ impl Shard {
         for entity in evicted {
             let why = DeadLetterReason::Timer("its entity was evicted");
             executor.host.report(entity.key(), executor.timers.take(entity.key()).len(), why);
-            self.part(executor, entity.key().to_shared(), entity, Parting::Evicted);
+            self.part(executor, entity, Parting::Evicted);
         }
     }
 
-    fn part(
-        &mut self,
-        executor: &mut Executor,
-        key: SharedKey,
-        entity: Box<dyn Instance>,
-        why: Parting,
-    ) {
+    fn part(&mut self, executor: &mut Executor, entity: Box<dyn Instance>, why: Parting) {
+        let key = entity.key().to_shared();
         executor.host.check_lease();
         let polled = executor.call(entity, Hook::Stopped(why));
         self.take_over(executor, key, polled);
@@ -417,10 +406,13 @@ impl Shard {
     pub(super) fn give_up(&mut self, executor: &mut Executor) -> usize {
         let awaited = self.busy.iter().filter(|(_, busy)| matches!(busy.work, Work::Awaited(_)));
         let keys: Vec<_> = awaited.map(|(key, _)| key.clone()).collect();
-        for key in &keys {
-            self.adopt(executor, key.clone(), None, Vec::new());
-        }
-        keys.len()
+        let count = keys.len();
+        let mut keys = keys.into_iter();
+        executor.repeat(self.number, move |shard, executor| {
+            shard.adopt(executor, keys.next()?, None, Vec::new());
+            Some(())
+        });
+        count
     }
 
     /// Takes all entities out. Nothing may be awaited.

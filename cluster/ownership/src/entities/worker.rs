@@ -73,7 +73,6 @@ impl<E: AsyncEntity> Worker<E> {
             },
             Mail::Call(call) => call(scheduler),
         }
-        scheduler.after_mail();
     }
 }
 
@@ -90,7 +89,7 @@ impl<E: AsyncEntity> Actor for Worker<E> {
     async fn handle(&mut self, mail: Self::Message, _: &mut Context<Self>) -> ActorResult {
         let is_notice = matches!(mail, Mail::Notice { .. });
         self.receive(mail);
-        poll_fn(|cx| self.0.poll_yield(cx)).await;
+        poll_fn(|cx| self.0.poll_agenda(cx)).await;
         if is_notice && let Some(stall) = self.0.planted_stall() {
             stall.await;
         }
