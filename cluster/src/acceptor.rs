@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::io::AsyncWriteExt;
 use tokio_util::task::AbortOnDropHandle;
-use umbel_actors::Address;
+use umbel_actors::{Address, TellError};
 use umbel_protocol::{Hello, Lane, Refusal};
 
 use crate::context::NodeContext;
@@ -91,9 +91,14 @@ struct Accepted<'a> {
 
 impl Drop for Accepted<'_> {
     fn drop(&mut self) {
-        if let Some(hello) = self.hello.take() {
-            // If the mailbox is full, the wait ends at its deadline.
-            let _ = self.coordinator.try_tell(Coordinate::NotOpened(hello));
+        if let Some(hello) = self.hello.take()
+            && let Err(TellError::Full(notice)) =
+                self.coordinator.try_tell(Coordinate::NotOpened(hello))
+            && let Ok(runtime) = tokio::runtime::Handle::try_current()
+        {
+            // These tasks are few: the next hellos wait behind them for the same mailbox.
+            let coordinator = self.coordinator.clone();
+            runtime.spawn(async move { drop(coordinator.tell(notice).await) });
         }
     }
 }
@@ -186,7 +191,31 @@ async fn answer(mut stream: Box<dyn ByteStream>, why: Answer) {
 
 #[cfg(test)]
 mod tests {
+    use umbel_actors::System;
+    use umbel_actors::testing::TestProbe;
+    use umbel_protocol::{CodecId, Held, Incarnation, LinkId, NodeId, VersionRange};
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_greeting_reaches_a_coordinator_whose_mailbox_is_full() {
+        let mut probe = TestProbe::new(&System::builder("test").mailbox_capacity(1).start());
+        let hello = Hello {
+            protocol: VersionRange { min: 1, max: 1 },
+            codec: CodecId(1),
+            cluster: "test".parse().unwrap(),
+            node: NodeId { name: "a".parse().unwrap(), incarnation: Incarnation(1) },
+            listen: None,
+            lane: Lane::Control,
+            link: LinkId(1),
+            held: Held::default(),
+        };
+        assert!(probe.address().try_tell(Coordinate::Look).is_ok());
+        assert!(probe.address().try_tell(Coordinate::Look).is_err());
+        drop(Accepted { hello: Some(hello), coordinator: probe.address() });
+        probe.recv().await;
+        assert!(matches!(probe.recv().await, Some(Coordinate::NotOpened(_))));
+    }
 
     #[tokio::test]
     async fn a_host_that_floods_the_listener_displaces_only_its_own_handshakes() {

@@ -406,7 +406,7 @@ impl Turn<'_> {
                 tracing::error!(
                     target: "umbel", %by, %known,
                     "a later incarnation of this node is known: another process uses its name, or the \
-                     clock was set back"
+                     clock was set back, in which case the refusal can end by itself"
                 );
             }
         }

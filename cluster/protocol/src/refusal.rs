@@ -69,8 +69,10 @@ pub enum Refusal {
         by: Incarnation,
     },
     /// The refusing node knows a later incarnation of the refused node, or knows that this
-    /// incarnation has left the cluster.
-    #[error("incarnation {known} of that node is later, or has left the cluster: restart the node")]
+    /// incarnation has left the cluster. After a clock was set back, the refusal can end by itself.
+    #[error(
+        "incarnation {known} of that node is later, or has left the cluster: if that persists, restart the node"
+    )]
     Fenced {
         /// The latest incarnation that the refusing node knows.
         known: Incarnation,

@@ -286,6 +286,7 @@ impl Peers {
             cx.outputs.push(PeersOutput::Close { link, why: LinkEnd::Renewed });
         }
         for peer in self.roster.peers.values_mut() {
+            peer.ended_at = None;
             peer.backoff.attempts = 0;
             peer.backoff.wait(&self.config, cx.now, false, cx.rng.next());
         }

@@ -434,3 +434,20 @@ fn a_member_that_a_report_has_replaced_is_refused_for_a_limited_time() {
         assert!(harness.hello(hello(node("z", 1), 9)).is_ok());
     }
 }
+
+#[test]
+fn a_replaced_member_is_refused_also_if_an_earlier_incarnation_of_this_node_had_declared_it_down() {
+    let mut harness = Harness::new();
+    harness.accept_link(node("z", 1), 5);
+    harness.gossip(5, &[]);
+    harness.pass(secs(30));
+    assert_eq!(harness.member("z"), Some(MemberState::Down));
+    claim(&mut harness, node("z", 1), 9);
+    harness.accept_link(node("b", 1), 6);
+    harness.accept_link(node("z", 1), 7);
+    harness.gossip(7, &[]);
+    harness.gossip(6, &[(node("z", 2), foca::State::Alive)]);
+    harness.step(PeersInput::LinkDown { link: LinkId(7), why: broken() });
+    let refusal = Refusal::Fenced { known: Incarnation(2) };
+    assert_eq!(harness.hello(hello(node("z", 1), 8)), Err(refusal));
+}

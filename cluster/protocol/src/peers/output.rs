@@ -94,8 +94,8 @@ pub enum PeersOutput {
         why: SeedDropped,
     },
     /// A peer refused this node because it knows a later incarnation of it. No link with that peer
-    /// can come up. Either a second process runs with the same name, or the clock was set back
-    /// since the last start. Returned for each such refusal.
+    /// can come up for now. Either a second process runs with the same name, or the clock was set back
+    /// since the last start. In that case, the refusals can end by themselves. Returned for each such refusal.
     Superseded {
         /// The peer that refused.
         by: NodeName,
