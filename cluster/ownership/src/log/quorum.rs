@@ -34,6 +34,7 @@ mod machine;
 mod packet;
 mod peers;
 mod recovery;
+mod replica;
 mod runtime;
 mod table;
 #[cfg(test)]

@@ -55,6 +55,28 @@ async fn a_voter_with_a_new_disk_votes_again() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_voter_that_is_away_causes_few_log_lines_and_votes_after_its_return() {
+    if umbel_testkit::ran_in_own_process() {
+        return;
+    }
+    let (cluster, [a, b, c]) = Cluster::of_three().await;
+    let log = tempfile::NamedTempFile::new().unwrap();
+    tracing_subscriber::fmt()
+        .with_max_level(tracing::Level::WARN)
+        .with_writer(log.reopen().unwrap())
+        .init();
+    c.crash().await;
+    sleep(50 * SECOND).await;
+    let log = std::fs::read_to_string(log).unwrap();
+    assert!((1..=6).contains(&log.lines().filter(|it| it.contains("openraft::")).count()), "{log}");
+    let [_c] = cluster.members(["c"]).await;
+    b.crash().await;
+    let since = Instant::now();
+    a.owned.claim("lock", Scout(false)).await.unwrap();
+    assert!(since.elapsed() < SECOND);
+}
+
+#[tokio::test(start_paused = true)]
 async fn two_lost_disks_never_form_a_second_quorum() {
     let (cluster, [a, b, c]) = Cluster::of_three().await;
     tokio::join!(a.crash(), b.crash());

@@ -28,6 +28,7 @@ use super::format::{Position, decode};
 use super::group::Group;
 use super::log::Log;
 use super::packet::{Answer, Body, Packet, Request};
+use super::replica::Replica;
 use super::{HEARTBEAT, Wire};
 
 /// Maximum number of requests that a voter handles at the same time. Further ones are dropped, and
@@ -214,14 +215,15 @@ pub(super) fn is_majority(
 }
 
 impl RaftNetworkFactory<Group> for Peers {
-    type Network = Peer;
+    type Network = Replica;
 
-    async fn new_client(&mut self, voter: u64, node: &BasicNode) -> Peer {
-        self.peer(voter, node)
+    async fn new_client(&mut self, voter: u64, node: &BasicNode) -> Replica {
+        Replica::new(self.peer(voter, node), self.0.log.clone(), self.0.election_timeout)
     }
 }
 
 /// Another voter.
+#[derive(Clone)]
 pub(super) struct Peer {
     peers: Peers,
     voter: u64,
@@ -235,6 +237,8 @@ pub(super) enum NoAnswer {
     NotConnected,
     #[error("the voter has stopped")]
     Stopped,
+    #[error("the voter has not answered in time")]
+    Late,
     #[error("the answer does not fit the request")]
     Unexpected,
 }
@@ -242,7 +246,9 @@ pub(super) enum NoAnswer {
 impl<E: std::error::Error> From<NoAnswer> for RPCError<u64, BasicNode, E> {
     fn from(why: NoAnswer) -> Self {
         match why {
-            NoAnswer::NotConnected | NoAnswer::Stopped => Unreachable::new(&why).into(),
+            NoAnswer::NotConnected | NoAnswer::Stopped | NoAnswer::Late => {
+                Unreachable::new(&why).into()
+            }
             NoAnswer::Unexpected => NetworkError::new(&why).into(),
         }
     }
@@ -293,7 +299,7 @@ impl Drop for Waiting<'_> {
     }
 }
 
-type Answered<T, E = openraft::error::Infallible> =
+pub(super) type Answered<T, E = openraft::error::Infallible> =
     Result<T, RPCError<u64, BasicNode, RaftError<u64, E>>>;
 
 impl RaftNetwork<Group> for Peer {

@@ -5,9 +5,12 @@
 //! openraft 0.9 gives a voter only one interval of the heartbeats to answer. This runtime extends that
 //! time, so that distant voters and slow disks do not need rare heartbeats.
 
+use std::cell::RefCell;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, FutureExt, OptionFuture, Shared, join};
 use openraft::async_runtime::TokioOneShotSender;
 use openraft::{AsyncRuntime, TokioInstant, TokioRuntime};
 use parking_lot::Mutex;
@@ -19,6 +22,14 @@ use umbel_actors::System;
 tokio::task_local! {
     /// The scope of the voter whose task is running. openraft's functions have no argument for it.
     static SCOPE: Scope;
+
+    /// The event before which no sleep of this task ends.
+    static AWAITED: RefCell<Option<Shared<BoxFuture<'static, ()>>>>;
+}
+
+/// Makes the sleeps of the running task last at least until `event`. openraft's back-off is only a duration.
+pub(super) fn extend_sleep(event: impl Future<Output = ()> + Send + 'static) {
+    AWAITED.with(|it| it.replace(Some(event.boxed().shared())));
 }
 
 /// The system of one voter, and the tasks that openraft has started for it.
@@ -57,7 +68,7 @@ pub(super) struct SystemRuntime;
 impl AsyncRuntime for SystemRuntime {
     type JoinError = tokio::task::JoinError;
     type JoinHandle<T: Send + 'static> = tokio::task::JoinHandle<T>;
-    type Sleep = tokio::time::Sleep;
+    type Sleep = Pin<Box<dyn Future<Output = ()> + Send + Sync>>;
     type Instant = TokioInstant;
     type TimeoutError = tokio::time::error::Elapsed;
     type Timeout<R, T: Future<Output = R> + Send> = tokio::time::Timeout<T>;
@@ -72,7 +83,7 @@ impl AsyncRuntime for SystemRuntime {
         T::Output: Send + 'static,
     {
         let scope = Scope::current();
-        let task = tokio::spawn(scope.run(future));
+        let task = tokio::spawn(scope.run(AWAITED.scope(RefCell::default(), future)));
         let mut tasks = scope.tasks.lock();
         tasks.retain(|task| !task.is_finished());
         tasks.push(task.abort_handle());
@@ -80,11 +91,12 @@ impl AsyncRuntime for SystemRuntime {
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
-        TokioRuntime::sleep(duration)
+        let event = AWAITED.try_with(|it| it.borrow().clone()).unwrap_or_default();
+        Box::pin(join(TokioRuntime::sleep(duration), OptionFuture::from(event)).map(drop))
     }
 
     fn sleep_until(deadline: Self::Instant) -> Self::Sleep {
-        TokioRuntime::sleep_until(deadline)
+        Box::pin(TokioRuntime::sleep_until(deadline))
     }
 
     fn timeout<R, F: Future<Output = R> + Send>(
