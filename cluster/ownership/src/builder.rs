@@ -1,7 +1,7 @@
 //! Configures and starts the ownership of a node.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -18,6 +18,7 @@ use umbel_protocol::NodeName;
 use crate::error::StartError;
 use crate::format;
 use crate::holding::shared::Shared;
+use crate::leader::listening::Listening;
 use crate::leader::voter::Voter;
 use crate::log::shared::SharedLog;
 use crate::on_application::OnApplication;
@@ -40,6 +41,9 @@ const SEARCH: Duration = Duration::from_secs(2);
 
 /// Time in which a dial becomes a link, over which the peer announces its group.
 const GREETING: Duration = Duration::from_secs(1);
+
+/// Time for which a single named voter waits for a seed. At a first start, that seed may be waiting for it.
+const SILENT_SEED: Duration = Duration::from_secs(30);
 
 /// The configuration of an [`Ownership`].
 #[derive(Debug)]
@@ -97,8 +101,8 @@ impl OwnershipBuilder {
     /// Names the 1, 3 or 5 nodes that form the quorum, the same on every node. It is formed once, when
     /// all of them run with empty disks. Afterwards a majority is enough.
     ///
-    /// A single named voter with an empty disk first listens for 6 s, or for half of
-    /// [`start_within`](Self::start_within), in case its quorum already exists on other nodes.
+    /// A single named voter with an empty disk first listens for 6 s, in case its quorum already exists on other
+    /// nodes, and for up to 30 s while a seed has not answered. It takes at most half of [`start_within`](Self::start_within).
     pub fn voters<S: Into<String>>(self, nodes: impl IntoIterator<Item = S>) -> Self {
         Self { voters: nodes.into_iter().map(Into::into).collect(), ..self }
     }
@@ -227,6 +231,7 @@ impl OwnershipBuilder {
                 runtime: Handle::current(),
                 changed: links.changed.clone(),
                 links,
+                defeat: OnceLock::new(),
                 state: Mutex::default(),
                 probe,
             });
@@ -243,6 +248,7 @@ impl OwnershipBuilder {
                 _ = &mut root => return Err(StartError::Stopping),
                 _ = shared.until(|_| refusal()), if shared.log.is_some() => false,
                 _ = shared.until(|state| format::too_new(&shared.links, &state.table)) => false,
+                _ = shared.until(|_| shared.defeat.get()) => false,
                 waited = timeout(start_within, wait_for_lease(&shared, may_form)) => waited.is_ok(),
             };
             if !has_lease {
@@ -271,14 +277,18 @@ impl OwnershipBuilder {
     }
 
     /// Returns the time for which an empty disk listens for a group before it forms one.
-    fn listening(&self, first_voters: usize) -> Duration {
+    fn listening(&self, first_voters: usize) -> Listening {
         // The peers dial a node that they miss at least this often.
         let redial = self.node.address().map(|_| self.node.config().peers.backoff_max);
         match first_voters {
-            0 => SEARCH,
-            1 => redial.unwrap_or_default().saturating_add(GREETING).min(self.start_within / 2),
+            0 => Listening::exactly(SEARCH),
+            1 => {
+                let min = redial.unwrap_or_default().saturating_add(GREETING);
+                let limit = self.start_within / 2;
+                Listening { min: min.min(limit), max: min.max(SILENT_SEED).min(limit) }
+            }
             // The other first voters witness that there is no group.
-            _ => Duration::ZERO,
+            _ => Listening::exactly(Duration::ZERO),
         }
     }
 
@@ -342,6 +352,9 @@ async fn wait_for_lease(shared: &Shared, may_form: bool) {
 fn missing_voters(shared: &Shared, may_form: bool) -> String {
     if let Some(log) = &shared.log {
         return format!("this node has {}", log.outage());
+    }
+    if let Some(outage @ Outage::Yielded(_)) = shared.outage() {
+        return format!("this node has {outage}");
     }
     let (linked, present) = (shared.node.linked(), shared.links.present());
     let is_formed = present.values().any(|status| status.has_log || status.group.is_some());

@@ -160,6 +160,7 @@ fn no_quorum(me: &NodeName, outage: &Outage) -> Trouble {
             "This node has another database than the rest of the cluster.",
             "Restart it with the URL of the cluster's database.",
         ),
+        Outage::Yielded(_) => ("The cluster had two quorums.", crate::voters::RESTART_ADVICE),
         Outage::SharedLog(None) => (
             "This node is cut off from the leader, or the database has just gone back.",
             "Check the links of this node: `umbel links`. After a restore, wait for one lease.",

@@ -1,6 +1,7 @@
 //! The work of the leader: it answers requests, expires sessions, places actors and keeps the voters.
 
 mod clients;
+pub(crate) mod listening;
 mod log;
 mod revocation;
 mod seats;

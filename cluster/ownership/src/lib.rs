@@ -55,6 +55,7 @@ mod placed;
 mod predecessor;
 mod probe;
 mod revocable;
+mod rival;
 mod root;
 mod session;
 mod signature;

@@ -3,11 +3,9 @@
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep};
 use umbel_actors::__private::owned::Locator;
 use umbel_actors::wire::ActorPath;
 use umbel_cluster::__private::{Account, Owner, run_on};
@@ -24,11 +22,7 @@ use crate::predecessor::{self, Lock};
 use crate::probe::Safeguard;
 use crate::table::packet::Status;
 use crate::table::seeker;
-use crate::voters::{self, SECOND_QUORUM_ADVICE, SecondQuorum, second_quorum};
-use crate::{leave, session, supervised, suspicion};
-
-/// Interval at which a node looks for the leader of another group.
-const RIVAL_INTERVAL: Duration = Duration::from_millis(500);
+use crate::{leave, rival, session, supervised, suspicion, voters};
 
 /// Runs until the node stops, or until the sender of `started` is dropped unused.
 pub(crate) async fn run(
@@ -107,14 +101,20 @@ async fn keep(
                 refusal = why;
                 false
             }
-            () = outranked(&shared) => true,
+            () = rival::outranked(&shared) => true,
         };
         let forms_after = voter.as_ref().and_then(|it| it.forms_after);
-        if let Some(voter) = voter.take() {
+        if let Some(voter) = &voter {
             voter.stop().await;
         }
-        if let Some(why) = refusal {
+        if let Some(defeat) = shared.defeat.get() {
+            rival::yield_to(&shared, defeat, voter.as_ref()).await;
+        }
+        drop(voter);
+        if let Some(why) = &refusal {
             tracing::error!(target: "umbel", why, "this node cannot use its shared log, and runs no owned actors");
+        }
+        if refusal.is_some() || shared.defeat.get().is_some() {
             // No other node may take the index of this table for that of its own log.
             shared.links.update(|it| {
                 *it = Status { is_leaving: true, format_max: it.format_max, ..Status::default() };
@@ -136,29 +136,6 @@ async fn keep(
         });
         // Without a disk the node still works, and does not vote.
         voter = Voter::temporary(&shared, forms_after).await.ok();
-    }
-}
-
-/// Returns when a development node meets a group that is older than its own, or that has outlived
-/// it. Any other node only reports a second group.
-async fn outranked(shared: &Shared) {
-    let (mut led_at, mut reported) = (Instant::now(), None);
-    loop {
-        sleep(RIVAL_INTERVAL).await;
-        if shared.links.leader.borrow().is_some() {
-            led_at = Instant::now();
-        }
-        let Some(SecondQuorum { leader, is_own_younger }) = second_quorum(shared) else { continue };
-        if shared.is_dev() {
-            if is_own_younger || leader == shared.links.me || led_at.elapsed() > shared.lease {
-                return;
-            }
-        } else if reported.replace(leader.clone()).as_ref() != Some(&leader) {
-            tracing::error!(
-                target: "umbel", %leader, is_own_younger, next = SECOND_QUORUM_ADVICE,
-                "a second quorum exists, so owned actors can run twice"
-            );
-        }
     }
 }
 

@@ -17,9 +17,13 @@ use crate::ownership::Ownership;
 use crate::table::packet::Status;
 
 /// The way out of two quorums.
-pub(crate) const SECOND_QUORUM_ADVICE: &str = "Stop the nodes of the younger quorum, empty their \
-    directories, and start them with seeds in the older one. Then name three voters, or use \
-    `OwnershipBuilder::join_only`.";
+pub(crate) const SECOND_QUORUM_ADVICE: &str = "Restart the nodes that yield. If none does, stop the \
+    nodes of the younger quorum, empty their directories, and start them with seeds in the older one. \
+    Then name three voters, or use `OwnershipBuilder::join_only`.";
+
+/// The way on for a node that has yielded to another quorum.
+pub(crate) const RESTART_ADVICE: &str = "Restart the nodes that have yielded: they run no owned actors \
+    until they join the other quorum. If other systems store epochs, raise them by `umbel voters recover`.";
 
 /// A node that votes or could vote, as another node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -132,6 +136,7 @@ pub(crate) fn unready(shared: &Shared) -> Option<String> {
     let votes = links.known_voters(&shared.first_voters).contains(&links.me);
     let has_lease = shared.state.lock().lease().is_some();
     let reason = match own {
+        _ if shared.defeat.get().is_some() => "this node has yielded to another quorum: restart it",
         _ if own.leaves() => "this node is leaving",
         _ if !has_lease => "this node has no lease",
         Status { disk: None, .. } if votes => "the disk of this voter does not work",
@@ -152,8 +157,14 @@ pub(crate) fn is_caught_up(shared: &Shared) -> bool {
     })
 }
 
-/// Returns the oldest other group whose leader this node hears.
+/// Returns the oldest other group whose leader this node hears, or the one to which it has yielded.
 pub(crate) fn second_quorum(shared: &Shared) -> Option<SecondQuorum> {
+    if let Some(defeat) = shared.defeat.get() {
+        return Some(SecondQuorum {
+            leader: defeat.leader.clone(),
+            is_own_younger: defeat.is_own_younger,
+        });
+    }
     let own = shared.links.own().group?;
     let leaders = shared.links.present().into_iter();
     let groups = leaders.filter_map(|(node, status)| Some((status.leads?.group, node)));

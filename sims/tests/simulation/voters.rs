@@ -1,10 +1,11 @@
 //! The voters of an ownership under faults that random ones rarely produce.
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::time::Duration;
 
 use tokio::time::sleep;
-use umbel::Node;
+use umbel::{Context, Node};
 use umbel_ownership::Ownership;
 use umbel_sims::{Fault, Faults, Host, Planned, World};
 
@@ -54,4 +55,61 @@ fn a_leader_that_reaches_only_one_of_five_voters_does_not_block_the_others() {
         faults.push((3_000, Fault::Cut { from, to, ms: 17_000 }));
     }
     decide_at(&[5], 5, faults);
+}
+
+/// The machines on which a [`Beacon`] has run.
+#[derive(Default)]
+struct Runners(BTreeSet<usize>);
+
+struct Beacon(Host);
+
+#[umbel::actor(remote)]
+impl Beacon {
+    fn started(&mut self, context: &Context<Self>) {
+        context.me().mark().every(Duration::from_millis(500));
+    }
+
+    pub fn mark(&self) {
+        self.0.oracle::<Runners>().lock().0.insert(self.0.number());
+    }
+}
+
+#[test]
+fn a_quorum_that_has_formed_in_a_partition_does_not_run_beside_the_first_one_whatever_its_clock() {
+    let member = |host: Host| async move {
+        if host.now() > Duration::from_secs(10) {
+            host.storage().remove(&"ownership.journal".parse()?).await?;
+        }
+        let node = host.node().start().await?;
+        let builder = Ownership::builder(&node).voters(["n0"]).storage(host.storage());
+        tokio::spawn(async move {
+            let owned = builder.start_within(Duration::from_secs(16)).start().await.unwrap();
+            owned.singleton("beacon", move || Beacon(host.clone())).await.unwrap();
+        });
+        Checked::Ok(node)
+    };
+    for (seed, by_ms) in [(1, 0), (2, -3_600_000)] {
+        let client = move |host: Host, _: Node| async move {
+            let runners_at = async |second| {
+                sleep(Duration::from_secs(second).saturating_sub(host.now())).await;
+                host.oracle::<Runners>().lock().0.clear();
+                sleep(Duration::from_secs(2)).await;
+                host.oracle::<Runners>().lock().0.clone()
+            };
+            assert_eq!(runners_at(25).await.len(), 2);
+            let runners = runners_at(50).await;
+            assert_eq!((runners.len(), runners.contains(&0)), (1, by_ms < 0));
+            Checked::Ok(())
+        };
+        let faults = [
+            Fault::Kill { node: 0, down_ms: 1_000 },
+            Fault::ClockJump { node: 0, by_ms },
+            Fault::Partition { side: vec![0], ms: 16_000 },
+        ];
+        let faults = faults.map(|fault| Planned { at_ms: 12_000, fault }).into();
+        let world =
+            World::new(seed).nodes(3, member).workload(client).lasts(Duration::from_secs(53));
+        let outcome = world.faults(Faults::Planned(faults)).run_once();
+        assert!(outcome.ok, "{outcome}");
+    }
 }

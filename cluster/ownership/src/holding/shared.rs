@@ -2,7 +2,7 @@
 
 use std::any::{Any, TypeId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -42,10 +42,21 @@ pub(crate) struct Shared {
     pub(crate) log: Option<Client>,
     pub(crate) runtime: Handle,
     pub(crate) links: Arc<Links>,
+    /// Set when this node has yielded to another quorum.
+    pub(crate) defeat: OnceLock<Defeat>,
     pub(crate) state: Mutex<State>,
     /// The same channel as [`Links::changed`].
     pub(crate) changed: watch::Sender<()>,
     pub(crate) probe: Option<Box<dyn Probe>>,
+}
+
+/// The finding that another group of voters outranks this node's.
+pub(crate) struct Defeat {
+    /// The leader of the other group.
+    pub(crate) leader: NodeName,
+    pub(crate) is_own_younger: bool,
+    /// True if the node's disk has the table of the outranked group.
+    pub(crate) is_on_disk: bool,
 }
 
 /// The copy of the table, and everything that follows it.
@@ -127,6 +138,9 @@ impl Shared {
     pub(crate) fn outage(&self) -> Option<Outage> {
         if let Some(why) = self.log.as_ref().and_then(Client::refusal) {
             return Some(Outage::OtherLog(why));
+        }
+        if let Some(defeat) = self.defeat.get() {
+            return Some(Outage::Yielded(defeat.leader.clone()));
         }
         let outage = self.links.outage(&self.first_voters)?;
         Some(self.log.as_ref().map_or(outage, Client::outage))

@@ -46,7 +46,10 @@ impl ObservedOwnership for Owned {
             rival: rival.map(|it| RivalReading {
                 leader: it.leader.to_string(),
                 is_older: it.is_own_younger,
-                advice: voters::SECOND_QUORUM_ADVICE,
+                advice: match shared.defeat.get() {
+                    Some(_) => voters::RESTART_ADVICE,
+                    None => voters::SECOND_QUORUM_ADVICE,
+                },
             }),
             journal,
             format: table.group().map(|_| format),

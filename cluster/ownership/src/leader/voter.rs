@@ -1,16 +1,19 @@
 //! The part of a node that has a disk: it forms the quorum, votes, and leads when it is elected.
 
 use std::collections::BTreeSet;
+use std::future::pending;
+use std::iter::once;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use umbel_actors::storage::{DirStorage, JournalError, Storage, StorageError};
 use umbel_protocol::NodeName;
 
 use crate::error::StartError;
 use crate::holding::shared::Shared;
+use crate::leader::listening::Listening;
 use crate::leader::{self, Log};
 use crate::log::quorum::{self, Quorum, VoterOptions};
 use crate::log::voter_file;
@@ -28,7 +31,7 @@ pub(crate) struct Voter {
     quorum: Arc<Quorum<Replicated>>,
     storage: Arc<dyn Storage>,
     /// The time for which an empty disk listens before it may form a group. `None` for never.
-    pub(crate) forms_after: Option<Duration>,
+    pub(crate) forms_after: Option<Listening>,
     _directory: Option<TempDir>,
 }
 
@@ -36,7 +39,7 @@ impl Voter {
     pub(crate) async fn start(
         shared: &Shared,
         storage: Arc<dyn Storage>,
-        forms_after: Option<Duration>,
+        forms_after: Option<Listening>,
     ) -> Result<Self, StartError> {
         Ok(Self { quorum: open(shared, &storage).await?, storage, forms_after, _directory: None })
     }
@@ -44,7 +47,7 @@ impl Voter {
     /// Starts a voter whose disk ends with it.
     pub(crate) async fn temporary(
         shared: &Shared,
-        forms_after: Option<Duration>,
+        forms_after: Option<Listening>,
     ) -> Result<Self, StartError> {
         let directory = TempDir::with_prefix("umbel-ownership-").map_err(StartError::storage)?;
         let storage = DirStorage::open(directory.path()).await.map_err(StartError::storage)?;
@@ -74,8 +77,9 @@ impl Voter {
             };
             shared.links.update(|status| status.disk = None);
             self.stop().await;
-            if is_outdated && let Err(why) = self.set_file_aside().await {
-                tracing::error!(target: "umbel", %why, "cannot set the outdated `ownership.journal` aside");
+            if is_outdated {
+                tracing::warn!(target: "umbel", "the quorum was recovered from another disk: this node joins anew");
+                self.set_file_aside().await;
             }
             self.quorum = loop {
                 sleep(RESTART_INTERVAL).await;
@@ -141,14 +145,29 @@ impl Voter {
         }
     }
 
-    async fn set_file_aside(&self) -> Result<(), StorageError> {
-        let aside = voter_file().with_suffix(".outdated").expect("the name of the file is valid");
-        self.storage.rename(&voter_file(), &aside).await?;
-        tracing::warn!(
-            target: "umbel", %aside,
-            "the quorum was recovered from another disk: this node sets its file aside, and joins anew"
-        );
-        self.storage.sync_directory(&aside.parent()).await
+    /// Renames the file of a stopped voter, which then has an empty disk. No earlier file is replaced.
+    pub(crate) async fn set_file_aside(&self) {
+        let renamed = async {
+            let file = voter_file();
+            let taken = self.storage.list(&file.parent()).await?;
+            let numbered = (2_u64..).map(|number| format!(".outdated-{number}"));
+            let aside = once(".outdated".to_owned())
+                .chain(numbered)
+                .map(|suffix| file.with_suffix(&suffix).expect("the name of the file is valid"))
+                .find(|aside| taken.iter().all(|it| it.name != aside.as_str()))
+                .expect("a directory is finite");
+            self.storage.rename(&file, &aside).await?;
+            self.storage.sync_directory(&file.parent()).await?;
+            Ok::<_, StorageError>(aside)
+        };
+        match renamed.await {
+            Ok(aside) => {
+                tracing::warn!(target: "umbel", %aside, "this node has set its file aside")
+            }
+            Err(why) => {
+                tracing::error!(target: "umbel", %why, "cannot set the outdated `ownership.journal` aside");
+            }
+        }
     }
 
     async fn serve(&self, shared: &Shared) {
@@ -167,23 +186,35 @@ impl Voter {
 
     /// Returns when this node belongs to a group. Forms one if that is its task.
     async fn form(&self, shared: &Shared) {
-        let since = Instant::now();
-        while self.quorum.voters().is_empty() {
-            if shared.links.own().group.is_some() {
-                return;
+        let joined = async {
+            while self.quorum.voters().is_empty() {
+                if shared.links.own().group.is_some() {
+                    return;
+                }
+                sleep(FORM_INTERVAL).await;
             }
-            let founders = || if shared.is_dev() { alone(shared) } else { all_named(shared) };
-            if self
-                .forms_after
-                .is_some_and(|it| since.elapsed() >= it || shared.omits(Safeguard::Listening))
-                && let Some(founders) = founders()
-            {
-                // The loop sees the outcome.
-                let _ = self.quorum.form(founders).await;
+            shared.links.update(|status| status.has_log = true);
+        };
+        let found = async {
+            let Some(listening) = self.forms_after else { return pending().await };
+            if !shared.omits(Safeguard::Listening) {
+                listening.wait(&shared.node).await;
             }
-            sleep(FORM_INTERVAL).await;
+            loop {
+                let founders = if shared.is_dev() { alone(shared) } else { all_named(shared) };
+                if let Some(founders) = founders
+                    && self.quorum.form(founders).await.is_ok()
+                {
+                    return pending().await;
+                }
+                sleep(FORM_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = joined => {}
+            () = found => {}
         }
-        shared.links.update(|status| status.has_log = true);
     }
 }
 
@@ -214,7 +245,12 @@ async fn open(
     links.receivers.write().voter = Arc::downgrade(&quorum);
     shared.probe_voter();
     let (disk, has_log) = (Some(quorum.id()), !quorum.voters().is_empty());
-    links.update(|status| (status.disk, status.has_log) = (disk, has_log));
+    // The leader of another group would make this disk its voter, and overwrite it.
+    let group = quorum.read(|table| table.grants.group());
+    links.update(|status| {
+        (status.disk, status.has_log) = (disk, has_log);
+        status.group = status.group.or(group);
+    });
     Ok(quorum)
 }
 

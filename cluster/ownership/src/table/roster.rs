@@ -62,6 +62,8 @@ pub(crate) enum Outage {
     SharedLog(Option<String>),
     /// This node's log lacks the writes of the last leader that it has asked.
     OtherLog(String),
+    /// This node has given up its group for the one that this leader has.
+    Yielded(NodeName),
 }
 
 impl Roster {
@@ -301,6 +303,10 @@ impl fmt::Display for Outage {
                 write!(f, "no majority of the voters (missing: {})", missing.join(", "))
             }
             Self::LeaderAbsent(leader) => write!(f, "no link with the leader {leader}"),
+            Self::Yielded(leader) => write!(
+                f,
+                "no quorum (it has yielded to that of {leader}, which it joins after a restart)"
+            ),
             Self::NoLeader => f.write_str("no leader among the voters that it reaches"),
             Self::SharedLog(Some(why)) | Self::OtherLog(why) => {
                 write!(f, "no use of the shared log ({why})")

@@ -68,14 +68,29 @@ async fn finding(node: &Node, is_it: impl Fn(&Finding) -> bool) -> Finding {
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_quorums_that_meet_are_one_finding_and_take_no_change() {
+async fn a_node_that_has_yielded_to_another_quorum_stays_a_finding() {
     let network = MemoryNetwork::new();
     let (a, b) = (node(&network, "a", &[]).await, node(&network, "b", &[]).await);
     let _quorums = (sole_voter(&a).await, sole_voter(&b).await);
     let bridge = node(&network, "c", &["a", "b"]).await;
 
-    let found = finding(&bridge, |it| it.rule == "second_quorum" && it.nodes == ["a", "b"]).await;
-    assert_eq!(found.evidence[1], "b belongs to the younger quorum, and a leads the older one.");
+    sleep(60 * SECOND).await;
+    let found = finding(&bridge, |it| it.rule == "second_quorum" && it.nodes == ["b"]).await;
+    assert_eq!(found.evidence[0], "b belongs to the younger quorum, and a leads the older one.");
+}
+
+#[tokio::test(start_paused = true)]
+async fn two_quorums_that_cannot_dial_each_other_take_no_change() {
+    let network = MemoryNetwork::new();
+    let bridge = node(&network, "c", &[]).await;
+    let mut quorums = Vec::new();
+    for name in ["a", "b"] {
+        let identity = Identity::new("shop".parse().unwrap(), name.parse().unwrap());
+        let node = Node::builder().transport(network.transport(identity)).join(["c"]);
+        let node = node.observe(Observe::new().without_socket()).start().await.unwrap();
+        quorums.push(sole_voter(&node).await);
+    }
+    sleep(5 * SECOND).await;
     let change = Request::change("pause_balancing", "balancing").to_line();
     let answer = bridge.observer().unwrap().ask(&change).await;
     assert!(answer.contains("a and b each take themselves for the leader"), "{answer}");

@@ -20,6 +20,7 @@ mod processes;
 mod resizing;
 #[cfg(target_os = "linux")]
 mod restarts;
+mod rivals;
 mod signatures;
 mod steering;
 mod voters;
