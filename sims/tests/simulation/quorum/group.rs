@@ -126,6 +126,11 @@ impl Group {
         }
     }
 
+    /// Lets all packets arrive again.
+    pub(super) fn heal(&self) {
+        self.switch.lock().cuts.clear();
+    }
+
     /// Ends a voter as a power cut does.
     pub(super) async fn cut_power(&mut self, node: &str, voter: Member) {
         self.switch.lock().voters.remove(node);

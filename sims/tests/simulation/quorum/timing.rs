@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::group::{LEASE, NODES, fill, leader, propose, run, term};
+use super::group::{LEASE, NODES, fill, has, leader, propose, run, term};
 
 const MILLI: Duration = Duration::from_millis(1);
 
@@ -123,4 +123,23 @@ fn commands_and_heartbeats_go_on_while_a_snapshot_takes_longer_than_a_lease_to_w
         let voters = [group.start("b").await, group.start("c").await];
         assert_eq!(propose(leader(&voters).await, 2).await, last + 1);
     });
+}
+
+#[test]
+fn a_voter_catches_up_within_a_second_however_many_requests_or_answers_were_lost() {
+    for (from, to) in [("a", "c"), ("c", "a")] {
+        // The last case replaces the log by a snapshot.
+        for (cut_ms, commands) in [(10, 1), (950, 1), (1300, 1), (9000, 1), (9000, 10_000)] {
+            run(async |group| {
+                let voters = group.led(3).await;
+                group.cut(from, to);
+                fill(&voters[0], commands).await;
+                sleep(cut_ms * MILLI).await;
+                group.heal();
+                let since = Instant::now();
+                has(&voters[2], propose(&voters[0], 2).await).await;
+                assert!(since.elapsed() < 1000 * MILLI, "{from}, {cut_ms} ms, {commands}");
+            });
+        }
+    }
 }

@@ -104,6 +104,7 @@ impl RaftNetwork<Group> for Replica {
     }
 }
 
+/// Returns at any answer of a running voter. [`Peer::ask`] repeats a heartbeat that is lost.
 async fn until_answered(peer: &Peer, vote: Vote<u64>) {
     let heartbeat = || AppendEntriesRequest::<Group> {
         vote,

@@ -29,7 +29,8 @@ tokio::task_local! {
 
 /// Makes the sleeps of the running task last at least until `event`. openraft's back-off is only a duration.
 pub(super) fn extend_sleep(event: impl Future<Output = ()> + Send + 'static) {
-    AWAITED.with(|it| it.replace(Some(event.boxed().shared())));
+    // In any other task the back-off keeps its length, which only makes the log longer.
+    let _ = AWAITED.try_with(|it| it.replace(Some(event.boxed().shared())));
 }
 
 /// The system of one voter, and the tasks that openraft has started for it.
