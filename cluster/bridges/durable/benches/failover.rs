@@ -173,6 +173,8 @@ impl Process {
     ) -> Result<(Self, String), Failure> {
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("node").args(arguments).args(seeds).current_dir(folder);
+        command.env("UMBEL_STATE_DIR", folder.join("state"));
+        command.env("UMBEL_RUN_DIR", folder.join("run"));
         let mut process = Self(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?);
         let output = process.0.stdout.take().ok_or("the node has no output")?;
         let mut lines = BufReader::new(output).lines().map_while(Result::ok);
