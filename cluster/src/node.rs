@@ -362,6 +362,18 @@ impl Node {
         open.map(describe).collect()
     }
 
+    /// Closes all links. Describes those that have not written their messages in time.
+    async fn say_goodbye(&self, within: Duration) -> Vec<String> {
+        let lane = |peer: NodeId| Some((self.context().peer(&peer).data_lane()?, peer.name));
+        let mut lanes: Vec<_> = self.linked().into_iter().filter_map(lane).collect();
+        let _ = self.inner.coordinator.ask_within(within, Coordinate::Leave).await;
+        lanes.retain(|(lane, _)| lane.has_unwritten());
+        lanes
+            .iter()
+            .map(|(_, peer)| format!("the link with {peer} (messages were not sent)"))
+            .collect()
+    }
+
     async fn leave_and_wait(&self, deadline: Duration) -> ShutdownReport {
         let begun = Instant::now();
         let left = || deadline.saturating_sub(begun.elapsed());
@@ -377,7 +389,7 @@ impl Node {
         self.context().withdraw();
         let unanswered = self.finish_asks(left()).await;
         let farewell = (left() / 2).max(farewell::CLOSE_TIMEOUT * 2).min(left());
-        let _ = self.inner.coordinator.ask_within(farewell, Coordinate::Leave).await;
+        let unsent = self.say_goodbye(farewell).await;
         if let Some(observer) = self.observer() {
             observer.remove_socket();
         }
@@ -386,6 +398,7 @@ impl Node {
             let _ = tokio::time::timeout(left(), owner.ended()).await;
         }
         report.failed.extend(unanswered);
+        report.failed.extend(unsent);
         if let Some((account, unmoved)) = losses {
             report.failed.extend(unmoved);
             account(&mut report);

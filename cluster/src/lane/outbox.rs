@@ -37,6 +37,9 @@ struct State {
     waker: Option<Waker>,
     /// Wakes the lane's task while it is blocked in a write.
     blocked: Option<Waker>,
+    /// The charged bytes that the lane's task has taken, and those that it has written.
+    taken: u64,
+    written: u64,
 }
 
 /// The lane is closed, and nothing was appended.
@@ -160,6 +163,8 @@ impl Outbox {
     pub(crate) fn take(&self, empty: &mut Vec<u8>, waker: &Waker) -> bool {
         debug_assert!(empty.is_empty());
         let mut state = self.state.lock();
+        // The task takes more only after it has written the rest.
+        state.written = std::mem::replace(&mut state.taken, self.charged());
         if state.buffer.is_empty() {
             match &mut state.waker {
                 Some(kept) => kept.clone_from(waker),
@@ -175,6 +180,11 @@ impl Outbox {
         }
         std::mem::swap(&mut state.buffer, empty);
         true
+    }
+
+    /// Returns whether a message was accepted and is not written.
+    pub(crate) fn has_unwritten(&self) -> bool {
+        self.state.lock().written < self.charged()
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -13,6 +13,10 @@ use super::Bulk;
 use super::incoming::STALL_TIMEOUT;
 
 impl Bulk {
+    pub(in crate::lane) fn has_unwritten(&self) -> bool {
+        self.state.lock().outgoing.has_unwritten()
+    }
+
     /// Makes the lane's task look again for messages that it may write.
     pub(in crate::lane) fn wake(&self) {
         self.change(|_| ());

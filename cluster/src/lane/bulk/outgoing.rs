@@ -26,6 +26,8 @@ pub(super) struct Outgoing {
     answers_granted: u64,
     /// Completely written messages whose outcome the peer has not reported.
     written: BTreeMap<u64, OutgoingMessage>,
+    /// True if the lane has ended before it had written a message or an answer.
+    has_dropped: bool,
 }
 
 /// A large message that is queued on the lane.
@@ -196,8 +198,14 @@ impl Outgoing {
         self.replies.is_empty() && self.active.is_empty() && self.answers.is_empty()
     }
 
+    /// Returns whether a message or an answer was accepted and is not written.
+    pub(super) fn has_unwritten(&self) -> bool {
+        self.has_dropped || !self.active.is_empty() || !self.answers.is_empty()
+    }
+
     /// Removes and returns all messages whose outcome is unknown.
     pub(super) fn drain(&mut self) -> Vec<OutgoingMessage> {
+        self.has_dropped = self.has_unwritten();
         let active = self.active.drain(..).map(|transfer| transfer.message);
         let written = std::mem::take(&mut self.written).into_values();
         active.chain(self.answers.drain(..)).chain(written).collect()

@@ -14,6 +14,11 @@ pub(crate) enum Obstacle {
 }
 
 impl DataLane {
+    /// Returns whether a message of any size was accepted and is not written.
+    pub(crate) fn has_unwritten(&self) -> bool {
+        self.outbox.has_unwritten() || self.bulk.has_unwritten()
+    }
+
     /// Returns the reason why the current task cannot send to `target` now, if there is one.
     pub(crate) fn obstacle(&self, target: &Target) -> Option<Obstacle> {
         if !self.outbox.has_room() {

@@ -356,8 +356,11 @@ async fn boss_behind_slow_signals(pair: &Pair) -> Address<Report> {
 
 #[tokio::test(start_paused = true)]
 async fn a_tell_of_any_size_is_accepted_at_once_and_waits_only_for_an_earlier_watch() {
-    for bytes in [SMALL, LARGE] {
-        let pair = Pair::new().await;
+    let latest = NodeConfig::default().protocol_max;
+    for (bytes, protocol_max) in [(SMALL, latest), (LARGE, latest), (SMALL, 1)] {
+        let pair =
+            Pair::with(NodeConfig::default(), NodeConfig { protocol_max, ..NodeConfig::default() })
+                .await;
         let boss = boss_behind_slow_signals(&pair).await;
         let tell = async || {
             boss.try_tell(Report::Result("x".repeat(bytes))).unwrap();
@@ -399,4 +402,15 @@ async fn a_tell_that_waits_for_a_watch_is_delivered_when_its_node_leaves() {
     boss.try_tell(Report::Result(String::new())).unwrap();
     pair.a.leave(SOON).await;
     assert_eq!(pair.received().await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_reports_the_tells_that_it_could_not_write() {
+    for (count, bytes) in [(10, 100 * SMALL), (1, LARGE)] {
+        let pair = Pair::new().await;
+        pair.hold(bytes).await;
+        pair.work(count, bytes).await;
+        let report = pair.a.leave(20 * MOMENT).await;
+        assert_eq!(report.failed, ["the link with b (messages were not sent)"]);
+    }
 }
