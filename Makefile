@@ -55,6 +55,7 @@ bench:
 	$(CARGO) bench -p umbel-cluster --bench remote -- --json
 	$(CARGO) bench -p umbel-cluster --bench methods -- --json
 	$(CARGO) bench -p umbel-cluster --bench registry
+	$(CARGO) bench -p umbel-cluster --bench topics
 	$(CARGO) bench -p umbel-protocol --bench peers
 	$(CARGO) bench -p umbel-ownership --bench ownership -- --json
 	$(CARGO) bench -p umbel-cluster-durable --bench durable -- --json

@@ -173,6 +173,9 @@ pub mod __private {
     pub mod simulation {
         pub use crate::simulation::*;
     }
+    pub mod topic {
+        pub use crate::topic::LossCount;
+    }
     pub mod task {
         pub use crate::task::{spawn, spawn_on};
     }

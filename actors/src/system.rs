@@ -1,6 +1,6 @@
 //! The system: the owner of everything that would otherwise be global.
 
-use std::any::{Any, type_name};
+use std::any::Any;
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -20,12 +20,12 @@ use crate::buggify::Points;
 use crate::clock::Clock;
 use crate::dead_letter::DeadLetter;
 use crate::deadlock::Detector;
-use crate::inspect::{AnyTopic, Running, Threads, View};
+use crate::inspect::{Running, Threads, View};
 use crate::lifecycle::Grace;
 use crate::mailbox::MailboxOptions;
 use crate::message::Message;
 use crate::slot::{AnySlot, Place, Slot, SlotHead, SlotOwner};
-use crate::topic::{Subscribers, Subscription, Topic, TopicTypeError};
+use crate::topic::{Subscription, Topic, TopicTable, TopicTypeError};
 use crate::trace::Traces;
 use crate::wire::Deliver;
 
@@ -86,9 +86,7 @@ struct Inner {
     views: Mutex<Vec<(&'static str, Weak<dyn View>)>>,
     names: Mutex<BTreeMap<Arc<str>, Arc<dyn AnySlot>>>,
     exports: RwLock<HashMap<u64, Arc<dyn Deliver>>>,
-    topics: Mutex<BTreeMap<Arc<str>, Arc<dyn AnyTopic>>>,
-    /// The subscribers of all topics, or `None` when the system has stopped.
-    subscribers: Mutex<Option<Vec<Weak<dyn Subscribers>>>>,
+    topics: TopicTable,
     dead_letters: Topic<DeadLetter>,
     stopping: AtomicBool,
     /// Set when a shutdown has no time left for drains.
@@ -213,45 +211,29 @@ impl System {
         slot.downcast::<Slot<M>>().ok().map(Address::local)
     }
 
-    /// Returns the topic with this name. It is created on first use, and kept as long as the
-    /// system.
+    /// Returns the topic with this name. It is created on first use, and freed with its last handle
+    /// and subscription. Only the first 1,024 topics are kept as long as the system.
     ///
     /// It reaches the subscribers in this system. `Node::topic` of `umbel-cluster` reaches those on all nodes.
     ///
     /// # Errors
     /// Returns a [`TopicTypeError`] if the topic carries messages of another type.
     pub fn topic<T: Clone + Send + 'static>(&self, name: &str) -> Result<Topic<T>, TopicTypeError> {
-        let mut topics = self.inner.topics.lock();
-        let topic =
-            topics.entry(name.into()).or_insert_with(|| Arc::new(self.unlisted_topic::<T>(name)));
-        let topic = (&**topic as &dyn Any).downcast_ref::<Topic<T>>();
-        let wanted = type_name::<T>();
-        topic.cloned().ok_or_else(|| TopicTypeError { topic: name.to_owned(), wanted })
+        self.inner.topics.open(name)
     }
 
     /// Creates a topic that [`System::topic`] does not find. Its subscriptions end with the system.
     #[doc(hidden)]
     #[must_use]
     pub fn unlisted_topic<T: Clone + Send + 'static>(&self, name: &str) -> Topic<T> {
-        let topic = Topic::new(name);
-        match &mut *self.inner.subscribers.lock() {
-            Some(all) => {
-                // Remove dropped topics before the list would grow.
-                if all.len() == all.capacity() {
-                    all.retain(|topic| topic.strong_count() > 0);
-                }
-                all.push(topic.downgrade());
-            }
-            None => topic.downgrade().upgrade().iter().for_each(|it| it.close()),
-        }
-        topic
+        self.inner.topics.unlisted(name)
     }
 
-    /// Returns whether [`System::topic`] was called with this name.
+    /// Returns whether [`System::topic`] would find a topic with this name.
     #[doc(hidden)]
     #[must_use]
     pub fn has_topic(&self, name: &str) -> bool {
-        self.inner.topics.lock().contains_key(name)
+        self.inner.topics.contains(name)
     }
 
     /// Subscribes to all dead letters from now on: messages that were accepted but that no actor

@@ -1,12 +1,18 @@
 //! Publish and subscribe on one node.
 
+mod backlog;
+mod fanout;
+mod patience;
 mod publishing;
 mod queue;
+mod subscribers;
+mod table;
 
+use std::any::Any;
 use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
@@ -16,9 +22,16 @@ use thiserror::Error;
 use umbel_derive::DebugAsDisplay;
 use umbel_supervision::__private::contained;
 
+use self::backlog::Backlog;
+use self::patience::Patience;
 pub use self::publishing::Delivered;
 use self::queue::Queue;
+pub use self::subscribers::LossCount;
+use self::subscribers::{Forward, Forwarded, Receiver, SubscriberList};
+use self::table::Listing;
+pub(crate) use self::table::TopicTable;
 use crate::address::Address;
+use crate::error::TellError;
 use crate::inspect::{AnyTopic, TopicReading};
 use crate::message::Message;
 
@@ -30,31 +43,26 @@ pub const SUBSCRIPTION_CAPACITY: usize = 1024;
 /// Get a topic by name from a [`System`](crate::System::topic), or create one without a system.
 pub struct Topic<T> {
     shared: Arc<Shared<T>>,
+    listing: Option<Arc<Listing>>,
 }
 
 struct Shared<T> {
     name: Arc<str>,
-    subscribers: Mutex<Vec<(u64, Subscriber<T>)>>,
+    /// Code of users runs under this lock, so the counters are outside it.
+    state: Mutex<State<T>>,
+    backlog: Mutex<Backlog<T>>,
+    /// The id of the next subscriber. Written under the lock, like `count` and `published`.
     next: AtomicU64,
+    count: AtomicUsize,
     published: AtomicU64,
     lost: AtomicU64,
-    /// Set under the lock of the subscribers when the system has stopped.
-    is_closed: AtomicBool,
 }
 
-enum Subscriber<T> {
-    Queue(Arc<Queue<T>>),
-    /// Sends one message to an actor. The function returns false when the actor has ended for good.
-    Actor(Box<dyn Fn(T) -> bool + Send>, Arc<AtomicU64>),
-}
-
-impl<T> Drop for Subscriber<T> {
-    /// Ends the subscription, so that its reader does not wait for a topic that no longer exists.
-    fn drop(&mut self) {
-        if let Self::Queue(queue) = self {
-            queue.close();
-        }
-    }
+struct State<T> {
+    subscribers: SubscriberList<T>,
+    patience: Patience,
+    /// True when the system has stopped.
+    is_closed: bool,
 }
 
 /// The topic carries messages of another type.
@@ -68,6 +76,9 @@ pub struct TopicTypeError {
 }
 
 /// The treatment of a message for a subscriber whose queue is full.
+///
+/// Before a policy drops a message, an `async` publisher gives a subscriber that has kept up so far
+/// a moment to read: see [`Topic::publish_wait`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Overflow {
@@ -102,12 +113,18 @@ impl<T: Clone + Send + 'static> Topic<T> {
         Self {
             shared: Arc::new(Shared {
                 name: name.into(),
-                subscribers: Mutex::default(),
+                state: Mutex::new(State {
+                    subscribers: SubscriberList::new(),
+                    patience: Patience::default(),
+                    is_closed: false,
+                }),
+                backlog: Mutex::new(None),
+                count: AtomicUsize::new(0),
                 next: AtomicU64::new(0),
                 published: AtomicU64::new(0),
                 lost: AtomicU64::new(0),
-                is_closed: AtomicBool::new(false),
             }),
+            listing: None,
         }
     }
 
@@ -128,13 +145,13 @@ impl<T: Clone + Send + 'static> Topic<T> {
     #[must_use]
     pub fn subscribe_with(&self, capacity: usize, overflow: Overflow) -> Subscription<T> {
         let queue = Queue::new(capacity, overflow);
-        let guard = self.shared.add_subscriber(Subscriber::Queue(queue.clone()));
+        let guard = self.add_subscriber(Receiver::Queue(queue.clone()));
         Subscription { queue, _guard: guard }
     }
 
     /// Sends every message to an actor, converted by `map`.
     ///
-    /// The actor's mailbox is the queue. If it is full, or if `map` panics, the new message is
+    /// The actor's mailbox is the queue. If it stays full, or if `map` panics, the new message is
     /// dropped and counted as lost. `map` runs while the topic is locked, and must not publish to
     /// it. To lose nothing, [attach](crate::simple::Context::attach) a subscription with
     /// [`Overflow::Wait`] instead.
@@ -148,34 +165,54 @@ impl<T: Clone + Send + 'static> Topic<T> {
         to: &Address<M>,
         map: impl Fn(T) -> M + Send + 'static,
     ) -> Forwarding {
-        let lost = Arc::new(AtomicU64::new(0));
-        let (to, missed) = (to.uncounted(), lost.clone());
+        let (to, lost) = (to.uncounted(), Arc::<LossCount>::default());
         let push = move |message| {
             // The subscriber's closure runs in the publisher's task, so its panic must not reach
             // the publisher.
-            let sent = contained::run(|| to.try_tell(map(message)).is_ok());
+            let sent = contained::run(|| {
+                let message = match message {
+                    Forward::New(message) => map(message),
+                    Forward::Again(mapped) => {
+                        *mapped.downcast().expect("this closure has boxed it")
+                    }
+                };
+                match to.try_tell(message) {
+                    Ok(()) => Forwarded::Taken,
+                    Err(TellError::Full(message)) => Forwarded::Full(Box::new(message)),
+                    Err(_) => Forwarded::Lost,
+                }
+            });
             if let Err(panic) = &sent {
                 tracing::warn!(target: "umbel", %to, "forwarding a message panicked: {panic}");
             }
-            if sent == Ok(true) {
-                return true;
+            match sent.unwrap_or(Forwarded::Lost) {
+                Forwarded::Lost if to.is_gone() => Forwarded::Gone,
+                sent => sent,
             }
-            missed.fetch_add(1, Ordering::Relaxed);
-            !to.is_gone()
         };
-        let guard = self.shared.add_subscriber(Subscriber::Actor(Box::new(push), lost.clone()));
+        let guard = self.add_subscriber(Receiver::Actor(Box::new(push), lost.clone()));
         Forwarding { lost, _guard: guard }
     }
 
     /// Returns the number of subscribers.
     #[must_use]
     pub fn subscribers(&self) -> usize {
-        self.shared.subscribers.lock().len()
+        self.shared.count.load(Ordering::Relaxed)
     }
 
-    /// Returns the subscribers, without keeping the topic.
-    pub(crate) fn downgrade(&self) -> Weak<dyn Subscribers> {
-        Arc::downgrade(&self.shared) as _
+    fn add_subscriber(&self, receiver: Receiver<T>) -> SubscriberGuard {
+        let mut state = self.shared.state.lock();
+        let id = self.shared.next.fetch_add(1, Ordering::Relaxed);
+        if !state.is_closed {
+            state.subscribers.push(id, receiver);
+            self.shared.count.store(state.subscribers.len(), Ordering::Relaxed);
+        }
+        drop(state);
+        SubscriberGuard {
+            shared: Arc::downgrade(&self.shared) as _,
+            id,
+            _listing: self.listing.clone(),
+        }
     }
 
     /// Adds to the number of lost messages that operators see.
@@ -187,25 +224,7 @@ impl<T: Clone + Send + 'static> Topic<T> {
 
 impl<T: Clone + Send + 'static> AnyTopic for Topic<T> {
     fn read(&self) -> TopicReading {
-        TopicReading {
-            name: self.shared.name.clone(),
-            subscribers: self.subscribers() as u64,
-            published: self.shared.published.load(Ordering::Relaxed),
-            lost: self.shared.lost.load(Ordering::Relaxed),
-        }
-    }
-}
-
-impl<T: Clone + Send + 'static> Shared<T> {
-    fn add_subscriber(self: &Arc<Self>, subscriber: Subscriber<T>) -> SubscriberGuard {
-        let id = self.next.fetch_add(1, Ordering::Relaxed);
-        let mut subscribers = self.subscribers.lock();
-        if !self.is_closed.load(Ordering::Relaxed) {
-            subscribers.push((id, subscriber));
-        }
-        drop(subscribers);
-        let shared: Weak<dyn Subscribers> = Arc::downgrade(&(self.clone() as Arc<dyn Subscribers>));
-        SubscriberGuard { shared, id }
+        self.shared.read()
     }
 }
 
@@ -234,7 +253,14 @@ impl<T> Subscription<T> {
     /// Returns the number of messages that this subscriber has lost because its queue was full.
     #[must_use]
     pub fn lost(&self) -> u64 {
-        self.queue.lost.load(Ordering::Relaxed)
+        self.queue.lost.get()
+    }
+
+    /// Returns the counter behind [`Self::lost`]. For cluster crates.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn loss_count(&self) -> Arc<LossCount> {
+        self.queue.lost.clone()
     }
 }
 
@@ -255,7 +281,7 @@ impl<T> Drop for Subscription<T> {
 /// A subscription that sends a topic's messages to an actor. Dropping it unsubscribes.
 #[derive(Debug)]
 pub struct Forwarding {
-    lost: Arc<AtomicU64>,
+    lost: Arc<LossCount>,
     _guard: SubscriberGuard,
 }
 
@@ -263,34 +289,51 @@ impl Forwarding {
     /// Returns the number of messages that were dropped because the mailbox was full.
     #[must_use]
     pub fn lost(&self) -> u64 {
-        self.lost.load(Ordering::Relaxed)
+        self.lost.get()
+    }
+
+    /// Returns the counter behind [`Self::lost`]. For cluster crates.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn loss_count(&self) -> Arc<LossCount> {
+        self.lost.clone()
     }
 }
 
 /// The subscribers of a topic with messages of any type.
-pub(crate) trait Subscribers: Send + Sync {
+trait Subscribers: Any + Send + Sync {
+    fn read(&self) -> TopicReading;
+
     fn unsubscribe(&self, id: u64);
 
     /// Ends all subscriptions, also later ones, because the system has stopped.
     fn close(&self);
 }
 
-impl<T: Send> Subscribers for Shared<T> {
+impl<T: Send + 'static> Subscribers for Shared<T> {
+    fn read(&self) -> TopicReading {
+        TopicReading {
+            name: self.name.clone(),
+            subscribers: self.count.load(Ordering::Relaxed) as u64,
+            published: self.published.load(Ordering::Relaxed),
+            lost: self.lost.load(Ordering::Relaxed),
+        }
+    }
+
     fn close(&self) {
-        let mut subscribers = self.subscribers.lock();
-        self.is_closed.store(true, Ordering::Relaxed);
-        let ended = std::mem::take(&mut *subscribers);
-        drop(subscribers);
+        let mut state = self.state.lock();
+        state.is_closed = true;
+        let ended = std::mem::replace(&mut state.subscribers, SubscriberList::new());
+        self.count.store(0, Ordering::Relaxed);
+        drop(state);
         drop(ended);
     }
 
     fn unsubscribe(&self, id: u64) {
-        let mut subscribers = self.subscribers.lock();
-        let removed = subscribers
-            .iter()
-            .position(|(subscriber, _)| *subscriber == id)
-            .map(|index| subscribers.remove(index));
-        drop(subscribers);
+        let mut state = self.state.lock();
+        let removed = state.subscribers.remove(id);
+        self.count.store(state.subscribers.len(), Ordering::Relaxed);
+        drop(state);
         drop(removed);
     }
 }
@@ -298,6 +341,7 @@ impl<T: Send> Subscribers for Shared<T> {
 struct SubscriberGuard {
     shared: Weak<dyn Subscribers>,
     id: u64,
+    _listing: Option<Arc<Listing>>,
 }
 
 impl Drop for SubscriberGuard {
@@ -316,7 +360,7 @@ impl fmt::Debug for SubscriberGuard {
 
 impl<T> Clone for Topic<T> {
     fn clone(&self) -> Self {
-        Self { shared: self.shared.clone() }
+        Self { shared: self.shared.clone(), listing: self.listing.clone() }
     }
 }
 

@@ -15,7 +15,7 @@ use umbel_protocol::{Endpoint, IdentityError, NodeName, PeersConfigError, Profil
 
 use crate::acceptor;
 use crate::certs::{CertsError, Credentials, warn_before_expiry};
-use crate::config::NodeConfig;
+use crate::config::{Capacities, NodeConfig};
 use crate::context::NodeContext;
 use crate::coordinator::{Coordinate, Coordinator};
 use crate::node::Node;
@@ -23,6 +23,7 @@ use crate::observe;
 use crate::rider::{Rider, RiderError};
 use crate::runtimes::{Threads, run_on};
 use crate::seeds::{self, AnySource, SeedSource};
+use crate::topics::TOPICS_MOST;
 use crate::transport::{AddressError, TcpTransport, Transport, TransportError};
 use crate::watchdog;
 
@@ -54,6 +55,7 @@ pub struct NodeBuilder {
     control_thread: Option<bool>,
     config: NodeConfig,
     hung_after: Option<Duration>,
+    capacities: Capacities,
 }
 
 /// An error that prevented a node from starting. Everything that was started before it has been
@@ -250,6 +252,22 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets the maximum number of topics to which this node subscribes. Default: 2,097,152. A value
+    /// above 8,388,608 counts as that. Other nodes need no such setting to store these topics.
+    pub fn topics_max(mut self, topics: usize) -> Self {
+        self.capacities.topics = topics.min(TOPICS_MOST);
+        self
+    }
+
+    /// Sets the maximum number of registrations of one node. Default: 65,536.
+    ///
+    /// Use the same value on all nodes: a node ignores the further entries of a peer, and logs a warning.
+    /// A node handles all entries of a peer at once when their link begins or ends, which delays its heartbeats.
+    pub fn entries_max(mut self, entries: usize) -> Self {
+        self.capacities.entries = entries;
+        self
+    }
+
     /// Sets what operators can see and change with the command `umbel`.
     ///
     /// By default a node answers on a local socket and allows no changes. A development node allows
@@ -346,8 +364,14 @@ impl NodeBuilder {
             }
             profile = profile.version(&self.version)?;
             let system = self.system.unwrap_or_else(|| System::new(identity.node.as_str()));
-            let context =
-                NodeContext::new(system.clone(), identity, profile.clone(), self.config, runtimes);
+            let context = NodeContext::new(
+                system.clone(),
+                identity,
+                profile.clone(),
+                self.config,
+                self.capacities,
+                runtimes,
+            );
             if let Some(advertise) = advertise {
                 context.set_listen(advertise);
             }

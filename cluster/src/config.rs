@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use umbel_protocol::{PeersConfig, PeersConfigError};
+use umbel_protocol::{PeersConfig, PeersConfigError, ReplicaLimits};
 
 use crate::builder::StartError;
 use crate::context::PROTOCOL;
 use crate::lane::{FRAME_BYTES_MAX, LaneBounds};
+use crate::topics::TOPICS_DEFAULT;
 
 /// Limits and timeouts of a node. The defaults suit a local network.
 #[derive(Clone, Debug)]
@@ -123,5 +124,17 @@ impl NodeConfig {
             return Err(StartError::LinkAge(age));
         }
         Ok(())
+    }
+}
+
+/// The maximum numbers of a node's registrations and subscribed topics.
+pub(crate) struct Capacities {
+    pub(crate) entries: usize,
+    pub(crate) topics: usize,
+}
+
+impl Default for Capacities {
+    fn default() -> Self {
+        Self { entries: ReplicaLimits::default().entries_max, topics: TOPICS_DEFAULT }
     }
 }

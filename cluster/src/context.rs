@@ -1,8 +1,5 @@
 //! State shared by all parts of a node.
 
-mod interests;
-mod pending_pings;
-
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
@@ -21,16 +18,12 @@ use umbel_actors::{DeadLetter, System, Traces};
 use umbel_observe::__private::Lateness;
 use umbel_observe::Observer;
 use umbel_protocol::{
-    CodecId, Control, Endpoint, Identity, Incarnation, InterestInput, MemberEvent, MemberState,
-    NodeId, NodeName, Profile, Registry, RegistryInput, RegistryMessage, ReplicaError,
-    ReplicaEvent, ReplicaLimits, ReplicaMessage, ReplicaOutput, Terms, VersionRange,
+    CodecId, Control, Endpoint, Identity, Incarnation, MemberEvent, MemberState, NodeId, NodeName,
+    Profile, Registry, RegistryEvent, RegistryInput, RegistryOutput, ReplicaError, ReplicaLimits,
+    ReplicaOutput, Terms, Topic, VersionRange,
 };
 
-use self::interests::Interests;
-pub(crate) use self::interests::Subscribers;
-pub(crate) use self::pending_pings::PendingPings;
-
-use crate::config::NodeConfig;
+use crate::config::{Capacities, NodeConfig};
 use crate::extension::{ExtensionName, PacketError};
 use crate::fences::Fences;
 use crate::lane::{ControlMessage, ControlSender, LaneHost, OpenAsks, Publication};
@@ -40,14 +33,14 @@ use crate::peer::Peer;
 use crate::refusals::Refusals;
 use crate::registry::{CheckedActors, FollowedNames, LostEntries, Watchers};
 use crate::runtimes::Runtimes;
-use crate::topics::{HeldCredit, Losses, Sink};
+use crate::topics::{Backlogs, HeldCredit, Interests, Losses, Sink};
 
 /// The protocol versions that this build supports.
 ///
 /// Raise `max` when a change to the protocol, or to its limits, would make an older node
 /// misinterpret a message; see the test `each_protocol_version_has_its_constants`. A feature that
 /// both ends must support checks the version that the two nodes agreed on.
-pub(crate) const PROTOCOL: VersionRange = VersionRange { min: 1, max: 3 };
+pub(crate) const PROTOCOL: VersionRange = VersionRange { min: 1, max: 4 };
 
 /// Interval at which tasks that wait for a lane check it again.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -87,14 +80,12 @@ pub(crate) struct NodeContext {
     pub(crate) checked_actors: CheckedActors,
     /// The actors that have an `on_gone` callback to remove their registry entries.
     pub(crate) on_gone: Mutex<BTreeSet<u64>>,
-    interests: Mutex<Interests>,
-    /// Notified when the subscriptions of other nodes change.
-    interests_changed: watch::Sender<()>,
-    pub(crate) pending_pings: PendingPings,
+    pub(crate) interests: Interests,
+    pub(crate) backlogs: Backlogs,
     pub(crate) members: Members,
     /// Receivers of publications from other nodes, by topic. Each removes itself when it is
     /// dropped.
-    pub(crate) sinks: Mutex<BTreeMap<String, Weak<dyn Sink>>>,
+    pub(crate) sinks: Mutex<BTreeMap<Topic, Weak<dyn Sink>>>,
     pub(crate) losses: Losses,
     pub(crate) held_credit: HeldCredit,
     pub(crate) profile: Profile,
@@ -118,6 +109,7 @@ impl NodeContext {
         identity: Identity,
         profile: Profile,
         config: NodeConfig,
+        capacities: Capacities,
         runtimes: Runtimes,
     ) -> Arc<Self> {
         // Use microseconds: two processes that are started together with the same name by mistake
@@ -125,7 +117,8 @@ impl NodeContext {
         let started = system.clock().now().as_micros();
         let incarnation = Incarnation(u64::try_from(started).unwrap_or(u64::MAX));
         let me = NodeId { name: identity.node.clone(), incarnation };
-        let mut limits = ReplicaLimits::default();
+        let mut limits =
+            ReplicaLimits { entries_max: capacities.entries, ..ReplicaLimits::default() };
         if system.buggify("cluster.replica.one-entry-a-part") {
             limits.message_entries_max = 1;
         }
@@ -135,12 +128,11 @@ impl NodeContext {
             system,
             runtimes,
             identity,
-            registry: Mutex::new(Registry::new(me.clone(), limits.clone())),
+            registry: Mutex::new(Registry::new(me.clone(), limits)),
             watchers: Watchers::default(),
             checked_actors: CheckedActors::new(),
-            interests: Mutex::new(Interests::new(me.clone(), limits)),
-            interests_changed: watch::Sender::new(()),
-            pending_pings: PendingPings::default(),
+            interests: Interests::new(&me, capacities.topics),
+            backlogs: Backlogs::default(),
             members: Members::new(),
             me: ArcSwap::from_pointee(me),
             config,
@@ -185,13 +177,11 @@ impl NodeContext {
         let renewed = registry.step(RegistryInput::Renewed { me: me.clone() });
         let outputs =
             renewed.expect("a change of incarnation adds nothing that could exceed a limit");
-        self.carry_out(outputs, registry_message, |event| {
+        self.carry_out(outputs, |event| {
             self.watchers.publish(&event);
             self.followed.publish(&event);
         });
         drop(registry);
-        let renewed = self.interest(InterestInput::Renewed { me: me.clone() });
-        renewed.expect("a change of incarnation adds nothing that could exceed a limit");
         self.members.renew(me);
     }
 
@@ -242,14 +232,16 @@ impl NodeContext {
     }
 
     pub(crate) fn add_link(&self, peer: &NodeId, control: ControlSender) {
+        self.interests.link_up(&self.me(), self.peer(peer), control.clone());
         self.controls.lock().insert(peer.clone(), control);
         self.links_changed.send_modify(|changes| *changes += 1);
     }
 
-    pub(crate) fn remove_link(&self, peer: &NodeId) {
+    /// Removes a link. It is lost unless one of the nodes has said goodbye.
+    pub(crate) fn remove_link(&self, peer: &NodeId, is_lost: bool) {
         self.controls.lock().remove(peer);
         deadlock::receive(&self.system, peer.name.as_str(), Vec::new());
-        self.pending_pings.link_down(peer);
+        self.interests.link_down(peer, is_lost);
         self.links_changed.send_modify(|changes| *changes += 1);
     }
 
@@ -299,7 +291,7 @@ impl NodeContext {
             self.lost_entries.lock().forget(&peer.name);
         }
         let outputs = registry.step(input)?;
-        self.carry_out(outputs, registry_message, |event| {
+        self.carry_out(outputs, |event| {
             if event.origin.name == self.identity.node
                 && let Some(observer) = self.observer()
             {
@@ -325,7 +317,6 @@ impl NodeContext {
         // Cannot fail: each part of a snapshot is within the limits that were checked when its
         // entries were added.
         let _ = self.registry(RegistryInput::Room { peer: peer.clone() });
-        let _ = self.interest(InterestInput::Room { peer: peer.clone() });
     }
 
     /// Waits until no control lane is congested, or for at most `max`.
@@ -361,14 +352,10 @@ impl NodeContext {
         }
     }
 
-    /// Carries out the outputs of a replica. The caller holds the replica's lock, so that each lane
+    /// Carries out the outputs of the registry. The caller holds its lock, so that each lane
     /// carries them in order.
-    fn carry_out<K, V>(
-        &self,
-        outputs: Vec<ReplicaOutput<K, V>>,
-        control: impl Fn(ReplicaMessage<K, V>) -> ControlMessage,
-        on_event: impl Fn(ReplicaEvent<K, V>),
-    ) {
+    fn carry_out(&self, outputs: Vec<RegistryOutput>, on_event: impl Fn(RegistryEvent)) {
+        let control = |message| ControlMessage::Core(Control::Registry(message));
         for output in outputs {
             match output {
                 ReplicaOutput::Send { to, message } => self.send(&to, &control(message)),
@@ -377,7 +364,7 @@ impl NodeContext {
                 ReplicaOutput::Overflow { origin, left_out } => {
                     tracing::warn!(
                         target: "umbel", %origin, left_out,
-                        "a peer has more registrations or subscriptions than this node can store; the rest are ignored"
+                        "a peer has more registrations than this node can store, and the rest are ignored: raise `entries_max`"
                     );
                 }
             }
@@ -402,10 +389,6 @@ impl NodeContext {
     fn broadcast(&self, message: &ControlMessage) {
         ControlSender::send_to_all(self.controls.lock().values(), message);
     }
-}
-
-fn registry_message(message: RegistryMessage) -> ControlMessage {
-    ControlMessage::Core(Control::Registry(message))
 }
 
 impl Network for NodeContext {

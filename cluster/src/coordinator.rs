@@ -24,8 +24,8 @@ use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::{Actor, ActorProcessingErr, ActorRef, Address, Message, Myself, Reply, Timer};
 use umbel_observe::__private::{Peering, stall_of};
 use umbel_protocol::{
-    Control, Endpoint, Hello, InterestInput, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers,
-    PeersInput, PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, SeedDropped,
+    Control, Endpoint, Hello, Lane, LinkEnd, LinkId, NodeId, NodeName, Peers, PeersInput,
+    PeersOutput, PeersView, Profile, Reason, Refusal, RegistryInput, SeedDropped,
 };
 
 use self::extensions::Extensions;
@@ -135,6 +135,7 @@ pub(crate) struct Links {
     link_errors: LinkErrorLog,
     /// Runs the health checks of registered actors.
     _health: AbortOnDropHandle<()>,
+    _topics: AbortOnDropHandle<()>,
 }
 
 impl Actor for Coordinator {
@@ -173,6 +174,7 @@ impl Actor for Coordinator {
             farewells: Vec::new(),
             link_errors: LinkErrorLog::default(),
             _health: spawn_owned_on(application, run_health_checks(self.context.clone())),
+            _topics: spawn_owned_on(application, crate::topics::run(self.context.clone())),
         })
     }
 
@@ -194,7 +196,7 @@ impl Drop for Links {
     /// Closes all links. This is not in `post_stop`, which does not run if the actor is killed.
     fn drop(&mut self) {
         for (id, link) in std::mem::take(&mut self.up) {
-            self.context.remove_link(&link.peer.id);
+            self.context.remove_link(&link.peer.id, true);
             if let Some(cleared) = link.peer.clear_link(id) {
                 cleared.data.own_watches.close();
             }
@@ -418,17 +420,16 @@ impl Turn<'_> {
         if let Some(observer) = context.observer() {
             observer.link_ended(id, why);
         }
-        context.remove_link(id);
+        let is_lost = !matches!(why, LinkEnd::Leaving | LinkEnd::Goodbye);
+        context.remove_link(id, is_lost);
         // After a goodbye, messages still arrive. The link's farewell completes the watches then.
         if let Some(cleared) = context.peer(id).clear_link(link_id)
-            && !matches!(why, LinkEnd::Leaving | LinkEnd::Goodbye)
+            && is_lost
         {
             cleared.data.own_watches.close();
         }
         self.links.extensions.peer_down(id);
-        let updated = context
-            .registry(RegistryInput::PeerDown { peer: id.clone() })
-            .and_then(|()| context.interest(InterestInput::PeerDown { peer: id.clone() }));
+        let updated = context.registry(RegistryInput::PeerDown { peer: id.clone() });
         if let Err(why) = updated {
             tracing::error!(target: "umbel", %why, "cannot remove the entries of a peer whose link is down");
         }

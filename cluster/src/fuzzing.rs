@@ -22,9 +22,8 @@ use umbel_actors::wire::{
 };
 use umbel_actors::{DeadLetter, Exit, Reply, TraceContext, Watch};
 use umbel_protocol::{
-    CodecId, Control, Held, Hello, Identity, Incarnation, Interest, InterestInput, Lane, LinkId,
-    NodeId, Peers, PeersConfig, PeersInput, Registry, RegistryInput, Replica, ReplicaInput,
-    ReplicaLimits, Terms, Topic,
+    CodecId, Control, Held, Hello, Identity, Incarnation, Lane, LinkId, NodeId, Peers, PeersConfig,
+    PeersInput, Registry, RegistryInput, ReplicaLimits, Terms,
 };
 
 use crate::certs::CertificateView;
@@ -33,6 +32,7 @@ use crate::config::NodeConfig;
 use crate::context::PROTOCOL;
 use crate::greeting;
 use crate::lane::{ControlLane, ControlMessage, DataLane, FRAME_BYTES_MAX, LaneHost, Publication};
+use crate::topics::{Audience, updates};
 use crate::transport::ByteStream;
 
 /// The maximum number of polls before a reader counts as hanging. Its input is always ready, and
@@ -82,9 +82,8 @@ pub fn control(bytes: &[u8]) {
     let (mut reader, _) = ControlLane::new(stream(bytes)).split();
     let (mut peers, from, link) = (peers(), node("b"), LinkId(1));
     let limits = ReplicaLimits::default();
-    let mut registry = Registry::new(node("here"), limits.clone());
-    let mut schemas = Replica::<Topic, u32>::new(node("here"), limits.clone());
-    let mut interest = Interest::new(node("here"), limits);
+    let mut registry = Registry::new(node("here"), limits);
+    let mut audience = Audience::new(0);
     let hello = |lane| Hello {
         protocol: PROTOCOL,
         codec: CodecId(codec::CODEC_ID),
@@ -101,8 +100,7 @@ pub fn control(bytes: &[u8]) {
     }
     peers.step(Duration::ZERO, 1, PeersInput::LinkUp { link, peer: from.clone(), listen: None });
     let _ = registry.step(RegistryInput::PeerUp { peer: from.clone() });
-    let _ = schemas.step(ReplicaInput::PeerUp { peer: from.clone() });
-    let _ = interest.step(InterestInput::PeerUp { peer: from.clone() });
+    audience.link_up(&from.name);
     finished(async {
         while let Ok(message) = reader.next().await {
             let from = from.clone();
@@ -114,14 +112,11 @@ pub fn control(bytes: &[u8]) {
                 ControlMessage::Core(Control::Registry(message)) => {
                     registry.step(RegistryInput::Received { from, message }).is_ok()
                 }
-                ControlMessage::Core(Control::Interest(message))
-                | ControlMessage::Waiting(message) => {
-                    interest.step(InterestInput::Received { from, message }).is_ok()
-                }
-                ControlMessage::Schemas(message) => {
-                    schemas.step(ReplicaInput::Received { from, message }).is_ok()
-                }
-                _ => true,
+                message => updates(&from, message).is_ok_and(|updates| {
+                    updates
+                        .into_iter()
+                        .all(|(topic, it)| audience.update(&from.name, &topic, it).is_ok())
+                }),
             };
             if !goes_on {
                 return;

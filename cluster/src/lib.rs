@@ -113,7 +113,8 @@ pub use registry::{
 pub use rider::{Ride, Rider, RiderError};
 pub use seeds::{Dns, RESOLVE_INTERVAL, SeedSource};
 pub use topics::{
-    ClusterForwarding, ClusterSubscription, ClusterTopic, PublishError, Published, TopicError,
+    ClusterForwarding, ClusterSubscription, ClusterTopic, Gap, GapWatch, PublishError, Published,
+    TopicError,
 };
 pub use umbel_observe::schema::Severity;
 pub use umbel_observe::{Observe, Observer, Permission};

@@ -16,6 +16,8 @@ const CAUSES_MAX: usize = 1024;
 pub(crate) struct LogThrottle<K> {
     period: Duration,
     logged: BTreeMap<K, Logged>,
+    /// No cause was logged before this time. A full table needs no search until it has expired.
+    oldest: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -26,7 +28,7 @@ struct Logged {
 
 impl<K: Ord> LogThrottle<K> {
     pub(crate) fn new(period: Duration) -> Self {
-        Self { period, logged: BTreeMap::new() }
+        Self { period, logged: BTreeMap::new(), oldest: None }
     }
 
     /// Records an event. Returns `None` if it must not be logged.
@@ -45,7 +47,10 @@ impl<K: Ord> LogThrottle<K> {
             return Some(NonZeroU64::new(std::mem::take(&mut logged.suppressed)));
         }
         if self.logged.len() >= CAUSES_MAX {
-            self.logged.retain(|_, logged| !has_expired(logged));
+            if self.oldest.is_none_or(|at| now.duration_since(at) >= period) {
+                self.logged.retain(|_, logged| !has_expired(logged));
+                self.oldest = self.logged.values().map(|logged| logged.at).min();
+            }
             if self.logged.len() >= CAUSES_MAX {
                 return None;
             }

@@ -197,7 +197,7 @@ impl Node {
     /// Returns all topics with subscribers that this node currently knows.
     #[must_use]
     pub fn topics_view(&self) -> InterestView {
-        self.inner.context.interest_view()
+        self.inner.context.interests.view()
     }
 
     /// Returns the number of pending asks on each link.
@@ -390,6 +390,7 @@ impl Node {
         let unanswered = self.finish_asks(left()).await;
         let farewell = (left() / 2).max(farewell::CLOSE_TIMEOUT * 2).min(left());
         let unsent = self.say_goodbye(farewell).await;
+        let undelivered = self.context().backlogs.finish(left() / 2).await;
         if let Some(observer) = self.observer() {
             observer.remove_socket();
         }
@@ -399,6 +400,7 @@ impl Node {
         }
         report.failed.extend(unanswered);
         report.failed.extend(unsent);
+        report.failed.extend(undelivered);
         if let Some((account, unmoved)) = losses {
             report.failed.extend(unmoved);
             account(&mut report);

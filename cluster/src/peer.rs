@@ -10,7 +10,7 @@ use umbel_actors::wire::{ActorPath, Encode, Route, RouteError, Wire};
 use umbel_actors::{Exit, Watch};
 use umbel_protocol::{LinkId, NodeId};
 
-use crate::lane::{ControlSender, DataLane, OpenAsks, Place, Target, Unsent};
+use crate::lane::{ControlSender, DataLane, OpenAsks, Target, Unsent};
 use crate::topics::Stalls;
 
 /// Maximum number of watches that one node may have on another's actors.
@@ -54,18 +54,6 @@ impl Peer {
         let held = self.link.load_full().filter(|held| held.id == id)?;
         self.link.store(None);
         Some(held)
-    }
-
-    pub(crate) fn try_publish(
-        &self,
-        topic: &str,
-        schema: u32,
-        place: Place,
-        payload: &Arc<Vec<u8>>,
-    ) -> Result<(), RouteError> {
-        let link = self.link.load();
-        let Some(link) = link.as_ref() else { return Err(self.unreachable()) };
-        link.data.try_publish(topic, schema, place, payload)
     }
 
     pub(crate) async fn room(&self, target: &Target) {

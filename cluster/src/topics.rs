@@ -1,7 +1,13 @@
 //! Publish and subscribe across all linked nodes.
 
+mod announcer;
+mod audience;
+mod backlogs;
+mod gap_watch;
 mod gaps;
 mod held_credit;
+mod interests;
+mod legacy;
 mod losses;
 mod outgoing;
 mod sink;
@@ -20,9 +26,18 @@ use umbel_actors::wire::{self, RouteError};
 use umbel_actors::{Address, Delivered, Message, Overflow, RemoteMessage, SUBSCRIPTION_CAPACITY};
 use umbel_derive::DebugAsDisplay;
 pub use umbel_protocol::{InterestView, Topic as TopicName, TopicView};
-use umbel_protocol::{NodeId, ReplicaError, TextError};
+use umbel_protocol::{ReplicaError, TextError};
 
+#[cfg(test)]
+pub(crate) use self::announcer::Subscribed;
+pub(crate) use self::announcer::{Announcement, is_heartbeat};
+pub(crate) use self::audience::Audience;
+use self::audience::Counts;
+pub(crate) use self::backlogs::Backlogs;
+pub use self::gap_watch::{Gap, GapWatch};
 pub(crate) use self::held_credit::HeldCredit;
+pub(crate) use self::interests::{Interests, updates};
+use self::interests::{Receivers, Route};
 use self::losses::Loss;
 pub(crate) use self::losses::Losses;
 use self::outgoing::{Outgoing, Parcel};
@@ -32,8 +47,15 @@ use self::stalls::Patience;
 pub(crate) use self::stalls::{Pace, Stalls};
 use self::subscription::InterestGuard;
 pub use self::subscription::{ClusterForwarding, ClusterSubscription};
-use crate::context::Subscribers;
+use crate::context::NodeContext;
 use crate::node::Node;
+
+/// The default and the maximum of [`NodeBuilder::topics_max`](crate::NodeBuilder::topics_max).
+pub(crate) const TOPICS_DEFAULT: usize = 1 << 21;
+pub(crate) const TOPICS_MOST: usize = 1 << 23;
+
+/// The nodes to which a publication is to be sent.
+type Routes = Vec<(Arc<Route>, Counts)>;
 
 /// A topic across all linked nodes. A message is sent once to each node that has subscribers, and
 /// delivered there to each of them, in the publisher's order.
@@ -42,7 +64,7 @@ use crate::node::Node;
 /// Messages that are published earlier, or while the two nodes are not linked, do not reach the
 /// subscriber. Both sides can avoid that: a subscriber can [wait until its subscription is
 /// known](ClusterSubscription::wait_until_known), and a publisher can [wait for
-/// subscribers](Self::wait_for_subscribers). [`ClusterSubscription::missed`] counts messages that
+/// subscribers](Self::wait_for_subscribers). [`ClusterSubscription::gaps`] reports messages that
 /// were lost later, when a link failed or had no room.
 ///
 /// Two nodes exchange messages only if both have the same definition of the type.
@@ -73,8 +95,17 @@ pub enum TopicError {
         wanted: &'static str,
     },
     /// This node has reached its maximum number of subscribed topics.
-    #[error(transparent)]
-    TooMany(#[from] ReplicaError),
+    #[error(
+        "this node subscribes to too many topics: drop some subscriptions, or raise `NodeBuilder::topics_max`"
+    )]
+    TooMany(ReplicaError),
+}
+
+/// The error is no source, because its text names the limit of the registry.
+impl From<ReplicaError> for TopicError {
+    fn from(why: ReplicaError) -> Self {
+        Self::TooMany(why)
+    }
 }
 
 /// An error that prevented a message from being published.
@@ -128,7 +159,7 @@ impl Node {
             let mut sinks = context.sinks.lock();
             sinks.get(name).and_then(Weak::upgrade).unwrap_or_else(|| {
                 let sink: Arc<dyn Sink> = Arc::new(TypedSink::<T>::new(context.clone(), name));
-                sinks.insert(name.to_owned(), Arc::downgrade(&sink));
+                sinks.insert(topic.clone(), Arc::downgrade(&sink));
                 sink
             })
         };
@@ -148,7 +179,8 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
         self.name.as_str()
     }
 
-    /// Publishes a message to all subscribers. Those with room get it at once.
+    /// Publishes a message to all subscribers. Those with room get it at once, and a full one that
+    /// has kept up so far gets a moment to read, as in [`Topic::publish_wait`](umbel_actors::Topic::publish_wait).
     ///
     /// Waits for a node without room for as long as it makes progress, so a slow node slows the
     /// publisher down and loses nothing. A node that takes nothing for 2 s is skipped, and counted in
@@ -160,7 +192,7 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
     /// above one second. A node of an earlier release of this crate is not skipped.
     ///
     /// If the call is cancelled, the nodes and subscribers that had no room yet count the message as
-    /// missed or lost.
+    /// missed or lost. All others get it, once the call has been polled.
     ///
     /// # Errors
     /// Returns a [`PublishError`] if the message could not be encoded. No subscriber receives it.
@@ -178,8 +210,8 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
         deadline: Duration,
         message: T,
     ) -> Result<Published, PublishError> {
-        let (outgoing, nodes, published) = self.prepare(&message)?;
-        let waits = try_send(&outgoing, &nodes)
+        let (outgoing, nodes, published) = self.prepare(&message, deadline)?;
+        let waits = try_send(&outgoing, nodes)
             .into_iter()
             .map(|(parcel, why)| Box::pin(timeout(deadline, parcel.send_later(why))));
         let patience = Patience::new(self.sink.context.config.peers.ping_interval);
@@ -197,35 +229,39 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
     /// # Errors
     /// Returns a [`PublishError`] if the message could not be encoded. No subscriber receives it.
     pub fn try_publish(&self, message: T) -> Result<Published, PublishError> {
-        let (outgoing, nodes, published) = self.prepare(&message)?;
-        let lost = try_send(&outgoing, &nodes).len();
+        let (outgoing, nodes, published) = self.prepare(&message, Duration::ZERO)?;
+        let lost = try_send(&outgoing, nodes).len();
         Ok(self.conclude(published, self.sink.here.try_publish(message), lost))
     }
 
     /// Encodes and numbers a message. Returns it with the nodes that should get it, and the result if
     /// all of them do.
-    fn prepare(&self, message: &T) -> Result<(Outgoing<'_>, Vec<NodeId>, Published), PublishError> {
-        let TypedSink { context, here, wire, skipped, .. } = &*self.sink;
+    fn prepare(
+        &self,
+        message: &T,
+        deadline: Duration,
+    ) -> Result<(Outgoing<'_>, Routes, Published), PublishError> {
+        let TypedSink { context, here, wire, .. } = &*self.sink;
         let (topic, schema) = (&self.name, T::FINGERPRINT);
-        let Subscribers { compatible, incompatible } = context.subscribers(topic, schema);
+        let (mut payload, max) = (Vec::new(), context.config.message_bytes_max);
+        let encode = || {
+            wire::scope(wire, || umbel_actors::codec::encode_message(message, &mut payload, max))
+        };
+        let Receivers { compatible, incompatible } =
+            context.interests.address(topic, schema, encode)?;
         let published = Published {
             nodes: compatible.len(),
             nodes_with_other_messages: incompatible.len(),
             nodes_not_linked: context.members_not_linked(),
             ..Published::default()
         };
-        let mut payload = Vec::new();
-        if !compatible.is_empty() {
-            let max = context.config.message_bytes_max;
-            wire::scope(wire, || umbel_actors::codec::encode_message(message, &mut payload, max))?;
-        }
         for node in incompatible {
             here.count_lost(1);
-            context.losses.note(self.name(), node.name.as_str(), Loss::OtherMessages);
+            context.losses.note(self.name(), node.as_str(), Loss::OtherMessages);
         }
-        skipped.keep(&compatible);
         let (place, payload) = (self.sink.next_position(), Arc::new(payload));
-        Ok((Outgoing { context, topic, schema, place, payload, skipped }, compatible, published))
+        let is_hurried = deadline < Duration::from_secs(1);
+        Ok((Outgoing { context, topic, schema, place, payload, is_hurried }, compatible, published))
     }
 
     fn conclude(&self, planned: Published, here: Delivered, nodes_lost: usize) -> Published {
@@ -247,9 +283,9 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
     /// Waits until at least `nodes` other nodes subscribe to the topic with the same definition of
     /// its messages. Returns `false` if `deadline` expires first.
     pub async fn wait_for_subscribers(&self, nodes: usize, deadline: Duration) -> bool {
-        let context = &self.sink.context;
-        let enough = || context.subscribers(&self.name, T::FINGERPRINT).compatible.len() >= nodes;
-        context.wait_for_interest(deadline, enough).await
+        let enough =
+            self.sink.context.interests.until_subscribed(&self.name, T::FINGERPRINT, nodes);
+        timeout(deadline, enough).await.is_ok()
     }
 
     /// Subscribes with a queue of [`SUBSCRIPTION_CAPACITY`] messages that drops the oldest when it
@@ -290,8 +326,8 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
         to: &Address<M>,
         map: impl Fn(T) -> M + Send + 'static,
     ) -> Result<ClusterForwarding, TopicError> {
-        let interest = self.interest(Overflow::DropNewest)?;
-        Ok(ClusterForwarding { forwarding: self.sink.here.forward(to, map), interest })
+        let forwarding = self.sink.here.forward(to, map);
+        Ok(ClusterForwarding { forwarding, interest: self.interest(Overflow::DropNewest)? })
     }
 
     fn interest(&self, overflow: Overflow) -> Result<InterestGuard, TopicError> {
@@ -301,9 +337,14 @@ impl<T: RemoteMessage + Clone> ClusterTopic<T> {
     }
 }
 
+/// Runs the one task that all topics of a node share. Never returns.
+pub(crate) async fn run(context: Arc<NodeContext>) {
+    join(context.interests.run(), context.backlogs.run()).await;
+}
+
 /// Sends a publication to each node that has room. Returns the rest, each with its obstacle.
-fn try_send<'a>(outgoing: &'a Outgoing<'a>, nodes: &[NodeId]) -> Vec<(Parcel<'a>, RouteError)> {
-    let parcels = nodes.iter().map(|node| Parcel::new(outgoing, node));
+fn try_send<'a>(outgoing: &'a Outgoing<'a>, nodes: Routes) -> Vec<(Parcel<'a>, RouteError)> {
+    let parcels = nodes.into_iter().map(|(route, counts)| Parcel::new(outgoing, route, counts));
     parcels.filter_map(|mut parcel| parcel.try_send().err().map(|why| (parcel, why))).collect()
 }
 

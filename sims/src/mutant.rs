@@ -117,6 +117,8 @@ pub enum Mutant {
     NoProbes,
     /// A publisher waits without a limit for a node that has no room.
     EndlessPublish,
+    /// A subscriber learns of a gap only with its next message.
+    HidesLastGap,
     /// The verdicts of a node that was cut off outweigh those of the majority.
     LoudMinority,
     /// A node that is cut from the leading voter gets no help from the other voters.
@@ -275,8 +277,13 @@ impl Mutant {
     ];
 
     /// The mutants that only faults of a connection or a path reveal.
-    pub const OF_NETWORK: [Self; 4] =
-        [Self::NoProbes, Self::EndlessPublish, Self::LoudMinority, Self::NoRelay];
+    pub const OF_NETWORK: [Self; 5] = [
+        Self::NoProbes,
+        Self::EndlessPublish,
+        Self::HidesLastGap,
+        Self::LoudMinority,
+        Self::NoRelay,
+    ];
 
     /// The mutants that only planned operations under load reveal.
     pub const OF_OPERATIONS: [Self; 6] = [
@@ -360,6 +367,7 @@ impl Mutant {
             Self::MissesNews => "news-handled",
             Self::NoProbes => "links-carry",
             Self::EndlessPublish => "topics-flow",
+            Self::HidesLastGap => "gaps-reported",
             Self::LoudMinority => "members-stay",
             Self::NoRelay => "leases-stay",
             Self::NoSuccessor => "lead-passes",

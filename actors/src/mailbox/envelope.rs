@@ -201,7 +201,12 @@ pub fn published<R>(trace: TraceContext, hand_out: impl FnOnce() -> R) -> R {
     hand_out()
 }
 
+/// Returns the trace that [`published`] has set.
+pub(crate) fn published_trace() -> Option<TraceContext> {
+    PUBLISHED_TRACE.with_borrow(Clone::clone)
+}
+
 /// Returns the trace that a message sent on this thread now continues.
 pub fn current_trace(traces: &dyn Traces) -> Option<TraceContext> {
-    PUBLISHED_TRACE.with_borrow(Clone::clone).or_else(|| traces.current())
+    published_trace().or_else(|| traces.current())
 }

@@ -15,7 +15,7 @@ use crate::audit::{Audit, Auditor};
 use crate::buggify::{Buggify, Points};
 use crate::clock::{Clock, WallClock};
 use crate::deadlock::Detector;
-use crate::topic::Topic;
+use crate::topic::TopicTable;
 use crate::trace::Traces;
 
 /// Options for a [`System`].
@@ -120,7 +120,8 @@ impl SystemBuilder {
         };
         let (root, _) =
             ActorRuntime::spawn_instant(None, Root, ()).expect("an unnamed actor always starts");
-        let dead_letters = Topic::new("umbel.dead-letters");
+        let topics = TopicTable::default();
+        let dead_letters = topics.unlisted("umbel.dead-letters");
         System {
             inner: Arc::new(Inner {
                 name: self.name,
@@ -141,8 +142,7 @@ impl SystemBuilder {
                 threads: Arc::default(),
                 detector: Detector::new(),
                 exports: RwLock::default(),
-                topics: Mutex::default(),
-                subscribers: Mutex::new(Some(vec![dead_letters.downgrade()])),
+                topics,
                 dead_letters,
                 stopping: AtomicBool::new(false),
                 is_hurried: AtomicBool::new(false),

@@ -24,8 +24,7 @@ impl System {
     /// Returns the counters of the first `max` topics.
     #[must_use]
     pub fn read_topics(&self, max: usize) -> Vec<TopicReading> {
-        let topics: Vec<_> = self.inner.topics.lock().values().take(max).cloned().collect();
-        topics.iter().map(|topic| topic.read()).collect()
+        self.inner.topics.read(max)
     }
 
     /// Shows a table to operators until it is dropped. `kind` is `modules` or `owned`.

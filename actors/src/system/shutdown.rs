@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::io;
 use std::iter::successors;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::{join, maybe_done};
@@ -167,8 +167,7 @@ impl System {
             let report = report.summary();
             tracing::warn!(target: "umbel", system = self.name(), %report, "the shutdown lost work");
         }
-        let topics = self.inner.subscribers.lock().take().unwrap_or_default();
-        topics.iter().filter_map(Weak::upgrade).for_each(|topic| topic.close());
+        self.inner.topics.close();
         self.inner.stopped.send_replace(true);
         report
     }

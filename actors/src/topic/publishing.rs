@@ -5,11 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::timeout;
-use umbel_supervision::__private::contained;
+use tokio::task::coop::consume_budget;
+use tokio::time::{Instant, timeout};
 
-use super::queue::{Pushed, Queue};
-use super::{Subscriber, Topic};
+use super::Topic;
+use super::fanout::{Fanout, Mode, Post};
 use crate::mailbox::envelope::Charge;
 
 /// The delivery of a message to the subscribers of a [`Topic`].
@@ -22,13 +22,11 @@ pub struct Delivered {
     pub subscribers_lost: usize,
 }
 
-/// A subscriber whose queue is full, and the message for it.
-type NoRoom<T> = (Arc<Queue<T>>, T);
-
 impl<T: Clone + Send + 'static> Topic<T> {
     /// Sends `message` to all subscribers, and returns the number of subscribers that got it.
     ///
-    /// Never waits: a subscriber with [`Overflow::Wait`] whose queue is full loses the message.
+    /// Never waits: a subscriber with [`Overflow::Wait`] whose queue is full loses the message. For a
+    /// burst that exceeds the queues, or for thousands of subscribers, use [`Topic::publish_wait`].
     ///
     /// [`Overflow::Wait`]: super::Overflow::Wait
     pub fn publish(&self, message: T) -> usize {
@@ -38,30 +36,38 @@ impl<T: Clone + Send + 'static> Topic<T> {
     /// Does the same as [`Topic::publish`], and also reports the subscribers that did not get the
     /// message.
     pub fn try_publish(&self, message: T) -> Delivered {
-        let (mut delivered, full) = self.deliver(&message, |queue, message| queue.push(message));
-        for (queue, _) in full {
-            queue.count_lost();
-            self.count_lost(1);
-            delivered.subscribers_lost += 1;
-        }
-        delivered
+        Delivery::begin(self, self.post(message), Mode::Whole).finish()
     }
 
     /// Sends `message` to all subscribers, and returns the number of subscribers that got it. Waits
     /// for room in the full queues of subscribers with [`Overflow::Wait`].
     ///
+    /// Any other subscriber that has kept up so far gets a moment to read before it loses a message.
+    /// These waits take at most one tick of the timer for ten publications, and 250 ticks in a row.
+    /// Other tasks run while the message is delivered to many subscribers.
+    ///
     /// Each subscriber gets the messages of a publisher in order if the publisher awaits each call
     /// before the next.
     ///
     /// If the call is cancelled, subscribers that had no room yet do not get the message and count
-    /// it as lost. Do not await this call in the task that reads such a subscription: it can wait
+    /// it as lost. All others get it, once the call has been polled. Within a tokio runtime, this
+    /// method needs the timers. Do not await this call in the task that reads such a subscription: it can wait
     /// for ever.
     ///
     /// [`Overflow::Wait`]: super::Overflow::Wait
     pub async fn publish_wait(&self, message: T) -> usize {
-        let (delivered, full) = self.deliver(&message, |queue, message| queue.push(message));
-        let waited = join_all(full.into_iter().map(|(queue, message)| queue.push_waiting(message)));
-        delivered.subscribers + waited.await.into_iter().filter(|reached| *reached).count()
+        let mut delivery = Delivery::begin(self, self.post(message), Mode::Patient);
+        delivery.complete(Duration::MAX).await;
+        let reached = delivery.wait_for_room().await;
+        delivery.cooperate().await;
+        reached
+    }
+
+    /// Does the same as [`Topic::publish_wait`], but is pending only while a subscriber with
+    /// `Overflow::Wait` has no room. For the detection of cycles among modules.
+    #[doc(hidden)]
+    pub async fn publish_unpaced(&self, message: T) -> usize {
+        Delivery::begin(self, self.post(message), Mode::Whole).wait_for_room().await
     }
 
     /// Does the same as [`Topic::publish_wait`], but waits for at most `deadline`. Subscribers that
@@ -79,8 +85,10 @@ impl<T: Clone + Send + 'static> Topic<T> {
         idle_max: Duration,
         message: T,
     ) -> Delivered {
-        let (mut delivered, full) = self.deliver(&message, |queue, message| queue.push(message));
-        let waits = full
+        let mut delivery = Delivery::begin(self, self.post(message), Mode::Patient);
+        let deadline = delivery.complete(deadline).await;
+        let mut delivered = delivery.fanout.delivered;
+        let waits = std::mem::take(&mut delivery.fanout.full)
             .into_iter()
             .map(|(queue, message)| timeout(deadline, queue.push_while_read(message, idle_max)));
         for pushed in join_all(waits).await {
@@ -91,6 +99,7 @@ impl<T: Clone + Send + 'static> Topic<T> {
                 self.count_lost(1);
             }
         }
+        delivery.cooperate().await;
         delivered
     }
 
@@ -100,66 +109,71 @@ impl<T: Clone + Send + 'static> Topic<T> {
     ///
     /// [`Overflow::Wait`]: super::Overflow::Wait
     pub fn publish_charged(&self, message: T, charge: Charge) -> usize {
-        let (mut charge, mut shared) = (Some(charge), None);
-        let (delivered, _) = self.deliver(&message, |queue, message| {
-            let pushed = queue.push_from_link(message, || {
-                let charge = charge.take().map(Arc::new);
-                shared.get_or_insert_with(|| charge.expect("it is shared once")).clone()
-            });
-            queue.watch();
-            pushed
-        });
-        delivered.subscribers
+        let post = Post { charge: Some(Arc::new(charge)), ..self.post(message) };
+        Delivery::begin(self, post, Mode::Whole).finish().subscribers
     }
 
-    /// Pushes a message to all subscribers. Returns the outcome, and separately the subscribers
-    /// that have no room yet.
-    fn deliver(
-        &self,
-        message: &T,
-        mut push: impl FnMut(&Arc<Queue<T>>, T) -> Pushed<T>,
-    ) -> (Delivered, Vec<NoRoom<T>>) {
-        // Messages are sent to actors under the lock, which keeps the order of each publisher.
-        // Dropped messages may have a `Drop` of the user's, so they are dropped after the lock is
-        // released.
-        let (mut dropped, mut full, mut reached) = (Vec::new(), Vec::new(), 0);
-        let mut subscribers = self.shared.subscribers.lock();
-        // The lock makes this the only writer.
-        let published = &self.shared.published;
-        published.store(published.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
-        let (all, mut missed) = (subscribers.len(), 0);
-        let gone: Vec<_> = subscribers
-            .extract_if(.., |(_, subscriber)| match subscriber {
-                Subscriber::Actor(push, lost) => {
-                    let before = lost.load(Ordering::Relaxed);
-                    let stays = push(message.clone());
-                    let has_arrived = lost.load(Ordering::Relaxed) == before;
-                    reached += usize::from(has_arrived);
-                    missed += u64::from(stays && !has_arrived);
-                    !stays
-                }
-                Subscriber::Queue(queue) => {
-                    let pushed = push(queue, message.clone());
-                    reached += usize::from(matches!(pushed, Pushed::Taken | Pushed::Replaced(_)));
-                    missed += u64::from(matches!(pushed, Pushed::Replaced(_) | Pushed::Lost(_)));
-                    let gone = matches!(pushed, Pushed::Closed(_));
-                    match pushed {
-                        Pushed::Taken => {}
-                        Pushed::Full(message) => full.push((queue.clone(), message)),
-                        Pushed::Replaced(message)
-                        | Pushed::Lost(message)
-                        | Pushed::Closed(message) => dropped.push(message),
-                    }
-                    gone
-                }
-            })
-            .collect();
-        drop(subscribers);
-        drop(gone);
-        if missed > 0 {
-            self.count_lost(missed);
+    pub(super) fn post(&self, message: T) -> Post<T> {
+        Post { message, end: self.shared.next.load(Ordering::Relaxed), charge: None, trace: None }
+    }
+}
+
+/// The delivery of one message by its publisher. If the publisher is cancelled, the remaining
+/// subscribers get the message at once, or count it as lost.
+struct Delivery<'a, T: Clone + Send + 'static> {
+    topic: &'a Topic<T>,
+    posts: [Post<T>; 1],
+    fanout: Fanout<T>,
+}
+
+impl<'a, T: Clone + Send + 'static> Delivery<'a, T> {
+    fn begin(topic: &'a Topic<T>, post: Post<T>, mode: Mode) -> Self {
+        let mut delivery = Self { topic, posts: [post], fanout: Fanout::new() };
+        delivery.fanout.step(&topic.shared, &delivery.posts, mode);
+        delivery
+    }
+
+    /// Serves all subscribers, except for full ones with `Overflow::Wait`. Returns the rest of `deadline`.
+    async fn complete(&mut self, deadline: Duration) -> Duration {
+        if self.fanout.is_complete() {
+            return deadline;
         }
-        dropped.into_iter().for_each(contained::discard);
-        (Delivered { subscribers: reached, subscribers_lost: all - reached - full.len() }, full)
+        let began = Instant::now();
+        Box::pin(self.fanout.run(&self.topic.shared, &mut self.posts, deadline)).await;
+        deadline.saturating_sub(began.elapsed())
+    }
+
+    /// Waits for the full subscribers. Returns the number of all subscribers that have the message.
+    async fn wait_for_room(&mut self) -> usize {
+        let full = std::mem::take(&mut self.fanout.full);
+        let waited = join_all(full.into_iter().map(|(queue, message)| queue.push_waiting(message)));
+        self.fanout.delivered.subscribers + waited.await.into_iter().filter(|it| *it).count()
+    }
+
+    /// Lets the subscribers of a task that publishes in a loop run, long before their queues are full.
+    /// The task yields after 128 publications, or about 1,000 deliveries.
+    async fn cooperate(&mut self) {
+        let Delivered { subscribers, subscribers_lost } = self.fanout.delivered;
+        for _ in 0..(1 + (subscribers + subscribers_lost) / 8).min(128) {
+            consume_budget().await;
+        }
+    }
+
+    fn finish(&mut self) -> Delivered {
+        if !self.fanout.is_complete() && !std::thread::panicking() {
+            self.fanout.step(&self.topic.shared, &self.posts, Mode::Whole);
+        }
+        while let Some((queue, _)) = self.fanout.full.pop() {
+            queue.lost.add(1);
+            self.topic.count_lost(1);
+            self.fanout.delivered.subscribers_lost += 1;
+        }
+        self.fanout.delivered
+    }
+}
+
+impl<T: Clone + Send + 'static> Drop for Delivery<'_, T> {
+    fn drop(&mut self) {
+        self.finish();
     }
 }

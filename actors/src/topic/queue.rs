@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::pin::pin;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -14,7 +13,7 @@ use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Overflow;
+use super::{LossCount, Overflow};
 use crate::mailbox::envelope::Charge;
 
 /// Maximum time that a subscriber with [`Overflow::Wait`] may read nothing while it holds credit of
@@ -26,8 +25,8 @@ pub(super) const STALLED_AFTER: Duration = Duration::from_secs(2);
 pub(super) struct Queue<T> {
     state: Mutex<State<T>>,
     arrived: AtomicWaker,
-    pub(super) lost: AtomicU64,
-    capacity: usize,
+    pub(super) lost: Arc<LossCount>,
+    pub(super) capacity: usize,
     overflow: Overflow,
     /// Permits for the queue's capacity, for which publishers wait in FIFO order.
     room: Semaphore,
@@ -70,6 +69,8 @@ pub(super) enum Pushed<T> {
     Lost(T),
     /// The queue is full, and the publisher has to wait for room.
     Full(T),
+    /// The queue is full, and the publisher will try again before the policy applies.
+    Deferred(T),
     /// The subscriber is disconnected.
     Closed(T),
 }
@@ -87,15 +88,15 @@ impl<T> Queue<T> {
                 full_since: None,
             }),
             arrived: AtomicWaker::new(),
-            lost: AtomicU64::new(0),
+            lost: Arc::default(),
             capacity,
             overflow,
             room: Semaphore::new(capacity),
         })
     }
 
-    /// Pushes a message without waiting.
-    pub(super) fn push(&self, message: T) -> Pushed<T> {
+    /// Pushes a message without waiting. A patient push drops nothing.
+    pub(super) fn push(&self, message: T, is_patient: bool) -> Pushed<T> {
         if self.overflow == Overflow::Wait {
             return match self.room.try_acquire() {
                 Ok(permit) => {
@@ -112,7 +113,10 @@ impl<T> Queue<T> {
         }
         let mut oldest = None;
         if state.messages.len() >= self.capacity {
-            self.lost.fetch_add(1, Ordering::Relaxed);
+            if is_patient {
+                return Pushed::Deferred(message);
+            }
+            self.lost.add(1);
             match self.overflow {
                 Overflow::DropOldest => oldest = state.messages.pop_front(),
                 Overflow::DropNewest | Overflow::Wait => return Pushed::Lost(message),
@@ -127,22 +131,6 @@ impl<T> Queue<T> {
         drop(state);
         self.arrived.wake();
         oldest.map_or(Pushed::Taken, |oldest| Pushed::Replaced(oldest.message))
-    }
-
-    /// Pushes a message that came over a link. Such a message cannot wait: if the queue is full, it
-    /// is added nevertheless and holds the link's credit.
-    pub(super) fn push_from_link(
-        self: &Arc<Self>,
-        message: T,
-        charge: impl FnOnce() -> Arc<Charge>,
-    ) -> Pushed<T>
-    where
-        T: Send + 'static,
-    {
-        match self.push(message) {
-            Pushed::Full(message) => self.put(message, Held::Credit { _charge: charge() }),
-            pushed => pushed,
-        }
     }
 
     fn put(&self, message: T, held: Held) -> Pushed<T> {
@@ -182,11 +170,6 @@ impl<T> Queue<T> {
                 return pushed;
             }
         }
-    }
-
-    /// Counts a message as lost whose publisher does not wait for room.
-    pub(super) fn count_lost(&self) {
-        self.lost.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Removes the next message. If there is none, returns `Err(true)` if the queue is closed.
@@ -237,9 +220,16 @@ impl<T> Queue<T> {
 }
 
 impl<T: Send + 'static> Queue<T> {
+    /// Adds a message that came over a link to a full queue, where it holds the link's credit.
+    pub(super) fn push_charged(self: &Arc<Self>, message: T, charge: &Arc<Charge>) -> Pushed<T> {
+        let pushed = self.put(message, Held::Credit { _charge: charge.clone() });
+        self.watch();
+        pushed
+    }
+
     /// Starts a task, if necessary, that disconnects the subscriber if it stalls while it holds a
     /// link's credit.
-    pub(super) fn watch(self: &Arc<Self>) {
+    fn watch(self: &Arc<Self>) {
         let mut state = self.state.lock();
         if state.charged == 0 || state.is_watched {
             return;
@@ -268,10 +258,10 @@ impl<T: Send + 'static> Queue<T> {
     }
 }
 
-struct CountLostOnDrop<'a>(&'a AtomicU64);
+struct CountLostOnDrop<'a>(&'a LossCount);
 
 impl Drop for CountLostOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.fetch_add(1, Ordering::Relaxed);
+        self.0.add(1);
     }
 }

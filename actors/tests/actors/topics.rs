@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::{FutureExt, StreamExt};
 use tokio::time::{Instant, sleep};
 use umbel_actors::{Overflow, System, Topic};
 
@@ -94,4 +95,75 @@ async fn publish_within_waits_for_room_until_its_deadline() {
     assert_eq!((delivered.subscribers, delivered.subscribers_lost), (1, 1));
     assert_eq!((read, begun.elapsed()), ([Some(1), Some(2)], 2 * second));
     assert_eq!((slow.lost(), stalled.lost()), (0, 1));
+}
+
+#[tokio::test]
+async fn beyond_the_first_topics_one_is_freed_with_its_last_handle_or_subscription() {
+    let system = System::new("test");
+    for room in 0..1024 {
+        system.topic::<u32>(&room.to_string()).unwrap();
+    }
+    let mut subscription = system.topic::<u32>("news").unwrap().subscribe();
+    system.topic::<u32>("news").unwrap().publish(1);
+    assert_eq!(subscription.try_recv(), Some(1));
+    drop(subscription);
+    let mut texts = system.topic::<String>("news").expect("it was freed").subscribe();
+    assert!(system.topic::<String>("1023").is_err(), "it is kept");
+    drop(system);
+    assert_eq!(texts.recv().await, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_with_short_pauses_loses_nothing_of_a_burst_beside_stuck_and_slow_ones() {
+    let topic = Topic::new("news");
+    let (mut quick, stuck) = (topic.subscribe(), topic.subscribe());
+    let mut slow = topic.subscribe_with(1, Overflow::DropOldest);
+    tokio::spawn(async move {
+        while slow.recv().await.is_some() {
+            sleep(Duration::from_millis(5)).await;
+        }
+    });
+    let reading = tokio::spawn(async move {
+        for number in 0..10_000 {
+            assert_eq!(quick.recv().await, Some(number));
+            if number % 2000 == 0 {
+                sleep(Duration::from_millis(50)).await;
+            }
+        }
+    });
+    let begun = Instant::now();
+    for number in 0..10_000 {
+        topic.publish_wait(number).await;
+    }
+    assert!(begun.elapsed() < Duration::from_millis(400), "{:?}", begun.elapsed());
+    reading.await.unwrap();
+    assert_eq!(stuck.lost(), 10_000 - 1024);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_subscriber_loses_nothing_of_more_concurrent_publishers_than_its_queue_holds() {
+    let topic = Topic::new("news");
+    let mut subscription = topic.subscribe();
+    for number in 0..3000 {
+        let topic = topic.clone();
+        tokio::spawn(async move { topic.publish_wait(number).await });
+    }
+    sleep(Duration::from_millis(20)).await;
+    drop(topic);
+    assert_eq!(subscription.by_ref().count().await, 3000);
+}
+
+#[tokio::test]
+async fn a_wide_delivery_yields_and_if_cancelled_reaches_each_earlier_subscriber_once() {
+    let topic = Topic::new("news");
+    let mut all: Vec<_> = (0..2000).map(|_| topic.subscribe()).collect();
+    let mut publishing = Box::pin(topic.publish_wait(1));
+    assert_eq!((publishing.as_mut().now_or_never(), all[1999].try_recv()), (None, None));
+    let staying: Vec<_> = all.into_iter().step_by(5).collect();
+    let mut late = topic.subscribe();
+    drop(publishing);
+    for mut subscription in staying {
+        assert_eq!((subscription.try_recv(), subscription.try_recv()), (Some(1), None));
+    }
+    assert_eq!((late.try_recv(), topic.subscribers()), (None, 1));
 }

@@ -2,9 +2,7 @@
 
 use tokio::time::Instant;
 use umbel_actors::__private::deadlock;
-use umbel_protocol::{
-    Control, InterestInput, LinkEnd, LinkId, PeersInput, Reason, RegistryInput, ReplicaError,
-};
+use umbel_protocol::{Control, LinkEnd, LinkId, PeersInput, Reason, RegistryInput, ReplicaError};
 
 use super::Turn;
 use crate::lane::{ControlMessage, ControlSender, LaneHost};
@@ -19,8 +17,10 @@ impl Turn<'_> {
         let context = &self.shell.context;
         let message = match message {
             ControlMessage::Core(message) => message,
-            ControlMessage::Schemas(message) => {
-                return self.stepped(id, context.schemas_received(from, message));
+            ControlMessage::Subscriptions(_)
+            | ControlMessage::Schemas(_)
+            | ControlMessage::Waiting(_) => {
+                return self.stepped(id, context.interests.received(&from, message));
             }
             ControlMessage::Packet(extension, packet)
                 if extension.as_str() == observe::EXTENSION =>
@@ -31,9 +31,6 @@ impl Turn<'_> {
             ControlMessage::Packet(extension, packet) => {
                 self.links.extensions.heard(&from, &extension, packet);
                 return self.stepped(id, Ok(()));
-            }
-            ControlMessage::Waiting(message) => {
-                return self.stepped(id, context.waiting_received(from, message));
             }
             ControlMessage::Holding => {
                 link.peer.stalls.lock().explain();
@@ -58,7 +55,7 @@ impl Turn<'_> {
             }
             Control::Pong { token } => {
                 link.ponged(token);
-                context.pending_pings.answered(&from, token);
+                context.interests.ponged(&from, token);
                 Ok(())
             }
             Control::Swim(packet) => return self.step(PeersInput::Swim { link: id, packet }),
@@ -74,8 +71,8 @@ impl Turn<'_> {
             Control::Registry(message) => {
                 context.registry(RegistryInput::Received { from, message })
             }
-            Control::Interest(message) => {
-                context.interest(InterestInput::Received { from, message })
+            Control::Interest(_) => {
+                context.interests.received(&from, ControlMessage::Core(message))
             }
             Control::Watch { actor, token } => {
                 link.watch(context.actor(actor), token, &self.own);

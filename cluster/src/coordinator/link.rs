@@ -21,13 +21,14 @@ use super::farewell::{self, BUSY_TIMEOUT, CLOSE_TIMEOUT};
 use super::lane_checks::LaneChecks;
 use super::lane_connection::LaneConnection;
 use super::progress::Progress;
-use crate::context::{NodeContext, PendingPings};
+use crate::context::NodeContext;
 use crate::lane::{
     Bulk, BulkThread, ControlEnd, ControlLane, ControlMessage, ControlReader, ControlSender,
     DataLane, ENDED_SINCE, LaneEnd,
 };
 use crate::peer::{Peer, PeerLink, WATCHES_MAX};
 use crate::task::{spawn_owned, spawn_owned_on};
+use crate::topics::is_heartbeat;
 use crate::transport::{ByteStream, Renewable, break_text};
 
 /// Maximum number of control messages of one peer in the coordinator's mailbox. Each may be as
@@ -146,7 +147,7 @@ impl Link {
     /// Answers a ping. A heartbeat is answered on every lane.
     pub(super) fn pinged_by_peer(&mut self, token: u64) {
         self.control.send(&Control::Pong { token });
-        if PendingPings::is_heartbeat(token) {
+        if is_heartbeat(token) {
             let sent = ControlMessage::Sent(self.lane_checks.answer(&self.data));
             ControlSender::send_to_all([&self.control], &sent);
         }

@@ -3,8 +3,8 @@
 use std::io::ErrorKind;
 
 use umbel_protocol::{
-    Endpoint, Held, InterestInput, Lane, LinkEnd, LinkId, NodeId, NodeName, PeersInput, Reason,
-    Refusal, RegistryInput,
+    Endpoint, Held, Lane, LinkEnd, LinkId, NodeId, NodeName, PeersInput, Reason, Refusal,
+    RegistryInput,
 };
 
 use super::bulk::BulkDial;
@@ -142,9 +142,7 @@ impl Turn<'_> {
         if takes_packets {
             self.links.extensions.peer_up(id);
         }
-        let updated = context
-            .registry(RegistryInput::PeerUp { peer: id.clone() })
-            .and_then(|()| context.interest(InterestInput::PeerUp { peer: id.clone() }));
+        let updated = context.registry(RegistryInput::PeerUp { peer: id.clone() });
         if let Err(why) = updated {
             let why = LinkEnd::Violation(Reason::cut(why.to_string()));
             self.step(PeersInput::LinkDown { link, why });

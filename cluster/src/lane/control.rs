@@ -15,6 +15,7 @@ use super::frame::{FrameError, skip_field};
 use super::outbox::Outbox;
 use super::signals::{Signals, is_signal};
 use crate::extension::{ExtensionName, PacketError};
+use crate::topics::Announcement;
 use crate::transport::ByteStream;
 
 /// A message on the control lane of a link.
@@ -38,6 +39,8 @@ pub(crate) enum ControlMessage {
     Holding,
     /// The long waits on the sender's node, for the detection of deadlocks.
     Blocked(Vec<Wait>),
+    /// Changes of the sender's subscriptions. They replace those of `Interest`, `Schemas` and `Waiting`.
+    Subscriptions(Announcement),
 }
 
 /// The least number of bytes that the sender has queued on each lane since the lane opened. A lane
@@ -56,6 +59,9 @@ const TAGGED_SINCE: u16 = 2;
 /// also relays the refusal of an actor to which the handler has passed the reply on.
 const EXACT_REFUSALS_SINCE: u16 = 3;
 
+/// The first protocol version with [`ControlMessage::Subscriptions`].
+const SUBSCRIPTIONS_SINCE: u16 = 4;
+
 /// The first byte of a tagged message. No variant of [`Control`] has this index.
 const TAGGED: u8 = 0x7f;
 const SCHEMAS: u8 = 1;
@@ -64,6 +70,7 @@ const SENT: u8 = 3;
 const WAITING: u8 = 4;
 const HOLDING: u8 = 5;
 const BLOCKED: u8 = 6;
+const SUBSCRIPTIONS: u8 = 7;
 
 /// The maximum size of a message on a control lane: 256 registry entries of 7 KiB, plus some
 /// headroom.
@@ -169,19 +176,32 @@ impl ControlSender {
                 bytes.extend([TAGGED, BLOCKED]);
                 (codec::encode(waits, &mut bytes, CONTROL_BYTES_MAX), TAGGED_SINCE)
             }
+            ControlMessage::Subscriptions(changes) => {
+                bytes.extend([TAGGED, SUBSCRIPTIONS]);
+                (codec::encode(changes, &mut bytes, CONTROL_BYTES_MAX), SUBSCRIPTIONS_SINCE)
+            }
             ControlMessage::Sent(sent) => {
                 bytes.extend([TAGGED, SENT]);
                 (codec::encode(sent, &mut bytes, CONTROL_BYTES_MAX), TAGGED_SINCE)
             }
         };
         let lanes = lanes.into_iter().filter(|lane| lane.protocol >= since);
-        let is_signal = matches!(message, ControlMessage::Core(message) if is_signal(message));
+        let is_signal = match message {
+            ControlMessage::Core(message) => is_signal(message),
+            ControlMessage::Subscriptions(it) => it.changes.iter().any(|(_, it)| it.is_some()),
+            _ => false,
+        };
         Self::append(lanes, bytes, &encoded, is_signal);
     }
 
     /// Returns whether the peer can receive packets of extensions.
     pub(crate) fn takes_packets(&self) -> bool {
         self.protocol >= TAGGED_SINCE
+    }
+
+    /// Returns whether the peer knows [`ControlMessage::Subscriptions`].
+    pub(crate) fn takes_announcements(&self) -> bool {
+        self.protocol >= SUBSCRIPTIONS_SINCE
     }
 
     /// Returns whether a refusal from the peer proves that the request was not handled.
@@ -308,6 +328,9 @@ impl ControlReader {
                 [TAGGED, HOLDING, ..] => Ok(ControlMessage::Holding),
                 [TAGGED, BLOCKED, body @ ..] => {
                     codec::decode(body, Limits::default()).map(ControlMessage::Blocked)
+                }
+                [TAGGED, SUBSCRIPTIONS, body @ ..] => {
+                    codec::decode(body, Limits::default()).map(ControlMessage::Subscriptions)
                 }
                 [TAGGED, tag, ..] => {
                     skip_field(*tag)?;

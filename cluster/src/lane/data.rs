@@ -3,6 +3,7 @@
 mod answers;
 mod ends;
 mod obstacle;
+mod publications;
 
 use std::any::Any;
 use std::cell::Cell;
@@ -22,7 +23,7 @@ use super::asks::{ASKS_MAX, OpenAsks, OwnAsks, PeersAsks};
 use super::bulk::{Bulk, LargeMessage};
 use super::driver::{Driver, LaneEnd};
 use super::encoded_asks::EncodedAsks;
-use super::frame::{self, ASKS_PER_MESSAGE_MAX, Header, LENGTH_BYTES, Place};
+use super::frame::{self, ASKS_PER_MESSAGE_MAX, Header, LENGTH_BYTES};
 use super::host::LaneHost;
 use super::inbound::{Inbound, WINDOW_BYTES};
 use super::outbox::{LaneClosed, Outbox};
@@ -190,7 +191,7 @@ impl DataLane {
         schema: u32,
         encode: Encode<'_>,
     ) -> Result<(), RouteError> {
-        self.look_for_room(|| Target::Actor(to))?;
+        self.look_for_room(self.outbox.has_room_for_message(), || Target::Actor(to))?;
         let too_many = Cell::new(false);
         let mut encode = |buffer: &mut Vec<u8>, max: usize| {
             let encoded = encode(buffer, max);
@@ -254,43 +255,18 @@ impl DataLane {
         }
     }
 
-    /// Appends a publication of this node, if the receiver's credit allows.
-    pub(crate) fn try_publish(
-        &self,
-        topic: &str,
-        schema: u32,
-        place: Place,
-        payload: &Arc<Vec<u8>>,
-    ) -> Result<(), RouteError> {
-        self.look_for_room(|| Target::Topic(topic.into()))?;
-        let mut fields = place.field();
-        let whole =
-            |fields: &[u8]| Header { asks: &[], fields }.bytes_max() + topic.len() + payload.len();
-        self.put_trace(&mut fields, self.current_trace().as_ref(), whole);
-        let whole = whole(&fields);
-        if self.bulk.is_for(payload.len(), whole) {
-            let Some(lane) = self.me.upgrade() else { return Err(self.unreachable()) };
-            let mut head = Vec::new();
-            frame::publication(&mut head, topic, schema, &fields, &[]);
-            head.drain(..LENGTH_BYTES);
-            let (payload, target) = (payload.clone(), Target::Topic(topic.into()));
-            return Bulk::send(lane, LargeMessage { head, payload, asks: Vec::new(), target });
-        }
-        self.outbox
-            .send(|buffer| {
-                frame::publication(buffer, topic, schema, &fields, payload);
-            })
-            .map_err(|_| self.unreachable())
-    }
-
     #[inline]
-    fn look_for_room(&self, target: impl FnOnce() -> Target) -> Result<(), RouteError> {
+    fn look_for_room(
+        &self,
+        has_credit: bool,
+        target: impl FnOnce() -> Target,
+    ) -> Result<(), RouteError> {
         // Checked before the encoding, which uses up the replies in a message. The sender could not pass
         // it to another node then.
         if self.outbox.is_closed() {
             return Err(self.unreachable());
         }
-        if self.outbox.has_room() && !self.send_pauses.is_paused(target) {
+        if has_credit && !self.send_pauses.is_paused(target) {
             return Ok(());
         }
         Err(RouteError::Full)

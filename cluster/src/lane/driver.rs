@@ -2,10 +2,11 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use thiserror::Error;
 use tokio::io::{AsyncRead, ReadBuf};
+use umbel_actors::__private::TimeSlice;
 use umbel_actors::wire::{self, Charge, Deliver, Unanswered, Wire};
 use umbel_actors::{DeadLetter, DeadLetterReason, TraceContext, codec};
 
@@ -35,6 +36,9 @@ pub(super) struct Driver {
     /// Always fully initialized, because tokio-rustls would otherwise zero it on each read.
     input: Vec<u8>,
     filled: usize,
+    slice: TimeSlice,
+    /// True if the input has whole frames, for which the last slice had no time.
+    has_frames: bool,
     write_buffer: WriteBuffer,
     /// The number of signals that the peer must confirm before the buffer is written.
     after_signals: u64,
@@ -102,6 +106,8 @@ impl Driver {
             stream,
             input: vec![0; READ_BYTES],
             filled: 0,
+            slice: TimeSlice::default(),
+            has_frames: false,
             write_buffer: WriteBuffer::new(0),
             after_signals: 0,
             yielded: false,
@@ -111,6 +117,7 @@ impl Driver {
     }
 
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<LaneEnd> {
+        self.slice.reset();
         let mut all_read = 0;
         for _ in 0..ROUNDS_MAX {
             let read = match self.read(cx) {
@@ -121,6 +128,9 @@ impl Driver {
                 Ok(wrote) => wrote,
                 Err(end) => return Poll::Ready(end),
             };
+            if self.has_frames {
+                ready!(self.slice.poll_yield(cx));
+            }
             if read == 0 && !wrote {
                 return Poll::Pending;
             }
@@ -135,7 +145,10 @@ impl Driver {
 
     /// Reads once from the stream. Returns the number of bytes.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<usize, LaneEnd> {
-        if self.peer_done {
+        if std::mem::take(&mut self.has_frames) {
+            self.take_frames()?;
+        }
+        if self.peer_done || self.has_frames {
             return Ok(0);
         }
         let mut space = ReadBuf::new(&mut self.input[self.filled..]);
@@ -177,7 +190,12 @@ impl Driver {
                 match self.first_frame(&input[taken..self.filled], &mut wanted) {
                     Ok(None) => break Ok(()),
                     Err(end) => break Err(end),
+                    Ok(Some(_)) if self.slice.is_used_up() => {
+                        self.has_frames = true;
+                        break Ok(());
+                    }
                     Ok(Some((frame, whole))) => {
+                        self.slice.begin_turn();
                         taken += whole;
                         if let Err(end) = self.handle(frame, whole, &mut batch) {
                             break Err(end);

@@ -27,7 +27,7 @@
 //! |---|---|
 //! | 1 deadlines | for each correlation id, in order, a `var`: 0 if the ask has no known deadline, otherwise one more than the microseconds that were left when the frame was written |
 //! | 2 trace | the trace that the message or publication continues: trace id (16), span id (8), flags (1), all big endian, and `tracestate`; an invalid trace is ignored |
-//! | 3 place | the place of a publication: its series, and its number among all publications of the publisher's node to the topic in this series, each a `var` |
+//! | 3 place | the place of a publication: its series, and its number among all publications of the publisher's node to the topic in this series, each a `var`; then `var` skipped and the [`Tally`], if there are any |
 //! | 4 stamp | the grant of an owned sender: the hash of its name (8), and its epoch as a `var` |
 
 mod header;
@@ -36,7 +36,7 @@ use thiserror::Error;
 use umbel_actors::__private::owned::Stamp;
 
 pub(crate) use self::header::{
-    Ask, Asks, Header, Place, next_field, put_deadlines, put_stamp, put_trace, skip_field,
+    Ask, Asks, Header, Place, Tally, next_field, put_deadlines, put_stamp, put_trace, skip_field,
 };
 use self::header::{Fields, asks, fields, flags};
 

@@ -24,6 +24,8 @@ pub(crate) struct Outbox {
     charged: AtomicU64,
     /// Bytes that the receiver has granted since the lane opened.
     granted: AtomicU64,
+    /// The value of `charged` up to which messages for actors need no credit.
+    reserve: AtomicU64,
     room: Notify,
     /// Notified when the lane's task takes a long queue.
     shortened: Notify,
@@ -49,6 +51,9 @@ pub(crate) struct LaneClosed;
 /// The maximum capacity that the buffer keeps between bursts.
 const KEPT_BYTES: usize = 256 * 1024;
 
+/// Half of a grant, so that each grant has room for publications again.
+const RESERVE_BYTES: usize = 256 * 1024;
+
 impl Outbox {
     pub(crate) fn new(backlog_max: usize) -> Self {
         Self {
@@ -57,6 +62,7 @@ impl Outbox {
             overflowed: AtomicBool::new(false),
             charged: AtomicU64::new(0),
             granted: AtomicU64::new(0),
+            reserve: AtomicU64::new(0),
             room: Notify::new(),
             shortened: Notify::new(),
             backlog_max,
@@ -76,6 +82,21 @@ impl Outbox {
     /// Returns whether the receiver's credit allows another message.
     pub(crate) fn has_room(&self) -> bool {
         self.charged.load(Ordering::Relaxed) < self.granted.load(Ordering::Acquire)
+    }
+
+    /// Lets some messages pass if a publication has used up the credit. Receivers of all versions
+    /// accept 64 frames beyond it.
+    pub(crate) fn keep_reserve(&self, frame_bytes_max: usize) {
+        if !self.has_room() {
+            let bytes = RESERVE_BYTES.min(16 * frame_bytes_max) as u64;
+            self.reserve.store(self.granted() + bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether the credit or the reserve allows another message for an actor.
+    #[inline]
+    pub(crate) fn has_room_for_message(&self) -> bool {
+        self.has_room() || self.charged() < self.reserve.load(Ordering::Relaxed)
     }
 
     /// Appends the output of `write` and charges it to the receiver's credit. The caller must have

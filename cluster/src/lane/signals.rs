@@ -18,6 +18,8 @@ pub(crate) struct Signals {
     sent: AtomicU64,
     pinged: AtomicU64,
     confirmed: AtomicU64,
+    /// The number of the first signal that no pong confirms, because it is queued later. 0 if there is none.
+    withheld: AtomicU64,
     data_lane: AtomicWaker,
 }
 
@@ -25,6 +27,19 @@ impl Signals {
     /// Counts a signal. The caller holds the lock under which it is queued, so its ping follows it.
     pub(super) fn add(&self) {
         self.sent.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Counts a signal that is not queued yet. Returns its number, or that of one just before it.
+    pub(crate) fn add_withheld(&self) -> u64 {
+        let number = self.sent() + 1;
+        let _ = self.withheld.compare_exchange(0, number, Ordering::AcqRel, Ordering::Acquire);
+        self.add();
+        number
+    }
+
+    pub(super) fn withhold_from(&self, number: Option<u64>) {
+        self.withheld.store(number.unwrap_or(0), Ordering::Release);
+        self.data_lane.wake();
     }
 
     /// Returns the number of signals so far.
@@ -36,7 +51,10 @@ impl Signals {
     /// Returns the number of signals for which no message has to wait any more.
     #[inline]
     pub(super) fn confirmed(&self) -> u64 {
-        self.confirmed.load(Ordering::Acquire)
+        match self.confirmed.load(Ordering::Acquire) {
+            u64::MAX => u64::MAX,
+            ponged => ponged.min(self.withheld.load(Ordering::Acquire).wrapping_sub(1)),
+        }
     }
 
     /// Returns whether a message that is sent now has to wait.
@@ -82,10 +100,6 @@ pub(super) fn is_signal(message: &Control) -> bool {
         Control::Watch { .. } => true,
         Control::Interest(ReplicaMessage::Delta { changes, .. }) => {
             changes.iter().any(|change| matches!(change, Change::Put { .. }))
-        }
-        // A new link does not wait for all parts of a long snapshot.
-        Control::Interest(ReplicaMessage::Snapshot { last, entries, .. }) => {
-            *last && !entries.is_empty()
         }
         _ => false,
     }

@@ -1,11 +1,12 @@
 //! Delivery of registry changes to live views.
 
-use std::collections::VecDeque;
-use std::sync::{Arc, Weak};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Deref;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
-use umbel_protocol::{Query, RegistryEvent, ReplicaEventKind};
+use umbel_protocol::{Entry, Query, RegistryEvent, ReplicaEventKind};
 
 /// Maximum number of unread changes in a feed. When there are more, the reader starts over from the
 /// current state, so it always ends up with that.
@@ -14,7 +15,29 @@ const FEED_CAPACITY: usize = 1024;
 /// The feeds of all live views of a node's registry. Changes are published under the registry's
 /// lock, so a view that subscribes under that lock misses none.
 #[derive(Default)]
-pub(crate) struct Watchers(Mutex<Vec<Weak<Feed>>>);
+pub(crate) struct Watchers(Arc<Mutex<Index>>);
+
+/// The feeds by one condition of their queries, and by a number.
+#[derive(Default)]
+struct Index {
+    feeds: BTreeMap<(Condition, u64), Arc<Feed>>,
+    next: u64,
+}
+
+/// The name that a query asks for, or else one of its tags.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Condition {
+    Name(Arc<str>),
+    Tag(Arc<str>),
+    None,
+}
+
+/// A feed that gets changes until it is dropped.
+pub(super) struct FeedGuard {
+    feed: Arc<Feed>,
+    index: Arc<Mutex<Index>>,
+    key: (Condition, u64),
+}
 
 /// The unread changes for one live view.
 pub(super) struct Feed {
@@ -37,38 +60,63 @@ pub(super) enum FeedItem {
 }
 
 impl Watchers {
-    pub(super) fn subscribe(&self, query: Query) -> Arc<Feed> {
+    pub(super) fn subscribe(&self, query: Query) -> FeedGuard {
+        let mut index = self.0.lock();
+        // A tag that other views have, such as a region, selects less than one that none has.
+        let tags = query.wanted_tags().map(|tag| Condition::Tag(tag.into()));
+        let tag = tags.min_by_key(|tag| index.feeds(tag.clone()).take(64).count());
+        let name = query.wanted_name().map(|name| Condition::Name(name.into()));
+        let key = (name.or(tag).unwrap_or(Condition::None), index.next);
         let feed = Arc::new(Feed { query, state: Mutex::default() });
-        let mut feeds = self.0.lock();
-        if feeds.len() == feeds.capacity() {
-            feeds.retain(|feed| feed.strong_count() > 0);
-        }
-        feeds.push(Arc::downgrade(&feed));
-        feed
+        index.next += 1;
+        index.feeds.insert(key.clone(), feed.clone());
+        FeedGuard { feed, index: self.0.clone(), key }
     }
 
+    /// Passes an event to each feed whose query matches the entry now, or did before the change.
     pub(crate) fn publish(&self, event: &RegistryEvent) {
-        self.0.lock().retain(|feed| {
-            let Some(feed) = feed.upgrade() else { return false };
-            if feed.concerns(event) {
+        let index = self.0.lock();
+        if index.feeds.is_empty() {
+            return;
+        }
+        let entries = match &event.kind {
+            ReplicaEventKind::Added { value } => [Some(value), None],
+            ReplicaEventKind::Changed { value, was } => [Some(value), Some(was)],
+            ReplicaEventKind::Removed { was } => [None, Some(was)],
+        };
+        let (entries, name) = (entries.into_iter().flatten(), &event.key.name);
+        let tags: BTreeSet<_> = entries.clone().flat_map(Entry::tags).collect();
+        let tags = tags.into_iter().map(|tag| Condition::Tag(tag.as_str().into()));
+        let conditions = tags.chain([Condition::Name(name.as_str().into()), Condition::None]);
+        for feed in conditions.flat_map(|condition| index.feeds(condition)) {
+            if entries.clone().any(|entry| feed.query.matches(name, entry)) {
                 feed.push(event);
             }
-            true
-        });
+        }
+    }
+}
+
+impl Index {
+    fn feeds(&self, condition: Condition) -> impl Iterator<Item = &Arc<Feed>> {
+        self.feeds.range((condition.clone(), 0)..(condition, u64::MAX)).map(|(_, feed)| feed)
+    }
+}
+
+impl Deref for FeedGuard {
+    type Target = Feed;
+
+    fn deref(&self) -> &Feed {
+        &self.feed
+    }
+}
+
+impl Drop for FeedGuard {
+    fn drop(&mut self) {
+        self.index.lock().feeds.remove(&self.key);
     }
 }
 
 impl Feed {
-    /// Returns whether the entry matches the query now, or did before the change.
-    fn concerns(&self, event: &RegistryEvent) -> bool {
-        let (is, was) = match &event.kind {
-            ReplicaEventKind::Added { value } => (Some(value), None),
-            ReplicaEventKind::Changed { value, was } => (Some(value), Some(was)),
-            ReplicaEventKind::Removed { was } => (None, Some(was)),
-        };
-        [is, was].into_iter().flatten().any(|it| self.query.matches(&event.key.name, it))
-    }
-
     fn push(&self, event: &RegistryEvent) {
         let mut state = self.state.lock();
         if state.events.len() >= FEED_CAPACITY {

@@ -8,7 +8,7 @@ use umbel_actors::RemoteMessage;
 use umbel_protocol::{Found, Query, RegistryEvent, ReplicaEventKind};
 
 use super::discovery::Change;
-use super::feed::{Feed, FeedItem};
+use super::feed::{FeedGuard, FeedItem};
 use super::instance::{Instance, SortKey};
 use crate::context::NodeContext;
 
@@ -16,7 +16,7 @@ use crate::context::NodeContext;
 pub(super) struct LiveInstances<M: RemoteMessage> {
     context: Arc<NodeContext>,
     query: Query,
-    feed: Arc<Feed>,
+    feed: FeedGuard,
     pub(super) instances: Vec<Instance<M>>,
     /// Changes found after an overflow and not returned yet.
     pending: VecDeque<Change<M>>,

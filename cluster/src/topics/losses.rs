@@ -64,7 +64,8 @@ impl fmt::Display for Loss {
             Self::Undecodable(why) => write!(f, "one cannot be decoded: {why}"),
             Self::Missing(count) => write!(
                 f,
-                "{count} did not arrive because a link was lost, or this node had no room"
+                "{count} did not arrive because a link was lost, this node had no room, or the two nodes define the \
+                 message differently"
             ),
             Self::Skipped => f.write_str(
                 "the node has no room for them and is skipped: check its link, and look for actors \

@@ -1,20 +1,19 @@
 //! A publication on its way to the other nodes.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 
-use parking_lot::Mutex;
 use tokio::task::coop::consume_budget;
 use tokio::time::{Instant, timeout};
 use umbel_actors::wire::RouteError;
-use umbel_protocol::{NodeId, Topic as TopicName};
+use umbel_protocol::Topic as TopicName;
 
+use super::audience::Counts;
+use super::interests::Route;
 use super::losses::Loss;
 use super::stalls::{LOOK_INTERVAL, Patience};
 use crate::context::NodeContext;
-use crate::lane::{DataLane, Obstacle, Place, Target};
-use crate::peer::Peer;
+use crate::lane::{DataLane, Obstacle, Place, Tally, Target};
 
 /// An encoded publication.
 pub(super) struct Outgoing<'a> {
@@ -23,35 +22,14 @@ pub(super) struct Outgoing<'a> {
     pub(super) schema: u32,
     pub(super) place: Place,
     pub(super) payload: Arc<Vec<u8>>,
-    pub(super) skipped: &'a Skipped,
-}
-
-/// For each subscribed node, the number of publications that it has not got and does not know of.
-/// The next publication to that node reports them.
-#[derive(Debug, Default)]
-pub(super) struct Skipped(Mutex<BTreeMap<NodeId, u64>>);
-
-impl Skipped {
-    /// Forgets all other nodes. They have unsubscribed, or will count the gap when their link returns.
-    pub(super) fn keep(&self, nodes: &[NodeId]) {
-        self.0.lock().retain(|node, _| nodes.contains(node));
-    }
-
-    fn take(&self, node: &NodeId) -> u64 {
-        self.0.lock().remove(node).unwrap_or(0)
-    }
-
-    fn add(&self, node: &NodeId, count: u64) {
-        *self.0.lock().entry(node.clone()).or_default() += count;
-    }
+    pub(super) is_hurried: bool,
 }
 
 /// A publication for one node. If it is dropped before it was sent, it counts as skipped.
 pub(super) struct Parcel<'a> {
     publication: &'a Outgoing<'a>,
-    peer: Arc<Peer>,
-    /// The skipped publications that this one reports.
-    skipped: u64,
+    route: Arc<Route>,
+    counts: Counts,
     state: State,
 }
 
@@ -64,16 +42,17 @@ enum State {
 }
 
 impl<'a> Parcel<'a> {
-    pub(super) fn new(publication: &'a Outgoing<'a>, node: &NodeId) -> Self {
-        Self { publication, peer: publication.context.peer(node), skipped: 0, state: State::NoRoom }
+    pub(super) fn new(publication: &'a Outgoing<'a>, route: Arc<Route>, counts: Counts) -> Self {
+        Self { publication, route, counts, state: State::NoRoom }
     }
 
     /// Sends the publication if the node has room for it.
     pub(super) fn try_send(&mut self) -> Result<(), RouteError> {
-        let Outgoing { topic, schema, place, payload, skipped, .. } = self.publication;
-        self.skipped += skipped.take(&self.peer.id);
-        let place = Place { skipped: self.skipped, ..*place };
-        self.record(self.peer.try_publish(topic.as_str(), *schema, place, payload))
+        let Outgoing { topic, schema, place, payload, .. } = self.publication;
+        let tally =
+            self.counts.tally.map(|it| Tally { is_hurried: self.publication.is_hurried, ..it });
+        let place = Place { skipped: self.counts.skipped, tally, ..*place };
+        self.record(self.route.lane.try_publish(topic.as_str(), *schema, place, payload))
     }
 
     /// Waits for room after [`Self::try_send`] has failed, unless the node is stuck. Returns whether
@@ -85,8 +64,9 @@ impl<'a> Parcel<'a> {
         loop {
             let sent = match why {
                 RouteError::Full => {
-                    let room =
-                        self.unless_stuck(self.peer.room(&target), |it| it.obstacle(&target));
+                    let room = self.unless_stuck(self.route.lane.wait_for_room(&target), |it| {
+                        it.obstacle(&target)
+                    });
                     room.await.map(|()| self.try_send())
                 }
                 RouteError::Waits(sending) => {
@@ -111,7 +91,7 @@ impl<'a> Parcel<'a> {
     ) -> Option<F::Output> {
         let mut future = pin!(future);
         loop {
-            let obstacle = self.peer.data_lane().and_then(|lane| obstacle(&lane));
+            let obstacle = obstacle(&self.route.lane).filter(|_| !self.route.lane.is_closed());
             if obstacle.is_some_and(|obstacle| self.is_stuck(obstacle)) {
                 return None;
             }
@@ -123,10 +103,13 @@ impl<'a> Parcel<'a> {
 
     fn is_stuck(&self, obstacle: Obstacle) -> bool {
         let Outgoing { context, topic, .. } = self.publication;
-        let stall = self.peer.stalls.lock().observe(obstacle, Instant::now());
+        let stall = self.route.peer.stalls.lock().observe(obstacle, Instant::now());
         let patience = Patience::new(context.config.peers.ping_interval);
         // A node of an earlier release has no known pace, and its subscribers would not see a gap.
-        context.pace(&self.peer.id, topic).is_some_and(|pace| stall.exceeds(patience, pace))
+        context
+            .interests
+            .pace(&self.route.peer.id.name, topic)
+            .is_some_and(|pace| stall.exceeds(patience, pace))
     }
 
     fn record(&mut self, sent: Result<(), RouteError>) -> Result<(), RouteError> {
@@ -141,12 +124,14 @@ impl<'a> Parcel<'a> {
 
 impl Drop for Parcel<'_> {
     fn drop(&mut self) {
-        let Outgoing { context, topic, skipped, .. } = self.publication;
+        let Outgoing { context, topic, .. } = self.publication;
+        let node = &self.route.peer.id.name;
         if self.state != State::Sent {
-            skipped.add(&self.peer.id, self.skipped + 1);
+            self.counts.skipped += 1;
+            context.interests.give_back(node, topic, self.counts);
         }
         if self.state == State::NoRoom {
-            context.losses.note(topic.as_str(), self.peer.id.name.as_str(), Loss::Skipped);
+            context.losses.note(topic.as_str(), node.as_str(), Loss::Skipped);
         }
     }
 }

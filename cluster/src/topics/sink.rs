@@ -3,10 +3,13 @@
 use std::any::Any;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use umbel_actors::__private::inspect::{AnyTopic, TopicReading};
 use umbel_actors::__private::owned::Locator;
+use umbel_actors::__private::topic::LossCount;
 use umbel_actors::wire::{
     self, ActorPath, Answers, Charge, Deliver, Imported, Pending, Wire, WireError,
 };
@@ -14,20 +17,23 @@ use umbel_actors::{RemoteMessage, Topic};
 
 use super::gaps::Gaps;
 use super::losses::Loss;
-use super::outgoing::Skipped;
 use crate::context::NodeContext;
 use crate::lane::{LaneHost, Place, Publication};
+
+/// Maximum wait for a full subscriber if the publisher cannot wait. The credit that is held meanwhile
+/// would otherwise cost the other subscribers messages.
+const HURRIED_WAIT: Duration = Duration::from_millis(10);
 
 /// A receiver of publications from other nodes, for any message type.
 pub(crate) trait Sink: Send + Sync {
     fn publication(&self, publication: &Publication<'_>, charge: Charge);
     /// Returns the name of the message type and its fingerprint.
     fn schema(&self) -> (&'static str, u32);
-    /// Returns the number of publications from other nodes that never arrived.
-    fn missed(&self) -> u64;
-    /// Forgets the numbers of earlier publications. Called when this node subscribes to the topic,
-    /// for the first time or again.
-    fn reset(&self);
+    fn gaps(&self) -> &Mutex<Gaps>;
+    /// Returns the sum of all gaps that were found.
+    fn missing(&self) -> &LossCount;
+    /// Returns a receiver that closes when the publications so far are delivered.
+    fn after_backlog(&self) -> oneshot::Receiver<()>;
     fn read(&self) -> TopicReading;
     fn as_any(self: Arc<Self>) -> Arc<dyn Any + Send + Sync>;
 }
@@ -41,7 +47,7 @@ pub(super) struct TypedSink<T: RemoteMessage + Clone> {
     /// far.
     series: u32,
     published: AtomicU64,
-    pub(super) skipped: Skipped,
+    missing: LossCount,
     gaps: Mutex<Gaps>,
     /// A token that each subscription shares that makes publishers wait.
     pub(super) waiting: Arc<()>,
@@ -59,7 +65,7 @@ impl<T: RemoteMessage + Clone> TypedSink<T> {
             wire,
             series,
             published,
-            skipped: Skipped::default(),
+            missing: LossCount::default(),
             gaps: Mutex::default(),
             waiting: Arc::default(),
             has_warned: AtomicBool::default(),
@@ -84,7 +90,7 @@ impl<T: RemoteMessage + Clone> TypedSink<T> {
     /// Returns the position of the next publication.
     pub(super) fn next_position(&self) -> Place {
         let number = self.published.fetch_add(1, Ordering::Relaxed) + 1;
-        Place { series: self.series, number, skipped: 0 }
+        Place { series: self.series, number, skipped: 0, tally: None }
     }
 }
 
@@ -102,13 +108,24 @@ impl<T: RemoteMessage + Clone> Sink for TypedSink<T> {
     fn publication(&self, publication: &Publication<'_>, charge: Charge) {
         let (topic, from) = (self.here.name(), publication.from);
         let record_loss = |loss| {
-            self.here.count_lost(if let Loss::Missing(count) = loss { count } else { 1 });
+            let count = match loss {
+                Loss::Missing(count) => count,
+                _ => {
+                    self.gaps.lock().count_unreadable();
+                    1
+                }
+            };
+            self.here.count_lost(count);
+            self.missing.add(count);
             self.context.losses.note(topic, from, loss);
         };
         if let Some(place) = publication.place {
             let missing = self.gaps.lock().received(from, place);
             if missing > 0 {
                 record_loss(Loss::Missing(missing));
+            }
+            if place.is_notice() {
+                return;
             }
         }
         if publication.schema != T::FINGERPRINT {
@@ -123,10 +140,11 @@ impl<T: RemoteMessage + Clone> Sink for TypedSink<T> {
                 let may_be_held = Arc::strong_count(&self.waiting) > 1;
                 let charge =
                     if may_be_held { self.context.held_credit.track(from, charge) } else { charge };
-                // Cloning and dropping the message runs code of the user, too.
-                let publish = || self.here.publish_charged(message, charge);
-                if let Err(why) = umbel_actors::supervision::__private::contained::run(publish) {
-                    tracing::warn!(target: "umbel", topic = self.here.name(), "a publication panicked: {why}");
+                let is_hurried =
+                    publication.place.and_then(|it| it.tally).is_some_and(|it| it.is_hurried);
+                let deadline = if is_hurried { HURRIED_WAIT } else { Duration::MAX };
+                if let Some(delivery) = self.here.receive(message, charge, deadline) {
+                    self.context.backlogs.add(delivery);
                 }
             }
             Ok(Err(why)) => record_loss(Loss::Undecodable(why.to_string())),
@@ -138,16 +156,20 @@ impl<T: RemoteMessage + Clone> Sink for TypedSink<T> {
         (T::NAME, T::FINGERPRINT)
     }
 
-    fn missed(&self) -> u64 {
-        self.gaps.lock().missed()
+    fn gaps(&self) -> &Mutex<Gaps> {
+        &self.gaps
+    }
+
+    fn missing(&self) -> &LossCount {
+        &self.missing
+    }
+
+    fn after_backlog(&self) -> oneshot::Receiver<()> {
+        self.here.after_backlog()
     }
 
     fn read(&self) -> TopicReading {
         self.here.read()
-    }
-
-    fn reset(&self) {
-        self.gaps.lock().reset();
     }
 
     fn as_any(self: Arc<Self>) -> Arc<dyn std::any::Any + Send + Sync> {

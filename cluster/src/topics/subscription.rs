@@ -2,14 +2,17 @@
 
 use std::fmt;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures_util::Stream;
+use tokio::sync::watch;
+use umbel_actors::__private::topic::LossCount;
 use umbel_actors::{Forwarding, Subscription};
 use umbel_protocol::{ReplicaError, Topic as TopicName};
 
+use super::gap_watch::{Counters, GapWatch, Seen};
 use super::sink::Sink;
 use super::stalls::Pace;
 use crate::context::NodeContext;
@@ -22,6 +25,9 @@ pub(super) struct InterestGuard {
     sink: Arc<dyn Sink>,
     /// Number of publications that were already missing when this subscription began.
     missed_before: u64,
+    seen: Seen,
+    /// Ends the watches of gaps when it is dropped.
+    watches: OnceLock<watch::Sender<()>>,
     /// The sink's token, if this subscription makes publishers wait.
     waiting: Option<Arc<()>>,
 }
@@ -34,21 +40,35 @@ impl InterestGuard {
         waiting: Option<Arc<()>>,
     ) -> Result<Self, ReplicaError> {
         let (_, schema) = sink.schema();
-        if context.subscribe(topic.clone(), schema, pace(waiting.as_ref()))? {
-            sink.reset();
-        }
-        let missed_before = sink.missed();
-        Ok(Self { context, topic, sink, missed_before, waiting })
+        // The lock keeps the first publication waiting until its token is known.
+        let mut gaps = sink.gaps().lock();
+        let interruptions = context.interests.interruptions.get();
+        gaps.subscribed(context.interests.subscribe(&topic, schema, pace(waiting.as_ref()))?);
+        let missed_before = gaps.missed();
+        let seen = Seen { lost: 0, missed: sink.missing().get(), interruptions };
+        drop(gaps);
+        Ok(Self { context, topic, sink, missed_before, seen, watches: OnceLock::new(), waiting })
     }
 
     fn missed(&self) -> u64 {
-        self.sink.missed().saturating_sub(self.missed_before)
+        self.sink.gaps().lock().missed().saturating_sub(self.missed_before)
+    }
+
+    fn gaps(&self, lost: Arc<LossCount>) -> GapWatch {
+        let (context, sink) = (self.context.clone(), self.sink.clone());
+        let subscription = self.watches.get_or_init(watch::Sender::default).subscribe();
+        GapWatch::new(Counters { context, sink, lost, seen: self.seen, subscription })
+    }
+
+    async fn wait_until_known(&self, deadline: Duration) -> bool {
+        tokio::time::timeout(deadline, self.context.interests.until_known(&self.topic)).await
+            == Ok(true)
     }
 }
 
 impl Drop for InterestGuard {
     fn drop(&mut self) {
-        self.context.unsubscribe(self.topic.clone(), pace(self.waiting.as_ref()));
+        self.context.interests.unsubscribe(&self.topic, pace(self.waiting.as_ref()));
     }
 }
 
@@ -85,20 +105,27 @@ impl<T> ClusterSubscription<T> {
     /// Returns the number of other nodes' messages that did not reach this node since it
     /// subscribed, because their link was down or failed, or had no room for them.
     ///
-    /// They are counted when the next message of the same publisher arrives, by the gap in its
-    /// numbers. Older releases of this crate send no numbers. A publisher that drops its
-    /// [`ClusterTopic`](super::ClusterTopic) starts to count again.
+    /// They are counted as soon as the link works again. Messages that this node cannot decode count,
+    /// too. A publisher of an earlier release reveals a gap only by its next message.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.interest.missed()
     }
 
+    /// Returns a watch that reports each rise of [`Self::lost`] and [`Self::missed`], and each
+    /// interruption of a link.
+    #[must_use]
+    pub fn gaps(&self) -> GapWatch {
+        self.interest.gaps(self.queue.loss_count())
+    }
+
     /// Waits until every node that is linked now knows this subscription. Messages that those nodes
-    /// publish afterwards are delivered. Returns `false` if `deadline` expires first.
+    /// publish afterwards are delivered. Returns `false` if `deadline` expires first, or if a node of
+    /// an earlier release has no room for the topic.
     ///
     /// Call this before you ask another node to publish something.
     pub async fn wait_until_known(&self, deadline: Duration) -> bool {
-        self.interest.context.wait_until_interest_is_known(deadline).await
+        self.interest.wait_until_known(deadline).await
     }
 }
 
@@ -126,20 +153,27 @@ impl ClusterForwarding {
     /// Returns the number of other nodes' messages that did not reach this node since it
     /// subscribed, because their link was down or failed, or had no room for them.
     ///
-    /// They are counted when the next message of the same publisher arrives, by the gap in its
-    /// numbers. Older releases of this crate send no numbers. A publisher that drops its
-    /// [`ClusterTopic`](super::ClusterTopic) starts to count again.
+    /// They are counted as soon as the link works again. Messages that this node cannot decode count,
+    /// too. A publisher of an earlier release reveals a gap only by its next message.
     #[must_use]
     pub fn missed(&self) -> u64 {
         self.interest.missed()
     }
 
+    /// Returns a watch that reports each rise of [`Self::lost`] and [`Self::missed`], and each
+    /// interruption of a link.
+    #[must_use]
+    pub fn gaps(&self) -> GapWatch {
+        self.interest.gaps(self.forwarding.loss_count())
+    }
+
     /// Waits until every node that is linked now knows this subscription. Messages that those nodes
-    /// publish afterwards are delivered. Returns `false` if `deadline` expires first.
+    /// publish afterwards are delivered. Returns `false` if `deadline` expires first, or if a node of
+    /// an earlier release has no room for the topic.
     ///
     /// Call this before you ask another node to publish something.
     pub async fn wait_until_known(&self, deadline: Duration) -> bool {
-        self.interest.context.wait_until_interest_is_known(deadline).await
+        self.interest.wait_until_known(deadline).await
     }
 }
 

@@ -251,8 +251,13 @@ async fn a_stalled_subscriber_is_disconnected_and_blocks_nothing_else() {
     });
     // The answer to the first ping grants the last credit, and the publisher uses it up.
     sleep(Duration::from_millis(1500)).await;
-    // An ask with the default deadline succeeds, because the deadline is longer than the stall.
     assert_eq!(echoer.say(7).await, Ok(7));
+    assert_eq!(
+        house.topic(0).try_publish(News(0, Vec::new())).unwrap().nodes_lost,
+        1,
+        "it has passed a full link"
+    );
+    sleep(Duration::from_secs(1)).await;
     let mut received = 0;
     while let Some(News(number, _)) = stalled.recv().await {
         assert!(number == 0 || number == received + 1, "{number} after {received}");

@@ -1,10 +1,13 @@
 //! Topics whose subscribers arrive late, expect another message definition, or lose their link.
 
+mod gaps;
+mod load;
+
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use umbel_actors::Message;
-use umbel_cluster::{MemoryNetwork, Node};
+use umbel_cluster::{MemoryNetwork, Node, NodeBuilder};
 use umbel_protocol::Identity;
 
 const SOON: Duration = Duration::from_secs(60);
@@ -31,10 +34,13 @@ fn line(text: &str) -> Line {
     Line { text: text.to_owned() }
 }
 
-async fn start(network: &MemoryNetwork, name: &str, seed: Option<&str>) -> Node {
+fn builder(network: &MemoryNetwork, name: &str, seed: Option<&str>) -> NodeBuilder {
     let identity = Identity::new("house".parse().unwrap(), name.parse().unwrap());
-    let node = crate::builder().transport(network.transport(identity)).listen(name).join(seed);
-    node.start().await.unwrap()
+    crate::builder().transport(network.transport(identity)).listen(name).join(seed)
+}
+
+async fn start(network: &MemoryNetwork, name: &str, seed: Option<&str>) -> Node {
+    builder(network, name, seed).start().await.unwrap()
 }
 
 /// Returns two linked nodes. `b` has dialled `a`.
@@ -123,7 +129,7 @@ async fn a_subscriber_sees_how_many_messages_were_lost_with_a_link() {
     assert!(network.sever("a") > 0);
     let linked = a.linked();
     a.links_changed(&linked).await;
-    assert_eq!(lines.missed(), 0, "the gap is unknown until the next message");
+    assert_eq!(lines.missed(), 0, "the gap is unknown until the link returns");
 
     assert!(topic.wait_for_subscribers(1, SOON).await);
     topic.publish(line("last")).await.unwrap();

@@ -2,6 +2,7 @@
 
 mod application;
 mod books;
+mod rooms;
 
 use std::time::Duration;
 

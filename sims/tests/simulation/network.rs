@@ -74,7 +74,7 @@ fn every_mutant_of_the_network_is_caught_by_its_invariant() {
         Some((3_000..10_000, AnyFault::Network(fault))) => matches!(
             (mutant, fault),
             (
-                Mutant::NoProbes | Mutant::EndlessPublish,
+                Mutant::NoProbes | Mutant::EndlessPublish | Mutant::HidesLastGap,
                 DeadConnection { lane: Lane::Data, .. } | DeadDirection { lane: Lane::Data, .. }
             ) | (Mutant::LoudMinority, HostCut { ms: 7_000.., .. })
                 | (Mutant::NoRelay, PairCut { ms: 7_000.., .. })

@@ -47,7 +47,7 @@ impl LocalEvents {
 
     async fn publish(&self, topic: &str, event: Occurrence) -> Result<usize, EventError> {
         let to = self.topic(topic)?;
-        let mut publishing = pin!(to.publish_wait(event));
+        let mut publishing = pin!(to.publish_unpaced(event));
         if let Some(reached) = publishing.as_mut().now_or_never() {
             return Ok(reached);
         }

@@ -69,6 +69,11 @@ impl Query {
         self.name.as_deref()
     }
 
+    /// Returns the tags that an actor must have.
+    pub fn wanted_tags(&self) -> impl Iterator<Item = &str> {
+        self.tags.iter().map(String::as_str)
+    }
+
     /// Returns the name and the tags without quotes, such as `orders tagged eu`.
     #[must_use]
     pub fn label(&self) -> String {

@@ -134,7 +134,7 @@ pub enum ReplicaError {
     #[error("the key or the value is larger than allowed")]
     TooLarge,
     /// There are already `origins_max` peers, and all are up. Close the link with the new one.
-    #[error("{origins_max} peers are up, which is the limit: raise `origins_max`")]
+    #[error("{origins_max} peers are up, which is the limit: remove some nodes")]
     TooManyOrigins {
         /// The limit.
         origins_max: usize,

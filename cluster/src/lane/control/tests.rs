@@ -55,7 +55,14 @@ fn the_encoding_of_control_messages_never_changes() {
     let changes = vec![Change::Put { key: topic(), value: () }];
     let waiting = ReplicaMessage::Delta { origin: origin(), from: 8, to: 9, changes };
     let ended = |why| core(Control::Ended { token: 7, why });
+    let subscribed = crate::topics::Subscribed { token: 5, schema: 6, waits: true };
+    let changes = vec![(topic(), Some(subscribed)), (topic(), None)];
     assert_frozen(&[
+        (
+            "subscriptions",
+            sent(&ControlMessage::Subscriptions(Announcement { changes, completes: true }), 4),
+            r"\x13\x00\x00\x00\x7f\x07\x02\x04news\x01\x05\x06\x01\x04news\x00\x01",
+        ),
         ("ping", core(Control::Ping { token: 300 }), r"\x04\x00\x00\x00\x00\xfb,\x01"),
         ("pong", core(Control::Pong { token: 300 }), r"\x04\x00\x00\x00\x01\xfb,\x01"),
         ("swim", core(Control::Swim(b"packet".to_vec())), r"\x08\x00\x00\x00\x02\x06packet"),

@@ -14,6 +14,12 @@ impl DataLane {
         }
     }
 
+    /// Sets the first signal that is still withheld. Messages before it no longer wait for such signals.
+    pub(crate) fn withhold_from(&self, signal: Option<u64>) {
+        self.signals.withhold_from(signal);
+        self.bulk.wake();
+    }
+
     /// Reports the end of an actor, behind all messages and answers that this node has queued for
     /// the peer. The protocol version of the link must know the frame.
     ///

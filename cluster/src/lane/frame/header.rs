@@ -37,6 +37,21 @@ pub(crate) struct Place {
     /// The number of earlier publications that the publisher has not sent to this receiver, and has
     /// not reported yet. Earlier releases ignore it.
     pub(crate) skipped: u64,
+    /// From protocol version 4 on.
+    pub(crate) tally: Option<Tally>,
+}
+
+/// The publisher's count of its publications for the subscription of one node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Tally {
+    /// The token with which the receiver has announced its subscription.
+    pub(crate) subscription: u32,
+    /// A number that changes when the publisher begins to count anew.
+    pub(crate) series: u32,
+    /// The count at the time when the subscription was announced over the current link.
+    pub(crate) base: u64,
+    /// True if the publisher skips a node without credit soon, or at once.
+    pub(crate) is_hurried: bool,
 }
 
 /// The asks in a message. They are validated, and decoded while iterating.
@@ -180,16 +195,27 @@ pub(crate) fn put_stamp(into: &mut Vec<u8>, stamp: Stamp) {
 }
 
 impl Place {
+    /// Returns whether the frame only reports counts, and has no message.
+    pub(crate) fn is_notice(self) -> bool {
+        self.number == 0 && self.tally.is_some()
+    }
+
     /// Returns the encoded header field.
     pub(crate) fn field(self) -> Vec<u8> {
-        let mut numbers = Vec::new();
-        put_var(&mut numbers, u64::from(self.series));
-        put_var(&mut numbers, self.number);
-        if self.skipped > 0 {
-            put_var(&mut numbers, self.skipped);
+        let mut field = Vec::with_capacity(48);
+        field.extend([PLACE, 0]);
+        put_var(&mut field, u64::from(self.series));
+        put_var(&mut field, self.number);
+        if self.skipped > 0 || self.tally.is_some() {
+            put_var(&mut field, self.skipped);
         }
-        let mut field = vec![PLACE, numbers.len() as u8];
-        field.append(&mut numbers);
+        if let Some(Tally { subscription, series, base, is_hurried }) = self.tally {
+            field.extend(subscription.to_le_bytes());
+            field.extend(series.to_le_bytes());
+            put_var(&mut field, base);
+            field.push(is_hurried.into());
+        }
+        field[1] = field.len() as u8 - 2;
         field
     }
 }
@@ -250,12 +276,22 @@ pub(super) fn fields<'a>(
                 let number = var(&mut numbers).map_err(invalid)?;
                 let skipped =
                     if numbers.is_empty() { 0 } else { var(&mut numbers).map_err(invalid)? };
-                known.place = Some(Place { series, number, skipped });
+                let tally = (!numbers.is_empty())
+                    .then(|| tally(&mut numbers))
+                    .transpose()
+                    .map_err(invalid)?;
+                known.place = Some(Place { series, number, skipped, tally });
             }
             _ => skip_field(tag)?,
         }
     }
     Ok(known)
+}
+
+fn tally(rest: &mut &[u8]) -> Result<Tally, FrameError> {
+    let subscription = u32::from_le_bytes(array(rest)?);
+    let series = u32::from_le_bytes(array(rest)?);
+    Ok(Tally { subscription, series, base: var(rest)?, is_hurried: byte(rest)? & 1 != 0 })
 }
 
 /// Returns the next field as its tag and its bytes, if there is one.

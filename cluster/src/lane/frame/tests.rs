@@ -99,8 +99,14 @@ fn the_encoding_of_frames_never_changes() {
     put_trace(&mut fields, &trace);
     let header = Header { asks: &[5, 6], fields: &fields };
     let [place, after_gap] =
-        [0, 9].map(|skipped| Place { series: 7, number: 300, skipped }.field());
+        [0, 9].map(|skipped| Place { series: 7, number: 300, skipped, tally: None }.field());
+    let tally = Some(Tally { subscription: 1, series: 2, base: 3, is_hurried: true });
     assert_frozen(&[
+        (
+            "notice",
+            Place { series: 0, number: 0, skipped: 0, tally }.field(),
+            r"\x03\r\x00\x00\x00\x01\x00\x00\x00\x02\x00\x00\x00\x03\x01",
+        ),
         (
             "message",
             bytes(&|into| message(into, 300, 0x0403_0201, &[5], b"x")),

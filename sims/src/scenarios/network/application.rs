@@ -13,7 +13,7 @@ use umbel_cluster::{ClusterSubscription, ClusterTopic, Node};
 use umbel_ownership::Ownership;
 
 use super::books::Books;
-use super::{NODES, VOTERS};
+use super::{NODES, VOTERS, rooms};
 use crate::host::Host;
 
 /// Pause between two asks of one receiver, and between two publications.
@@ -65,6 +65,8 @@ pub(super) async fn start(host: Host) -> Result<Node, Box<dyn Error + Send + Syn
     let node = host.node().start().await?;
     let echo = node.system().start(Echo).await?;
     node.register(format!("echo-{}", host.number()).as_str(), &echo).await?;
+    // A node that sends ticks here knows the earlier subscriptions, too.
+    let rooms = rooms::enter(host.clone(), node.clone())?;
     let topic = node.topic::<Tick>("ticks")?;
     let ticks = topic.subscribe()?;
     let it = Application { host, node: node.clone(), timed_out: Notify::new() };
@@ -74,7 +76,7 @@ pub(super) async fn start(host: Host) -> Result<Node, Box<dyn Error + Send + Syn
         tokio::select! {
             biased;
             () = it.node.system().stopped() => drop(echo),
-            _ = async { tokio::join!(asks, it.publish(topic), it.receive(ticks), it.own()) } => {}
+            _ = async { tokio::join!(asks, rooms, it.publish(topic), it.receive(ticks), it.own()) } => {}
         }
     });
     Ok(node)
@@ -125,8 +127,11 @@ impl Application {
     }
 
     async fn receive(&self, mut ticks: ClusterSubscription<Tick>) {
-        while let Some(Tick { from, at, .. }) = ticks.recv().await {
+        while let Some(Tick { from, at, ballast }) = ticks.recv().await {
             self.note(|books| books.published.insert((from, self.host.number()), at));
+            if ballast.is_empty() {
+                self.note(|books| books.rooms.tick(from, self.host.number(), at));
+            }
         }
     }
 

@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::rooms::Rooms;
 use super::{NODES, VOTERS};
 use crate::episode::Episode;
 
 /// An invariant of the scenario, which gets the world's time.
 type Holds = fn(&mut Books, &Episode, Duration) -> Result<(), String>;
 
-pub(super) const INVARIANTS: [(&str, Holds); 4] = [
+pub(super) const INVARIANTS: [(&str, Holds); 5] = [
     ("asks-pass", Books::asks_pass),
     ("topics-flow", Books::topics_flow),
+    ("gaps-reported", |books, _, _| books.rooms.check()),
     ("leases-stay", Books::leases_stay),
     ("singleton-answers", Books::singleton_answers),
 ];
@@ -36,6 +38,7 @@ pub(super) struct Books {
     pub(super) served: BTreeMap<usize, Duration>,
     /// True if a node has published the burst of this run.
     pub(super) has_burst: bool,
+    pub(super) rooms: Rooms,
 }
 
 impl Books {

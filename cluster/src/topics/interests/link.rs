@@ -1,0 +1,119 @@
+//! Sends the subscriptions of this node over one link.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use umbel_protocol::{Control, NodeId, Topic};
+
+use crate::lane::{ControlMessage, ControlSender, DataLane};
+use crate::peer::Peer;
+use crate::topics::announcer::{Announcer, OwnTopics};
+use crate::topics::legacy::{self, Maps};
+
+/// The way of publications to a peer. They never change to a later link, which has counted them as missed.
+pub(crate) struct Route {
+    pub(crate) peer: Arc<Peer>,
+    pub(crate) lane: Arc<DataLane>,
+}
+
+pub(super) struct Link {
+    pub(super) route: Arc<Route>,
+    pub(super) announcer: Announcer,
+    /// True until the peer knows the older subscriptions, which lack its publications so far.
+    pub(super) ends_interruption: bool,
+    control: ControlSender,
+    maps: Maps,
+    /// At most two. Only the second one grows, so that messages pass during an endless burst.
+    holds: VecDeque<Hold>,
+    has_warned: bool,
+}
+
+/// Subscriptions that found the window full. Messages behind `signal` wait until the peer has confirmed `version`.
+struct Hold {
+    signal: u64,
+    version: u64,
+}
+
+impl Link {
+    pub(super) fn open(me: &NodeId, route: Route, control: ControlSender, own: &OwnTopics) -> Self {
+        let vacancies = if control.takes_announcements() { usize::MAX } else { legacy::TOPICS_MAX };
+        let (maps, first) = Maps::open(me.clone());
+        let mut link = Self {
+            route: Arc::new(route),
+            announcer: Announcer::new(own, vacancies),
+            ends_interruption: !own.by_name.is_empty(),
+            control,
+            maps,
+            holds: VecDeque::new(),
+            has_warned: false,
+        };
+        link.send(&first);
+        link.flush(own);
+        link
+    }
+
+    /// Sends the latest change of `own`, or keeps it until the window has room.
+    pub(super) fn announce(&mut self, own: &OwnTopics, topic: &Topic, added: u64) {
+        self.announcer.note_change(topic, added);
+        self.flush(own);
+        if added == own.version
+            && !self.announcer.has_sent(added)
+            && !self.announcer.leaves_out(own)
+        {
+            let signal = self.route.lane.signals.add_withheld();
+            match self.holds.get_mut(1) {
+                Some(hold) => hold.version = added,
+                None => self.holds.push_back(Hold { signal, version: added }),
+            }
+            self.announcer.await_version(added);
+        }
+    }
+
+    /// Handles the answer to a ping. Returns whether it confirms announcements.
+    pub(super) fn ponged(&mut self, own: &OwnTopics, token: u64) -> bool {
+        if !self.announcer.ponged(token) {
+            return false;
+        }
+        while self.holds.pop_front_if(|it| it.version <= self.announcer.confirmed.version).is_some()
+        {
+            self.route.lane.withhold_from(self.holds.front().map(|it| it.signal));
+        }
+        self.flush(own);
+        true
+    }
+
+    /// Sends as much as the window allows.
+    pub(super) fn flush(&mut self, own: &OwnTopics) {
+        while let Some(announcement) = self.announcer.next_announcement(own) {
+            if self.control.takes_announcements() {
+                self.send(&[ControlMessage::Subscriptions(announcement)]);
+            } else {
+                let messages = self.maps.translate(&announcement);
+                self.send(&messages);
+            }
+            self.ping();
+        }
+        self.ping();
+        if !self.has_warned && self.announcer.leaves_out(own) {
+            self.has_warned = true;
+            tracing::warn!(
+                target: "umbel", peer = %self.route.peer.id,
+                "the peer runs an earlier release, which stores only {} topics of this node: its publications \
+                 to the other topics do not arrive until it is upgraded",
+                legacy::TOPICS_MAX
+            );
+        }
+    }
+
+    fn ping(&mut self) {
+        if let Some(token) = self.announcer.next_ping() {
+            self.control.send(&Control::Ping { token });
+        }
+    }
+
+    fn send(&self, messages: &[ControlMessage]) {
+        for message in messages {
+            ControlSender::send_to_all([&self.control], message);
+        }
+    }
+}
