@@ -321,7 +321,7 @@ impl OwnershipBuilder {
 async fn start_voter(
     shared: Arc<Shared>,
     storage: Option<Arc<dyn Storage>>,
-    forms_after: Option<Duration>,
+    forms_after: Option<Listening>,
 ) -> Result<Option<Voter>, StartError> {
     Ok(match storage {
         Some(storage) => Some(Voter::start(&shared, storage, forms_after).await?),
