@@ -13,7 +13,7 @@ use crate::clock::after;
 use crate::dead_letter::{DeadLetter, DeadLetterReason};
 use crate::error::TellError;
 use crate::hooks;
-use crate::lifecycle::{AnyIncarnation, TaskGuard, Work};
+use crate::lifecycle::{AnyIncarnation, Event, TaskGuard, Work};
 use crate::mailbox::envelope::{Charge, Credit};
 use crate::message::{Message, name_of};
 use crate::system::System;
@@ -138,6 +138,8 @@ impl<M: Message> Schedule<M> {
 
     pub(crate) fn once(self, delay: Duration, message: M) -> Timer {
         let own = self.to.slot().filter(|_| self.is_own).and_then(|slot| slot.incarnation());
+        // A timer that `started` sets usually begins periodic work, as an interval does.
+        let own = own.filter(|it| it.lifecycle.state().has(Event::Started));
         let work = own.map_or(Work::Job, |it| it.work());
         let due = after(delay);
         self.spawn(|timer| async move {

@@ -41,7 +41,6 @@ struct Held<M> {
 }
 
 struct IdleTimeout<M> {
-    work: Work,
     period: Duration,
     message: Box<dyn FnMut() -> M + Send>,
     timer: Pin<Box<Sleep>>,
@@ -87,8 +86,8 @@ impl<M: Message> Inbox<M> {
                 }
                 let Some(idle) = idle else { return Poll::Pending };
                 *is_asked = false;
-                self.work = idle.work;
-                incarnation.set_work(idle.work);
+                self.work = Work::Job;
+                incarnation.set_work(Work::Job);
                 return idle.poll(cx).map(|message| Some((message, Turn::default())));
             };
             self.pace.record(next.meta.ask.is_some());
@@ -129,7 +128,7 @@ impl<M: Message> Inbox<M> {
             // With zero, an idle actor would never let other tasks run.
             let period = period.max(Duration::from_millis(1));
             let timer = Box::pin(sleep_until(after(period)));
-            Box::new(IdleTimeout { work: self.work, period, message, timer, is_set: false })
+            Box::new(IdleTimeout { period, message, timer, is_set: false })
         });
     }
 

@@ -69,7 +69,12 @@ async fn endless_work_is_reported_and_leaves_older_actors_their_time() {
             start(host, &system, &log).await.tell(job).await.unwrap();
             let report = in_time(system.shutdown(deadline)).await;
             assert!(!report.is_clean() && log.lines() == ["worked"], "{host}: {report}");
-            assert_eq!(report.cancelled.len(), cancelled, "{host}: {report}");
+            // A supervisor can stop the actor just after a result has arrived.
+            assert_eq!(
+                report.cancelled.len() as u64 + report.lost_messages,
+                cancelled,
+                "{host}: {report}"
+            );
             assert_eq!(report.killed.is_empty(), cancelled == 1, "{host}: {report}");
         }
     }
@@ -90,7 +95,7 @@ async fn background_work_delays_no_shutdown_and_a_job_no_plain_drain() {
     let poll = code!(|context| {
         let wait = || piped(9 * SECOND, note(1));
         context.pipe_to_self(async {}, move |()| wait());
-        context.send_after(SECOND / 2, wait());
+        context.send_to_self(Do::Run(code!(|context| context.send_after(SECOND / 2, wait()))));
         context.address().tell(wait()).await?
     });
     let poller = system.start(log.actor().on_started(poll)).await.unwrap();
@@ -117,4 +122,14 @@ async fn a_shutdown_waits_for_the_background_work_that_stashed_messages_need() {
         assert!(system.shutdown(30 * SECOND).await.is_clean());
         assert_eq!(log.lines(), ["worked", "stashed"]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_shutdown_finishes_the_work_that_is_piped_for_a_timer_of_started() {
+    let (system, log) = (System::new("test"), Log::default());
+    let flush = code!(|context| context.send_after(SECOND, piped(2 * SECOND, note("written"))));
+    system.start(log.actor().on_started(flush)).await.unwrap();
+    sleep(2 * SECOND).await;
+    assert!(system.shutdown(30 * SECOND).await.is_clean());
+    assert_eq!(log.lines(), ["written"]);
 }

@@ -19,7 +19,7 @@ async fn messages_do_not_pass_through_the_control_threads() {
     let a = cluster.node("a", None).await;
     let b = cluster.node("b", Some(&a)).await;
     let local = EchoRef::start(a.system(), Echo).await.unwrap();
-    a.register("echo", &local).await.unwrap();
+    local.register(&a, "echo").await.unwrap();
     let echo = EchoRef::of(b.resolve_within(LONG, "echo").await.unwrap());
     assert_eq!(echo.say(1).within(LONG).await, Ok(1));
     let _blocked = [&a, &b].map(|node| {
