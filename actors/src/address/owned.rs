@@ -118,6 +118,7 @@ impl<'a> Sending<'a> {
                 now >= until
             }
             (_, Mode::TellUntil(_)) => return Err(why),
+            (TellError::NoOwner(()), Mode::HeldBack) => false,
             (
                 TellError::Restarting(()) | TellError::Unreachable { .. },
                 Mode::HeldBack | Mode::Ask(_),

@@ -101,6 +101,7 @@ impl Locator {
     /// Sets whether senders wait because this node has no lease. Its location may then be outdated.
     pub fn set_frozen(&self, is_frozen: bool) {
         if self.is_frozen.swap(is_frozen, Ordering::AcqRel) != is_frozen {
+            *self.moved_at.lock() = Some(Instant::now());
             self.location.send_modify(|_| {});
         }
     }
@@ -153,10 +154,10 @@ impl Locator {
         self.location.send_replace(location)
     }
 
-    /// Returns `since`, or the last time after it at which the actor was moving. The holder limits the
-    /// time of a move, so it does not count against a sender's patience.
+    /// Returns `since`, or the last time after it at which the actor was moving or this node frozen.
+    /// Both have their own limits, so they do not count against a sender's patience.
     pub(crate) fn after_move(&self, since: Instant) -> Instant {
-        if matches!(*self.location.borrow(), Location::Moving) {
+        if matches!(*self.location.borrow(), Location::Moving) || self.is_frozen() {
             return Instant::now();
         }
         self.moved_at.lock().map_or(since, |at| at.max(since))

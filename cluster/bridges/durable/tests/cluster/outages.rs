@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 use umbel::cluster::{Identity, MemoryNetwork};
 use umbel::durable::{MemoryStore, Store, StoreLog};
-use umbel::ownership::{Entities, EntityOptions, Ownership};
+use umbel::ownership::{Entities, Entity, EntityContext, EntityOptions, Ownership};
 use umbel::{Actor, ActorResult, AskError, Context, Exit, Message, Node, Reply};
 use umbel_testkit::until;
 
@@ -28,6 +28,16 @@ impl Cart {
         }
         self.0 += 1;
         self.0
+    }
+}
+
+#[derive(Default)]
+struct Till(Cart);
+
+#[umbel::actor(remote)]
+impl Till {
+    pub async fn add(&mut self, after_seconds: u32) -> u64 {
+        self.0.add(after_seconds).await
     }
 }
 
@@ -209,15 +219,37 @@ async fn entities_that_finish_their_turns_under_a_loan_outlast_a_freeze() {
     b.counts(3).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn tells_that_wait_for_a_move_outlast_a_freeze() {
+    let (cluster, a) = Cluster::of_one().await;
+    let b = Member::start(&cluster.network, "b", cluster.switch.clone()).await;
+    let declare = async |member: &Member| {
+        member.owned.singleton("till", Till::default).await.map(TillRef::of).unwrap()
+    };
+    declare(&b).await.add(0).await.unwrap();
+    let till = declare(&a).await;
+    till.add(2).tell().await.unwrap();
+    let outage = async {
+        sleep(SECOND).await;
+        cluster.switch.disconnect();
+        till.add(0).tell().await.unwrap();
+        sleep(60 * SECOND).await;
+        cluster.repair();
+    };
+    tokio::join!(b.owned.node().leave(30 * SECOND), outage);
+    assert_eq!(till.add(0).await, Ok(2));
+}
+
 /// Has a reference to its node's token for as long as it exists.
 #[derive(Default)]
 struct Seat(Option<Arc<()>>);
 
-#[umbel::actor(entity(key = u64))]
-impl Seat {
-    pub async fn work(&mut self) {
-        let _token = self.0.take();
-        sleep(1000 * SECOND).await;
+impl Entity for Seat {
+    type Key = u64;
+    type Message = Step;
+
+    fn handle(&mut self, _: Step, context: &mut EntityContext<'_, Self>) {
+        context.wait(sleep(1000 * SECOND), |seat, (), _| drop(seat.0.take()));
     }
 }
 
@@ -231,7 +263,7 @@ async fn a_late_entity_that_cannot_be_frozen_is_dropped_before_its_loan_ends() {
     };
     let seats = declare(&a).await;
     for key in 0..20u64 {
-        SeatRef::entity(&seats, key).work().tell().await.unwrap();
+        seats.tell(key, Step::Tick).await.unwrap();
     }
     let holders = seats.holders();
     let b = Member::start(&cluster.network, "b", cluster.switch.clone()).await;
