@@ -128,7 +128,8 @@ fn a_busy_node_gets_the_last_messages_of_a_peer_that_leaves() {
     let world = World::new(1).nodes(2, |host| async move {
         let node = host.node().config(NodeConfig::default()).start().await?;
         if host.number() == 0 {
-            node.register("sink", &SinkRef::start(node.system(), Sink(0)).await?).await?;
+            let sink = SinkRef::start(node.system(), Sink(0)).await?;
+            node.register("sink", &sink).await?;
         } else {
             let sink = SinkRef::resolve(&node, "sink").await?;
             sleep(SECOND).await;

@@ -65,7 +65,7 @@ impl SqlStore {
                 postgres.call(database, sql, arguments).await
             }
             (None, Sql::Query(_, sql)) => sqlite::query(database, sql, arguments).await,
-            (None, Sql::Change(_, sql)) => sqlite::change(self, sql, arguments).await,
+            (None, Sql::Change(_, sql)) => sqlite::change(self.target(), sql, arguments).await,
         };
         rows.map_err(error::without_values)
     }
@@ -119,7 +119,7 @@ impl Store for SqlStore {
     fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
         match self.postgres() {
             Some(postgres) => Box::pin(postgres.commit(self.database(), commit)),
-            None => Box::pin(sqlite::commit(self, commit)),
+            None => Box::pin(sqlite::commit(self.target(), commit)),
         }
     }
 

@@ -14,10 +14,16 @@ use umbel_durable::store::{Commit, Committed, LIST_BYTES, Read};
 use self::statements as sql;
 use crate::rows::{Lists, Row};
 use crate::statement::{Argument, Route};
-use crate::store::SqlStore;
 use crate::{arguments, error};
 
 pub(crate) const SCHEMA: &str = include_str!("sqlite/1.sql");
+
+/// The database of a write.
+pub(crate) struct Target<'a> {
+    pub(crate) database: &'a Database,
+    /// True for a file that the nodes of a cluster share.
+    pub(crate) is_shared: bool,
+}
 
 /// The reason why the transaction of a commit is rolled back.
 enum Undone {
@@ -42,18 +48,18 @@ pub(crate) async fn query(
 }
 
 pub(crate) async fn change(
-    store: &SqlStore,
+    target: Target<'_>,
     sql: &'static str,
     arguments: Vec<Argument>,
 ) -> Result<Vec<Row>, StoreError> {
-    let database = store.database().clone();
+    let database = target.database.clone();
     let rows = Box::pin(async move {
         database.transact(async |connection| Ok(list(connection, sql, arguments).await?)).await
     });
-    drive(store, rows).await?.map_err(error::of_sqlite)
+    drive(target, rows).await?.map_err(error::of_sqlite)
 }
 
-pub(crate) async fn commit(store: &SqlStore, commit: &Commit) -> Result<Committed, StoreError> {
+pub(crate) async fn commit(target: Target<'_>, commit: &Commit) -> Result<Committed, StoreError> {
     let forgets = |by_name| commit.forgotten.iter().any(|it| it.name.is_some() == by_name);
     let parts = [
         (sql::CHECK_SHARDS, true),
@@ -69,7 +75,7 @@ pub(crate) async fn commit(store: &SqlStore, commit: &Commit) -> Result<Committe
     let script: String =
         parts.into_iter().filter_map(|(sql, is_used)| is_used.then_some(sql)).collect();
     let script = Route::Direct.statement(AssertSqlSafe(script), arguments::of_commit(commit));
-    let database = store.database().clone();
+    let database = target.database.clone();
     let written = Box::pin(async move {
         database
             .transact(async |connection| {
@@ -80,7 +86,7 @@ pub(crate) async fn commit(store: &SqlStore, commit: &Commit) -> Result<Committe
             })
             .await
     });
-    match drive(store, written).await? {
+    match drive(target, written).await? {
         Ok(()) => Ok(Committed::Done),
         // SQLite shows a transaction only after it has synced it, so a repetition need not write.
         Err(Undone::Checked(row)) => match row.head::<(u8, u8)>()? {
@@ -94,10 +100,10 @@ pub(crate) async fn commit(store: &SqlStore, commit: &Commit) -> Result<Committe
 /// Runs a transaction. In a cluster it gets a thread: a busy runtime would keep the file locked between two
 /// statements, and with it the shared log of all nodes.
 async fn drive<T: Send + 'static>(
-    store: &SqlStore,
+    target: Target<'_>,
     transaction: BoxFuture<'static, T>,
 ) -> Result<T, StoreError> {
-    if !store.is_shared_file() {
+    if !target.is_shared {
         return Ok(transaction.await);
     }
     let (_waiting, cancelled) = oneshot::channel::<()>();

@@ -187,9 +187,9 @@ impl SqlStore {
         self.postgres().map_or(Route::Direct, |it| it.route)
     }
 
-    /// Returns whether this is a file of SQLite that the nodes of a cluster share.
-    pub(crate) fn is_shared_file(&self) -> bool {
-        self.0.lock.lock().as_ref().is_some_and(|(_, deployment)| *deployment != Deployment::Alone)
+    pub(crate) fn target(&self) -> sqlite::Target<'_> {
+        let is_shared = self.0.lock.lock().as_ref().is_some_and(|(_, it)| *it != Deployment::Alone);
+        sqlite::Target { database: self.database(), is_shared }
     }
 
     /// Checks that SQLite can serve a deployment, and locks its file.
