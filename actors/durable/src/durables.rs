@@ -130,7 +130,8 @@ impl Durables {
         let shares_shards = self.shared.cluster.is_some();
         let profile =
             Profile { kind, is_pure, shares_shards, options, probe: self.shared.probe.clone() };
-        let parts = Parts { inbox: inbox.clone(), shared: self.shared.clone(), profile, runner };
+        let parts =
+            Parts { failover, inbox: inbox.clone(), shared: self.shared.clone(), profile, runner };
         let invalid = |why| StartError::Invalid { kind, why };
         let not_started = |why: String| StartError::NotStarted { kind, why };
         if !(1..=i32::MAX.cast_unsigned()).contains(&format) {

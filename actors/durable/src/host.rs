@@ -44,7 +44,7 @@ impl Actor for Host {
         let parts = self.parts.clone();
         parts.inbox.open();
         if parts.shared.cluster.is_none() {
-            self.tenures = shards().map(|shard| parts.inbox.grant(shard)).collect();
+            self.tenures = shards().map(|shard| parts.inbox.grant(shard, None)).collect();
         }
         // The context cancels its own tasks before `stopped`, which still needs the worker.
         let (alive, ended) = tokio::sync::oneshot::channel::<()>();

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 use umbel_actors::__private::after;
+use umbel_actors::__private::owned::Lease;
 
 use crate::request::{Caller, Outcome, Request, margin};
 use crate::store::{SHARDS, shard_of, shards};
@@ -31,6 +32,8 @@ struct Content {
     /// The number of the current grant of each shard.
     grants: [Option<u64>; SHARDS],
     granted: u64,
+    /// The lease of the last grant of each shard, on a cluster.
+    leases: [Option<Arc<Lease>>; SHARDS],
     has_worker: bool,
 }
 
@@ -56,6 +59,7 @@ impl Inbox {
             hints: 0,
             grants: [None; SHARDS],
             granted: 0,
+            leases: [const { None }; SHARDS],
             has_worker: false,
         };
         Self {
@@ -66,13 +70,19 @@ impl Inbox {
     }
 
     /// Lets this node hold a shard.
-    pub fn grant(self: &Arc<Self>, shard: u8) -> Tenure {
+    pub fn grant(self: &Arc<Self>, shard: u8, lease: Option<Arc<Lease>>) -> Tenure {
         let mut content = self.content.lock();
+        content.leases[usize::from(shard)] = lease;
         content.granted += 1;
         let number = content.granted;
         content.grants[usize::from(shard)] = Some(number);
         self.push(&mut content, Input::Grant(shard));
         Tenure { inbox: self.clone(), shard, number }
+    }
+
+    /// Returns the lease under which this node holds an actor.
+    pub(crate) fn lease(&self, key: &str) -> Option<Arc<Lease>> {
+        self.content.lock().leases[usize::from(shard_of(key))].clone()
     }
 
     /// Returns whether this node should hold a shard.

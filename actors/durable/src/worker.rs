@@ -19,9 +19,10 @@ use crate::engine::{Call, Ending, Engine, Now, Output, Profile, Reply, Start};
 use crate::health::Reporter;
 use crate::inbox::{Inbox, Input};
 use crate::limits::millis;
+use crate::options::Failover;
 use crate::runner::Runner;
 use crate::shared::Shared;
-use crate::store::{Store, StoreError, Stored, shards};
+use crate::store::{Store, StoreError, Stored, shard_of, shards};
 
 /// Time after which a call of the store counts as unanswered. A store should give up earlier by itself.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -36,6 +37,7 @@ pub(crate) struct Parts {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) profile: Profile,
     pub(crate) runner: Runner,
+    pub(crate) failover: Failover,
 }
 
 struct Worker {
@@ -43,7 +45,8 @@ struct Worker {
     setting: Arc<Setting>,
     engine: Engine,
     reporter: Reporter,
-    turns: JoinSet<(Arc<str>, u64, Ending)>,
+    /// A turn has no ending if its lease has ended first.
+    turns: JoinSet<(Arc<str>, u64, Option<Ending>)>,
     running: BTreeMap<u64, AbortHandle>,
     call: Option<Stored<'static, Reply>>,
     lookup: Option<Stored<'static, Vec<i64>>>,
@@ -155,8 +158,11 @@ impl Worker {
         // A task fails only if it was cancelled, because a turn catches its panic.
         while let Some(ended) = turn.take().or_else(|| self.turns.try_join_next()) {
             if let Ok((key, turn, ending)) = ended {
-                self.running.remove(&turn);
-                self.engine.ended(&key, turn, ending);
+                match (self.running.remove(&turn), ending) {
+                    (_, Some(ending)) => self.engine.ended(&key, turn, ending),
+                    (Some(_), None) => self.engine.lapsed(shard_of(&key)),
+                    (None, None) => {}
+                }
             }
         }
     }
@@ -165,6 +171,14 @@ impl Worker {
     fn start(&mut self, start: Start) {
         let (key, turn, is_pure) = (start.key.clone(), start.turn, self.parts.profile.is_pure);
         tracing::debug!(kind = self.parts.profile.kind, ?key, start.is_mail, "a turn begins");
+        // After a pause, the end of the grant arrives later than the turns wake.
+        let lease = match self.parts.failover {
+            Failover::AfterLease => self.parts.inbox.lease(&key),
+            Failover::OnEvidence => None,
+        };
+        if lease.as_ref().is_some_and(|it| it.is_lost()) {
+            return self.engine.lapsed(shard_of(&key));
+        }
         let run = |start| (self.parts.runner)(self.setting.clone(), start);
         // A crash before the commit has the same effect, and shows a handler that cannot bear it.
         let repeats =
@@ -175,11 +189,18 @@ impl Worker {
             return self.engine.ended(&key, turn, ending);
         }
         let within = self.setting.options.turn_within;
-        let task = self.turns.spawn(async move {
+        let attempts = async move {
             if let Some(lost) = lost {
                 lost.finish(within).await;
             }
-            (key, turn, running.finish(within).await)
+            running.finish(within).await
+        };
+        let task = self.turns.spawn(async move {
+            let ending = match lease {
+                Some(lease) => lease.run(attempts).await,
+                None => Some(attempts.await),
+            };
+            (key, turn, ending)
         });
         self.running.insert(turn, task);
     }

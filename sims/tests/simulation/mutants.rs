@@ -147,7 +147,7 @@ fn every_mutant_of_durable_actors_is_caught_by_its_invariant() {
     }
 }
 
-/// Runs only the seeds with a partition, or those with a second process.
+/// Runs only the seeds with a partition, a pause or a second process.
 #[cfg(feature = "command")]
 #[test]
 fn every_unsafe_shortcut_of_a_failover_is_caught_by_its_invariant() {
@@ -157,7 +157,11 @@ fn every_unsafe_shortcut_of_a_failover_is_caught_by_its_invariant() {
         return;
     }
     for mutant in Mutant::OF_FAILOVER {
-        let first = if mutant == Mutant::TrustsIncarnation { 4 } else { 2 };
+        let first = match mutant {
+            Mutant::ClaimsUnchecked => 2,
+            Mutant::RevokesLeased => 3,
+            _ => 4,
+        };
         is_caught("failover", mutant, (first..150).step_by(5));
     }
 }

@@ -73,6 +73,11 @@ impl Engine {
         self.lose(number, MOVING);
     }
 
+    /// Drops the turns of a shard whose lease has ended. The end of its grant follows.
+    pub(crate) fn lapsed(&mut self, number: u8) {
+        self.lose(number, MOVING);
+    }
+
     /// Returns whether a shard is granted, or is still being released.
     pub(crate) fn has(&self, number: u8) -> bool {
         self.shards[usize::from(number)].is_granted

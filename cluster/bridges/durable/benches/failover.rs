@@ -71,15 +71,15 @@ fn trial(kills: u32, table: &str) -> Result<(), Failure> {
         // The kills fall on all phases of the heartbeats.
         let warm_up = WARM_UP + Duration::from_secs(1) * number / kills;
         let (victim, pause) = round(table, ["leader", "follower"][number as usize % 2], warm_up)?;
-        println!("kill {}, of a {victim}: {pause:.0?}", number + 1);
+        println!("kill {}, of a {victim}: {} ms", number + 1, pause.as_millis());
         for group in ["all", victim] {
-            pauses.entry(group).or_default().push(pause);
+            pauses.entry(group).or_default().push(pause.as_millis());
         }
     }
     for (group, mut pauses) in pauses {
-        pauses.sort();
+        pauses.sort_unstable();
         let (kills, median) = (pauses.len(), pauses[pauses.len() / 2]);
-        println!("{group}: {kills} kills, median {median:.0?}, longest {:.0?}", pauses[kills - 1]);
+        println!("{group}: {kills} kills, median {median} ms, longest {} ms", pauses[kills - 1]);
     }
     Ok(())
 }

@@ -55,11 +55,10 @@ impl Durable for Job {
 
     async fn handle(&mut self, (): (), turn: &mut Turn<Self>) -> Result<(), Failure> {
         let host = turn.resource::<Host>()?;
-        let (effects, mut changes) = (host.oracle::<Effects>(), 0);
-        for _ in 0..20 {
-            changes += usize::from(effects.lock().add(turn.key(), &host));
-            // The first effect follows the previous holder, and a paused process has one more before it sees the time.
-            if changes > 2 {
+        let effects = host.oracle::<Effects>();
+        for step in 0..20 {
+            let follows_another = effects.lock().add(turn.key(), &host);
+            if follows_another && step > 0 {
                 effects.lock().overlap =
                     Some(format!("job {} runs on {} and elsewhere", turn.key(), host.name()));
             }

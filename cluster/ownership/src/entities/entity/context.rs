@@ -1,8 +1,10 @@
 //! An entity's access to itself and its node.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
+use umbel_actors::__private::owned::Lease;
 use umbel_actors::System;
 use umbel_actors::codec::EncodeError;
 
@@ -33,6 +35,13 @@ impl<'a, E: AsyncEntity> EntityContext<'a, E> {
         if let Some(prepare) = &self.environment.options.prepare {
             prepare(entity);
         }
+    }
+
+    /// Returns the lease under which the entity runs, for work that it has started outside its turns.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lease(&self) -> Arc<Lease> {
+        self.environment.host.lease.clone()
     }
 
     /// Returns the key of the entity.
