@@ -245,7 +245,7 @@ impl NodeBuilder {
     /// Sets the time without progress of any task after which the application counts as hung, from 1 s on.
     /// `Duration::MAX` switches that off. Default: 30 s.
     ///
-    /// A hung node does not renew its lease, so other nodes take over its owned actors. It also fails `/healthz`.
+    /// A hung node lets its lease expire if other nodes can take over its owned actors. It also fails `/healthz`.
     /// Choose more than the longest time for which your code blocks all threads of its runtime.
     pub fn hung_after(mut self, hung_after: Duration) -> Self {
         self.hung_after = Some(hung_after);
@@ -403,7 +403,11 @@ impl NodeBuilder {
             });
             stop_with_coordinator(&coordinator, &system);
             tokio::spawn(warn_before_expiry(transport.clone(), system.clone()));
-            watchdog::start(context.clone(), self.hung_after.unwrap_or(HUNG_AFTER));
+            watchdog::start(
+                context.clone(),
+                coordinator.clone(),
+                self.hung_after.unwrap_or(HUNG_AFTER),
+            );
             let node = Node::new(context, transport, coordinator.clone(), acceptor);
             if let Some(options) = observe {
                 let runtime = threads.add_observer().unwrap_or(control);

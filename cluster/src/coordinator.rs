@@ -71,6 +71,8 @@ pub(crate) enum Coordinate {
     Control(LinkId, ControlMessage, OwnedSemaphorePermit),
     /// A lane has closed.
     LaneEnded(LinkId, LinkEnd),
+    /// A request to end all links, because the application is hung. They form again.
+    Hung,
     /// An actor of this node that a peer watches has ended, and its watch needs no more work.
     WatchedEnded(LinkId, u64),
     /// The result of dialling a replacement for a lane's connection.
@@ -292,6 +294,12 @@ impl Turn<'_> {
             }
             Coordinate::Control(link, message, _permit) => self.control(link, message),
             Coordinate::LaneEnded(link, why) => self.step(PeersInput::LinkDown { link, why }),
+            Coordinate::Hung => {
+                for link in Vec::from_iter(self.links.up.keys().copied()) {
+                    let why = LinkEnd::Broken(Reason::cut("this node's application is hung"));
+                    self.step(PeersInput::LinkDown { link, why });
+                }
+            }
             Coordinate::WatchedEnded(link, token) => {
                 if let Some(link) = self.links.up.get_mut(&link) {
                     link.unwatch(token);

@@ -11,15 +11,20 @@ use std::time::Duration;
 use metrics::gauge;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
+use umbel_actors::Address;
 use umbel_observe::__private::Lateness;
 
 use self::lag::{INTERVAL, Lag, Sample};
 use crate::context::NodeContext;
+use crate::coordinator::Coordinate;
 use crate::node::Node;
 
 /// The name in logs and metrics for code that belongs to no actor.
 const OTHER_TASKS: &str = "other tasks";
+
+/// Time after which a hung node ends its links again. With the default lease, its owned actors have moved by then.
+const END_LINKS_AGAIN: Duration = Duration::from_secs(10);
 
 /// The figures of a runtime that show its progress, although the canary still waits in a long queue.
 #[derive(Default)]
@@ -32,7 +37,11 @@ struct Counters {
 }
 
 /// Starts the watchdog, unless the node has only one runtime. It ends with the system.
-pub(crate) fn start(context: Arc<NodeContext>, hung_after: Duration) {
+pub(crate) fn start(
+    context: Arc<NodeContext>,
+    coordinator: Address<Coordinate>,
+    hung_after: Duration,
+) {
     let control = context.runtimes.control.clone();
     if control.id() == context.runtimes.application.id() {
         return;
@@ -43,6 +52,7 @@ pub(crate) fn start(context: Arc<NodeContext>, hung_after: Duration) {
             () = context.system.stopped() => {}
             () = measure(&context, hung_after) => {}
             () = context.publish_stalls() => {}
+            () = end_links(&context, &coordinator) => {}
         }
         report(&context, None);
     });
@@ -76,6 +86,29 @@ async fn measure(context: &NodeContext, hung_after: Duration) {
     }
 }
 
+/// Ends the links while the application is hung, so that no peer waits for ever for credit or for a watch.
+///
+/// The interval doubles, because the socket of each data lane stays open until the application drops its task.
+async fn end_links(context: &NodeContext, coordinator: &Address<Coordinate>) {
+    let mut lateness = context.lateness.subscribe();
+    while lateness.wait_for(is_hung).await.is_ok() {
+        let mut interval = END_LINKS_AGAIN;
+        loop {
+            if coordinator.tell(Coordinate::Hung).await.is_err() {
+                return;
+            }
+            if timeout(interval, lateness.wait_for(|it| !is_hung(it))).await.is_ok() {
+                break;
+            }
+            interval = interval.saturating_mul(2);
+        }
+    }
+}
+
+fn is_hung(lateness: &Option<Lateness>) -> bool {
+    lateness.as_ref().is_some_and(|it| it.is_hung)
+}
+
 /// Publishes the state of the runtime, and logs each change between timely, late and hung.
 fn report(context: &NodeContext, now: Option<Lateness>) {
     if *context.lateness.borrow() == now {
@@ -95,7 +128,7 @@ fn report(context: &NodeContext, now: Option<Lateness>) {
     match (before.map(|it| it.is_hung), now.is_hung) {
         (None | Some(false), true) => tracing::error!(
             target: "umbel", %node, actor, method, stalled = ?now.stalled,
-            "the application is hung, so the node renews no lease and fails `/healthz`: look for an endless loop or a deadlock"
+            "the application is hung, so the node gives up what others can run, and fails `/healthz`: look for an endless loop or a deadlock"
         ),
         (None | Some(true), false) => tracing::warn!(
             target: "umbel", %node, actor, method, lag = ?now.lag,
@@ -142,6 +175,6 @@ impl Node {
     /// Returns whether the application has made no progress for the time of `hung_after`.
     #[must_use]
     pub fn is_hung(&self) -> bool {
-        self.context().lateness.borrow().as_ref().is_some_and(|it| it.is_hung)
+        is_hung(&self.context().lateness.borrow())
     }
 }

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use umbel_grants::{Changed, Command, CommandV2, Enrolment, Kind, SessionId, Tenure};
+use umbel_grants::{Changed, Command, CommandV2, Enrolment, Kind, Purpose, SessionId, Tenure};
 use umbel_protocol::NodeId;
 
 use crate::clean_up::on_drop;
@@ -136,7 +136,7 @@ async fn renew(shared: &Arc<Shared>, session: SessionId) -> &'static str {
             return "it shuts down";
         }
         if let Some(renewal) = tenure.renew(now)
-            && !shared.node.is_hung()
+            && (!shared.node.is_hung() || is_irreplaceable(shared, session))
         {
             renewals.push(async move { (renewal, confirm(shared, session).await) });
         }
@@ -159,6 +159,22 @@ async fn renew(shared: &Arc<Shared>, session: SessionId) -> &'static str {
             () = sleep_until(origin + tenure.wakes_at()) => {}
         }
     }
+}
+
+/// Returns whether a session holds rows, and no other node could take any. Its end would only erase their states.
+fn is_irreplaceable(shared: &Shared, session: SessionId) -> bool {
+    let table = &shared.state.lock().table;
+    let mut held = table
+        .rows()
+        .values()
+        .filter(|row| row.grant.is_some_and(|it| it.session == session))
+        .peekable();
+    let others = table.sessions().iter().filter(|(id, _)| **id != session);
+    held.peek().is_some()
+        && held.all(|row| {
+            let is_claim = matches!(row.purpose, Purpose::Claimed { .. });
+            !others.clone().any(|(_, other)| (is_claim && !other.is_clerk()) || other.accepts(row))
+        })
 }
 
 /// Sends a renewal. For a node without a lease, a confirmation counts only once the node has the leader's table.

@@ -70,8 +70,15 @@ fn a_hung_voter_names_the_method_gives_up_its_actors_and_recovers() {
     let is_offered = || !b.discover::<ReaderMessage>("local").is_empty();
     other.block_on(until("the actor is offered", async || is_offered()));
 
+    let remote = other.block_on(b.resolve::<ReaderMessage>("local")).unwrap();
+    let watch = other.spawn({
+        let remote = remote.clone();
+        async move { remote.watch().await }
+    });
     let locked = lock.write().unwrap();
     local.read().try_tell().unwrap();
+    let remote = ReaderRef::of(remote);
+    let sender = other.spawn(async move { while remote.read().tell().await.is_ok() {} });
     other.block_on(async {
         until_response(probes, "/healthz", "is hung").await;
         let gauge = r#"umbel_runtime_hung{actor="hosting::hangs::Reader",method="read"} 1"#;
@@ -80,12 +87,41 @@ fn a_hung_voter_names_the_method_gives_up_its_actors_and_recovers() {
         until("the actor is hidden", async || !is_offered()).await;
         until("the singleton has moved", async || singleton.read().await == Ok('b')).await;
         assert!(!a.has_lease());
+        until("no peer waits", async || sender.is_finished() && watch.is_finished()).await;
     });
 
     drop(locked);
     other.block_on(async {
         until_response(probes, "/healthz", "200 OK").await;
         until("the node has recovered", async || a.has_lease() && is_offered()).await;
+    });
+}
+
+#[test]
+fn a_hung_node_keeps_the_actors_that_no_other_node_can_take() {
+    let (hanging, other, disk) = (runtime(), runtime(), tempfile::tempdir().unwrap());
+    let lock = Arc::new(RwLock::new(()));
+    let (owned, singleton) = hanging.block_on(async {
+        let node = node()
+            .credentials(issue(&authority(), "a"))
+            .hung_after(HUNG_AFTER)
+            .start()
+            .await
+            .unwrap();
+        let disk = Arc::new(DirStorage::open(disk.path()).await.unwrap());
+        let owned = Ownership::builder(&node).voters(["a"]).storage(disk).start().await.unwrap();
+        let reader = Reader { node: 'a', lock: lock.clone() };
+        let singleton =
+            ReaderRef::of(owned.singleton("one", move || reader.clone()).await.unwrap());
+        singleton.read().within(DEADLINE).await.unwrap();
+        (owned, singleton)
+    });
+    let _locked = lock.write().unwrap();
+    other.block_on(async {
+        singleton.read().tell().await.unwrap();
+        let lateness = owned.node().lateness();
+        let is_long = || lateness.borrow().as_ref().is_some_and(|it| it.stalled > 3 * HUNG_AFTER);
+        until("a lease has passed in the hang", async || is_long() && owned.has_lease()).await;
     });
 }
 

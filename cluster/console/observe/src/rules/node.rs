@@ -181,7 +181,7 @@ pub(crate) fn late(node: &str, lateness: &Lateness) -> Finding {
         Finding::critical("runtime_hung", "cluster", format!("The application on {node} is hung: {first}."))
             .cause("All threads of its runtime are in an endless loop, a deadlock or a blocking call.")
             .evidence(format!("No task has made progress for {}.", span(millis(lateness.stalled))))
-            .consequence("The node renews no lease, so other nodes take over its owned actors. It fails `/healthz`.")
+            .consequence("Other nodes take over its owned actors, if they can. It fails `/healthz`.")
             .next("Save the stacks of its threads with a debugger, then restart the process.")
     } else {
         Finding::warning("runtime_late", "cluster", format!("The runtime of {node} is late: {first}."))

@@ -229,32 +229,35 @@ fn a_late_node_gets_shards_only_if_no_other_can_take_them() {
 }
 
 #[test]
-fn rows_wait_from_the_second_end_of_a_late_holder_on_and_longer_if_they_never_start() {
-    for (is_late, starts, waits) in [
-        (false, false, [0; 7]),
-        (true, true, [0, 10, 10, 10, 10, 10, 10]),
-        (true, false, [0, 10, 20, 40, 80, 160, 300]),
+fn rows_wait_from_the_second_end_of_a_late_holder_on_and_an_actor_that_never_starts_waits_alone() {
+    for (is_late, starts, at_once, waits) in [
+        (false, false, 17, [0; 7]),
+        (true, true, 0, [0, 10, 10, 10, 10, 10, 10]),
+        (true, false, 16, [0, 10, 20, 40, 80, 160, 300]),
     ] {
         let mut cluster = Cluster::default();
+        let mut session = cluster.join("a", "");
+        cluster.spawn_many("actor", 1, Restart::Permanent);
         let mut now = 0;
         for wait in [0].into_iter().chain(waits) {
-            let session = cluster.join("a", "");
             cluster.plan.set_late(is_late.then_some(session).into_iter().collect());
             let step = |it: &mut Cluster, now: u64| {
-                it.plan.step(Duration::from_secs(now), &it.table, &[session].into())
+                for command in it.plan.step(Duration::from_secs(now), &it.table, &[session].into())
+                {
+                    it.apply(command).unwrap();
+                }
+                it.loads()[0]
             };
-            assert!((now..now + wait).all(|now| step(&mut cluster, now).is_empty()));
+            assert!((now..now + wait).all(|now| step(&mut cluster, now) == at_once));
             now += wait;
-            for command in step(&mut cluster, now) {
-                cluster.apply(command).unwrap();
-            }
-            assert_eq!(cluster.loads(), [16]);
+            assert_eq!(step(&mut cluster, now), 17);
             if starts {
                 cluster.settle(now as f64);
             }
             now += 35;
             step(&mut cluster, now);
             cluster.apply(Command::Close { session }).unwrap();
+            session = cluster.join("a", "");
         }
     }
 }
