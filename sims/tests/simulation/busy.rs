@@ -129,7 +129,7 @@ fn a_busy_node_gets_the_last_messages_of_a_peer_that_leaves() {
         let node = host.node().config(NodeConfig::default()).start().await?;
         if host.number() == 0 {
             let sink = SinkRef::start(node.system(), Sink(0)).await?;
-            node.register("sink", &sink).await?;
+            sink.register(&node, "sink").await?;
         } else {
             let sink = SinkRef::resolve(&node, "sink").await?;
             sleep(SECOND).await;
