@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout};
 /// Maximum time for which a closed link waits for its peer while no data moves.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The same limit for a peer that has answered a goodbye. It runs, but its application may be busy.
+/// The same limit for a peer that runs, but whose application may be busy.
 pub(super) const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum time of a farewell, so that a peer cannot keep it open by sending slowly.

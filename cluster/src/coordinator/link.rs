@@ -286,7 +286,10 @@ impl Link {
     }
 
     /// Closes the link after the peer has said goodbye.
-    pub(super) fn answer_goodbye(self) -> AbortOnDropHandle<()> {
+    pub(super) fn answer_goodbye(mut self) -> AbortOnDropHandle<()> {
+        // The goodbye of a busy peer overtakes its last messages.
+        let was_busy = self.lane_checks.take_held_up(Lane::Data);
+        let still_max = if was_busy { BUSY_TIMEOUT } else { CLOSE_TIMEOUT };
         self.control.close();
         self.data.close();
         self.data.bulk.close();
@@ -296,7 +299,7 @@ impl Link {
         spawn_owned_on(&self.application, async move {
             let bulk = end_of_bulk(&lane, bulk);
             let done = async { tokio::join!(data, control_reader, control_writer, bulk) };
-            farewell::while_moving(done, CLOSE_TIMEOUT, || lane_checks.moved_bytes()).await;
+            farewell::while_moving(done, still_max, || lane_checks.moved_bytes()).await;
             drop((watches, thread));
         })
     }

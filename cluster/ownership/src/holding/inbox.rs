@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, AskError, Message, Reply, SpawnError};
 use umbel_cluster::Node;
@@ -16,6 +16,7 @@ use umbel_protocol::NodeName;
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
 use crate::holding::{Holding, Successor, Transfer};
+use crate::table::compat::Version;
 
 /// Length from which a message takes no further state.
 const PART_BYTES: usize = 64 << 10;
@@ -189,6 +190,7 @@ async fn send_in_parts(
     part: fn(Key, u64, Vec<Vec<u8>>, Reply<()>) -> Handoff,
 ) -> Result<(), AskError> {
     let inbox = of(&holding.shared.node, &next.enrolment).ok_or(AskError::NoSuchActor)?;
+    let began = Instant::now();
     let mut rest = items.into_iter().peekable();
     while rest.peek().is_some() {
         let (mut items, mut bytes) = (Vec::new(), 0);
@@ -199,6 +201,14 @@ async fn send_in_parts(
         let (key, epoch) = (holding.key.clone(), holding.epoch);
         let ask = inbox.ask_within(ANSWER_TIMEOUT, |reply| part(key, epoch, items, reply));
         while_enrolled(&holding.shared, next.session, ask).await?;
+    }
+    let links = &holding.shared.links;
+    if began.elapsed() > holding.shared.lease
+        && links.present().keys().any(|it| *it != links.me && links.version(it) < Version::V3)
+    {
+        holding.report_loss(
+            "its next holder was slow, so older nodes may have dropped the tells that waited",
+        );
     }
     Ok(())
 }

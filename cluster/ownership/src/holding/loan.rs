@@ -63,7 +63,16 @@ impl Loan {
         // The next process of a lender that crashes must see this loan.
         shared.links.update(|status| status.loans += 1);
         let loan = Self { shared, key, epoch, lender: next.session, interval, permit };
-        let renewal = loan.renew(inbox::ANSWER_TIMEOUT);
+        let renewal = async {
+            let since = Instant::now();
+            let mut end = loan.ask(inbox::ANSWER_TIMEOUT).await?;
+            // The time counts from the request, so the answer of a lender that was busy leaves too little.
+            if since.elapsed() > next.enrolment.lease / 2 {
+                end = loan.ask(inbox::ANSWER_TIMEOUT).await?;
+            }
+            loan.permit.end_at(end);
+            Ok(())
+        };
         inbox::while_enrolled(&holding.shared, next.session, renewal).await.ok()?;
         Some(loan)
     }
@@ -84,12 +93,16 @@ impl Loan {
     }
 
     async fn renew(&self, within: Duration) -> Result<(), AskError> {
+        self.ask(within).await.map(|end| self.permit.end_at(end))
+    }
+
+    /// Returns the end of the time that the lender gives.
+    async fn ask(&self, within: Duration) -> Result<Instant, AskError> {
         let (key, epoch, lender, since) =
             (self.key.clone(), self.epoch, self.lender, Instant::now());
         let inbox = self.inbox().ok_or(AskError::NoSuchActor)?;
         let lent = inbox.ask_within(within, |reply| Handoff::Borrow { key, epoch, lender, reply });
-        self.permit.end_at(since + lent.await?.min(self.interval * RENEWALS).mul_f64(USABLE));
-        Ok(())
+        Ok(since + lent.await?.min(self.interval * RENEWALS).mul_f64(USABLE))
     }
 
     /// Returns the inbox of the lender's current incarnation, unless its session has ended.
