@@ -103,6 +103,13 @@ impl Renewal {
     }
 }
 
+impl Drop for Renewal {
+    /// No connection can arrive any more, so a farewell must not wait for one.
+    fn drop(&mut self) {
+        self.withdraw();
+    }
+}
+
 impl Renewable {
     pub(crate) fn new(stream: Box<dyn ByteStream>) -> (Self, Renewal) {
         let shared = Arc::new(Shared {
@@ -371,6 +378,18 @@ mod tests {
         a.renewal.withdraw();
         assert_eq!(reading.await.unwrap(), 0);
         assert!(!a.renewal.arrive(Box::new(duplex(1).0)), "no connection is expected any more");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_expects_no_connection_after_its_handle_is_dropped() {
+        let (mut a, mut b) = ends(64);
+        assert!(a.renewal.expect());
+        b.stream.shutdown().await.unwrap();
+        drop(a.renewal);
+        assert!(matches!(
+            timeout(Duration::from_secs(1), a.stream.read(&mut [0])).await,
+            Ok(Ok(0))
+        ));
     }
 
     #[tokio::test(start_paused = true)]
