@@ -90,7 +90,7 @@ impl Cart {
 fn a_shard_that_moves_to_a_busy_node_keeps_its_states() {
     let world = World::new(1).strict().nodes(3, |host| async move {
         let node = host.node().start().await?;
-        let options = EntityOptions::<Cart>::new().shards(12).move_states();
+        let options = EntityOptions::<Cart>::new().shards(16).move_states();
         Ownership::start(&node).await?.entities_with("carts", options).await?;
         Checked::Ok(node)
     });
