@@ -7,6 +7,7 @@ pub(crate) mod database;
 pub(crate) mod follower;
 pub(crate) mod inbox;
 pub(crate) mod loan;
+mod markers;
 pub(crate) mod report;
 pub(crate) mod routes;
 pub(crate) mod set;
@@ -29,9 +30,6 @@ use crate::clean_up::on_drop;
 use crate::holding::shared::{Shared, State};
 use crate::probe::Safeguard;
 use crate::table::compat::Version;
-
-/// Maximum time for which a move waits for the last messages of the other nodes.
-const MARKERS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Maximum number of loans that a node announces. Its status must fit into a packet.
 const LENDING_MAX: usize = 1024;
@@ -209,35 +207,19 @@ impl Holding {
         }
         let opened = Command::Opened { key: self.key.clone(), epoch: self.epoch, actor };
         let _ = self.shared.links.decide(opened).await;
-        let order = self.next_order().await;
-        let deadline = Instant::now() + self.shared.move_within;
-        if let Order::Move(moving) = order
-            && !self.shared.omits(Safeguard::Markers)
-        {
-            let _ = timeout(MARKERS_TIMEOUT, self.wait_for_markers(moving)).await;
-        }
-        deadline
+        let since = match self.next_order().await {
+            Order::Move(moving) if !self.shared.omits(Safeguard::Markers) => {
+                markers::wait(self, moving).await
+            }
+            _ => Instant::now(),
+        };
+        since + self.shared.move_within
     }
 
     /// Waits until the actor must end.
     pub(crate) async fn next_order(&self) -> Order {
         let mut orders = self.orders.clone();
         orders.wait_for(|order| *order != Order::Run).await.map_or(Order::Close, |order| *order)
-    }
-
-    /// Waits until each node has sent its last message to this epoch, unless this node has lost it.
-    async fn wait_for_markers(&self, moving: Move) {
-        let marked = self.shared.until(|state| {
-            let holdings = state.holdings.as_ref()?;
-            let senders = state.table.sessions().range(..SessionId(moving.index));
-            let senders = senders.filter(|(_, session)| !session.is_clerk());
-            let mut senders = senders.map(|(_, session)| &session.enrolment.node);
-            let is_lost = |node| self.shared.links.has_lost(node);
-            senders
-                .all(|node| holdings.is_marked_by(&self.key, &node.name) || is_lost(node))
-                .then_some(())
-        });
-        marked.await;
     }
 
     /// Returns the next holder, unless its session has ended. Waits until the deadline for one that is
@@ -260,7 +242,11 @@ impl Holding {
     pub(crate) async fn loan_ended(&self) {
         let (links, epoch) = (&self.shared.links, self.epoch);
         let end_in = |state: &State| state.holdings.as_ref()?.loans.end(&self.key);
-        let current_end = || end_in(&self.shared.state.lock());
+        let current_end = || {
+            let mut state = self.shared.state.lock();
+            state.holdings.as_mut()?.loans.forget_ended();
+            end_in(&state)
+        };
         if current_end().is_none() {
             return;
         }

@@ -13,6 +13,7 @@ use umbel_protocol::NodeId;
 
 use crate::clean_up::on_drop;
 use crate::format;
+use crate::holding::loan::renewals;
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
 use crate::probe::Safeguard;
@@ -62,6 +63,7 @@ async fn keep(shared: &Arc<Shared>, session: SessionId, node: NodeId) {
         why = renew(shared, session) => why,
         () = follow_incarnations(shared, session, node) => "it is a new incarnation, and the table has format 1",
         () = serve(shared, session) => ENDED,
+        () = renewals::run(shared) => ENDED,
     };
     let leases = {
         let state = shared.state.lock();

@@ -15,6 +15,7 @@ pub(super) fn world(seed: u64) -> World {
     // `diskless` allows no failed ask in its planned restarts, which have even seeds.
     let owners = if seed.is_multiple_of(2) { ownership::ownership } else { ownership::diskless };
     let world = match seed % 7 {
+        0 | 1 if seed % 21 >= 7 => ownership::with_busy_moves(seed).check_operations(),
         0 | 1 => {
             let calm = owners(seed).plan(Plan::new()).lasts(Duration::from_secs(16));
             with_load(calm.check_operations().check_network())

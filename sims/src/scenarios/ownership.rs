@@ -24,7 +24,9 @@ pub(crate) use self::stage::{Event, Process, Stage};
 use crate::chance::Chance;
 use crate::fault::{Fault, Faults, Planned};
 use crate::host::Host;
+use crate::operation::Operation;
 use crate::plan::Plan;
+use crate::process_fault::ProcessFault;
 use crate::store_fault::StoreFault;
 use crate::world::World;
 
@@ -71,6 +73,27 @@ pub(crate) fn diskless(seed: u64) -> World {
         _ => with_faults(seed, Table::SharedLog).store_faults(3),
     };
     world.named(DISKLESS)
+}
+
+/// Returns a world in which a node restarts as planned. Applications are busy while its shards move away, or back.
+pub(super) fn with_busy_moves(seed: u64) -> World {
+    let mut chance = Chance::new(seed);
+    let table = if seed.is_multiple_of(2) { Table::Voters } else { Table::SharedLog };
+    let mut plan = Plan::new().at(3_500, Operation::Restart { node: chance.below(3), down_ms: 1 });
+    // The leader balances the shards 10 s after a join.
+    let turns_ms = if chance.below(3) == 0 { 13_800 } else { 3_400 };
+    let mut end_ms = 0;
+    for _ in 0..2 {
+        let (at_ms, ms) =
+            (turns_ms + chance.below(1_500) as u64, 3_000 + chance.below(5_000) as u64);
+        plan = plan.at(at_ms, ProcessFault::busy(chance.below(3), ms));
+        end_ms = end_ms.max(at_ms + ms);
+    }
+    (world(seed, table).plan(plan).lasts(Duration::from_millis(end_ms + 1_000)))
+        .workload(move |host, node| client::with_long_turns(host, node, table, turns_ms))
+        .invariant("load-keeps-states", |it| {
+            it.oracle::<History>().lock().lost.clone().map_or(Ok(()), Err)
+        })
 }
 
 fn with_faults(seed: u64, table: Table) -> World {

@@ -7,6 +7,8 @@ mod approvals;
 mod attention;
 #[cfg(feature = "command")]
 mod busy;
+#[cfg(feature = "command")]
+mod busy_moves;
 #[cfg(all(feature = "command", unix))]
 mod chaos;
 mod checking;

@@ -16,7 +16,6 @@ use umbel_protocol::NodeName;
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
 use crate::holding::{Holding, Successor, Transfer};
-use crate::table::compat::Version;
 
 /// Length from which a message takes no further state.
 const PART_BYTES: usize = 64 << 10;
@@ -202,10 +201,7 @@ async fn send_in_parts(
         let ask = inbox.ask_within(ANSWER_TIMEOUT, |reply| part(key, epoch, items, reply));
         while_enrolled(&holding.shared, next.session, ask).await?;
     }
-    let links = &holding.shared.links;
-    if began.elapsed() > holding.shared.lease
-        && links.present().keys().any(|it| *it != links.me && links.version(it) < Version::V3)
-    {
+    if began.elapsed() > holding.shared.lease && holding.shared.links.has_older() {
         holding.report_loss(
             "its next holder was slow, so older nodes may have dropped the tells that waited",
         );

@@ -8,11 +8,14 @@
 //! The shard's senders would wait for that release, and a late entity can be one of them. So the leader
 //! does not move a shard while its holder announces a loan.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+pub(crate) mod renewals;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::wire::{ActorPath, Imported};
@@ -22,6 +25,7 @@ use umbel_grants::{Key, SessionId};
 use crate::holding::inbox::{self, Handoff};
 use crate::holding::shared::Shared;
 use crate::holding::{Holding, Successor};
+use crate::table::packet::Renewed;
 
 /// The share of a loan that its borrower uses. Clock rates may differ by the rest.
 const USABLE: f64 = 0.95;
@@ -36,15 +40,31 @@ const SUSPENSION: Duration = Duration::from_secs(365 * 24 * 3600);
 pub(crate) struct Loan {
     shared: Arc<Shared>,
     key: Key,
-    epoch: u64,
-    lender: SessionId,
-    interval: Duration,
+    terms: Arc<Terms>,
     /// Valid as long as the loan.
     permit: Arc<Lease>,
 }
 
-/// The loans of a node that has given them: for each shard, the borrower's epoch and the end.
+/// The part of a loan that the borrower's control thread shares.
+struct Terms {
+    epoch: u64,
+    lender: SessionId,
+    /// The length of the lender's lease.
+    lease: Duration,
+    time: Mutex<Time>,
+}
+
+struct Time {
+    /// The latest end that the lender has confirmed.
+    end: Instant,
+    /// The permit that follows the end, from the start of the loan to its return.
+    permit: Option<Arc<Lease>>,
+}
+
+/// The loans of a node.
 pub(crate) struct Loans {
+    taken: Vec<Weak<Terms>>,
+    /// For each shard, the borrower's epoch and the end.
     given: BTreeMap<Key, (u64, Instant)>,
     /// The end of the node's lease. A loan with the same end outlasts a freeze.
     lease_end: Instant,
@@ -58,56 +78,57 @@ impl Loan {
         permit: Arc<Lease>,
     ) -> Option<Self> {
         let Holding { shared, key, epoch, .. } = holding;
-        let (shared, key, epoch) = (shared.clone(), key.clone(), *epoch);
-        let interval = next.enrolment.lease / RENEWALS;
+        let (since, lease) = (Instant::now(), next.enrolment.lease);
+        let time = Mutex::new(Time { end: since, permit: None });
+        let terms = Arc::new(Terms { epoch: *epoch, lender: next.session, lease, time });
+        shared.state.lock().holdings.as_mut()?.loans.add_taken(&terms);
         // The next process of a lender that crashes must see this loan.
         shared.links.update(|status| status.loans += 1);
-        let loan = Self { shared, key, epoch, lender: next.session, interval, permit };
+        let loan = Self { shared: shared.clone(), key: key.clone(), terms, permit };
         let renewal = async {
-            let since = Instant::now();
-            let mut end = loan.ask(inbox::ANSWER_TIMEOUT).await?;
+            loan.renew(inbox::ANSWER_TIMEOUT).await?;
             // The time counts from the request, so the answer of a lender that was busy leaves too little.
-            if since.elapsed() > next.enrolment.lease / 2 {
-                end = loan.ask(inbox::ANSWER_TIMEOUT).await?;
+            if since.elapsed() > lease / 2 && loan.terms.end() < Instant::now() + lease / 2 {
+                loan.renew(inbox::ANSWER_TIMEOUT).await?;
             }
-            loan.permit.end_at(end);
             Ok(())
         };
-        inbox::while_enrolled(&holding.shared, next.session, renewal).await.ok()?;
+        inbox::while_enrolled(shared, next.session, renewal).await.ok()?;
+        loan.terms.bind(loan.permit.clone());
         Some(loan)
     }
 
-    /// Renews the loan. Returns when the lender has confirmed nothing for a lease. The turns are
-    /// frozen while the lender is. For entities that cannot be frozen, this returns at the end of the loan.
+    /// Renews the loan on the data lane, which lenders of all releases answer. Returns when the lender has
+    /// confirmed nothing on either lane for a lease. The turns are frozen while the lender is. For
+    /// entities that cannot be frozen, this returns at the end of the loan.
     pub(crate) async fn keep(&self) {
-        let mut silence = Duration::ZERO;
-        while silence < self.interval * RENEWALS && !self.permit.is_lost() {
-            let (since, within) = (Instant::now(), self.interval * RENEWALS / 2);
-            sleep(self.interval.min(self.permit.lost_in() / 2)).await;
-            match self.renew(within.min(self.permit.lost_in())).await {
-                Ok(()) => silence = Duration::ZERO,
+        let (lease, mut silence) = (self.terms.lease, Duration::ZERO);
+        while silence < lease && !self.permit.is_lost() {
+            let (since, end, within) = (Instant::now(), self.terms.end(), lease / 2);
+            sleep((lease / RENEWALS).min(self.permit.lost_in() / 2)).await;
+            let renewed = self.renew(within.min(self.permit.lost_in())).await;
+            if renewed.is_ok() || self.terms.end() > end {
+                silence = Duration::ZERO;
+            } else {
                 // A longer time was a freeze of this node.
-                Err(_) => silence += since.elapsed().min(within),
+                silence += since.elapsed().min(within);
             }
         }
     }
 
     async fn renew(&self, within: Duration) -> Result<(), AskError> {
-        self.ask(within).await.map(|end| self.permit.end_at(end))
-    }
-
-    /// Returns the end of the time that the lender gives.
-    async fn ask(&self, within: Duration) -> Result<Instant, AskError> {
-        let (key, epoch, lender, since) =
-            (self.key.clone(), self.epoch, self.lender, Instant::now());
+        let Terms { epoch, lender, .. } = *self.terms;
+        let (key, since) = (self.key.clone(), Instant::now());
         let inbox = self.inbox().ok_or(AskError::NoSuchActor)?;
         let lent = inbox.ask_within(within, |reply| Handoff::Borrow { key, epoch, lender, reply });
-        Ok(since + lent.await?.min(self.interval * RENEWALS).mul_f64(USABLE))
+        self.terms.confirm(since, lent.await?);
+        Ok(())
     }
 
     /// Returns the inbox of the lender's current incarnation, unless its session has ended.
     fn inbox(&self) -> Option<Address<Handoff>> {
-        let lender = self.shared.state.lock().table.sessions().get(&self.lender)?.enrolment.clone();
+        let lender =
+            self.shared.state.lock().table.sessions().get(&self.terms.lender)?.enrolment.clone();
         inbox::of(&self.shared.node, &lender)
     }
 
@@ -115,8 +136,8 @@ impl Loan {
     /// if the shard has gone to another session.
     pub(crate) fn worker(&self) -> BoxFuture<'_, Option<(ActorPath, Imported, u64)>> {
         Box::pin(self.shared.until(|state| match state.table.holder(&self.key) {
-            Some((_, grant)) if grant.epoch == self.epoch => None,
-            Some((node, grant)) if grant.follows == Some(self.epoch) => {
+            Some((_, grant)) if grant.epoch == self.terms.epoch => None,
+            Some((node, grant)) if grant.follows == Some(self.terms.epoch) => {
                 let actor = state.holdings.as_ref()?.actor(&self.key, grant)?;
                 let (path, actor) = self.shared.node.import(node, actor);
                 Some(Some((path, actor, grant.epoch)))
@@ -127,23 +148,58 @@ impl Loan {
 
     /// Ends the turns, and lets the next holder go on at once.
     pub(crate) async fn give_back(&self) {
-        self.permit.revoke();
-        let returned = Handoff::Return { key: self.key.clone(), epoch: self.epoch };
+        self.terms.revoke();
+        let returned = Handoff::Return { key: self.key.clone(), epoch: self.terms.epoch };
         let Some(inbox) = self.inbox() else { return };
         // Otherwise the loan ends by itself.
-        let _ = timeout(self.interval, inbox.tell(returned)).await;
+        let _ = timeout(self.terms.lease / RENEWALS, inbox.tell(returned)).await;
     }
 }
 
 impl Drop for Loan {
     fn drop(&mut self) {
+        self.terms.revoke();
         self.shared.links.update(|status| status.loans = status.loans.saturating_sub(1));
+    }
+}
+
+impl Terms {
+    fn end(&self) -> Instant {
+        self.time.lock().end
+    }
+
+    /// Limits a permit to the confirmed time, from now on.
+    fn bind(&self, permit: Arc<Lease>) {
+        let mut time = self.time.lock();
+        permit.end_at(time.end);
+        time.permit = Some(permit);
+    }
+
+    /// Records the time that the lender has given for a request that was sent at `since`.
+    fn confirm(&self, since: Instant, lent: Duration) {
+        let mut time = self.time.lock();
+        time.end = time.end.max(since + lent.min(self.lease).mul_f64(USABLE));
+        if let Some(permit) = time.permit.as_ref().filter(|it| !it.is_lost()) {
+            permit.end_at(time.end);
+        }
+    }
+
+    /// Ends the permit, so that no answer on its way can extend it.
+    fn revoke(&self) {
+        if let Some(permit) = self.time.lock().permit.take() {
+            permit.revoke();
+        }
     }
 }
 
 impl Loans {
     pub(crate) fn new(lease_end: Instant) -> Self {
-        Self { given: BTreeMap::new(), lease_end }
+        Self { taken: Vec::new(), given: BTreeMap::new(), lease_end }
+    }
+
+    fn add_taken(&mut self, terms: &Arc<Terms>) {
+        self.taken.retain(|it| it.strong_count() > 0);
+        self.taken.push(Arc::downgrade(terms));
     }
 
     /// Records a later end of the node's lease. After a freeze, the loans that it has interrupted get that end.
@@ -159,12 +215,29 @@ impl Loans {
     /// Gives or renews a loan, and returns its time. Once a loan has ended, `may_begin` must be false.
     pub(crate) fn lend(&mut self, key: &Key, epoch: u64, may_begin: bool) -> Option<Duration> {
         let now = Instant::now();
-        self.given.retain(|_, (_, end)| *end > now || *end == self.lease_end);
+        self.forget_ended();
         let is_allowed = self.given.get(key).map_or(may_begin, |(lent, _)| *lent == epoch);
         is_allowed.then(|| {
             self.given.insert(key.clone(), (epoch, self.lease_end));
             self.lease_end.saturating_duration_since(now)
         })
+    }
+
+    /// Renews those of some loans that have not ended.
+    fn renew(&mut self, asked: &BTreeSet<u64>) -> Renewed {
+        self.forget_ended();
+        let mut epochs = BTreeSet::new();
+        for (epoch, end) in self.given.values_mut().filter(|(epoch, _)| asked.contains(epoch)) {
+            *end = self.lease_end;
+            epochs.insert(*epoch);
+        }
+        Renewed { epochs, time: self.lease_end.saturating_duration_since(Instant::now()) }
+    }
+
+    /// Removes the loans that have ended, so that nothing renews them.
+    pub(crate) fn forget_ended(&mut self) {
+        let now = Instant::now();
+        self.given.retain(|_, (_, end)| *end > now || *end == self.lease_end);
     }
 
     pub(crate) fn take_back(&mut self, key: &Key, epoch: u64) {
@@ -183,5 +256,44 @@ impl Loans {
 
     pub(crate) fn have_ended(&self) -> bool {
         self.given.keys().all(|key| self.end(key).is_none())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use umbel_grants::Name;
+
+    use super::*;
+
+    const LEASE: Duration = Duration::from_secs(5);
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_neither_begins_a_loan_nor_continues_one_that_has_ended() {
+        let keys = ["a", "b", "c"].map(|it| Key::from(Name::new(it).unwrap()));
+        let mut loans = Loans::new(Instant::now() + LEASE);
+        for (key, epoch) in keys.iter().zip(1..) {
+            loans.lend(key, epoch, true).unwrap();
+        }
+        loans.follow_lease(Instant::now() + 2 * LEASE);
+        loans.take_back(&keys[1], 2);
+        assert_eq!(loans.renew(&[1, 2, 4].into()).epochs, BTreeSet::from([1]));
+        sleep(LEASE).await;
+        assert_eq!(loans.renew(&[1, 3].into()).epochs, BTreeSet::from([1]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_late_answer_neither_shortens_a_loan_nor_undoes_its_return() {
+        let start = Instant::now();
+        let time = Mutex::new(Time { end: start, permit: None });
+        let terms = Terms { epoch: 1, lender: SessionId(1), lease: LEASE, time };
+        let permit = Lease::freezing(start);
+        terms.bind(permit.clone());
+        sleep(LEASE).await;
+        terms.confirm(Instant::now(), LEASE);
+        terms.confirm(start, LEASE);
+        assert!(permit.is_valid());
+        terms.revoke();
+        terms.confirm(Instant::now(), LEASE);
+        assert!(permit.is_lost());
     }
 }

@@ -78,6 +78,8 @@ pub(crate) struct State {
     pub(crate) out_of_time: CancellationToken,
     /// The time until which a leave lets actors and entities finish their work.
     pub(crate) leave_until: Option<Instant>,
+    /// True once a leave has waited for a busy sender until then. Its further moves need the rest of the time.
+    pub(crate) skips_busy_senders: bool,
     /// True if asks have moved with the queue of an entity. Their answers pass through this node.
     pub(crate) has_moved_asks: bool,
 }

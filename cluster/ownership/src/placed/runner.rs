@@ -18,7 +18,6 @@ use crate::clean_up::on_drop;
 use crate::holding::{Fate, Holding, Outcome, Runner, Transfer};
 use crate::probe::Safeguard;
 use crate::supervised::{STOP_TIME_MIN, Supervised};
-use crate::table::compat::Version;
 
 /// A function that declares an actor, from its name and its encoded arguments.
 type Declare<M> =
@@ -84,9 +83,7 @@ impl<M: RemoteMessage> ActorRunner<M> {
         let wound_down = async {
             let usual = holding.serve(actor.id).await;
             // An older node drops the tells that it holds back if a move takes long.
-            let links = &shared.links;
-            let has_older =
-                links.present().keys().any(|it| *it != links.me && links.version(it) < Version::V3);
+            let has_older = shared.links.has_older();
             let deadline =
                 if shared.is_move_within_set || has_older { usual } else { shared.extend(usual) };
             grant.depart(deadline - STOP_TIME_MIN, deadline);

@@ -15,7 +15,8 @@ use crate::log::quorum::format::{decode, encode, encode_as};
 use crate::log::quorum::{Quorum, Wire};
 use crate::table::compat::Version;
 use crate::table::packet::{
-    Answer, LeaderEpoch, Lookup, Packet, Path, Relayed, Report, Request, Status, Trial, Update,
+    Answer, LeaderEpoch, Lookup, Packet, Path, Relayed, Renewal, Renewed, Report, Request, Status,
+    Trial, Update,
 };
 use crate::table::replicated::Replicated;
 use crate::table::requests::Requests;
@@ -48,6 +49,7 @@ pub(crate) struct Links {
     pub(crate) gone_leader: watch::Sender<Option<NodeName>>,
     pub(crate) requests: Requests,
     pub(crate) lookups: Requests<Report>,
+    pub(crate) renewals: Requests<Renewed>,
     pub(crate) receivers: RwLock<Receivers>,
     /// The states that leaving nodes have lost, by the name of their entities.
     pub(crate) losses: Mutex<BTreeMap<Name, u64>>,
@@ -62,6 +64,7 @@ pub(crate) struct Receivers {
     pub(crate) follower: Option<mpsc::Sender<(u64, Update)>>,
     pub(crate) lookups: Option<mpsc::Sender<(Path, Lookup)>>,
     pub(crate) trials: Option<mpsc::Sender<(Path, Trial)>>,
+    pub(crate) renewals: Option<mpsc::Sender<(Path, Renewal)>>,
 }
 
 /// A request that has reached the leader.
@@ -88,6 +91,7 @@ impl Links {
             gone_leader,
             requests,
             lookups,
+            renewals: Requests::new(random),
             receivers,
             losses,
         })
@@ -174,6 +178,12 @@ impl Links {
     /// Returns whether a node has at least [`Version::V2`].
     pub(crate) fn is_current(&self, node: &NodeName) -> bool {
         self.version(node) >= Version::V2
+    }
+
+    /// Returns whether another node is present that lacks [`Version::V3`].
+    pub(crate) fn has_older(&self) -> bool {
+        let roster = self.roster.lock();
+        roster.statuses().any(|(node, _)| *node != self.me && roster.version(node) < Version::V3)
     }
 
     /// Returns the linked nodes that lack the format of the table.
@@ -365,6 +375,14 @@ impl Links {
             Packet::Trial(trial) => {
                 if let Some(trials) = &self.receivers.read().trials {
                     return trials.try_send((from.clone(), trial)).map_err(|_| PacketError::Full);
+                }
+            }
+            Packet::Renewed { id, renewed } => self.renewals.complete(id, renewed),
+            Packet::Renewal(renewal) => {
+                if let Some(renewals) = &self.receivers.read().renewals {
+                    return renewals
+                        .try_send((from.clone(), renewal))
+                        .map_err(|_| PacketError::Full);
                 }
             }
             Packet::Update { group, update } => {

@@ -1,5 +1,8 @@
 //! The packets that the nodes of an ownership exchange.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use umbel_grants::{Kind, Name, Refusal, SessionId};
 use umbel_protocol::NodeName;
@@ -52,6 +55,13 @@ pub(crate) enum Packet {
     Status(Status),
     /// Asks a node which form of some arguments it reads. Older nodes are not asked.
     Trial(Trial),
+    /// Asks a lender for more time. Older nodes are not asked.
+    Renewal(Renewal),
+    /// The answer to a renewal.
+    Renewed {
+        id: u64,
+        renewed: Renewed,
+    },
 }
 
 impl Packet {
@@ -66,6 +76,22 @@ impl Packet {
             _ => 1,
         }
     }
+}
+
+/// A request to renew [loans](crate::holding::loan).
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Renewal {
+    pub(crate) id: u64,
+    pub(crate) lender: SessionId,
+    /// The epochs under which the borrower has held the shards. No two grants have the same one.
+    pub(crate) epochs: BTreeSet<u64>,
+}
+
+/// The loans that a lender has renewed, and their time.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Renewed {
+    pub(crate) epochs: BTreeSet<u64>,
+    pub(crate) time: Duration,
 }
 
 /// A packet on its way through a relay. Older nodes drop it.

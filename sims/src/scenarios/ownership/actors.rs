@@ -115,8 +115,14 @@ impl Actor for Sink {
 #[derive(Message, Serialize, Deserialize)]
 #[message(remote)]
 pub(super) enum Count {
-    Add { sender: Process, number: u64 },
+    Add {
+        sender: Process,
+        number: u64,
+    },
     Total(Reply<u64>),
+    /// Makes a turn of this many milliseconds.
+    #[message(since = "long turns")]
+    Wait(u64),
 }
 
 /// An entity that counts its messages. It waits for a moment before some of them count.
@@ -145,6 +151,9 @@ impl Entity for Counter {
                 }
             }
             Count::Total(reply) => reply.send(total),
+            Count::Wait(ms) => {
+                context.wait(tokio::time::sleep(Duration::from_millis(ms)), |_, (), _| {})
+            }
         }
     }
 }

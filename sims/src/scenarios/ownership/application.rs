@@ -27,7 +27,7 @@ pub(super) const DUD: Kind<String, Signal> = Kind::new("dud");
 pub(super) const RESTARTS: u32 = 2;
 
 /// Number of counters.
-const KEYS: u64 = 8;
+pub(super) const KEYS: u64 = 8;
 
 pub(super) type Checked<T> = Result<T, Box<dyn Error + Send + Sync>>;
 

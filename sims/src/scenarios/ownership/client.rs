@@ -11,8 +11,8 @@ use umbel_actors::{Address, AskError, Message, Reply, Restart};
 use umbel_cluster::Node;
 use umbel_ownership::{Entities, Ownership, OwnershipError, Placed};
 
-use super::actors::{Counter, Signal};
-use super::application::{BEACON, COUNTERS, Checked, DUD, RESTARTS, SINGLETON, SPAWNED, sum};
+use super::actors::{Count, Counter, Signal};
+use super::application::{BEACON, COUNTERS, Checked, DUD, KEYS, RESTARTS, SINGLETON, SPAWNED, sum};
 use super::deadline::within;
 use super::{History, PAUSE, Stage, Table, VOTERS, alarms, persist};
 use crate::host::Host;
@@ -101,6 +101,27 @@ pub(super) async fn without_losses(host: Host, node: Node, table: Table) -> Chec
         }
         (Err(why), _) => history.report("nothing-lost", format!("an ask has failed: {why}")),
     }
+    Ok(())
+}
+
+/// Gives each counter a turn of 2 s at a time of the world, and checks after the faults that all messages count.
+pub(super) async fn with_long_turns(
+    host: Host,
+    node: Node,
+    table: Table,
+    at_ms: u64,
+) -> Checked<()> {
+    let (client, history) = (Client::start(&host, &node, table).await, host.oracle::<History>());
+    sleep(Duration::from_millis(at_ms).saturating_sub(host.now())).await;
+    for key in 0..KEYS {
+        client.counters.tell(key, Count::Wait(2_000)).await?;
+    }
+    let all_count = || async {
+        let total = client.ask_all().await?;
+        let sent = history.lock().sent;
+        require(total == sent, format!("{total} of {sent} messages count"))
+    };
+    within(&host, ("nothing-lost", 10), all_count).await;
     Ok(())
 }
 
