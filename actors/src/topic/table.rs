@@ -17,9 +17,11 @@ const KEPT_MAX: usize = 1024;
 #[derive(Default)]
 pub(crate) struct TopicTable(Arc<Mutex<State>>);
 
+type Named = (Arc<dyn Subscribers>, Weak<Listing>);
+
 #[derive(Default)]
 struct State {
-    named: BTreeMap<Arc<str>, (Arc<dyn Subscribers>, Weak<Listing>)>,
+    named: BTreeMap<Arc<str>, Named>,
     unlisted: BTreeMap<u64, Weak<dyn Subscribers>>,
     next: u64,
     kept: Vec<Arc<Listing>>,

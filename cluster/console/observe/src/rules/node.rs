@@ -178,11 +178,15 @@ pub(crate) fn late(node: &str, lateness: &Lateness) -> Finding {
     let first =
         names.next().unwrap_or_else(|| "other tasks than actors hold its threads".to_owned());
     let mut finding = if lateness.is_hung {
-        Finding::critical("runtime_hung", "cluster", format!("The application on {node} is hung: {first}."))
-            .cause("All threads of its runtime are in an endless loop, a deadlock or a blocking call.")
-            .evidence(format!("No task has made progress for {}.", span(millis(lateness.stalled))))
-            .consequence("Other nodes take over its owned actors, if they can. It fails `/healthz`.")
-            .next("Save the stacks of its threads with a debugger, then restart the process.")
+        Finding::critical(
+            "runtime_hung",
+            "cluster",
+            format!("The application on {node} is hung: {first}."),
+        )
+        .cause("All threads of its runtime are in an endless loop, a deadlock or a blocking call.")
+        .evidence(format!("No task has made progress for {}.", span(millis(lateness.stalled))))
+        .consequence("Other nodes take over its owned actors, if they can. It fails `/healthz`.")
+        .next("Save the stacks of its threads with a debugger, then restart the process.")
     } else {
         Finding::warning("runtime_late", "cluster", format!("The runtime of {node} is late: {first}."))
             .cause("Code computes or blocks for long without an `await`, or the node has more work than processor time.")

@@ -42,6 +42,7 @@ impl Replica {
     }
 
     /// Returns the outcome of a request. If it has no answer, the next back-off lasts until the voter is back.
+    #[expect(clippy::result_large_err, reason = "openraft prescribes the type")]
     fn conclude<T, E: std::error::Error>(
         &self,
         vote: Vote<u64>,
