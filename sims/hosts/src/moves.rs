@@ -1,11 +1,12 @@
 //! The trials of planned operations: nodes leave and join under load, and nothing may be lost.
 //!
 //! `trial` has the operations, `fleet` carries them out, and `bank` is the program of each node, with
-//! its `accounts` and a slow `disk`. `ledger` counts what the nodes report.
+//! its `accounts`, its `durables` and a slow `disk`. `ledger` counts what the nodes report.
 
 mod accounts;
 mod bank;
 mod disk;
+mod durables;
 mod event;
 mod fleet;
 mod ledger;
@@ -98,7 +99,8 @@ async fn run(trial: Trial, arguments: &Arguments) -> Result<Balance> {
         callers: arguments.callers,
         sync_ms: arguments.sync_ms,
         // On earlier releases, moving entities that ask each other can block until their deadlines.
-        transfers: trial != Trial::Upgrade,
+        transfers: !matches!(trial, Trial::Upgrade | Trial::Faults),
+        durables: trial == Trial::Faults,
         processor: (trial == Trial::Overload).then(first_processor).transpose()?,
     };
     let mut fleet = Fleet::create(&new, load).await?;
@@ -111,6 +113,7 @@ async fn run(trial: Trial, arguments: &Arguments) -> Result<Balance> {
         (Trial::Overload, _) => {
             trial::overload(&mut fleet, &new, Duration::from_secs(arguments.seconds.into())).await
         }
+        (Trial::Faults, _) => trial::faults(&mut fleet, old.as_ref().unwrap_or(&new), &new).await,
         (Trial::Upgrade, Some(old)) => trial::upgrade(&mut fleet, old, &new).await,
         (Trial::Upgrade, None) => return Err("this trial needs --old".into()),
     };

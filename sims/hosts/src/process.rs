@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::Result;
 use crate::event::{Host, now};
+use crate::network::output;
 
 /// A part of the warning of a lost lease. Polling `has_lease` could miss a short loss. A trial that
 /// cuts a node off fails if this text has changed.
@@ -54,6 +55,12 @@ impl Processes {
 
     pub(crate) async fn kill(&mut self, host: Host) -> Result<()> {
         Ok(self.children.remove(&host).ok_or(NO_PROCESS)?.kill().await?)
+    }
+
+    /// Sends a signal, such as `STOP`.
+    pub(crate) async fn signal(&self, host: Host, name: &str) -> Result<()> {
+        let id = self.children.get(&host).and_then(Child::id).ok_or(NO_PROCESS)?;
+        output(Command::new("sh").args(["-c", &format!("kill -s {name} {id}")])).await.map(drop)
     }
 
     /// Waits for the end of a node that was ordered to leave.

@@ -18,7 +18,7 @@ use umbel::{Actor, ActorResult, Address, Context, Message, Node, Reply};
 use super::accounts::{ACCOUNTS, Accounts, attempt};
 use super::disk::SlowDisk;
 use super::event::{Event, Order, Receipt, View};
-use super::overload;
+use super::{durables, overload};
 use crate::event::{Host, Time};
 use crate::process::{self, POLL, report};
 use crate::{Result, homes};
@@ -48,6 +48,9 @@ pub(crate) struct BankArguments {
     /// Let accounts ask other accounts.
     #[arg(long)]
     transfers: bool,
+    /// Run durable actors, in a database beside the directory.
+    #[arg(long)]
+    durables: bool,
 }
 
 #[derive(Message, Serialize, Deserialize)]
@@ -85,6 +88,12 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
 
     // Each request holds this lock for reading, so the writer waits until all have their answers.
     let (open, mut tasks) = (Arc::new(RwLock::new(())), JoinSet::new());
+    let _callers = if arguments.durables {
+        let file = directory.with_file_name("bank.db");
+        durables::start(node.system(), &ownership, &file, &open).await?
+    } else {
+        JoinSet::new()
+    };
     for caller in 0..callers {
         tasks.spawn(call_accounts(accounts.clone(), open.clone(), (process, caller), transfers));
     }

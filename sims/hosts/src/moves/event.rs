@@ -1,6 +1,7 @@
 //! The lines that a trial of moves and its nodes exchange.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -49,6 +50,10 @@ pub(super) enum Event {
     Refused(String),
     /// The singleton handles a message in this epoch.
     Serves(u64),
+    /// A durable actor has answered with the number of its calls.
+    Counted { key: u32, count: u64 },
+    /// A durable actor that keeps the lease has run a turn to its end.
+    Printed { key: u32, during: Range<Time> },
     /// All callers have their answers.
     Rests,
     /// The node has asked every account.

@@ -21,12 +21,15 @@ use crate::process::{POLL, Processes};
 const HOSTS_MAX: u8 = 10;
 /// The time for each step of a trial. It has room for a busy machine.
 const STEP_WITHIN: Duration = Duration::from_secs(120);
+/// The time for which a process is stopped, and the time that it then has to learn what it has missed.
+const PAUSE: Duration = Duration::from_secs(10);
 
 /// The settings of all nodes of a trial.
 pub(super) struct Load {
     pub(super) callers: u16,
     pub(super) sync_ms: u64,
     pub(super) transfers: bool,
+    pub(super) durables: bool,
     /// The only processor of all nodes.
     pub(super) processor: Option<u32>,
 }
@@ -101,6 +104,32 @@ impl Fleet {
                 && view.shards.values().sum::<u16>() == SHARDS
         };
         self.until_all("the shards of the killed node have no holder", has_all).await?;
+        self.recover().await
+    }
+
+    /// Stops processes for longer than a lease. Requests may fail, and they may lose their leases and states. If they
+    /// are a majority, so may all nodes.
+    pub(super) async fn pause(&mut self, hosts: &[Host]) -> Result<()> {
+        self.settle().await?;
+        self.audit().await?;
+        for (host, member) in &self.members {
+            if hosts.contains(host) || 2 * hosts.len() > self.members.len() {
+                self.ledger.lock().kill(member.number, now());
+            }
+        }
+        for signal in ["STOP", "CONT"] {
+            for &host in hosts {
+                self.note(host, &format!("gets SIG{signal}"));
+                self.processes.signal(host, signal).await?;
+            }
+            sleep(PAUSE).await;
+        }
+        self.settle().await?;
+        self.recover().await
+    }
+
+    /// Waits until all nodes reach the singleton. From then on, no request may fail.
+    async fn recover(&mut self) -> Result<()> {
         let since = now();
         for host in self.hosts() {
             self.until_node(host, "reach the singleton", |it| (it.served > since).then_some(()))
@@ -181,15 +210,15 @@ impl Fleet {
         command.arg(self.addresses.get(&host).cloned().unwrap_or_else(|| first_address(host)));
         command.args(self.members.keys().map(|peer| format!("--seed={}", self.addresses[peer])));
         command.args(self.first_voters.iter().map(|voter| format!("--voter={voter}")));
-        let Load { callers, sync_ms, transfers, .. } = self.load;
+        let Load { callers, sync_ms, transfers, durables, .. } = self.load;
         command.args([format!("--callers={callers}"), format!("--sync-ms={sync_ms}")]);
-        command.args(transfers.then_some("--transfers"));
+        command.args(transfers.then_some("--transfers")).args(durables.then_some("--durables"));
         let (events, logs) = (self.ledger.clone(), self.ledger.clone());
         let on_event = move |line: String| match serde_json::from_str::<(Time, _)>(&line) {
             Ok((at, event)) => events.lock().add((host, number), at, event),
             Err(why) => events.lock().violate(now(), format!("{host} printed `{line}`: {why}")),
         };
-        let on_log = move |line: String| logs.lock().log(host, now(), line.trim());
+        let on_log = move |line: String| logs.lock().log((host, number), now(), line.trim());
         let command = self.homes.enter(host, &mut command);
         self.processes.start(host, command, on_event, on_log)?;
         self.members.insert(host, Member { number, version: programs.version });

@@ -22,7 +22,11 @@ pub(super) struct Ledger {
     books: BTreeMap<u32, Book>,
     /// The times in which each process ran the singleton, by epoch.
     terms: BTreeMap<(u64, u32), Range<Time>>,
-    /// The killed processes, each with the time in which requests may fail.
+    /// The answers of each durable actor.
+    counts: BTreeMap<u32, Vec<u64>>,
+    /// The end and the host of each turn with outside effects, by its key and its start.
+    turns: BTreeMap<(u32, Time), (Time, Host)>,
+    /// The killed and paused processes, each with the time in which requests may fail.
     kills: BTreeMap<u32, Range<Time>>,
     /// The number of failed requests for each error.
     errors: BTreeMap<String, u64>,
@@ -88,6 +92,13 @@ impl Ledger {
             Event::Audited => progress.audited = at,
             Event::Lag(lag) => self.findings.lag = self.findings.lag.max(lag),
             Event::Serves(epoch) => self.terms.entry((epoch, process)).or_insert(at..at).end = at,
+            Event::Counted { key, count } => {
+                self.findings.acknowledged += 1;
+                self.counts.entry(key).or_default().push(count);
+            }
+            Event::Printed { key, during } => {
+                self.turns.insert((key, during.start), (during.end, host));
+            }
             Event::LeftWith(report) => self.violate(at, format!("{host} left with {report}")),
             Event::Refused(why) => self.fail(host, at..at, format!("a tell failed: {why}")),
             Event::Asked { key, follows_tell, took, outcome } => {
@@ -117,8 +128,9 @@ impl Ledger {
         }
     }
 
-    pub(super) fn log(&mut self, host: Host, at: Time, line: &str) {
-        if line.contains(LEASE_LOST) {
+    pub(super) fn log(&mut self, (host, process): (Host, u32), at: Time, line: &str) {
+        let is_planned = self.kills.get(&process).is_some_and(|outage| outage.contains(&at));
+        if line.contains(LEASE_LOST) && !is_planned {
             self.findings.leases_lost += 1;
             self.violate(at, format!("{host} lost its lease"));
         }
@@ -162,6 +174,7 @@ impl Ledger {
                     .push(format!("the singleton ran twice: epochs {earlier}, {later}"));
             }
         }
+        self.check_durables(&mut balance);
         let counts = [
             (balance.states_lost, "states were lost"),
             (balance.messages_lost, "accepted tells were not handled"),
@@ -170,6 +183,24 @@ impl Ledger {
         let counts = counts.into_iter().filter(|(count, _)| *count > 0);
         balance.violations.splice(..0, counts.map(|(count, text)| format!("{count} {text}")));
         balance
+    }
+
+    fn check_durables(&self, balance: &mut Balance) {
+        for (key, mut counts) in self.counts.clone() {
+            counts.sort_unstable();
+            if let Some((count, due)) = counts.into_iter().zip(1..).find(|(it, due)| it != due) {
+                balance.violations.push(format!("durable actor {key} answered {count} for {due}"));
+            }
+        }
+        let turns = self.turns.iter();
+        for (((key, _), (end, first)), ((next, start), (_, second))) in
+            turns.clone().zip(turns.skip(1))
+        {
+            if key == next && start < end {
+                balance.doubled += 1;
+                balance.violations.push(format!("durable actor {key} ran on {first} and {second}"));
+            }
+        }
     }
 
     fn is_excused(&self, during: &Range<Time>) -> bool {

@@ -21,6 +21,8 @@ pub(super) enum Trial {
     Upgrade,
     /// Three voters share one processor, each with actors that compute and 100,000 ready tasks
     Overload,
+    /// Voters with durable actors are paused and killed. With `--old`, first two and then one have that build
+    Faults,
 }
 
 /// Restarts each node as soon as the one before has started. So moves for balance overlap with leaves.
@@ -90,6 +92,25 @@ pub(super) async fn overload(fleet: &mut Fleet, programs: &Programs, time: Durat
     fleet.form(&VOTERS, programs).await?;
     settle(fleet).await?;
     fleet.overload(time).await?;
+    fleet.close().await
+}
+
+/// A node of each build is paused, loses its majority, and is killed, beside two nodes of the other build.
+pub(super) async fn faults(fleet: &mut Fleet, old: &Programs, new: &Programs) -> Result<()> {
+    let [first, second, third] = VOTERS;
+    fleet.form(&VOTERS, old).await?;
+    for (upgraded, single, build, others) in
+        [(first, first, new, [second, third]), (second, third, old, [first, second])]
+    {
+        restart(fleet, upgraded, new).await?;
+        for paused in [&[single][..], &others[..1], &others] {
+            settle(fleet).await?;
+            fleet.pause(paused).await?;
+        }
+        fleet.kill(single).await?;
+        fleet.start(&[single], build).await?;
+        settle(fleet).await?;
+    }
     fleet.close().await
 }
 

@@ -87,6 +87,23 @@ fn a_singleton_that_serves_after_its_successor_is_doubled() {
 #[test]
 fn the_warning_of_a_lost_lease_is_a_violation() {
     let mut ledger = Ledger::default();
-    ledger.log(Host(2), second(1), "WARN this node has lost its lease");
+    ledger.log((Host(2), 2), second(1), "WARN this node has lost its lease");
     assert_eq!(ledger.balance().violations, ["n2 lost its lease"]);
+}
+
+#[test]
+fn a_durable_call_counts_once_and_turns_with_effects_do_not_overlap() {
+    let mut ledger = Ledger::default();
+    for (key, count) in [(1, 2), (1, 1), (2, 1), (2, 1), (3, 2)] {
+        ledger.add((Host(1), 1), second(0), Event::Counted { key, count });
+    }
+    for (host, key, start, end) in [(1, 1, 0, 2), (2, 1, 2, 4), (2, 2, 3, 5), (1, 2, 0, 9)] {
+        let event = Event::Printed { key, during: second(start)..second(end) };
+        ledger.add((Host(host), host.into()), second(end), event);
+    }
+    let overlap = format!("durable actor 2 ran on {} and {}", Host(1), Host(2));
+    assert_eq!(
+        ledger.balance().violations[1..],
+        ["durable actor 2 answered 1 for 2", "durable actor 3 answered 2 for 1", &overlap]
+    );
 }
