@@ -104,7 +104,7 @@ async fn a_rolling_restart_loses_and_reorders_no_message_of_any_size() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn in_a_minority_owned_actors_stop_and_plain_ones_go_on() {
+async fn in_a_minority_owned_actors_freeze_and_plain_ones_go_on() {
     let voters = Voters::start().await;
     let (holder, epoch) = voters.one.ask_within(LONG, Order::Where).await.unwrap();
     let others = || VOTERS.into_iter().filter(|name| *name != holder);
@@ -132,6 +132,7 @@ async fn a_caller_that_is_cut_off_loses_its_ask_and_then_has_no_owner() {
     assert_eq!(voters.one.ask_within(LONG, Order::Hang).await, Err(AskError::LinkLost(holder)));
     until(async || voters.one.ask_within(SECOND, Order::Where).await == Err(AskError::NoOwner))
         .await;
+    assert_eq!(voters.one.ask_within(LONG, Order::Where).await, Err(AskError::NoOwner));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
