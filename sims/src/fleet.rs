@@ -27,7 +27,7 @@ pub(crate) struct Fleet {
     pub(crate) in_service: BTreeSet<usize>,
     /// True from the first fault on that is neither an operation nor a slow disk.
     pub(crate) is_disturbed: bool,
-    /// True once an application was busy. That excuses all harm but a lost lease.
+    /// True once an application was busy. That excuses late answers, but neither a lost lease nor an unclean leave.
     pub(crate) was_busy: bool,
     /// True if each process has a second runtime for its control thread. Only a busy application tells them apart, so
     /// other worlds save its time.
@@ -61,7 +61,7 @@ impl Fleet {
 
     /// Records a violation, unless a fault excuses it.
     pub(crate) fn harmed(&mut self, invariant: &'static str, what: String) {
-        if !self.is_disturbed && (!self.was_busy || invariant == LEASES_KEPT) {
+        if !self.is_disturbed {
             self.harm.entry(invariant).or_insert(what);
         }
     }

@@ -185,6 +185,8 @@ pub enum Mutant {
     TrustsIncarnation,
     /// A holder that was fenced claims its shard again without a look at the table.
     ClaimsUnchecked,
+    /// A durable turn whose shard has moved checks only its own node's lease.
+    OutlastsLoan,
 }
 
 impl Mutant {
@@ -319,8 +321,8 @@ impl Mutant {
     ];
 
     /// The unsafe shortcuts of a failover.
-    pub const OF_FAILOVER: [Self; 3] =
-        [Self::RevokesLeased, Self::TrustsIncarnation, Self::ClaimsUnchecked];
+    pub const OF_FAILOVER: [Self; 4] =
+        [Self::RevokesLeased, Self::TrustsIncarnation, Self::ClaimsUnchecked, Self::OutlastsLoan];
 
     /// Returns the name of the invariant that must catch this mutant.
     #[must_use]
@@ -386,7 +388,7 @@ impl Mutant {
             Self::ReceiptLater | Self::MissesOwnReceipt => "once-per-id",
             Self::UnknownAsRefused => "errors-true",
             Self::SkipsMissed | Self::FiresForgotten => "reminders-fire",
-            Self::RevokesLeased | Self::TrustsIncarnation => "effects-apart",
+            Self::RevokesLeased | Self::TrustsIncarnation | Self::OutlastsLoan => "effects-apart",
             Self::ClaimsUnchecked => "no-fight",
             Self::OneCursor => "events-complete",
             Self::OnlyHints | Self::NeverClaimsAgain => "drains",

@@ -334,8 +334,8 @@ impl World {
     /// * `leaves-clean`: the report of each node that leaves is clean. It has handed over all its
     ///   states, and its actors have handled all their messages.
     ///
-    /// Both end with the first fault that is neither an operation nor a slow disk. Only `leases-kept` also
-    /// outlasts an application that is [busy](crate::ProcessFault::Busy) for less than 25 s. They are off by
+    /// Both end with the first fault that is neither an operation nor a slow disk. They also
+    /// outlast an application that is [busy](crate::ProcessFault::Busy) for less than 25 s. They are off by
     /// default, because they also judge the plan. For example, no lease outlasts the only voter.
     pub fn check_operations(self) -> Self {
         [LEASES_KEPT, LEAVES_CLEAN].into_iter().fold(self, |world, name| {

@@ -32,8 +32,8 @@ struct Content {
     /// The number of the current grant of each shard.
     grants: [Option<u64>; SHARDS],
     granted: u64,
-    /// The lease of the last grant of each shard, on a cluster.
-    leases: [Option<Arc<Lease>>; SHARDS],
+    /// The leases of the last grant of each shard, on a cluster.
+    leases: [Option<[Arc<Lease>; 2]>; SHARDS],
     has_worker: bool,
 }
 
@@ -70,9 +70,9 @@ impl Inbox {
     }
 
     /// Lets this node hold a shard.
-    pub fn grant(self: &Arc<Self>, shard: u8, lease: Option<Arc<Lease>>) -> Tenure {
+    pub fn grant(self: &Arc<Self>, shard: u8, leases: Option<[Arc<Lease>; 2]>) -> Tenure {
         let mut content = self.content.lock();
-        content.leases[usize::from(shard)] = lease;
+        content.leases[usize::from(shard)] = leases;
         content.granted += 1;
         let number = content.granted;
         content.grants[usize::from(shard)] = Some(number);
@@ -80,8 +80,8 @@ impl Inbox {
         Tenure { inbox: self.clone(), shard, number }
     }
 
-    /// Returns the lease under which this node holds an actor.
-    pub(crate) fn lease(&self, key: &str) -> Option<Arc<Lease>> {
+    /// Returns the leases under which this node holds an actor: its own, and that of the shard.
+    pub(crate) fn leases(&self, key: &str) -> Option<[Arc<Lease>; 2]> {
         self.content.lock().leases[usize::from(shard_of(key))].clone()
     }
 

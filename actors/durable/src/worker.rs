@@ -172,11 +172,11 @@ impl Worker {
         let (key, turn, is_pure) = (start.key.clone(), start.turn, self.parts.profile.is_pure);
         tracing::debug!(kind = self.parts.profile.kind, ?key, start.is_mail, "a turn begins");
         // After a pause, the end of the grant arrives later than the turns wake.
-        let lease = match self.parts.failover {
-            Failover::AfterLease => self.parts.inbox.lease(&key),
+        let leases = match self.parts.failover {
+            Failover::AfterLease => self.parts.inbox.leases(&key),
             Failover::OnEvidence => None,
         };
-        if lease.as_ref().is_some_and(|it| it.is_lost()) {
+        if leases.iter().flatten().any(|it| it.is_lost()) {
             return self.engine.lapsed(shard_of(&key));
         }
         let run = |start| (self.parts.runner)(self.setting.clone(), start);
@@ -196,8 +196,8 @@ impl Worker {
             running.finish(within).await
         };
         let task = self.turns.spawn(async move {
-            let ending = match lease {
-                Some(lease) => lease.run(attempts).await,
+            let ending = match leases {
+                Some([node, shard]) => node.run(shard.run(attempts)).await.flatten(),
                 None => Some(attempts.await),
             };
             (key, turn, ending)

@@ -23,7 +23,9 @@ use crate::chance::Chance;
 use crate::fault::Fault;
 use crate::host::Host;
 use crate::mutant::Mutant;
+use crate::operation::Operation;
 use crate::plan::Plan;
+use crate::process_fault::ProcessFault;
 use crate::world::World;
 
 pub(super) const NAME: &str = "failover";
@@ -32,6 +34,9 @@ const NODES: usize = 4;
 
 /// The earliest time of the fault. All shards have holders by then.
 const FAULT_MS: u64 = 5_000;
+
+/// The time at which shards move to a node that has joined.
+const BALANCE_MS: u64 = 12_700;
 
 /// The choices of one seed.
 #[derive(Clone, Copy)]
@@ -66,13 +71,17 @@ pub(super) fn world(seed: u64) -> World {
         _ => (None, 2_500),
     };
     let has_proof = seed % 5 == 1 && story.has_voters;
-    let at_ms = FAULT_MS + chance.below(1_000) as u64;
-    let plan = fault.into_iter().fold(Plan::new(), |plan, fault| plan.at(at_ms, fault));
+    let has_move = seed % 60 >= 40 && !has_twin && !is_brief;
+    let joins = has_move && seed % 20 >= 15;
+    let at_ms = if joins { BALANCE_MS } else { FAULT_MS } + chance.below(1_000) as u64;
+    let plan = if has_move { planned_move(&mut chance, node, at_ms, joins) } else { Plan::new() };
+    let plan = fault.into_iter().fold(plan, |plan, fault| plan.at(at_ms, fault));
     let mut world = World::new(seed)
         .named(NAME)
-        .nodes(NODES, move |host| start(host, story))
+        .nodes(NODES - usize::from(joins), move |host| start(host, story))
+        .spares(usize::from(joins), move |host| start(host, story))
         .plan(plan)
-        .lasts(Duration::from_secs(14))
+        .lasts(Duration::from_secs(if joins { 22 } else { 14 }))
         .invariant("effects-apart", |it| it.oracle::<Effects>().lock().are_apart())
         .invariant("stalls-pass", |it| {
             it.oracle::<Effects>().lock().failure.clone().map_or(Ok(()), Err)
@@ -86,7 +95,8 @@ pub(super) fn world(seed: u64) -> World {
             } else {
                 Duration::ZERO
             });
-            if pause.as_millis() > pause_max_ms {
+            // A shard that moves waits for the lease.
+            if pause.as_millis() > pause_max_ms && !has_move {
                 Err(format!("actors have paused for {pause:?}"))
             } else {
                 Ok(())
@@ -94,6 +104,17 @@ pub(super) fn world(seed: u64) -> World {
         });
     world.step = Duration::from_millis(10);
     if has_twin { world.workload(move |host, _| twin(host, node, at_ms)) } else { world }
+}
+
+/// Returns a leave or a join whose shards move at the time of the fault. A node that gives shards away is then mostly busy.
+fn planned_move(chance: &mut Chance, victim: usize, at_ms: u64, joins: bool) -> Plan {
+    let node = (victim + 1 + chance.below(NODES - 1)) % NODES;
+    let plan = if joins {
+        Plan::new().at(2_500, Operation::Add { node: NODES - 1 })
+    } else {
+        Plan::new().at(at_ms - 200 - chance.below(600) as u64, Operation::Remove { node })
+    };
+    if chance.below(4) == 0 { plan } else { plan.at(at_ms, ProcessFault::busy(node, 7_500)) }
 }
 
 async fn start(host: Host, story: Story) -> Result<Node, StartError> {
@@ -115,6 +136,9 @@ async fn start(host: Host, story: Story) -> Result<Node, StartError> {
 async fn work(host: &Host, node: &Node, story: Story) {
     let open = || async {
         let mut builder = Ownership::builder(node);
+        if host.mutant() == Some(Mutant::OutlastsLoan) {
+            builder = builder.probe(Planted(host.mutant()));
+        }
         if !story.has_voters {
             builder = builder.shared_log(StoreLog::new(host.store()));
         }
@@ -183,6 +207,10 @@ impl Probe for Planted {
     fn planned(&self, _: &Grants, _: &mut Vec<Command>) {}
 
     fn omits(&self, safeguard: Safeguard) -> bool {
-        safeguard == Safeguard::Lock && self.0 == Some(Mutant::TrustsIncarnation)
+        matches!(
+            (safeguard, self.0),
+            (Safeguard::Lock, Some(Mutant::TrustsIncarnation))
+                | (Safeguard::LoanCheck, Some(Mutant::OutlastsLoan))
+        )
     }
 }

@@ -160,6 +160,7 @@ fn every_unsafe_shortcut_of_a_failover_is_caught_by_its_invariant() {
         let first = match mutant {
             Mutant::ClaimsUnchecked => 2,
             Mutant::RevokesLeased => 3,
+            Mutant::OutlastsLoan => 40,
             _ => 4,
         };
         is_caught("failover", mutant, (first..150).step_by(5));

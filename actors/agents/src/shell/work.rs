@@ -181,8 +181,17 @@ impl Work {
         while self.tasks.try_join_next().is_some() {}
         for step in self.planned.drain(..) {
             let (myself, epoch) = (myself.clone(), self.epoch);
+            let leases = self.agent.grant.as_ref().and_then(|it| it.leases.clone());
             self.tasks.spawn(async move {
-                _ = myself.tell(Mail::Done(epoch, Box::new(step.await))).await
+                // After a pause, the end of the grant arrives later than the steps wake.
+                let done = match leases {
+                    Some([node, shard]) => node.run(shard.run(step)).await.flatten(),
+                    None => Some(step.await),
+                };
+                match done {
+                    Some(done) => _ = myself.tell(Mail::Done(epoch, Box::new(done))).await,
+                    None => _ = myself.stop(),
+                }
             });
         }
     }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::{Arc, Once};
 
+use umbel_actors::__private::owned::Lease;
+
 use super::StoreError;
 use crate::BoxFuture;
 
@@ -16,6 +18,7 @@ pub struct Grant {
     epoch: u64,
     is_current: Arc<dyn Fn() -> BoxFuture<'static, Result<bool, StoreError>> + Send + Sync>,
     unfenced_warning: Option<Arc<Once>>,
+    pub(crate) leases: Option<[Arc<Lease>; 2]>,
 }
 
 impl Grant {
@@ -24,7 +27,12 @@ impl Grant {
     where
         F: Future<Output = Result<bool, StoreError>> + Send + 'static,
     {
-        Self { epoch, is_current: Arc::new(move || Box::pin(is_current())), unfenced_warning: None }
+        Self {
+            epoch,
+            is_current: Arc::new(move || Box::pin(is_current())),
+            unfenced_warning: None,
+            leases: None,
+        }
     }
 
     /// Returns the number of the grant. Each later holder has a higher one, until epochs begin anew.
@@ -38,6 +46,13 @@ impl Grant {
     /// Returns [`StoreError::Failed`] if the voters do not answer.
     pub async fn is_current(&self) -> Result<bool, StoreError> {
         (self.is_current)().await
+    }
+
+    /// Lets tools and calls of the model run only while the leases of a node and of a shard are valid.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn limited_by(self, leases: [Arc<Lease>; 2]) -> Self {
+        Self { leases: Some(leases), ..self }
     }
 
     /// Returns the grant with the warning that all grants of a node share.

@@ -102,7 +102,7 @@ impl AsyncEntity for Seat {
 impl Seat {
     fn serve(&mut self, Mail(text, reply): Mail, context: &EntityContext<'_, Self>) {
         let (host, name) = (context.resources().clone(), context.key());
-        let grant = grant(&host.ownership, context);
+        let grant = grant(&host.ownership, context).limited_by(context.leases());
         let agent = host.agents.named(name).map(|it| it.under(Some(grant)));
         self.agent = agent.clone().ok();
         let request = match self.read(&host.keyring, name, &text) {

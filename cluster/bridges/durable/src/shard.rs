@@ -61,7 +61,7 @@ impl AsyncEntity for Shard {
     async fn start(context: &mut EntityContext<'_, Self>) -> Result<Self, EntityError> {
         let (inbox, keys) = context.resources();
         let shard = shards().find(|it| keys.of(*it) == *context.key());
-        Ok(Self(inbox.grant(shard.ok_or("no shard has this key")?, Some(context.lease()))))
+        Ok(Self(inbox.grant(shard.ok_or("no shard has this key")?, Some(context.leases()))))
     }
 
     async fn handle(

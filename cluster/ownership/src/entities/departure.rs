@@ -13,7 +13,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Semaphore;
 use tokio::task::coop::consume_budget;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use umbel_actors::__private::methods::Asking;
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::__private::{TimeSlice, after};
@@ -170,12 +170,15 @@ impl Departure {
         self.confirm(states.len(), inbox::send_states(holding, next, states).await);
     }
 
-    /// Returns the entities whose last turns end before the deadline.
+    /// Returns the entities whose last turns end before the deadline. Their time begins anew at a thaw.
     async fn finish(&self, late: Vec<Late>, deadline: Instant) -> Vec<(SharedKey, Parted)> {
         let finish = async |Late { key, parted, queue: _queue }| {
-            let parted = timeout_at(deadline, parted).await;
-            let parted = parted.map_err(|_| self.losses.explain(Some(&*key), TOO_SLOW)).ok()?;
-            Some((key, parted))
+            let within = deadline.saturating_duration_since(Instant::now());
+            let parted = self.host.lease.timeout(within, parted).await;
+            if parted.is_none() {
+                self.losses.explain(Some(&*key), TOO_SLOW);
+            }
+            Some((key, parted?))
         };
         // The first poll runs the hook of an idle entity, and `join_all` would run all of them without a yield.
         let mut slice = TimeSlice::default();

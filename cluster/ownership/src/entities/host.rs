@@ -1,11 +1,12 @@
 //! The surroundings of the entities of one worker.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
-use parking_lot::MutexGuard;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 use umbel_actors::__private::inspect::Label;
 use umbel_actors::__private::owned::{FencingScope, LEASE_LOST, Lease};
 use umbel_actors::wire::Unanswered;
@@ -31,6 +32,8 @@ pub(super) struct Host {
     pub(super) codec: Codec,
     pub(super) ledger: Arc<Ledger>,
     pub(super) lease: Arc<Lease>,
+    /// The permits of the shards that are open or departing, by their epochs.
+    permits: Mutex<BTreeMap<u64, Weak<Lease>>>,
     /// True if the last check has found the lease frozen.
     was_frozen: AtomicBool,
     pub(super) scope: FencingScope,
@@ -61,6 +64,7 @@ impl Host {
             codec,
             ledger,
             lease,
+            permits: Mutex::default(),
             was_frozen: AtomicBool::new(false),
             scope: FencingScope::of_current().expect("a constructor runs as a hook of its actor"),
             label: Label::new(router.shared.node.system(), router.name.as_str(), methods),
@@ -92,6 +96,21 @@ impl Host {
 
     pub(super) fn totals(&self) -> MutexGuard<'_, Totals> {
         self.ledger.totals.lock()
+    }
+
+    pub(super) fn add_permit(&self, epoch: u64, permit: &Arc<Lease>) {
+        let mut permits = self.permits.lock();
+        permits.retain(|_, it| it.strong_count() > 0);
+        permits.insert(epoch, Arc::downgrade(permit));
+    }
+
+    /// Returns the node's lease and the permit of a shard. That of a shard that has ended is lost.
+    pub(super) fn leases(&self, epoch: u64) -> [Arc<Lease>; 2] {
+        if self.omits(Safeguard::LoanCheck) {
+            return [self.lease.clone(), self.lease.clone()];
+        }
+        let permit = self.permits.lock().get(&epoch).and_then(Weak::upgrade);
+        [self.lease.clone(), permit.unwrap_or_else(|| Lease::new(Instant::now()))]
     }
 
     /// Fails the worker if the lease is lost, and notices a freeze. One message of the worker can run many turns.

@@ -126,19 +126,29 @@ impl ShardRunner {
         opened.await?;
         // The worker takes this message when all entities have arrived.
         open.call(|_| ()).await?;
+        let ordered =
+            async { matches!(holding.next_order().await, Order::Move(_)).then(Instant::now) };
         let serve = async {
             // In this order, the leader knows of a loan before it may move the shard again.
-            let (arrived, deadline) =
-                tokio::join!(biased; open.await_late(), holding.serve(actor.id()));
-            arrived.map(|()| deadline)
+            let (arrived, deadline, moves_since) =
+                tokio::join!(biased; open.await_late(), holding.serve(actor.id()), ordered);
+            arrived.map(|()| (deadline, moves_since))
         };
-        let deadline = tokio::select! {
+        let (deadline, moves_since) = tokio::select! {
             biased;
             exit = actor.watch() => return Err(format!("{WORKER_ENDED}: {exit}")),
             Err(why) = open.remember(seed) => return Err(why),
             served = serve => served?,
         };
-        open.close(deadline).await.map(|()| Fate::Released)
+        open.close(deadline).await?;
+        let shared = &holding.shared;
+        if moves_since.is_some_and(|it| it.elapsed() > shared.request_timeout())
+            && shared.links.has_older()
+        {
+            holding
+                .report_loss("it took long, so older nodes may have dropped the tells that waited");
+        }
+        Ok(Fate::Released)
     }
 
     /// Returns a worker under the holding's lease, and starts it if necessary.

@@ -104,6 +104,7 @@ impl Scheduler {
 
     pub(super) fn open(&mut self, shard: Shard) {
         let number = shard.number;
+        self.executor.host.add_permit(shard.epoch, &shard.permit);
         // A holding that was cancelled has not closed its shard.
         self.executor.idle.extract(number, shard.epoch, &mut |_, _| true);
         self.shards[usize::from(number)] = Some(shard);

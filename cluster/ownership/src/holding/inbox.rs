@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, AskError, Message, Reply, SpawnError};
 use umbel_cluster::Node;
@@ -189,7 +189,6 @@ async fn send_in_parts(
     part: fn(Key, u64, Vec<Vec<u8>>, Reply<()>) -> Handoff,
 ) -> Result<(), AskError> {
     let inbox = of(&holding.shared.node, &next.enrolment).ok_or(AskError::NoSuchActor)?;
-    let began = Instant::now();
     let mut rest = items.into_iter().peekable();
     while rest.peek().is_some() {
         let (mut items, mut bytes) = (Vec::new(), 0);
@@ -200,11 +199,6 @@ async fn send_in_parts(
         let (key, epoch) = (holding.key.clone(), holding.epoch);
         let ask = inbox.ask_within(ANSWER_TIMEOUT, |reply| part(key, epoch, items, reply));
         while_enrolled(&holding.shared, next.session, ask).await?;
-    }
-    if began.elapsed() > holding.shared.lease && holding.shared.links.has_older() {
-        holding.report_loss(
-            "its next holder was slow, so older nodes may have dropped the tells that waited",
-        );
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
-use tokio::time::timeout_at;
+use tokio::time::Instant;
 use umbel_actors::__private::owned::{Grant, Stamp, wind_down};
 use umbel_actors::__private::rendezvous;
 use umbel_actors::codec::{DecodeError, Reader};
@@ -88,9 +88,12 @@ impl<M: RemoteMessage> ActorRunner<M> {
                 if shared.is_move_within_set || has_older { usual } else { shared.extend(usual) };
             grant.depart(deadline - STOP_TIME_MIN, deadline);
             // Local senders can keep an open mailbox busy for ever, so any further time is for the drain.
-            let is_idle =
-                timeout_at(usual - STOP_TIME_MIN, wind_down(&actor.address)).await.is_ok();
-            (deadline, shared.move_within + (deadline - usual), is_idle)
+            let since = Instant::now();
+            let time = (usual - STOP_TIME_MIN).saturating_duration_since(since);
+            let is_idle = lease.timeout(time, wind_down(&actor.address)).await.is_some();
+            // The time begins anew at a thaw.
+            let delay = lease.thawed_at().unwrap_or(since).saturating_duration_since(since);
+            (deadline.max(usual + delay), shared.move_within + (deadline - usual), is_idle)
         };
         let (deadline, within, is_idle) = tokio::select! {
             biased;

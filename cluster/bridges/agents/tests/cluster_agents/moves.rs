@@ -51,3 +51,27 @@ async fn when_its_shard_moves_an_agent_finishes_its_running_tool_and_continues_o
     let outcome = agents.get("desk", "ada").unwrap().ask(prompt).await.unwrap();
     assert_eq!((&*outcome.text, shared.paid()), ("c: paid 1", vec![1]));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_tool_does_not_go_on_after_a_pause_that_has_outlasted_the_lease() {
+    let (shared, network) = (Place::new().await, MemoryNetwork::new());
+    let (member, shop) = (Member::start(&network, "a").await, shared.shop.clone());
+    let pay = move |Pay { cents }| {
+        let shop = shop.clone();
+        async move {
+            shop.paid.lock().push(cents);
+            tokio::time::advance(MINUTE / 6).await;
+            shop.paid.lock().push(cents);
+            Ok::<_, String>("paid".to_owned())
+        }
+    };
+    let sessions = FileSessions::new(shared.storage.clone()).await.unwrap();
+    let builder = member.place.builder(Script::new().calls(Pay { cents: 1 }).says("done"));
+    let builder = builder.sessions(sessions).agent(Agent::new("desk").function("pay", pay));
+    let agents = ClusterAgents::start(&member.node, &member.ownership, builder).await.unwrap();
+    // The pause can also end this call.
+    let _ = agents.get("desk", "ada").unwrap().send(Prompt::new("go").id("1")).await;
+    until(async || !shared.paid().is_empty()).await;
+    tokio::time::sleep(MINUTE / 6).await;
+    assert_eq!(shared.paid(), [1]);
+}

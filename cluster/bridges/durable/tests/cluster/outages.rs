@@ -240,6 +240,20 @@ async fn tells_that_wait_for_a_move_outlast_a_freeze() {
     assert_eq!(till.add(0).await, Ok(2));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_singleton_that_freezes_while_it_empties_its_mailbox_gets_its_time_anew() {
+    let (_cluster, a) = Cluster::of_one().await;
+    let till = a.owned.singleton("till", Till::default).await.map(TillRef::of).unwrap();
+    till.add(3).tell().await.unwrap();
+    let pause = async {
+        sleep(SECOND / 2).await;
+        tokio::time::advance(10 * SECOND).await;
+    };
+    let last = async { till.add(0).within(60 * SECOND).await };
+    let (total, _, ()) = tokio::join!(biased; last, a.owned.stop("till"), pause);
+    assert_eq!(total, Ok(2));
+}
+
 /// Has a reference to its node's token for as long as it exists.
 #[derive(Default)]
 struct Seat(Option<Arc<()>>);

@@ -37,11 +37,11 @@ impl<'a, E: AsyncEntity> EntityContext<'a, E> {
         }
     }
 
-    /// Returns the lease under which the entity runs, for work that it has started outside its turns.
+    /// Returns the node's lease and the shard's, which a loan limits. Work outside the entity's turns needs both.
     #[doc(hidden)]
     #[must_use]
-    pub fn lease(&self) -> Arc<Lease> {
-        self.environment.host.lease.clone()
+    pub fn leases(&self) -> [Arc<Lease>; 2] {
+        self.environment.host.leases(self.epoch)
     }
 
     /// Returns the key of the entity.
