@@ -364,14 +364,22 @@ impl Node {
 
     /// Closes all links. Describes those that have not written their messages in time.
     async fn say_goodbye(&self, within: Duration) -> Vec<String> {
-        let lane = |peer: NodeId| Some((self.context().peer(&peer).data_lane()?, peer.name));
-        let mut lanes: Vec<_> = self.linked().into_iter().filter_map(lane).collect();
-        let _ = self.inner.coordinator.ask_within(within, Coordinate::Leave).await;
-        lanes.retain(|(lane, _)| lane.has_unwritten());
-        lanes
-            .iter()
-            .map(|(_, peer)| format!("the link with {peer} (messages were not sent)"))
-            .collect()
+        let link = |peer: NodeId| {
+            let link = self.context().peer(&peer).current_link()?;
+            Some((peer.name, link.data.has_unwritten(), link))
+        };
+        let links: Vec<_> = self.linked().into_iter().filter_map(link).collect();
+        let left = self.inner.coordinator.ask_within(within, Coordinate::Leave);
+        let pause = farewell::longest_pause(left).await;
+        let losses = links.into_iter().filter_map(|(peer, had_unwritten, link)| {
+            if link.data.has_unwritten() {
+                return Some(format!("the link with {peer} (messages were not sent)"));
+            }
+            // A socket accepts a write although the peer has closed it.
+            (had_unwritten && pause >= farewell::still_max(&link.control))
+                .then(|| format!("the link with {peer} (messages may have been sent too late)"))
+        });
+        losses.collect()
     }
 
     async fn leave_and_wait(&self, deadline: Duration) -> ShutdownReport {

@@ -49,6 +49,10 @@ impl Peer {
         self.link.load().as_ref().map(|link| link.data.clone())
     }
 
+    pub(crate) fn current_link(&self) -> Option<Arc<PeerLink>> {
+        self.link.load_full()
+    }
+
     /// Removes and returns the link if it is the current one.
     pub(crate) fn clear_link(&self, id: LinkId) -> Option<Arc<PeerLink>> {
         let held = self.link.load_full().filter(|held| held.id == id)?;

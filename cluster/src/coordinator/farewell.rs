@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
+use crate::lane::ControlSender;
+
 /// Maximum time for which a closed link waits for its peer while no data moves.
 pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -16,6 +18,25 @@ const FAREWELL_MAX: Duration = Duration::from_secs(60);
 
 /// The time between two readings of the progress.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Returns the time for which the receiver of a goodbye waits on this link while no data moves. The goodbye of a busy
+/// node overtakes its last messages.
+pub(crate) fn still_max(control: &ControlSender) -> Duration {
+    if control.knows_control_threads() { BUSY_TIMEOUT } else { CLOSE_TIMEOUT }
+}
+
+/// Runs `work`, and returns the longest time for which the runtime has not polled it.
+pub(crate) async fn longest_pause(work: impl Future) -> Duration {
+    let (mut work, mut longest) = (pin!(work), Duration::ZERO);
+    loop {
+        let since = Instant::now();
+        let has_ended = timeout(CHECK_INTERVAL, &mut work).await.is_ok();
+        longest = longest.max(since.elapsed());
+        if has_ended {
+            return longest;
+        }
+    }
+}
 
 /// Runs `delivery` until it ends, until `moved_bytes` has not changed for `still_max`, or for
 /// [`FAREWELL_MAX`]. Returns whether it has ended.

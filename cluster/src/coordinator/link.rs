@@ -286,10 +286,8 @@ impl Link {
     }
 
     /// Closes the link after the peer has said goodbye.
-    pub(super) fn answer_goodbye(mut self) -> AbortOnDropHandle<()> {
-        // The goodbye of a busy peer overtakes its last messages.
-        let was_busy = self.lane_checks.take_held_up(Lane::Data);
-        let still_max = if was_busy { BUSY_TIMEOUT } else { CLOSE_TIMEOUT };
+    pub(super) fn answer_goodbye(self) -> AbortOnDropHandle<()> {
+        let still_max = farewell::still_max(&self.control);
         self.control.close();
         self.data.close();
         self.data.bulk.close();

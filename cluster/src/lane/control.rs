@@ -62,6 +62,9 @@ const EXACT_REFUSALS_SINCE: u16 = 3;
 /// The first protocol version with [`ControlMessage::Subscriptions`].
 const SUBSCRIPTIONS_SINCE: u16 = 4;
 
+/// The first protocol version whose nodes can have a control thread.
+const CONTROL_THREAD_SINCE: u16 = 4;
+
 /// The first byte of a tagged message. No variant of [`Control`] has this index.
 const TAGGED: u8 = 0x7f;
 const SCHEMAS: u8 = 1;
@@ -202,6 +205,11 @@ impl ControlSender {
     /// Returns whether the peer knows [`ControlMessage::Subscriptions`].
     pub(crate) fn takes_announcements(&self) -> bool {
         self.protocol >= SUBSCRIPTIONS_SINCE
+    }
+
+    /// Returns whether both ends know that this lane can run while the others wait for a busy application.
+    pub(crate) fn knows_control_threads(&self) -> bool {
+        self.protocol >= CONTROL_THREAD_SINCE
     }
 
     /// Returns whether a refusal from the peer proves that the request was not handled.

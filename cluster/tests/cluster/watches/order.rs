@@ -414,3 +414,15 @@ async fn a_leave_reports_the_tells_that_it_could_not_write() {
         assert_eq!(report.failed, ["the link with b (messages were not sent)"]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_reports_the_tells_that_it_wrote_after_a_longer_pause_than_a_peer_waits() {
+    let pair = Pair::new().await;
+    pair.hold(100 * SMALL).await;
+    pair.work(10, 100 * SMALL).await;
+    let mut leaving = pin!(pair.a.leave(Duration::from_secs(100)));
+    let _ = timeout(MOMENT, &mut leaving).await;
+    tokio::time::advance(Duration::from_secs(31)).await;
+    pair.valve.release();
+    assert_eq!(leaving.await.failed, ["the link with b (messages may have been sent too late)"]);
+}
