@@ -35,6 +35,9 @@ pub struct Database {
     /// SQLite's own lock is polled in no particular order, and each waiting writer would hold a
     /// connection.
     write_permits: Arc<Semaphore>,
+    /// The same for all pools of the file. A writer takes it once it has a connection, so a pool
+    /// without a free one does not delay the others.
+    file_permits: Arc<Semaphore>,
     /// True if a returned connection may have its foreign keys switched off; SQLite only.
     foreign_keys_off: Arc<AtomicBool>,
     /// Number of operations that have missed their deadline.
@@ -115,6 +118,7 @@ impl Database {
             pool: Arc::new(pool),
             further_pools: Arc::default(),
             write_permits,
+            file_permits: Arc::new(Semaphore::new(1)),
             foreign_keys_off,
             unanswered,
         })
@@ -139,6 +143,7 @@ impl Database {
             options: Arc::new(options),
             pool,
             further_pools: Arc::default(),
+            write_permits: Arc::new(Semaphore::new(1)),
             ..self.clone()
         })
     }
@@ -198,7 +203,7 @@ impl Database {
                 statement.extend(limit.map(|it| format!("; SET LOCAL {setting} = {}", millis(it))));
             }
         } else if self.options.url.access() != Some(Access::Read) {
-            return Ok(("BEGIN IMMEDIATE".into(), Some(self.acquire_write_permit().await?)));
+            return Ok(("BEGIN IMMEDIATE".into(), Some(self.permit(&self.write_permits).await?)));
         }
         Ok((statement, None))
     }
@@ -206,7 +211,7 @@ impl Database {
     /// Begins a transaction that writes to SQLite without foreign keys. The pool switches them on
     /// again when the connection is returned, whatever the outcome of the transaction.
     pub(crate) async fn begin_without_foreign_keys(&self) -> Result<Transaction, AcquireError> {
-        let permit = self.acquire_write_permit().await?;
+        let permit = self.permit(&self.write_permits).await?;
         self.foreign_keys_off.store(true, Ordering::Relaxed);
         self.begin_with("PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE".into(), Some(permit)).await
     }
@@ -216,20 +221,30 @@ impl Database {
         statement: String,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Transaction, AcquireError> {
-        let begun = Transaction::begin(self.lend().await?, statement, permit).await;
+        let (loan, permits) = self.lend_with(permit).await?;
+        let begun = Transaction::begin(loan, statement, permits).await;
         begun.map_err(|why| self.acquire_error(why))
+    }
+
+    /// Returns a connection. A writer gets the permit of the file in addition to that of its pool.
+    pub(crate) async fn lend_with(
+        &self,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<(Loan, Option<[OwnedSemaphorePermit; 2]>), AcquireError> {
+        let loan = self.lend().await?;
+        let Some(permit) = permit else { return Ok((loan, None)) };
+        Ok((loan, Some([self.permit(&self.file_permits).await?, permit])))
     }
 
     pub(crate) async fn lend(&self) -> Result<Loan, AcquireError> {
         Ok(Loan::new(self.acquire().await?, self.kind()))
     }
 
-    async fn acquire_write_permit(&self) -> Result<OwnedSemaphorePermit, AcquireError> {
+    async fn permit(&self, permits: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, AcquireError> {
         if self.is_closed() {
             return Err(AcquireError::Closed);
         }
-        let permit =
-            timeout(self.options.busy_within, self.write_permits.clone().acquire_owned()).await;
+        let permit = timeout(self.options.busy_within, permits.clone().acquire_owned()).await;
         Ok(permit.map_err(|_| AcquireError::Locked)?.expect("the semaphore is never closed"))
     }
 

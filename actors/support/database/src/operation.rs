@@ -92,11 +92,11 @@ impl Database {
             DatabaseKind::Postgres => (begin_operation(waited), None),
             DatabaseKind::Sqlite => self.beginning().await.map_err(OperationError::Acquire)?,
         };
-        let loan = self.lend().await.map_err(OperationError::Acquire)?;
+        let (loan, permits) = self.lend_with(permit).await.map_err(OperationError::Acquire)?;
         let mut is_commit_sent = false;
         let mut transaction = None;
         let operation = async {
-            let begun = Transaction::begin(loan, statement, permit).await;
+            let begun = Transaction::begin(loan, statement, permits).await;
             let begun = begun.map_err(|why| OperationError::Acquire(self.acquire_error(why)))?;
             let transaction = transaction.insert(begun);
             let value = work(transaction).await?;

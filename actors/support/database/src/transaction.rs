@@ -33,18 +33,18 @@ use crate::url::DatabaseKind;
 pub struct Transaction {
     loan: Loan,
     is_open: bool,
-    /// The permit to write to SQLite. Declared last, so that it is released after the transaction
+    /// The permits to write to SQLite. Declared last, so that they are released after the transaction
     /// has ended.
-    _write_permit: Option<OwnedSemaphorePermit>,
+    _write_permits: Option<[OwnedSemaphorePermit; 2]>,
 }
 
 impl Transaction {
     pub(crate) async fn begin(
         loan: Loan,
         statement: String,
-        permit: Option<OwnedSemaphorePermit>,
+        permits: Option<[OwnedSemaphorePermit; 2]>,
     ) -> Result<Self, sqlx::Error> {
-        let mut it = Self { loan, is_open: true, _write_permit: permit };
+        let mut it = Self { loan, is_open: true, _write_permits: permits };
         // sqlx 0.9.0 does not roll back a `BEGIN` whose future was dropped. The pool would then close
         // the connection too, but with a warning.
         it.loan.is_reusable = false;

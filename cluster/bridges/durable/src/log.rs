@@ -16,6 +16,9 @@ const SHARD: u8 = 0;
 
 /// The [`SharedLog`] in a [`Store`]. With it, the nodes of a cluster need no disks and no voters.
 ///
+/// SQLite has one writer, so there the log waits for each transaction in its file. While a busy application keeps a
+/// projection or a transaction of yours open, all nodes can freeze. A file of its own protects the log from that.
+///
 /// ```no_run
 /// use umbel::durable::{Durables, Failure, SqlStore, StoreLog};
 /// use umbel::{Node, ownership::Ownership};

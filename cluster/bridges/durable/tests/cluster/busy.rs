@@ -140,3 +140,18 @@ async fn a_write_whose_task_is_not_polled_does_not_keep_sqlite_locked() {
     store.database().close().await.unwrap();
     assert!(log.read(&read).await.is_err(), "its connections close with the database");
 }
+
+#[tokio::test]
+async fn a_write_that_waits_for_a_connection_does_not_delay_the_log_on_sqlite() {
+    let directory = tempfile::tempdir().unwrap();
+    let url = format!("sqlite:{}", directory.path().join("log.db").display());
+    let store = SqlStore::open(&url).await.unwrap();
+    let (database, log) = (store.database(), store.dedicated().unwrap());
+    let mut taken = Vec::new();
+    for _ in 0..database.options().connections_max {
+        taken.push(database.acquire().await.unwrap());
+    }
+    let mut waiting = store.claim("cart", &[0], 7);
+    assert!(tokio::task::unconstrained(&mut waiting).now_or_never().is_none());
+    log.claim("log", &[0], 1).await.unwrap();
+}
