@@ -10,8 +10,8 @@ use std::time::Duration;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder};
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::sync::{Mutex, watch};
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use umbel_cluster::__private::{Lateness, RuntimeThread};
@@ -97,7 +97,7 @@ impl Probes {
     }
 
     /// Listens on `address` in a process that has its own recorder. `render` returns the metrics in
-    /// the text format of Prometheus, and must not block.
+    /// the text format of Prometheus.
     ///
     /// # Errors
     /// Returns [`HostError::Listen`].
@@ -114,6 +114,7 @@ impl Probes {
     ) -> Self {
         let runtime = thread.as_ref().map_or_else(Handle::current, |it| it.handle().clone());
         let _entered = runtime.enter();
+        let turn = thread.as_ref().map(|_| Arc::new(Mutex::new(())));
         let mut probes = Self { address: Some(address), _thread: thread, ..Self::default() };
         let state = probes.state.subscribe();
         let lateness = probes.lateness.subscribe();
@@ -129,12 +130,14 @@ impl Probes {
             }
             "/healthz" => plain(200, "alive"),
             "/readyz" => state.borrow().response(),
-            "/metrics" => plain(200, render().trim_end()),
             _ => plain(404, "the paths are /healthz, /readyz and /metrics"),
         };
         probes.tasks.spawn(http::serve(
             listener,
-            Arc::new(move |request| Box::pin(ready(answer(request.uri().path())))),
+            Arc::new(move |request| match request.uri().path() {
+                "/metrics" => Box::pin(render_metrics(render.clone(), turn.clone())),
+                path => Box::pin(ready(answer(path))),
+            }),
         ));
         probes
     }
@@ -202,6 +205,24 @@ impl Readiness {
         };
         plain(503, reason)
     }
+}
+
+/// Answers `/metrics`. `render` may wait for a lock of the application, so it gets a thread, one call at a time.
+/// Tests and simulations have no further threads, and no `turn`.
+async fn render_metrics(
+    render: Arc<dyn Fn() -> String + Send + Sync>,
+    turn: Option<Arc<Mutex<()>>>,
+) -> http::Response {
+    let respond = move || plain(200, render().trim_end());
+    let Some(turn) = turn else { return respond() };
+    let turn = turn.lock_owned().await;
+    let response = spawn_blocking(move || {
+        let _turn = turn;
+        respond()
+    });
+    response
+        .await
+        .unwrap_or_else(|_| plain(500, "the function that renders the metrics has panicked"))
 }
 
 /// Feeds the watchdog of systemd. On the application's runtime, mere load would cause a restart.

@@ -149,3 +149,25 @@ fn a_long_queue_of_plain_tasks_makes_a_node_late_and_not_hung() {
         .unwrap();
     assert!(!late.is_hung && late.occupants.is_empty(), "{late:?}");
 }
+
+#[test]
+fn why_names_the_actor_and_the_method_of_a_late_or_hung_runtime() {
+    let (blocked, other, lock) = (runtime(), runtime(), Arc::new(RwLock::new(())));
+    for (hung_after, state) in [
+        (Duration::MAX, "The runtime of a is late"),
+        (Duration::from_secs(1), "The application on a is hung"),
+    ] {
+        let node = node().credentials(issue(&authority(), "a")).hung_after(hung_after);
+        let node = blocked.block_on(node.observe(Observe::new().without_socket()).start()).unwrap();
+        let reader = Reader { node: 'a', lock: lock.clone() };
+        let reader =
+            blocked.block_on(async { ReaderRef::start(node.system(), reader).await }).unwrap();
+        let _locked = lock.write().unwrap();
+        reader.read().try_tell().unwrap();
+        let title = format!("{state}: Reader holds a thread in `read`.");
+        let observer = node.observer().unwrap();
+        other.block_on(until(&title, async || {
+            observer.ask(r#"{"v":1,"get":"why"}"#).await.contains(&title)
+        }));
+    }
+}

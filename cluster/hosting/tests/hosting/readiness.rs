@@ -87,3 +87,22 @@ async fn the_probes_answer_while_the_only_worker_is_blocked() {
     });
     assert!(blocking.await.unwrap().unwrap().contains("200 OK"));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn the_probes_answer_while_the_metrics_wait_for_a_lock() {
+    let lock = Arc::new(tokio::sync::Mutex::new(()));
+    let locked = lock.clone().lock_owned().await;
+    let (begins, mut begun) = tokio::sync::mpsc::channel(1);
+    let render = move || {
+        begins.try_send(()).unwrap();
+        let _locked = lock.blocking_lock();
+        "ours 1".to_owned()
+    };
+    let probes = Probes::with_metrics("127.0.0.1:0", render).await.unwrap();
+    let address = probes.address().unwrap();
+    let metrics = tokio::spawn(get(address, "/metrics"));
+    begun.recv().await.unwrap();
+    until_response(address, "/healthz", "200 OK").await;
+    drop(locked);
+    assert!(metrics.await.unwrap().contains("ours 1"));
+}
