@@ -6,6 +6,7 @@ mod log;
 mod revocation;
 mod seats;
 pub(crate) mod shared_log;
+mod stalls;
 pub(crate) mod voter;
 
 use std::collections::BTreeSet;
@@ -26,8 +27,9 @@ use umbel_protocol::NodeName;
 
 use self::clients::Clients;
 pub(crate) use self::log::Log;
-use self::revocation::{FIRST_RENEWALS, revoke};
+use self::revocation::{FIRST_RENEWALS, revoke, revoke_stalled};
 use self::seats::Seats;
+use self::stalls::Stalls;
 use crate::clean_up::on_drop;
 use crate::format;
 use crate::holding::shared::Shared;
@@ -250,6 +252,7 @@ impl Leader<'_> {
         let mut replan = self.log.read(|table| table.replan.subscribe());
         let mut suspicions = self.links.suspects.subscribe();
         let (mut plan, mut planned_for, mut due) = (Plan::default(), None, Duration::ZERO);
+        let mut stalls = Stalls::default();
         loop {
             let now = self.since.elapsed();
             let commands = self.log.read(|Replicated { grants, .. }| {
@@ -261,13 +264,16 @@ impl Leader<'_> {
                     self.links.reaches(node.as_str()) || self.clients.lock().is_relayed(node)
                 });
                 let suspects = self.take_suspects(grants, &mut responsive);
-                let facts = (responsive, suspects, self.links.lending(), self.links.late());
+                let stalled = self.links.stalled();
+                responsive.retain(|id| !stalled.contains_key(id));
+                let facts = (responsive, suspects, stalled, self.links.lending(), self.links.late());
                 if now >= due || planned_for.as_ref() != Some(&facts) {
-                    let (responsive, suspects, lending, late) = &facts;
+                    let (responsive, suspects, stalled, lending, late) = &facts;
                     let sessions = grants.sessions().iter();
                     let late = sessions.filter(|(_, it)| late.contains(&it.enrolment.node.name));
                     plan.set_late(late.map(|(id, _)| *id).collect());
                     commands.extend(revoke(grants, suspects, responsive));
+                    commands.extend(revoke_stalled(&mut stalls, now, grants, stalled, responsive));
                     let is_early =
                         |it: &_| matches!(it, Command::Move { epoch, .. } if lending.contains(epoch));
                     plan.expect_sessions(self.hears_node_without_session(grants));

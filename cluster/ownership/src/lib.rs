@@ -46,6 +46,7 @@ mod error;
 mod format;
 mod holding;
 mod inspect;
+mod lateness;
 mod leader;
 mod leave;
 mod log;

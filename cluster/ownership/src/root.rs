@@ -23,7 +23,7 @@ use crate::predecessor::{self, Lock};
 use crate::probe::Safeguard;
 use crate::table::packet::Status;
 use crate::table::seeker;
-use crate::{leave, rival, session, supervised, suspicion, voters};
+use crate::{lateness, leave, rival, session, supervised, suspicion, voters};
 
 /// Runs until the node stops, or until the sender of `started` is dropped unused.
 pub(crate) async fn run(
@@ -93,7 +93,7 @@ async fn keep(
             () = &mut stopped => false,
             () = session::run(&shared, inbox) => false,
             () = shared.links.run() => false,
-            () = announce_lateness(&shared) => false,
+            () = lateness::announce(&shared) => false,
             () = seeker::run(&shared.links), if !shared.omits(Safeguard::Relay) => false,
             () = follower::run(&shared) => false,
             () = suspicion::run(&shared) => false,
@@ -137,16 +137,6 @@ async fn keep(
         });
         // Without a disk the node still works, and does not vote.
         voter = Voter::temporary(&shared, forms_after).await.ok();
-    }
-}
-
-/// Keeps the other nodes informed of whether this node's application is late.
-async fn announce_lateness(shared: &Shared) {
-    let mut lateness = shared.node.lateness();
-    lateness.mark_changed();
-    while lateness.changed().await.is_ok() {
-        let is_late = lateness.borrow().is_some();
-        shared.links.update(|status| status.is_late = is_late);
     }
 }
 

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use umbel_grants::{Changed, Command, CommandV2, Enrolment, Kind, Purpose, SessionId, Tenure};
+use umbel_grants::{Changed, Command, CommandV2, Enrolment, Kind, SessionId, Tenure};
 use umbel_protocol::NodeId;
 
 use crate::clean_up::on_drop;
@@ -16,6 +16,7 @@ use crate::format;
 use crate::holding::loan::renewals;
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
+use crate::lateness::keeps_session;
 use crate::probe::Safeguard;
 use crate::table::packet::{Answer, Request};
 
@@ -138,7 +139,7 @@ async fn renew(shared: &Arc<Shared>, session: SessionId) -> &'static str {
             return "it shuts down";
         }
         if let Some(renewal) = tenure.renew(now)
-            && (!shared.node.is_hung() || is_irreplaceable(shared, session))
+            && (!shared.node.is_hung() || keeps_session(shared, session))
         {
             renewals.push(async move { (renewal, confirm(shared, session).await) });
         }
@@ -161,22 +162,6 @@ async fn renew(shared: &Arc<Shared>, session: SessionId) -> &'static str {
             () = sleep_until(origin + tenure.wakes_at()) => {}
         }
     }
-}
-
-/// Returns whether a session holds rows, and no other node could take any. Its end would only erase their states.
-fn is_irreplaceable(shared: &Shared, session: SessionId) -> bool {
-    let table = &shared.state.lock().table;
-    let mut held = table
-        .rows()
-        .values()
-        .filter(|row| row.grant.is_some_and(|it| it.session == session))
-        .peekable();
-    let others = table.sessions().iter().filter(|(id, _)| **id != session);
-    held.peek().is_some()
-        && held.all(|row| {
-            let is_claim = matches!(row.purpose, Purpose::Claimed { .. });
-            !others.clone().any(|(_, other)| (is_claim && !other.is_clerk()) || other.accepts(row))
-        })
 }
 
 /// Sends a renewal. For a node without a lease, a confirmation counts only once the node has the leader's table.

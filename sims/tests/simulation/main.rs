@@ -24,6 +24,7 @@ mod following;
 mod format;
 #[cfg(feature = "command")]
 mod handlers;
+mod hangs;
 mod journal;
 mod leases;
 mod leavings;

@@ -143,6 +143,15 @@ impl Links {
             .collect()
     }
 
+    /// Returns the sessions of the present nodes whose applications are stalled, each with the time for which it is.
+    pub(crate) fn stalled(&self) -> BTreeMap<SessionId, Duration> {
+        let roster = self.roster.lock();
+        (roster.statuses())
+            .filter(|(_, it)| it.group == roster.own.group)
+            .filter_map(|(_, it)| Some((it.session?, Duration::from_secs(it.stalled_seconds?))))
+            .collect()
+    }
+
     /// Returns the status of the leader.
     pub(crate) fn status_of_leader(&self) -> Option<Status> {
         self.roster.lock().leader().map(|(_, status)| status.clone())

@@ -156,6 +156,8 @@ pub(crate) struct Status {
     pub(crate) is_new: bool,
     /// True while the runtime of the node's application is late or hung.
     pub(crate) is_late: bool,
+    /// The time for which that runtime has made no progress, once its revocable shards should move.
+    pub(crate) stalled_seconds: Option<u64>,
     /// True once the start of the node's ownership has returned.
     pub(crate) has_started: bool,
     /// The node's session. The table names a new incarnation in it only later.

@@ -1,0 +1,50 @@
+//! The conduct of a node whose application is late, stalled or hung.
+
+use std::collections::BTreeSet;
+
+use umbel_grants::{Purpose, SessionId};
+
+use crate::holding::shared::Shared;
+use crate::table::compat::Version;
+
+/// Keeps the other nodes informed of the state of this node's application.
+pub(crate) async fn announce(shared: &Shared) {
+    // A lease outlasts a pause of the whole process for as long.
+    let stalled_after = shared.lease / 4 * 3;
+    let mut lateness = shared.node.lateness();
+    lateness.mark_changed();
+    while lateness.changed().await.is_ok() {
+        let late = lateness.borrow().clone();
+        let stalled = late.as_ref().filter(|it| it.is_hung || it.stalled >= stalled_after);
+        shared.links.update(|status| {
+            status.is_late = late.is_some();
+            status.stalled_seconds = stalled.map(|it| it.stalled.as_secs());
+        });
+    }
+}
+
+/// Returns whether a hung node keeps its session: it holds rows, and its end would help none of them.
+pub(crate) fn keeps_session(shared: &Shared, session: SessionId) -> bool {
+    let stalled = shared.links.stalled();
+    let is_known_to_leader = shared.links.read(|roster| {
+        roster.leader().is_none_or(|(path, _)| {
+            path.node == shared.links.me
+                || (path.via.is_none() && roster.version(&path.node) >= Version::V3)
+        })
+    });
+    let table = &shared.state.lock().table;
+    let takers: BTreeSet<_> = (table.sessions().iter())
+        .filter(|(id, it)| **id != session && !it.is_clerk() && !stalled.contains_key(id))
+        .map(|(id, _)| *id)
+        .collect();
+    let held =
+        table.rows().values().filter(|row| row.grant.is_some_and(|it| it.session == session));
+    let movable = held.clone().filter(|row| {
+        let is_claim = matches!(row.purpose, Purpose::Claimed { .. });
+        takers.iter().any(|id| is_claim || table.sessions()[id].accepts(row))
+    });
+    // The leader moves these without an end of the session.
+    let revocable =
+        if is_known_to_leader { table.revocations(&[session].into(), &takers).len() } else { 0 };
+    held.count() > 0 && movable.count() == revocable
+}
