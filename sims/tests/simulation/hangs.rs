@@ -12,6 +12,12 @@ use umbel_sims::{Host, Operation, Plan, ProcessFault, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
+/// The default of `hung_after`.
+const DEFAULT: Duration = Duration::from_secs(30);
+
+/// A value of `hung_after` that keeps a run short.
+const SOON: Duration = Duration::from_secs(6);
+
 /// The time at which applications block.
 const BLOCK_MS: u64 = 4_000;
 
@@ -60,15 +66,15 @@ async fn ownership(host: &Host, node: &Node) -> Result<Ownership, Failure> {
 }
 
 /// Returns two nodes, of which the first `carts` run carts, and the first `tallies` run tallies.
-fn owners(carts: usize, tallies: usize) -> World {
+fn owners(carts: usize, tallies: usize, hung_after: Duration) -> World {
     World::new(1).nodes(2, move |host| async move {
-        let node = host.node().config(NodeConfig::default()).start().await?;
+        let node = host.node().config(NodeConfig::default()).hung_after(hung_after).start().await?;
         let owned = ownership(&host, &node).await?;
-        if host.number() < carts {
-            owned.entities_with("carts", EntityOptions::<Cart>::new().shards(2)).await?;
-        }
         if host.number() < tallies {
             Durables::start(&owned, host.store()).await?.run::<Tally>().await?;
+        }
+        if host.number() < carts {
+            owned.entities_with("carts", EntityOptions::<Cart>::new().shards(2)).await?;
         }
         Ok::<_, Failure>(node)
     })
@@ -111,44 +117,44 @@ fn run(world: World, blocks: &[(usize, u64, u64)]) {
 
 #[test]
 fn a_hung_node_gives_up_the_entities_that_another_node_can_run() {
-    let world = owners(2, 0).workload(|host, node| async move {
-        let lost = lost_carts(&host, &ownership(&host, &node).await?, BLOCK_MS + 35_000).await?;
+    let world = owners(2, 0, SOON).workload(|host, node| async move {
+        let lost = lost_carts(&host, &ownership(&host, &node).await?, BLOCK_MS + 11_000).await?;
         assert!((1..8).contains(&lost), "{lost}");
         Ok::<_, Failure>(())
     });
-    run(world, &[(0, BLOCK_MS, 41_000)]);
+    run(world, &[(0, BLOCK_MS, 17_000)]);
 }
 
 #[test]
 fn nodes_that_all_hang_keep_their_entities() {
-    let world = owners(2, 0).workload(|host, node| async move {
-        assert_eq!(lost_carts(&host, &ownership(&host, &node).await?, BLOCK_MS + 44_000).await?, 0);
+    let world = owners(2, 0, SOON).workload(|host, node| async move {
+        assert_eq!(lost_carts(&host, &ownership(&host, &node).await?, BLOCK_MS + 15_000).await?, 0);
         Ok::<_, Failure>(())
     });
-    run(world, &[(0, BLOCK_MS, 42_000), (1, BLOCK_MS, 43_000)]);
+    run(world, &[(0, BLOCK_MS, 13_000), (1, BLOCK_MS, 14_000)]);
 }
 
 #[test]
 fn a_hung_node_loses_its_pure_durable_actors_within_a_lease_and_keeps_what_only_it_can_run() {
-    let world = owners(1, 2).workload(|host, node| async move {
+    let world = owners(1, 2, DEFAULT).workload(|host, node| async move {
         let owned = ownership(&host, &node).await?;
         let durables = Durables::start(&owned, host.store()).await?;
         let pause = async {
             until(&host, BLOCK_MS).await;
             count(&host, &durables, 1).await
         };
-        let (pause, lost) = tokio::try_join!(pause, lost_carts(&host, &owned, BLOCK_MS + 40_000))?;
+        let (pause, lost) = tokio::try_join!(pause, lost_carts(&host, &owned, BLOCK_MS + 38_000))?;
         assert!((4_000..5_500).contains(&pause.as_millis()), "{pause:?}");
         assert_eq!(lost, 0);
         Ok::<_, Failure>(())
     });
-    run(world, &[(0, BLOCK_MS, 39_000)]);
+    run(world, &[(0, BLOCK_MS, 37_000)]);
 }
 
 /// The second node blocks just after it has got the shards of the first, as it would in the repetition of a long turn.
 #[test]
 fn a_shard_that_stalls_its_next_holder_too_stays_there() {
-    let world = owners(0, 2).workload(|host, node| async move {
+    let world = owners(0, 2, DEFAULT).workload(|host, node| async move {
         let durables = Durables::start(&ownership(&host, &node).await?, host.store()).await?;
         until(&host, BLOCK_MS).await;
         assert!(count(&host, &durables, 1).await? < 6 * SECOND);
@@ -168,7 +174,8 @@ fn a_node_that_blocks_at_its_goodbye_still_delivers_its_last_messages() {
         } else {
             let sink = SinkRef::resolve(&node, "sink").await?;
             tokio::spawn(async move {
-                until(&host, 998).await;
+                // The goodbye follows 20 ms after the beginning of the leave.
+                until(&host, 1_017).await;
                 for _ in 0..10 {
                     sink.add("x".repeat(50_000)).tell().await.unwrap();
                 }
@@ -183,7 +190,7 @@ fn a_node_that_blocks_at_its_goodbye_still_delivers_its_last_messages() {
     });
     let plan = Plan::new()
         .at(1_000, Operation::Remove { node: 1 })
-        .at(1_003, ProcessFault::busy(1, 3_000));
+        .at(1_023, ProcessFault::busy(1, 3_000));
     let outcome = world.lasts(5 * SECOND).plan(plan).run_once();
     assert!(outcome.ok, "{outcome}");
 }
