@@ -135,14 +135,30 @@ fn is_opening(table: &Grants) -> bool {
         .any(|it| it.follows.is_some() && it.actor.is_none())
 }
 
-/// Returns when there has been no leader for longer than an election takes.
+/// Returns whether a node that stays could take something from this one, once there is a leader.
+fn has_taker(shared: &Shared) -> bool {
+    let present = shared.links.present();
+    let state = shared.state.lock();
+    present.values().any(|status| !status.leaves())
+        && state.session().is_some_and(|session| has_moves(&state.table, session))
+}
+
+/// Returns when there has been no leader for longer than an election takes, and waiting for one would save nothing.
 async fn leaderless(shared: &Shared) {
     let mut leader = shared.links.leader.subscribe();
     let election = ELECTION.max(2 * election_timeout(shared.lease));
+    let mut has_warned = false;
     loop {
         let _ = leader.wait_for(Option::is_none).await;
-        if timeout(election, leader.wait_for(Option::is_some)).await.is_err() {
+        if timeout(election, leader.wait_for(Option::is_some)).await.is_ok() {
+            continue;
+        }
+        if !has_taker(shared) {
             return;
+        }
+        if !std::mem::replace(&mut has_warned, true) {
+            let why = shared.outage().map(tracing::field::display);
+            tracing::warn!(target: "umbel", why, "this node waits for a leader, to hand over its owned actors");
         }
     }
 }

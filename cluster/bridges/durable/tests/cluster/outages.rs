@@ -316,3 +316,23 @@ async fn when_postgres_is_stopped_and_started_all_entities_keep_their_states() {
         started.elapsed()
     );
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_waits_for_the_end_of_an_outage_within_its_deadline() {
+    for leader_leaves in [true, false] {
+        let (cluster, a) = Cluster::of_one().await;
+        let holders = a.carts.holders();
+        let b = Member::start(&cluster.network, "b", cluster.switch.clone()).await;
+        until(30 * SECOND, "a shard moves", async || a.carts.holders() != holders).await;
+        b.counts(2).await;
+        let (leaver, other) = if leader_leaves { (a, b) } else { (b, a) };
+        cluster.switch.disconnect();
+        let repair = async {
+            sleep(20 * SECOND).await;
+            cluster.repair();
+        };
+        let (report, ()) = tokio::join!(leaver.owned.node().leave(120 * SECOND), repair);
+        assert!(report.is_clean(), "{report}");
+        other.counts(3).await;
+    }
+}
