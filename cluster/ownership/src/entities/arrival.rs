@@ -12,7 +12,7 @@ use crate::probe::Safeguard;
 
 /// Takes in everything that the previous holder has sent ahead, before the worker's next message.
 pub(super) fn restore_all(shard: &mut Shard, executor: &mut Executor, transfer: Transfer) {
-    let losses = Losses::new(&executor.host, shard.number);
+    let losses = Losses::of_arrival(&executor.host, shard.number);
     let mut states = transfer.states.into_iter();
     let mut records = transfer.records.into_iter();
     let mut unsaved = VecDeque::new();

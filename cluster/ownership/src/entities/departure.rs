@@ -292,6 +292,7 @@ impl Departure {
                 Activity::Busy(parked) => parked.finish().await,
                 Activity::Dormant => return Parted::new(None, timers),
             };
+            host.totals().failed_last_turns += u64::from(matches!(outcome, Outcome::Failed(_)));
             if let Outcome::Runs(entity, changes) = outcome {
                 TimerChange::apply(changes, &mut timers);
                 outcome = stop(&host, permit, entity, why).await;

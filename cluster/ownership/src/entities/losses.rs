@@ -19,6 +19,7 @@ pub(super) struct Losses {
 #[derive(Default)]
 struct Account {
     count: usize,
+    is_arrival: bool,
     /// The first reason, and its key if that is known.
     first: Option<(String, Option<String>)>,
 }
@@ -26,6 +27,12 @@ struct Account {
 impl Losses {
     pub(super) fn new(host: &Arc<Host>, shard: u16) -> Self {
         Self { host: host.clone(), shard, account: Mutex::default() }
+    }
+
+    /// Begins the account of the next holder.
+    pub(super) fn of_arrival(host: &Arc<Host>, shard: u16) -> Self {
+        let account = Mutex::new(Account { is_arrival: true, ..Account::default() });
+        Self { host: host.clone(), shard, account }
     }
 
     /// Counts entities as lost, until they are [spared](Self::spare).
@@ -54,7 +61,7 @@ impl Losses {
 
 impl Drop for Losses {
     fn drop(&mut self) {
-        let Account { count, first } = std::mem::take(self.account.get_mut());
+        let Account { count, is_arrival, first } = std::mem::take(self.account.get_mut());
         if count > 0 {
             let ended = || ("this node has ended, or has lost its lease".to_owned(), None);
             let (why, key) = first.unwrap_or_else(ended);
@@ -63,7 +70,11 @@ impl Drop for Losses {
                 target: "umbel", entities = self.host.name(), shard = self.shard, count, key, why,
                 "entities lose their states in a move"
             );
-            report::pass_on(&self.host.router.shared, &self.host.router.name, count as u64);
+            let router = &self.host.router;
+            report::pass_on(&router.shared, &router.name, count as u64);
+            if is_arrival {
+                report::pass_back(&router.shared, &router.name, count as u64);
+            }
         }
     }
 }

@@ -206,7 +206,7 @@ impl Scheduler {
         if let Some(shard) = held(&mut self.shards, shard, epoch)
             && shard.awaits(key)
         {
-            let losses = Losses::new(&self.executor.host, shard.number);
+            let losses = Losses::of_arrival(&self.executor.host, shard.number);
             arrival::restore(shard, &mut self.executor, key.to_shared(), snapshot, &losses);
             reply.send(());
         }

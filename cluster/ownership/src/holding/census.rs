@@ -41,6 +41,8 @@ pub(crate) struct Totals {
     pub(crate) failed: u64,
     /// Hooks `stopped` that have failed in a move or a leave.
     pub(crate) failed_partings: u64,
+    /// Turns that have failed while a move or a leave waited for them.
+    pub(crate) failed_last_turns: u64,
     pub(crate) passivated: u64,
     /// Entities that were dropped because of `entities_max`.
     pub(crate) evicted: u64,

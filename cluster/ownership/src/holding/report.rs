@@ -11,6 +11,8 @@ use crate::table::packet::{Packet, Path};
 
 /// Begins to count the losses of entities. The result adds those since then to a report.
 pub(crate) fn account(shared: &Shared) -> Account {
+    let links = shared.links.clone();
+    let known = links.losses.lock().clone();
     let mut state = shared.state.lock();
     state.overdue.clear();
     state.has_killed = false;
@@ -25,6 +27,15 @@ pub(crate) fn account(shared: &Shared) -> Account {
             report.lost_messages += now.refused - before.refused;
             if let lost @ 1.. = now.lost - before.lost {
                 report.failed.push(format!("{name} ({lost} entities were not handed over)"));
+            }
+            let elsewhere = |losses: &BTreeMap<Name, u64>| losses.get(&name).copied().unwrap_or(0);
+            if let lost @ 1.. = elsewhere(&links.losses.lock()) - elsewhere(&known) {
+                report.failed.push(format!("{name} ({lost} entities were lost on another node)"));
+            }
+            if let failed @ 1.. = now.failed_last_turns - before.failed_last_turns {
+                report
+                    .failed
+                    .push(format!("{name} ({failed} entities have failed in their last turn)"));
             }
             if let failed @ 1.. = now.failed_partings - before.failed_partings {
                 report.failed.push(format!("{name} ({failed} entities have failed in `stopped`)"));
@@ -48,6 +59,17 @@ pub(crate) fn pass_on(shared: &Shared, entities: &Name, states: u64) {
         // Without a link, the loss is still in this node's log and report.
         let lost = Packet::Lost { entities: entities.clone(), states };
         let _ = shared.links.send(&Path::direct(heir), lost);
+    }
+}
+
+/// Reports states that this node could not read to the nodes that leave, which count them as moved.
+pub(crate) fn pass_back(shared: &Shared, entities: &Name, states: u64) {
+    for (node, status) in shared.links.present() {
+        if status.leaves() && node != shared.links.me {
+            // Without a link, the loss is still in this node's log and findings.
+            let lost = Packet::Lost { entities: entities.clone(), states };
+            let _ = shared.links.send(&Path::direct(node), lost);
+        }
     }
 }
 

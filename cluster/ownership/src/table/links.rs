@@ -312,7 +312,7 @@ impl Links {
     }
 
     fn count_loss(&self, node: &NodeName, entities: Name, count: u64) {
-        tracing::error!(target: "umbel", %node, %entities, count, "a leaving node has lost states: its log has the reason");
+        tracing::error!(target: "umbel", %node, %entities, count, "another node has lost states in a move: its log has the reason");
         let mut losses = self.losses.lock();
         if losses.len() < LOSSES_MAX || losses.contains_key(&entities) {
             let total = losses.entry(entities).or_default();

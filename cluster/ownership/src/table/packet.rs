@@ -39,7 +39,7 @@ pub(crate) enum Packet {
     },
     /// The status of a node of commit 0ac809c.
     StatusV2(StatusV2),
-    /// The number of states of entities that a leaving node has lost. Older nodes drop it.
+    /// The number of states of entities that the sender has lost, while it or the receiver leaves. Older nodes drop it.
     Lost {
         entities: Name,
         states: u64,

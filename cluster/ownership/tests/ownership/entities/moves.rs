@@ -294,3 +294,23 @@ async fn a_leave_waits_for_a_long_turn_and_for_moved_asks_and_reports_those_that
         assert_eq!((answer.is_ok(), report.is_clean()), (fits, fits), "{report}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_report_of_a_leave_counts_the_states_that_the_next_holder_cannot_read() {
+    let ((_cluster, [a, b, _c]), bank) = (Cluster::of_three().await, Bank::default());
+    let wallets = b.owned.entities_with("wallets", bank.options().move_states()).await.unwrap();
+    wallets.ask(1, Order::Read).await.unwrap();
+    a.owned.entities_with("wallets", bank.options()).await.unwrap();
+    let report = b.node.leave(60 * SECOND).await;
+    assert_eq!(report.failed, ["wallets (1 entities were lost on another node)"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_report_of_a_leave_counts_a_turn_that_its_time_limit_cancels() {
+    let ((_cluster, [a, b, _c]), bank) = (Cluster::of_three().await, Bank::default());
+    let wallets = held_by(&b, &a, || bank.options().move_states().turn_within(4 * SECOND)).await;
+    wallets.tell(1, Order::Spin).await.unwrap();
+    until(async || bank.events(1).len() > 1).await;
+    let report = b.node.leave(60 * SECOND).await;
+    assert_eq!(report.failed, ["wallets (1 entities have failed in their last turn)"]);
+}
