@@ -11,10 +11,11 @@ use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Sender, channel};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
+use tokio::time::Instant;
 use umbel::Node;
 use umbel::durable::{Durables, Failure, SqlStore, StoreLog, Turn};
 use umbel::ownership::Ownership;
