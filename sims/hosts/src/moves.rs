@@ -52,6 +52,12 @@ pub(crate) struct Arguments {
     /// The folder that `sims/hosts/build-old` has printed
     #[arg(long, value_name = "FOLDER", required_if_eq("trials", "upgrade"))]
     old: Option<PathBuf>,
+    /// An empty database, in which `faults` runs durable actors
+    #[arg(long, value_name = "URL")]
+    postgres: Option<String>,
+    /// Let that database take the place of the voters
+    #[arg(long, requires = "postgres")]
+    shared_log: bool,
     /// Print the whole timeline of every trial, and not only a part of a failed one's
     #[arg(long)]
     timeline: bool,
@@ -100,7 +106,8 @@ async fn run(trial: Trial, arguments: &Arguments) -> Result<Balance> {
         sync_ms: arguments.sync_ms,
         // On earlier releases, moving entities that ask each other can block until their deadlines.
         transfers: !matches!(trial, Trial::Upgrade | Trial::Faults),
-        durables: trial == Trial::Faults,
+        postgres: arguments.postgres.clone().filter(|_| trial == Trial::Faults),
+        shared_log: arguments.shared_log && trial == Trial::Faults,
         processor: (trial == Trial::Overload).then(first_processor).transpose()?,
     };
     let mut fleet = Fleet::create(&new, load).await?;

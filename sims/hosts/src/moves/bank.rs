@@ -12,6 +12,7 @@ use tokio::sync::{RwLock, mpsc};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use umbel::actors::storage::DirStorage;
+use umbel::durable::{SqlStore, StoreLog};
 use umbel::ownership::Ownership;
 use umbel::{Actor, ActorResult, Address, Context, Message, Node, Reply};
 
@@ -48,9 +49,9 @@ pub(crate) struct BankArguments {
     /// Let accounts ask other accounts.
     #[arg(long)]
     transfers: bool,
-    /// Run durable actors, in a database beside the directory.
+    /// Run durable actors, in this database. Without voters, it has the shared log too.
     #[arg(long)]
-    durables: bool,
+    postgres: Option<String>,
 }
 
 #[derive(Message, Serialize, Deserialize)]
@@ -82,15 +83,22 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
     report(&Event::Listens(node.address().ok_or("the node does not listen")?));
     let inner = DirStorage::open(homes::disk(&directory)).await?;
     let disk = Arc::new(SlowDisk { inner, delay: Duration::from_millis(arguments.sync_ms) });
-    let ownership = Ownership::builder(&node).voters(arguments.voter).storage(disk).start().await?;
+    let store = match &arguments.postgres {
+        Some(url) => Some(SqlStore::open(url).await?),
+        None => None,
+    };
+    let builder = match store.clone().filter(|_| arguments.voter.is_empty()) {
+        Some(store) => Ownership::builder(&node).shared_log(StoreLog::new(store)),
+        None => Ownership::builder(&node).voters(arguments.voter).storage(disk),
+    };
+    let ownership = builder.start().await?;
     let teller = ownership.singleton("teller", move || Teller { process }).await?;
     let accounts = Accounts::offer(&ownership, process).await?;
 
     // Each request holds this lock for reading, so the writer waits until all have their answers.
     let (open, mut tasks) = (Arc::new(RwLock::new(())), JoinSet::new());
-    let _callers = if arguments.durables {
-        let file = directory.with_file_name("bank.db");
-        durables::start(node.system(), &ownership, &file, &open).await?
+    let _callers = if let Some(store) = store {
+        durables::start(node.system(), &ownership, store, &open).await?
     } else {
         JoinSet::new()
     };

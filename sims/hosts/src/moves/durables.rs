@@ -1,6 +1,5 @@
 //! The durable actors of the bank: a kind that moves on evidence, and one that keeps the lease.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,10 +54,9 @@ impl Printer {
 pub(super) async fn start(
     system: &System,
     ownership: &Ownership,
-    file: &Path,
+    store: SqlStore,
     open: &Arc<RwLock<()>>,
 ) -> Result<JoinSet<()>> {
-    let store = SqlStore::open(&format!("sqlite:{}", file.display())).await?;
     let durables = Durables::start(ownership, store).await?;
     let (counters, printers) = (durables.run::<Counter>().await?, durables.run::<Printer>().await?);
     let mut callers = JoinSet::new();

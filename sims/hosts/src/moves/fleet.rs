@@ -29,7 +29,9 @@ pub(super) struct Load {
     pub(super) callers: u16,
     pub(super) sync_ms: u64,
     pub(super) transfers: bool,
-    pub(super) durables: bool,
+    /// The database of durable actors.
+    pub(super) postgres: Option<String>,
+    pub(super) shared_log: bool,
     /// The only processor of all nodes.
     pub(super) processor: Option<u32>,
 }
@@ -62,7 +64,9 @@ impl Fleet {
 
     /// Starts the first voters.
     pub(super) async fn form(&mut self, voters: &[Host], programs: &Programs) -> Result<()> {
-        self.first_voters = voters.to_vec();
+        if !self.load.shared_log {
+            self.first_voters = voters.to_vec();
+        }
         self.start(voters, programs).await
     }
 
@@ -210,9 +214,10 @@ impl Fleet {
         command.arg(self.addresses.get(&host).cloned().unwrap_or_else(|| first_address(host)));
         command.args(self.members.keys().map(|peer| format!("--seed={}", self.addresses[peer])));
         command.args(self.first_voters.iter().map(|voter| format!("--voter={voter}")));
-        let Load { callers, sync_ms, transfers, durables, .. } = self.load;
+        let Load { callers, sync_ms, transfers, .. } = self.load;
         command.args([format!("--callers={callers}"), format!("--sync-ms={sync_ms}")]);
-        command.args(transfers.then_some("--transfers")).args(durables.then_some("--durables"));
+        command.args(transfers.then_some("--transfers"));
+        command.args(self.load.postgres.iter().map(|url| format!("--postgres={url}")));
         let (events, logs) = (self.ledger.clone(), self.ledger.clone());
         let on_event = move |line: String| match serde_json::from_str::<(Time, _)>(&line) {
             Ok((at, event)) => events.lock().add((host, number), at, event),

@@ -21,7 +21,7 @@ pub(super) enum Trial {
     Upgrade,
     /// Three voters share one processor, each with actors that compute and 100,000 ready tasks
     Overload,
-    /// Voters with durable actors are paused and killed. With `--old`, first two and then one have that build
+    /// Three nodes are paused and killed. With `--old`, first two and then one have that build
     Faults,
 }
 
