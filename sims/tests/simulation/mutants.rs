@@ -163,7 +163,7 @@ fn every_unsafe_shortcut_of_a_failover_is_caught_by_its_invariant() {
             Mutant::OutlastsLoan => 40,
             _ => 4,
         };
-        is_caught("failover", mutant, (first..150).step_by(5));
+        is_caught("failover", mutant, (first..600).step_by(5));
     }
 }
 

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::host::Host;
 use super::key::AnyKey;
-use crate::holding::report;
+use crate::holding::{Lapse, report};
 
 /// The entities of one shard whose states, timers or turns are lost. Dropping it reports them, so a
 /// move that is cancelled reports them, too.
@@ -66,9 +66,14 @@ impl Drop for Losses {
             let ended = || ("this node has ended, or has lost its lease".to_owned(), None);
             let (why, key) = first.unwrap_or_else(ended);
             self.host.totals().lost += count as u64;
+            let what = match self.host.settings.at_lapse {
+                Lapse::Freeze => "entities lose their states in a move",
+                // Agents and durable shards have no states to move.
+                Lapse::End => "a move has not finished, so its actors go on from their store",
+            };
             tracing::error!(
                 target: "umbel", entities = self.host.name(), shard = self.shard, count, key, why,
-                "entities lose their states in a move"
+                "{what}"
             );
             let router = &self.host.router;
             report::pass_on(&router.shared, &router.name, count as u64);
