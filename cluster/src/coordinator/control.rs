@@ -55,6 +55,7 @@ impl Turn<'_> {
             }
             Control::Pong { token } => {
                 link.ponged(token);
+                link.control.ponged(token);
                 context.interests.ponged(&from, token);
                 Ok(())
             }

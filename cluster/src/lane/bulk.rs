@@ -188,10 +188,10 @@ impl Bulk {
     }
 
     /// Queues a large answer.
-    pub(super) fn answer(&self, head: Vec<u8>, payload: Vec<u8>, asks: Vec<u64>) {
+    pub(super) fn answer(&self, head: Vec<u8>, payload: Vec<u8>, asks: Vec<u64>, signals: u64) {
         let asking = usize::from(!asks.is_empty());
-        let (payload, _ticket) = (Arc::new(payload), self.tickets.issue());
-        let message = OutgoingMessage { head, payload, asks, flow: None, after: 0, _ticket };
+        let (payload, flow, _ticket) = (Arc::new(payload), None, self.tickets.issue());
+        let message = OutgoingMessage { head, payload, asks, flow, after: 0, signals, _ticket };
         self.change(|state| {
             // If the lane is closed, no caller is waiting for the answer any more.
             if !state.closed {
@@ -458,8 +458,8 @@ impl WaitingMessage {
         let (flow, after) = (Flow::current(target), self.lane.outbox.charged());
         self.lane.send_pauses.pause_flow(flow.clone());
         bulk.with_asks.fetch_add(usize::from(!asks.is_empty()), Ordering::AcqRel);
-        let (flow, _ticket) = (Some(flow), bulk.tickets.issue());
-        state.outgoing.send(OutgoingMessage { head, payload, asks, flow, after, _ticket });
+        let (flow, signals, _ticket) = (Some(flow), self.lane.signals.sent(), bulk.tickets.issue());
+        state.outgoing.send(OutgoingMessage { head, payload, asks, flow, after, signals, _ticket });
         let waker = state.waker.take();
         drop(state);
         if let Some(waker) = waker {

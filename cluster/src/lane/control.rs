@@ -1,8 +1,11 @@
 //! The lane for cluster protocol messages between nodes.
 
+mod window;
+
 use std::sync::Arc;
 use std::task::Poll;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
@@ -10,10 +13,11 @@ use umbel_actors::__private::deadlock::Wait;
 use umbel_actors::codec::{self, DecodeError, EncodeError, Limits};
 use umbel_protocol::{Control, ReplicaMessage, Topic};
 
+use self::window::{Class, Window};
 use super::data::DataLane;
 use super::frame::{FrameError, skip_field};
 use super::outbox::Outbox;
-use super::signals::{Signals, is_signal};
+use super::signals::Signals;
 use crate::extension::{ExtensionName, PacketError};
 use crate::topics::Announcement;
 use crate::transport::ByteStream;
@@ -86,8 +90,7 @@ const CONTROL_BYTES_MAX: usize = 4 << 20;
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
 
 /// The number of queued bytes above which messages that are not urgent should wait. The next part
-/// of a snapshot is smaller than this, and pings queued behind this much data still arrive in time
-/// on any network that is suitable for a cluster.
+/// of a snapshot is smaller than this.
 const CONGESTED_BYTES: usize = 4 << 20;
 
 /// The number of queued bytes below which the next part of a snapshot is sent. This is enough to
@@ -102,6 +105,8 @@ const PACKETS_BYTES_MAX: usize = 1 << 20;
 #[derive(Clone, Debug)]
 pub(crate) struct ControlSender {
     outbox: Arc<Outbox>,
+    /// Frames move from here to the outbox under this lock, so they keep their order.
+    window: Arc<Mutex<Window>>,
     /// The protocol version of the link.
     protocol: u16,
     signals: Arc<Signals>,
@@ -132,7 +137,8 @@ impl ControlEnd {
 impl ControlSender {
     /// Creates the sending half of a lane that uses this protocol version.
     pub(crate) fn new(protocol: u16) -> Self {
-        Self { outbox: Arc::new(Outbox::new(BACKLOG_BYTES_MAX)), protocol, signals: Arc::default() }
+        let outbox = Arc::new(Outbox::new(BACKLOG_BYTES_MAX));
+        Self { outbox, window: Arc::default(), protocol, signals: Arc::default() }
     }
 
     /// Makes the messages of `data` wait for the earlier [signals](Signals) of this lane.
@@ -142,9 +148,13 @@ impl ControlSender {
 
     /// Queues a message. Does nothing if the lane is closed.
     pub(crate) fn send(&self, message: &Control) {
+        self.send_as(message, Class::of_core(message));
+    }
+
+    fn send_as(&self, message: &Control, class: Class) {
         let mut bytes = vec![0; 4];
         let encoded = codec::encode(message, &mut bytes, CONTROL_BYTES_MAX);
-        Self::append([self], bytes, &encoded, is_signal(message));
+        Self::append([self], bytes, &encoded, class);
     }
 
     /// Queues a message on several lanes. Lanes whose protocol version does not know the message
@@ -189,12 +199,7 @@ impl ControlSender {
             }
         };
         let lanes = lanes.into_iter().filter(|lane| lane.protocol >= since);
-        let is_signal = match message {
-            ControlMessage::Core(message) => is_signal(message),
-            ControlMessage::Subscriptions(it) => it.changes.iter().any(|(_, it)| it.is_some()),
-            _ => false,
-        };
-        Self::append(lanes, bytes, &encoded, is_signal);
+        Self::append(lanes, bytes, &encoded, Class::of(message));
     }
 
     /// Returns whether the peer can receive packets of extensions.
@@ -242,7 +247,7 @@ impl ControlSender {
         lanes: impl IntoIterator<Item = &'a Self>,
         mut bytes: Vec<u8>,
         encoded: &Result<(), EncodeError>,
-        is_signal: bool,
+        class: Class,
     ) {
         let length = (bytes.len() - 4) as u32;
         bytes[..4].copy_from_slice(&length.to_le_bytes());
@@ -251,44 +256,89 @@ impl ControlSender {
                 // Our own messages keep within the size limit, so this is a bug. Close the link,
                 // because it would lack a message.
                 tracing::error!(target: "umbel", %why, "cannot encode a control message");
-                lane.close();
+                lane.outbox.close();
                 continue;
             }
-            let waiting = lane.outbox.send_exempt(|buffer| {
-                buffer.extend_from_slice(&bytes);
-                if is_signal {
-                    lane.signals.add();
-                }
-            });
-            if waiting.is_ok_and(|bytes| bytes > BACKLOG_BYTES_MAX) {
-                lane.close();
+            if class == Class::Urgent {
+                lane.write(&bytes);
+            } else {
+                lane.enqueue(bytes.clone(), class);
             }
         }
+    }
+
+    fn write(&self, frame: &[u8]) {
+        let queued = self.outbox.send_exempt(|buffer| buffer.extend_from_slice(frame));
+        if queued.is_ok_and(|bytes| bytes > BACKLOG_BYTES_MAX) {
+            self.outbox.close();
+        }
+    }
+
+    fn enqueue(&self, frame: Vec<u8>, class: Class) {
+        let mut window = self.window.lock();
+        if self.outbox.is_closed() {
+            return;
+        }
+        window.push(frame, self.signals.sent());
+        if class == Class::Signal {
+            self.signals.add();
+        }
+        self.release(&mut window);
+        if window.waiting_bytes() + self.outbox.bytes() > BACKLOG_BYTES_MAX {
+            self.outbox.close();
+        }
+    }
+
+    fn release(&self, window: &mut Window) {
+        while let Some((frame, ping)) = window.release() {
+            self.write(&frame);
+            if let Some(ping) = ping {
+                self.send_as(&ping, Class::Urgent);
+            }
+        }
+    }
+
+    fn ping_signals(&self, window: &mut Window) {
+        if let Some(ping) = window.ping_signals(self.signals.sent()) {
+            self.send_as(&ping, Class::Urgent);
+        }
+    }
+
+    /// Handles the peer's answer to a ping, for which frames may be waiting.
+    pub(crate) fn ponged(&self, token: u64) {
+        let mut window = self.window.lock();
+        window.ponged(token);
+        self.release(&mut window);
+        self.ping_signals(&mut window);
     }
 
     /// Returns whether so much is queued for the peer that messages that are not urgent should
     /// wait.
     pub(crate) fn is_congested(&self) -> bool {
-        !self.outbox.is_closed() && self.outbox.bytes() > CONGESTED_BYTES
+        !self.outbox.is_closed() && self.bytes() > CONGESTED_BYTES
     }
 
     /// Returns whether so little is queued that a message which is not urgent may be added.
     pub(crate) fn has_room(&self) -> bool {
-        self.outbox.bytes() <= ROOM_BYTES
+        self.bytes() <= ROOM_BYTES
     }
 
     /// Returns the number of queued bytes.
     pub(crate) fn bytes(&self) -> usize {
-        self.outbox.bytes()
+        self.window.lock().waiting_bytes() + self.outbox.bytes()
     }
 
     /// Returns whether nothing is queued.
     pub(crate) fn is_idle(&self) -> bool {
-        self.outbox.is_closed() || self.outbox.is_empty()
+        self.outbox.is_closed() || self.bytes() == 0
     }
 
     /// Writes what is queued, then ends the lane.
     pub(crate) fn close(&self) {
+        let mut window = self.window.lock();
+        for frame in window.drain() {
+            self.write(&frame);
+        }
         self.outbox.close();
     }
 }
@@ -386,9 +436,7 @@ impl ControlWriter {
         let mut output = Vec::new();
         loop {
             let taken = std::future::poll_fn(|cx| {
-                if let Some(ping) = sender.signals.next_ping() {
-                    sender.send(&ping);
-                }
+                sender.ping_signals(&mut sender.window.lock());
                 if sender.outbox.take(&mut output, cx.waker()) {
                     Poll::Ready(true)
                 } else if sender.outbox.is_closed() {

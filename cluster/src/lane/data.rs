@@ -95,17 +95,18 @@ const SCRATCH_KEPT_BYTES: usize = 64 * 1024;
 
 impl DataLane {
     pub(crate) fn new(host: Arc<dyn LaneHost>, peer: Arc<str>, bounds: &LaneBounds) -> Arc<Self> {
+        let signals = Arc::<Signals>::default();
         Arc::new_cyclic(|me| Self {
             me: me.clone(),
             traces: host.traces(),
             host,
             peer,
-            outbox: Outbox::new(bounds.backlog_bytes_max),
+            outbox: Outbox::new(bounds.backlog_bytes_max).behind(signals.clone()),
             send_pauses: SendPauses::default(),
             own_asks: OwnAsks::default(),
             peers_asks: PeersAsks::default(),
             own_watches: OwnWatches::default(),
-            signals: Arc::default(),
+            signals,
             inbound: Arc::new(Inbound::new(me.clone())),
             frame_bytes_max: bounds.frame_bytes_max,
             limits: Limits::default(),

@@ -1,5 +1,6 @@
 //! The task that drives a data lane's stream.
 
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -20,7 +21,7 @@ use super::frame::{self, Asks, Frame, FrameError, LENGTH_BYTES};
 use super::frame_batch::FrameBatch;
 use super::host::Publication;
 use super::inbound::Accounts;
-use super::outbox::MESSAGE_COSTS_BYTES;
+use super::outbox::{Barrier, MESSAGE_COSTS_BYTES};
 use super::send_pauses::{PAUSED_MAX, TooManyPaused};
 use super::write_buffer::WriteBuffer;
 use crate::transport::ByteStream;
@@ -40,8 +41,8 @@ pub(super) struct Driver {
     /// True if the input has whole frames, for which the last slice had no time.
     has_frames: bool,
     write_buffer: WriteBuffer,
-    /// The number of signals that the peer must confirm before the buffer is written.
-    after_signals: u64,
+    /// The barriers in the write buffer that have not been passed.
+    barriers: VecDeque<Barrier>,
     yielded: bool,
     /// True after the peer has shut down its writing side.
     peer_done: bool,
@@ -109,7 +110,7 @@ impl Driver {
             slice: TimeSlice::default(),
             has_frames: false,
             write_buffer: WriteBuffer::new(0),
-            after_signals: 0,
+            barriers: VecDeque::new(),
             yielded: false,
             peer_done: false,
             last: None,
@@ -425,19 +426,18 @@ impl Driver {
                 return Ok(false);
             }
             self.yielded = false;
-            if !lane.outbox.take(self.write_buffer.buffer(), cx.waker()) && lane.outbox.is_closed()
+            let buffer = self.write_buffer.buffer();
+            if !lane.outbox.take_with_barriers(buffer, &mut self.barriers, cx.waker())
+                && lane.outbox.is_closed()
             {
                 return self.finish(cx);
             }
-            if !self.write_buffer.is_empty() {
-                self.after_signals = lane.signals.sent();
-            }
         }
-        let wrote = if lane.signals.must_wait_for(self.after_signals, cx.waker()) {
-            self.write_buffer.flush(&mut self.stream, cx)?;
-            false
-        } else {
-            self.write_buffer.write(&mut self.stream, cx)?
+        let is_open = |it: &mut Barrier| !lane.signals.must_wait_for(it.signals, cx.waker());
+        while self.barriers.pop_front_if(is_open).is_some() {}
+        let wrote = match self.barriers.front() {
+            Some(barrier) => self.write_buffer.write_until(barrier.offset, &mut self.stream, cx)?,
+            None => self.write_buffer.write(&mut self.stream, cx)?,
         };
         if !self.write_buffer.is_empty() {
             lane.outbox.set_blocked(cx.waker());

@@ -1,11 +1,15 @@
 //! The queue of frames to be written to a lane.
 
+use std::collections::VecDeque;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::Waker;
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 pub(crate) use umbel_actors::wire::MESSAGE_COSTS_BYTES;
+
+use super::signals::Signals;
 
 /// The queue of frames to be written to a lane. Callers append whole frames, and the lane's task
 /// takes all of them at once.
@@ -30,11 +34,22 @@ pub(crate) struct Outbox {
     /// Notified when the lane's task takes a long queue.
     shortened: Notify,
     backlog_max: usize,
+    signals: Arc<Signals>,
+}
+
+/// A place in a buffer. The frames from there on wait until the peer has confirmed a number of signals.
+#[derive(Debug)]
+pub(super) struct Barrier {
+    pub(super) offset: usize,
+    pub(super) signals: u64,
 }
 
 #[derive(Debug, Default)]
 struct State {
     buffer: Vec<u8>,
+    barriers: VecDeque<Barrier>,
+    /// The number of signals before the latest frame.
+    signals: u64,
     /// Wakes the lane's task while it has nothing to write.
     waker: Option<Waker>,
     /// Wakes the lane's task while it is blocked in a write.
@@ -66,7 +81,13 @@ impl Outbox {
             room: Notify::new(),
             shortened: Notify::new(),
             backlog_max,
+            signals: Arc::default(),
         }
+    }
+
+    /// Puts a [`Barrier`] before each frame that follows new signals.
+    pub(super) fn behind(self, signals: Arc<Signals>) -> Self {
+        Self { signals, ..self }
     }
 
     /// Returns the number of bytes charged since the lane opened.
@@ -120,6 +141,11 @@ impl Outbox {
             return Err(LaneClosed);
         }
         let before = state.buffer.len();
+        let signals = self.signals.sent();
+        if signals != state.signals {
+            state.signals = signals;
+            state.barriers.push_back(Barrier { offset: before, signals });
+        }
         write(&mut state.buffer);
         let bytes = state.buffer.len();
         if charge {
@@ -182,7 +208,17 @@ impl Outbox {
     /// Swaps the queued frames with `empty` and returns `true`. If there are none, registers
     /// `waker` and returns `false`.
     pub(crate) fn take(&self, empty: &mut Vec<u8>, waker: &Waker) -> bool {
-        debug_assert!(empty.is_empty());
+        self.take_with_barriers(empty, &mut VecDeque::new(), waker)
+    }
+
+    /// Works like [`Self::take`], and also takes the barriers between the frames.
+    pub(super) fn take_with_barriers(
+        &self,
+        empty: &mut Vec<u8>,
+        barriers: &mut VecDeque<Barrier>,
+        waker: &Waker,
+    ) -> bool {
+        debug_assert!(empty.is_empty() && barriers.is_empty());
         let mut state = self.state.lock();
         // The task takes more only after it has written the rest.
         state.written = std::mem::replace(&mut state.taken, self.charged());
@@ -200,6 +236,7 @@ impl Outbox {
             self.shortened.notify_waiters();
         }
         std::mem::swap(&mut state.buffer, empty);
+        *barriers = std::mem::take(&mut state.barriers);
         true
     }
 
@@ -294,7 +331,7 @@ mod tests {
     #[test]
     fn an_outbox_above_twice_its_limit_overflows_and_wakes_a_blocked_task() {
         let outbox = Outbox::new(1000);
-        let woken = std::sync::Arc::new(Woken::default());
+        let woken = Arc::new(Woken::default());
         outbox.set_blocked(&woken.clone().into());
         outbox.send_exempt(|buffer| buffer.extend([0; 2000])).unwrap();
         assert!(outbox.is_overfull() && !outbox.has_overflowed());
@@ -307,7 +344,7 @@ mod tests {
     struct Woken(AtomicBool);
 
     impl std::task::Wake for Woken {
-        fn wake(self: std::sync::Arc<Self>) {
+        fn wake(self: Arc<Self>) {
             self.0.store(true, Ordering::Relaxed);
         }
     }
@@ -341,7 +378,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_grant_wakes_all_waiting_senders() {
-        let outbox = std::sync::Arc::new(Outbox::new(1 << 20));
+        let outbox = Arc::new(Outbox::new(1 << 20));
         let waiters: Vec<_> = (0..10)
             .map(|_| {
                 let outbox = outbox.clone();
@@ -357,7 +394,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_closed_outbox_rejects_frames_and_releases_waiting_senders() {
-        let outbox = std::sync::Arc::new(Outbox::new(1 << 20));
+        let outbox = Arc::new(Outbox::new(1 << 20));
         let waiter = tokio::spawn({
             let outbox = outbox.clone();
             async move { outbox.wait_for_room().await }

@@ -7,7 +7,7 @@ use futures_util::task::AtomicWaker;
 use umbel_protocol::{Change, Control, ReplicaMessage};
 
 /// First token of the pings that follow signals. The tokens of other pings never reach it.
-const FIRST_TOKEN: u64 = 3 << 62;
+pub(super) const FIRST_TOKEN: u64 = 3 << 62;
 
 /// The count of the *signals* on a link: the watches and subscriptions of this node.
 ///
@@ -16,7 +16,6 @@ const FIRST_TOKEN: u64 = 3 << 62;
 #[derive(Debug, Default)]
 pub(crate) struct Signals {
     sent: AtomicU64,
-    pinged: AtomicU64,
     confirmed: AtomicU64,
     /// The number of the first signal that no pong confirms, because it is queued later. 0 if there is none.
     withheld: AtomicU64,
@@ -60,13 +59,6 @@ impl Signals {
     /// Returns whether a message that is sent now has to wait.
     pub(crate) fn are_outstanding(&self) -> bool {
         self.confirmed() < self.sent()
-    }
-
-    /// Returns one ping for all signals since the last one.
-    pub(super) fn next_ping(&self) -> Option<Control> {
-        let sent = self.sent();
-        let is_due = self.pinged.swap(sent, Ordering::AcqRel) < sent;
-        is_due.then_some(Control::Ping { token: FIRST_TOKEN + sent })
     }
 
     /// Handles the answer to a ping. Returns whether it confirms signals.

@@ -44,9 +44,22 @@ impl WriteBuffer {
     where
         S: AsyncWrite + Unpin,
     {
+        self.write_until(self.bytes.len(), stream, cx)
+    }
+
+    /// Works like [`Self::write`], but keeps the bytes from the offset `end` on.
+    pub(super) fn write_until<S>(
+        &mut self,
+        end: usize,
+        stream: &mut S,
+        cx: &mut Context<'_>,
+    ) -> Result<bool, LaneEnd>
+    where
+        S: AsyncWrite + Unpin,
+    {
         let mut wrote = false;
-        while self.written < self.bytes.len() {
-            match Pin::new(&mut *stream).poll_write(cx, &self.bytes[self.written..]) {
+        while self.written < end {
+            match Pin::new(&mut *stream).poll_write(cx, &self.bytes[self.written..end]) {
                 Poll::Pending => return Ok(wrote),
                 Poll::Ready(Err(why)) => return Err(LaneEnd::Broken(why)),
                 Poll::Ready(Ok(0)) => return Err(LaneEnd::Broken(ErrorKind::WriteZero.into())),
@@ -57,8 +70,10 @@ impl WriteBuffer {
                 }
             }
         }
-        self.bytes.clear();
-        self.written = 0;
+        if end == self.bytes.len() {
+            self.bytes.clear();
+            self.written = 0;
+        }
         self.flush(stream, cx)?;
         Ok(wrote)
     }

@@ -11,8 +11,11 @@ use super::Pace;
 /// The size at which an announcement ends. A ping follows after so many bytes.
 const PART_BYTES: usize = 16 << 10;
 
-/// Maximum size of the announcements that a peer has not confirmed. Heartbeats and leases wait behind no more.
+/// Maximum size of the announcements that a peer has not confirmed.
 const WINDOW_BYTES: usize = 8 * PART_BYTES;
+
+/// Maximum number of announcements that a peer has not confirmed, so that a burst leaves in batches.
+const WINDOW_PARTS: u64 = 32;
 
 /// The size of a change without the name of its topic.
 const CHANGE_BYTES: usize = 16;
@@ -145,6 +148,7 @@ pub(crate) struct Announcer {
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     bytes: usize,
+    parts: u64,
     /// All changes since the link came up are included, up to this version.
     pub(crate) version: u64,
     /// True if all older topics are included.
@@ -185,6 +189,7 @@ impl Announcer {
         let unconfirmed = before.bytes.wrapping_sub(self.confirmed.bytes);
         let mut bytes = 0;
         while unconfirmed < WINDOW_BYTES
+            && before.parts - self.confirmed.parts < WINDOW_PARTS
             && bytes < PART_BYTES
             && let Some(change) = self.next_change(own, unconfirmed < WINDOW_BYTES / 4)
         {
@@ -192,6 +197,7 @@ impl Announcer {
             changes.push(change);
         }
         self.sent.bytes = before.bytes.wrapping_add(bytes);
+        self.sent.parts += u64::from(bytes > 0);
         let completes = self.sent.is_complete && !before.is_complete;
         (completes || !changes.is_empty()).then_some(Announcement { changes, completes })
     }
@@ -232,6 +238,7 @@ impl Announcer {
             self.pings.is_empty() && pinged.version < self.awaited.min(self.sent.version);
         let is_due = is_awaited
             || self.sent.bytes.wrapping_sub(pinged.bytes) >= PART_BYTES
+            || self.sent.parts - pinged.parts >= WINDOW_PARTS / 4
             || self.sent.is_complete != pinged.is_complete;
         is_due.then(|| {
             self.pings.push_back(self.sent);

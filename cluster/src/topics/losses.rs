@@ -11,11 +11,11 @@ use crate::log_throttle::LogThrottle;
 /// Minimum time between two log entries for the same loss. A rolling update takes less.
 const PERIOD: Duration = Duration::from_secs(60 * 60);
 
-/// A topic, a node and a cause.
-type LossKey = (Box<str>, Box<str>, &'static str);
+/// A topic if the cause lies in its messages, a node and a cause.
+type LossKey = (Option<Box<str>>, Box<str>, &'static str);
 
-/// Counts publications that did not reach a subscribed node. Logs at most one per topic, other
-/// node, cause and [`PERIOD`].
+/// Counts publications that did not reach a subscribed node. Logs at most one per [`LossKey`]
+/// and [`PERIOD`].
 #[derive(Debug)]
 pub(crate) struct Losses(Mutex<LogThrottle<LossKey>>);
 
@@ -47,7 +47,8 @@ impl Losses {
             Loss::Skipped => ("skipped", 1),
         };
         metrics::counter!("umbel_publications_lost_total", "cause" => cause).increment(count);
-        let key = (topic.into(), peer.into(), cause);
+        let is_of_topic = matches!(loss, Loss::OtherMessages | Loss::Undecodable(_));
+        let key = (is_of_topic.then(|| topic.into()), peer.into(), cause);
         if let Some(unsaid) = self.0.lock().note(key, Instant::now()) {
             tracing::warn!(target: "umbel", topic, peer, unsaid, "publications were lost: {loss}");
         }

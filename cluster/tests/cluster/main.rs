@@ -4,6 +4,7 @@
 
 #[cfg(target_os = "linux")]
 mod backpressure;
+mod bursts;
 mod certs;
 mod clocks;
 mod control_thread;

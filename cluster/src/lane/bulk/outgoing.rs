@@ -14,6 +14,8 @@ use super::{WINDOW_BYTES, charge_of};
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
     latest: u64,
+    /// The number of signals for which the latest transfer waits. No later one waits for fewer.
+    signals: u64,
     /// The number of chunks that were written, without those of answers.
     pub(super) message_chunks: u64,
     /// Encoded replies to the peer. They are written before anything else.
@@ -43,6 +45,8 @@ pub(super) struct OutgoingMessage {
     pub(super) flow: Option<Flow>,
     /// The number of data lane bytes that must be delivered before this message.
     pub(super) after: u64,
+    /// The number of signals that the peer must confirm first.
+    pub(super) signals: u64,
     /// The ticket that delays a flush until this message has an outcome.
     pub(super) _ticket: Ticket,
 }
@@ -53,8 +57,6 @@ struct Transfer {
     message: OutgoingMessage,
     /// The number of bytes that are written. `None` until the message is announced to the peer.
     sent: Option<usize>,
-    /// The number of signals that the peer must confirm first. `None` until the next write.
-    after_signals: Option<u64>,
 }
 
 /// A large message that was cancelled at this end.
@@ -67,14 +69,11 @@ pub(super) struct Cancelled {
 
 impl Outgoing {
     /// Queues a message or an answer for which credit was acquired.
-    pub(super) fn send(&mut self, message: OutgoingMessage) {
+    pub(super) fn send(&mut self, mut message: OutgoingMessage) {
+        self.signals = self.signals.max(message.signals);
+        message.signals = self.signals;
         self.latest += 1;
-        self.active.push_back(Transfer {
-            id: self.latest,
-            message,
-            sent: None,
-            after_signals: None,
-        });
+        self.active.push_back(Transfer { id: self.latest, message, sent: None });
     }
 
     /// Queues an answer until it has credit. The caller must have checked that there is room for
@@ -136,7 +135,7 @@ impl Outgoing {
             return true;
         }
         let Some(mut next) = self.take_next(signals) else { return false };
-        let Transfer { id, message, sent, .. } = &mut next;
+        let Transfer { id, message, sent } = &mut next;
         let payload = message.payload.as_slice();
         let offset = sent.unwrap_or_else(|| {
             let (length, after) = (payload.len() as u64, message.after);
@@ -160,9 +159,8 @@ impl Outgoing {
 
     /// Takes the first transfer that waits for no signal. New ones still begin in the order of their ids.
     fn take_next(&mut self, signals: &Signals) -> Option<Transfer> {
-        let (sent, confirmed) = (signals.sent(), signals.confirmed());
-        let is_free = |one: &mut Transfer| *one.after_signals.get_or_insert(sent) <= confirmed;
-        let place = self.active.iter_mut().position(is_free)?;
+        let confirmed = signals.confirmed();
+        let place = self.active.iter().position(|one| one.message.signals <= confirmed)?;
         self.active.remove(place)
     }
 
@@ -181,7 +179,7 @@ impl Outgoing {
             let asks = &one.message.asks;
             asks.contains(&ask) && !asks.iter().any(|ask| is_open(*ask))
         })?;
-        let Transfer { id, message, sent, .. } = self.active.remove(place)?;
+        let Transfer { id, message, sent } = self.active.remove(place)?;
         if sent.is_some() {
             Part::Abort { id }.write(&mut self.replies);
         }
@@ -221,7 +219,15 @@ mod tests {
     fn message(bytes: usize, asks: &[u64]) -> OutgoingMessage {
         let (head, payload) = (b"head".to_vec(), Arc::new(vec![7; bytes]));
         let _ticket = Tickets::default().issue();
-        OutgoingMessage { head, payload, asks: asks.to_vec(), flow: None, after: 0, _ticket }
+        OutgoingMessage {
+            head,
+            payload,
+            asks: asks.to_vec(),
+            flow: None,
+            after: 0,
+            signals: 0,
+            _ticket,
+        }
     }
 
     fn parts(bytes: &[u8]) -> Vec<Part<'_>> {
@@ -252,6 +258,17 @@ mod tests {
         assert!(outgoing.is_written() && !outgoing.is_idle());
         assert!(outgoing.finish(1).is_some() && outgoing.finish(2).is_some());
         assert!(outgoing.finish(2).is_none() && outgoing.is_idle());
+    }
+
+    #[test]
+    fn a_large_message_waits_only_for_earlier_signals() {
+        let (mut outgoing, signals, mut bytes) =
+            (Outgoing::default(), Signals::default(), Vec::new());
+        outgoing.send(message(1, &[]));
+        signals.add();
+        outgoing.send(OutgoingMessage { signals: 1, ..message(1, &[]) });
+        while outgoing.write(&mut bytes, &signals) {}
+        assert_eq!(ids(&bytes), [1]);
     }
 
     #[test]

@@ -163,3 +163,27 @@ fn a_peer_with_protocol_version_1_receives_no_tagged_messages() {
     ControlSender::send_to_all([&old, &new], &ControlMessage::Core(Control::Goodbye));
     assert!(old.bytes() > 0);
 }
+
+#[test]
+fn a_lane_that_closes_sends_the_frames_that_wait_and_then_its_goodbye() {
+    let (lane, mut bytes) = (ControlSender::new(4), Vec::new());
+    for token in 0..1000 {
+        lane.send(&Control::Unwatch { token });
+    }
+    lane.outbox.take(&mut Vec::new(), std::task::Waker::noop());
+    assert!(!lane.is_idle());
+    lane.send(&Control::Goodbye);
+    lane.close();
+    lane.outbox.take(&mut bytes, std::task::Waker::noop());
+    let last = [Control::Unwatch { token: 999 }, Control::Goodbye];
+    assert!(bytes.ends_with(&last.map(|it| sent(&ControlMessage::Core(it), 4)).concat()));
+}
+
+#[test]
+fn few_pings_for_signals_are_unanswered_and_none_covers_a_signal_that_waits() {
+    let (mut window, first) = (Window::default(), crate::lane::signals::FIRST_TOKEN);
+    assert_eq!((1..=100).filter_map(|sent| window.ping_signals(sent)).count(), 4);
+    window.push(vec![0], 100);
+    window.ponged(first + 1);
+    assert_eq!(window.ping_signals(101), Some(Control::Ping { token: first + 100 }));
+}

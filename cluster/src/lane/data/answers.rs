@@ -29,7 +29,8 @@ impl Answers for DataLane {
                 let mut head = Vec::new();
                 frame::answer(&mut head, correlation, header, &[]);
                 head.drain(..LENGTH_BYTES);
-                return self.bulk.answer(head, std::mem::take(payload), header.asks.to_vec());
+                let asks = header.asks.to_vec();
+                return self.bulk.answer(head, std::mem::take(payload), asks, self.signals.sent());
             }
             self.exempt(|buffer| {
                 frame::answer(buffer, correlation, header, payload);

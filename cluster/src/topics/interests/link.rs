@@ -10,6 +10,12 @@ use crate::peer::Peer;
 use crate::topics::announcer::{Announcer, OwnTopics};
 use crate::topics::legacy::{self, Maps};
 
+/// The number of consecutive changes that share a [`Hold`]. It is less than most announcements of a burst have.
+const HOLD_CHANGES: u64 = 256;
+
+/// The number of holds at which the last one takes all further changes.
+const HOLDS_MAX: usize = 1 << 14;
+
 /// The way of publications to a peer. They never change to a later link, which has counted them as missed.
 pub(crate) struct Route {
     pub(crate) peer: Arc<Peer>,
@@ -23,7 +29,7 @@ pub(super) struct Link {
     pub(super) ends_interruption: bool,
     control: ControlSender,
     maps: Maps,
-    /// At most two. Only the second one grows, so that messages pass during an endless burst.
+    /// The first one never grows, so that messages pass during an endless burst.
     holds: VecDeque<Hold>,
     has_warned: bool,
 }
@@ -61,9 +67,13 @@ impl Link {
             && !self.announcer.leaves_out(own)
         {
             let signal = self.route.lane.signals.add_withheld();
-            match self.holds.get_mut(1) {
-                Some(hold) => hold.version = added,
-                None => self.holds.push_back(Hold { signal, version: added }),
+            let count = self.holds.len();
+            let joins = |last: &Hold| {
+                count == HOLDS_MAX || last.version / HOLD_CHANGES == added / HOLD_CHANGES
+            };
+            match self.holds.back_mut() {
+                Some(last) if count > 1 && joins(last) => last.version = added,
+                _ => self.holds.push_back(Hold { signal, version: added }),
             }
             self.announcer.await_version(added);
         }

@@ -132,3 +132,17 @@ async fn the_limits_that_errors_name_can_be_set() {
     node.register("first", &echo).await.unwrap();
     assert!(node.register("second", &echo).await.unwrap_err().to_string().contains("entries_max"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_link_logs_one_loss_for_all_its_topics() {
+    let (network, warnings) = (MemoryNetwork::new(), Warnings::record());
+    let (a, b) = two_nodes(&network).await;
+    let rooms = rooms(&b, 50);
+    assert!(rooms[49].wait_until_known(SOON).await);
+    assert!(network.sever("a") > 0);
+    for room in 0..50 {
+        a.topic(&format!("room/{room}")).unwrap().try_publish(line("")).unwrap();
+    }
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(warnings.text().matches("publications were lost").count(), 1);
+}
