@@ -185,7 +185,7 @@ impl Holding {
             }
         };
         // A refusal means that the grant has ended in another way.
-        let _ = self.shared.links.decide(command).await;
+        let _ = self.shared.links.report(command).await;
     }
 
     /// Waits for a freeze that the actor cannot follow, and returns the reason.
@@ -206,7 +206,7 @@ impl Holding {
             inbox::send_opening(self, actor);
         }
         let opened = Command::Opened { key: self.key.clone(), epoch: self.epoch, actor };
-        let _ = self.shared.links.decide(opened).await;
+        let _ = self.shared.links.report(opened).await;
         let since = match self.next_order().await {
             Order::Move(moving) if !self.shared.omits(Safeguard::Markers) => {
                 markers::wait(self, moving).await

@@ -272,12 +272,14 @@ impl Ownership {
         let stopped = async {
             let (stop, attempts) =
                 (Command::Stop { name: key.name.clone(), created }, AtomicU32::new(0));
+            let permit = self.shared.links.calls.acquire().await;
             let decided = self.shared.links.retry(|| {
                 attempts.fetch_add(1, Ordering::Relaxed);
                 Request::Propose(encode(&stop))
             });
             // A repeated request may be refused because the first one, whose answer was lost, succeeded.
             let is_cause = decided.await.is_ok() || attempts.load(Ordering::Relaxed) > 1;
+            drop(permit);
             self.shared.until(|it| has_ended(&it.table, &key, created).then_some(is_cause)).await
         };
         self.in_time(stopped, OwnershipError::Unknown).await
@@ -414,6 +416,7 @@ impl Ownership {
     /// Reads the table when it has all commands that were committed before this call.
     async fn read<R>(&self, read: impl FnOnce(&Grants) -> R) -> Result<R, OwnershipError> {
         let current = async {
+            let _permit = self.shared.links.calls.acquire().await;
             self.shared.refresh().await.map_err(|_| OwnershipError::NoQuorum)?;
             Ok(read(&self.shared.state.lock().table))
         };

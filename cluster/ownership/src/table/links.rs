@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep};
 use umbel_cluster::{Extension, ExtensionHandle, PacketError};
 use umbel_grants::{Name, Refusal, SessionId};
@@ -19,7 +19,7 @@ use crate::table::packet::{
     Trial, Update,
 };
 use crate::table::replicated::Replicated;
-use crate::table::requests::Requests;
+use crate::table::requests::{Requests, UNANSWERED_MAX};
 use crate::table::roster::{Finding, Outage, Roster};
 
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
@@ -48,6 +48,9 @@ pub(crate) struct Links {
     /// Notified once for each leader that is gone, with its name.
     pub(crate) gone_leader: watch::Sender<Option<NodeName>>,
     pub(crate) requests: Requests,
+    /// The permits for requests to the leader: see [`UNANSWERED_MAX`].
+    pub(crate) calls: Semaphore,
+    pub(crate) reports: Semaphore,
     pub(crate) lookups: Requests<Report>,
     pub(crate) renewals: Requests<Renewed>,
     pub(crate) receivers: RwLock<Receivers>,
@@ -90,6 +93,8 @@ impl Links {
             suspects,
             gone_leader,
             requests,
+            calls: Semaphore::new(UNANSWERED_MAX),
+            reports: Semaphore::new(UNANSWERED_MAX),
             lookups,
             renewals: Requests::new(random),
             receivers,

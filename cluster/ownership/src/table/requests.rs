@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use umbel_grants::{Command, Refusal};
 
 use crate::clean_up::on_drop;
@@ -20,6 +20,10 @@ use crate::table::seeker::ROUND;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Maximum number of unanswered requests for the application's calls, and of those for reports of owned actors.
+/// Further ones wait on this node, so that a renewal is behind no more at the leader.
+pub(crate) const UNANSWERED_MAX: usize = 256;
 
 /// The requests that wait for an answer.
 pub(crate) struct Requests<A = Answer> {
@@ -92,18 +96,23 @@ impl Links {
 
     /// Repeats a request until a leader decides it. Returns the index. The caller limits the time.
     pub(crate) async fn retry(&self, request: impl Fn() -> Request) -> Result<u64, Refusal> {
+        let mut patience = ROUND;
         loop {
             let mut leaders = self.leader.subscribe();
             let _ = leaders.wait_for(Option::is_some).await;
             // A relay that is no longer needed still answers in time, and a dead path does not.
-            let path_is_left = async {
+            let path_is_left = async move {
                 let _ = leaders.changed().await;
-                sleep(ROUND).await;
+                sleep(patience).await;
             };
             let answer = tokio::select! {
                 biased;
                 answer = self.ask(request()) => answer,
-                () = path_is_left => continue,
+                () = path_is_left => {
+                    // The path to a slow leader changes again and again, and each repetition slows it further.
+                    patience = ANSWER_TIMEOUT.min(4 * patience);
+                    continue;
+                }
             };
             match answer {
                 Answer::Done(index) => return Ok(index),
@@ -119,8 +128,17 @@ impl Links {
         self.retry(|| Request::Propose(command.encode())).await
     }
 
+    /// Repeats the report of an owned actor until a leader decides it.
+    pub(crate) async fn report(&self, command: Command) -> Result<u64, Refusal> {
+        let _permit = self.reports.acquire().await;
+        self.decide(command).await
+    }
+
     /// Proposes a command that must not be executed twice. Begins no attempt after `until`.
     pub(crate) async fn decide_once(&self, command: Command, until: Instant) -> Answer {
+        let Ok(_permit) = timeout_at(until, self.calls.acquire()).await else {
+            return Answer::NotExecuted;
+        };
         loop {
             match self.ask(Request::Propose(encode(&command))).await {
                 Answer::NotExecuted if Instant::now() < until => sleep(RETRY_INTERVAL).await,
@@ -129,3 +147,6 @@ impl Links {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
