@@ -55,6 +55,7 @@ pub struct NodeBuilder {
     control_thread: Option<bool>,
     config: NodeConfig,
     hung_after: Option<Duration>,
+    blocking_max: Option<Duration>,
     capacities: Capacities,
 }
 
@@ -252,6 +253,16 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets the time for which one call of an actor may hold its thread without an `await`, from 1 s on. After it, the
+    /// application counts as [hung](Self::hung_after), although other threads run. Time in `block_in_place` counts too.
+    ///
+    /// By default there is no limit, and the node only reports such a call. Set one if the node runs entities or
+    /// durable actors: a blocked one also stops others of its type.
+    pub fn blocking_max(mut self, blocking_max: Duration) -> Self {
+        self.blocking_max = Some(blocking_max);
+        self
+    }
+
     /// Sets the maximum number of topics to which this node subscribes. Default: 2,097,152. A value
     /// above 8,388,608 counts as that. Other nodes need no such setting to store these topics.
     pub fn topics_max(mut self, topics: usize) -> Self {
@@ -407,6 +418,7 @@ impl NodeBuilder {
                 context.clone(),
                 coordinator.clone(),
                 self.hung_after.unwrap_or(HUNG_AFTER),
+                self.blocking_max.unwrap_or(Duration::MAX),
             );
             let node = Node::new(context, transport, coordinator.clone(), acceptor);
             if let Some(options) = observe {

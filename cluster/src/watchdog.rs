@@ -3,6 +3,7 @@
 //! It spawns an empty task there, the *canary*, and counts the time until that has run. The spawn also wakes an
 //! idle worker, which polls timers and sockets while another one computes.
 
+mod blocking;
 mod lag;
 
 use std::sync::Arc;
@@ -15,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use umbel_actors::Address;
 use umbel_observe::__private::Lateness;
 
+use self::blocking::Blocking;
 use self::lag::{INTERVAL, Lag, Sample};
 use crate::context::NodeContext;
 use crate::coordinator::Coordinate;
@@ -41,6 +43,7 @@ pub(crate) fn start(
     context: Arc<NodeContext>,
     coordinator: Address<Coordinate>,
     hung_after: Duration,
+    blocking_max: Duration,
 ) {
     let control = context.runtimes.control.clone();
     if control.id() == context.runtimes.application.id() {
@@ -50,7 +53,7 @@ pub(crate) fn start(
         tokio::select! {
             biased;
             () = context.system.stopped() => {}
-            () = measure(&context, hung_after) => {}
+            () = measure(&context, Lag::new(hung_after), Blocking::new(blocking_max)) => {}
             () = context.publish_stalls() => {}
             () = end_links(&context, &coordinator) => {}
         }
@@ -58,9 +61,8 @@ pub(crate) fn start(
     });
 }
 
-async fn measure(context: &NodeContext, hung_after: Duration) {
+async fn measure(context: &NodeContext, mut lag: Lag, mut blocking: Blocking) {
     let application = &context.runtimes.application;
-    let mut lag = Lag::new(hung_after);
     let mut counters = Counters::default();
     let mut canary = application.spawn(async {});
     for is_hung in [false, true] {
@@ -70,11 +72,12 @@ async fn measure(context: &NodeContext, hung_after: Duration) {
         gauge!("umbel_runtime_lag_seconds").set(lag.waited());
         let since = Instant::now();
         sleep(INTERVAL).await;
+        let threads = context.system.read_threads(application);
+        let blocked = blocking.step(since.elapsed(), &threads);
         let sample = if canary.is_finished() {
             canary = application.spawn(async {});
             Sample::Ran
         } else {
-            let threads = context.system.read_threads(application);
             let before =
                 std::mem::replace(&mut counters, Counters::read(application, threads.progress));
             Sample::Waits {
@@ -82,7 +85,8 @@ async fn measure(context: &NodeContext, hung_after: Duration) {
                 occupants: threads.occupants,
             }
         };
-        report(context, lag.step(since.elapsed(), sample));
+        let late = lag.step(since.elapsed(), sample);
+        report(context, if is_hung(&blocked) { blocked } else { late.or(blocked) });
     }
 }
 
@@ -131,7 +135,7 @@ fn report(context: &NodeContext, now: Option<Lateness>) {
             "the application is hung, so the node gives up what others can run, and fails `/healthz`: look for an endless loop or a deadlock"
         ),
         (None | Some(true), false) => tracing::warn!(
-            target: "umbel", %node, actor, method, lag = ?now.lag,
+            target: "umbel", %node, actor, method, lag = ?now.blocked.unwrap_or(now.lag),
             "the application's runtime is late: move long computations and blocking calls to `spawn_blocking`"
         ),
         _ => {}

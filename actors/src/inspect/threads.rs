@@ -72,6 +72,8 @@ pub struct ThreadsReading {
     pub progress: u64,
     /// The actors that hold a thread.
     pub occupants: Vec<Occupant>,
+    /// For each of them, the thread and its own share of `progress`.
+    pub polls: Vec<(ThreadId, u64)>,
 }
 
 /// An actor that holds a thread.
@@ -188,6 +190,7 @@ impl System {
             };
             let progress = record.changes.load(Relaxed).wrapping_add(steps.unwrap_or(0));
             reading.progress = reading.progress.wrapping_add(progress);
+            reading.polls.extend(occupant.is_some().then_some((record.thread, progress)));
             reading.occupants.extend(occupant);
         }
         reading

@@ -14,7 +14,8 @@ pub(crate) async fn announce(shared: &Shared) {
     let mut lateness = shared.node.lateness();
     lateness.mark_changed();
     while lateness.changed().await.is_ok() {
-        let late = lateness.borrow().clone();
+        // One blocked call leaves the other threads free for more rows.
+        let late = lateness.borrow().clone().filter(|it| it.is_hung || it.blocked.is_none());
         let stalled = late.as_ref().filter(|it| it.is_hung || it.stalled >= stalled_after);
         shared.links.update(|status| {
             status.is_late = late.is_some();

@@ -11,7 +11,7 @@ use umbel_observe::__private::Lateness;
 pub(super) const INTERVAL: Duration = Duration::from_millis(250);
 
 /// Wait of a canary from which its runtime is late.
-const LATE_AFTER: Duration = Duration::from_secs(1);
+pub(super) const LATE_AFTER: Duration = Duration::from_secs(1);
 
 /// Time without such a wait after which the runtime is no longer late.
 const CALM: Duration = Duration::from_secs(5);
@@ -75,7 +75,8 @@ impl Lag {
             (last.lag, last.occupants)
         };
         let is_hung = self.stalled >= self.hung_after;
-        self.verdict = Some(Lateness { lag, stalled: self.stalled, is_hung, occupants });
+        self.verdict =
+            Some(Lateness { lag, stalled: self.stalled, blocked: None, is_hung, occupants });
         self.verdict.clone()
     }
 

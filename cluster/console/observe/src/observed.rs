@@ -58,9 +58,11 @@ pub struct NodeFacts {
 pub struct Lateness {
     /// The latest long wait of a new task.
     pub lag: Duration,
-    /// The time since the last progress of any task.
+    /// The time since the last progress of any task, or of a call that has reached `blocking_max`.
     pub stalled: Duration,
-    /// True if that time has reached `hung_after`.
+    /// The time for which one call has held its thread, if that is the reason of this state.
+    pub blocked: Option<Duration>,
+    /// True if `hung_after` or `blocking_max` is reached.
     pub is_hung: bool,
     /// The actors that held a thread during that wait, the most frequent one first. Empty if other tasks did.
     pub occupants: Vec<Occupant>,

@@ -7,7 +7,7 @@ use tokio::runtime::{Builder, Runtime};
 use umbel::actors::storage::DirStorage;
 use umbel::cluster::Observe;
 use umbel::hosting::Host;
-use umbel::ownership::Ownership;
+use umbel::ownership::{EntityOptions, Ownership};
 
 use crate::volume::{authority, issue};
 use crate::{DEADLINE, node, until, until_response};
@@ -169,5 +169,51 @@ fn why_names_the_actor_and_the_method_of_a_late_or_hung_runtime() {
         other.block_on(until(&title, async || {
             observer.ask(r#"{"v":1,"get":"why"}"#).await.contains(&title)
         }));
+    }
+}
+
+#[derive(Default)]
+struct Lot;
+
+#[umbel::actor(entity(key = u64))]
+impl Lot {
+    /// Holds its thread until the file is removed.
+    pub fn bid(&mut self, file: std::path::PathBuf) {
+        while file.exists() {
+            std::thread::park_timeout(Duration::from_millis(10));
+        }
+    }
+}
+
+#[test]
+fn an_entity_that_blocks_one_of_two_threads_is_named_and_hangs_its_node_only_at_a_limit() {
+    let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
+    for (limit, state) in
+        [(None, "The runtime of a is late"), (Some(HUNG_AFTER), "The application on a is hung")]
+    {
+        let (disk, file) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
+        let mut node = node().credentials(issue(&authority(), "a")).hung_after(HUNG_AFTER);
+        if let Some(limit) = limit {
+            node = node.blocking_max(limit);
+        }
+        runtime.block_on(async {
+            let node = node.observe(Observe::new().without_socket()).start().await.unwrap();
+            let disk = Arc::new(DirStorage::open(disk.path()).await.unwrap());
+            let owned =
+                Ownership::builder(&node).voters(["a"]).storage(disk).start().await.unwrap();
+            let lots =
+                owned.entities_with("lots", EntityOptions::<Lot>::new().shards(2)).await.unwrap();
+            LotRef::entity(&lots, 1_u64).bid(file.path().to_owned()).tell().await.unwrap();
+            let title = format!("{state}: lots holds a thread in `bid`.");
+            let observer = node.observer().unwrap();
+            until(&title, async || {
+                let why = observer.ask(r#"{"v":1,"get":"why"}"#).await;
+                why.contains(&title) && why.contains("The call has held it for")
+            })
+            .await;
+            drop(file);
+            until("the node recovers", async || node.lateness().borrow().is_none()).await;
+            node.system().shutdown(DEADLINE).await;
+        });
     }
 }

@@ -194,6 +194,16 @@ pub(crate) fn late(node: &str, lateness: &Lateness) -> Finding {
             .consequence("Calls and timers on this node are late. It keeps its lease, but new shards go to other nodes.")
             .next("Move long computations and blocking calls to `spawn_blocking`, or add processors.")
     };
+    if let Some(blocked) = lateness.blocked {
+        finding.evidence = vec![format!("The call has held it for {}.", span(millis(blocked)))];
+        finding =
+            finding.cause("One call computes or blocks without an `await`, or is in a deadlock.");
+        if !lateness.is_hung {
+            finding = finding
+                .consequence("Its actor handles nothing else. Other entities or durable actors of its type can wait, too.")
+                .next("Set `NodeBuilder::blocking_max`, so that other nodes take over in such a case.");
+        }
+    }
     finding.evidence.extend(names.map(|other| format!("{other}, too.")));
     finding.about(node, &[node])
 }
