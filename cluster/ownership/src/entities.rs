@@ -67,6 +67,7 @@ mod settings;
 mod shard;
 mod snapshot;
 mod state;
+mod stopwatch;
 mod timers;
 mod turn;
 

@@ -191,17 +191,18 @@ async fn a_worker_yields_between_timers_and_between_passivations() {
 async fn the_queue_of_an_entity_does_not_fall_behind_later_calls_of_other_keys() {
     let (_, entities) = keyed().await;
     let [queued, other] = [0_usize, 1].map(|key| KeyedRef::entity(&entities, key));
-    let calls = async |to: &KeyedRef| {
-        join_all((0..CALLS).map(async |_| to.hash().await.unwrap())).await;
+    let calls = async |to: &KeyedRef, count: usize| {
+        join_all((0..count).map(async |_| to.hash().await.unwrap())).await;
         RECORD.with_borrow(|it| it.timers.len())
     };
     queued.pause().tell().await.unwrap();
     let later = async {
         sleep(SECOND + SECOND / 50).await;
-        calls(&other).await
+        calls(&other, 3 * CALLS).await
     };
-    let (computed, _) = tokio::join!(calls(&queued), later);
-    assert!(computed <= CALLS + 4, "{computed}");
+    let (computed, _) = tokio::join!(calls(&queued, CALLS), later);
+    // The two keys take turns.
+    assert!(computed <= 2 * CALLS, "{computed}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,7 +14,9 @@ use super::key::SharedKey;
 use super::map::Seed;
 use super::message::Next;
 use super::method::Method;
+use super::queue;
 use super::shard::Shard;
+use super::stopwatch::Stopwatch;
 use super::timers::Timers;
 use super::turn::{self, Polled, Subject};
 
@@ -32,6 +34,7 @@ pub(super) struct Executor {
     hook_turn: Turn,
     /// The slice of the current message of the worker, which can cause any number of turns.
     pub(super) slice: TimeSlice,
+    pub(super) stopwatch: Stopwatch,
     /// The rest of the work for that message. The worker does it in steps, before it takes the next message.
     pub(super) agenda: VecDeque<Step>,
 }
@@ -62,6 +65,7 @@ impl Executor {
         events: mpsc::UnboundedSender<Event>,
     ) -> Self {
         Self {
+            stopwatch: Stopwatch::new(host.label.methods().len()),
             host,
             idle,
             clock: NonZeroU64::MIN,
@@ -88,12 +92,18 @@ impl Executor {
         self.agenda.push_back(Step::Repeat(shard, Box::new(job)));
     }
 
-    /// Begins the turn for a message from a queue.
-    pub(super) fn handle(&mut self, entity: Box<dyn Instance>, message: Next<'_>) -> Polled {
+    /// Begins the turn for a message from a queue. Also returns whether the entity must give way after it.
+    pub(super) fn handle(
+        &mut self,
+        entity: Box<dyn Instance>,
+        message: Next<'_>,
+    ) -> (Polled, bool) {
         let identity = self.host.identity(entity.key());
         let method = entity.handle(message, &mut self.message_turn);
         let subject = Subject { entity: identity, method };
-        turn::begin_in(&mut self.slice, &self.host, subject, &mut self.message_turn)
+        let began = self.stopwatch.start(method);
+        let polled = turn::begin_in(&mut self.slice, &self.host, subject, &mut self.message_turn);
+        (polled, self.stopwatch.stop(method, began) && queue::can_read_ahead(&self.host))
     }
 
     /// Begins the turn for a hook.

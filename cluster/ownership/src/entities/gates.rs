@@ -64,7 +64,7 @@ pub(super) struct Gate {
     /// Number of messages that have passed since the last probe.
     passed: AtomicUsize,
     has_passed: Notify,
-    /// Number of probes that were answered.
+    /// Number of probes that were answered, or dropped as a sign of progress.
     rounds: AtomicU64,
 }
 
@@ -89,7 +89,7 @@ pub(super) enum Entry {
 }
 
 /// A function that sends a probe. It returns `None` if no holder can answer.
-type Probe = Box<dyn Fn() -> BoxFuture<'static, Option<Room>> + Send>;
+type Probe = Box<dyn Fn(Arc<Gate>) -> BoxFuture<'static, Option<Room>> + Send>;
 
 impl Gates {
     pub(crate) fn new(name: &str, random: u64) -> Arc<Self> {
@@ -157,7 +157,7 @@ impl Gates {
         Box::pin(async move {
             loop {
                 let passed = gate.passed.swap(0, Relaxed);
-                let Some(room) = probe().await else {
+                let Some(room) = probe(gate.clone()).await else {
                     self.gates.lock().remove(&hash);
                     break;
                 };
@@ -166,7 +166,7 @@ impl Gates {
                     *self.paused_until.lock() =
                         Some(after(Duration::from_millis(room.pause_millis)));
                 }
-                gate.rounds.fetch_add(1, Relaxed);
+                gate.record_progress();
                 gate.window.add_permits(passed);
                 if self.remove_if_calm(hash, &gate) {
                     break;
@@ -207,6 +207,11 @@ impl Gates {
 }
 
 impl Gate {
+    /// Records that the receiver works on its queue.
+    pub(super) fn record_progress(&self) {
+        self.rounds.fetch_add(1, Relaxed);
+    }
+
     /// Lets a message pass if the window has room.
     pub(super) fn try_pass(&self) -> bool {
         match self.window.try_acquire() {

@@ -7,11 +7,12 @@ use std::num::NonZeroU64;
 use umbel_actors::__private::owned::Caller;
 
 use super::entity::{Activator, AsyncEntity, Environment};
-use super::executor::Executor;
+use super::executor::{Event, Executor, Step};
 use super::instance::{Choose, IdleEntities, Instance, Outcome};
 use super::key::AnyKey;
 use super::map::{Map, Seed};
 use super::method::Method;
+use super::queue::{self, Queue};
 use super::shard::{Shard, Start};
 use super::turn::{self, Polled, Subject};
 
@@ -49,8 +50,12 @@ pub(super) fn deliver<E: AsyncEntity>(
     let subject = Subject { entity: executor.host.identity(&key), method: Method::of(&message) };
     let entity = table.activator.activate(key, shard.epoch, entry.take().map(|idle| idle.state));
     executor.message_turn.set(entity.run(message));
-    match turn::begin(&executor.host, subject, &mut executor.message_turn) {
-        Polled::Ended(Outcome::Runs(entity, timers)) => {
+    let began = executor.stopwatch.start(subject.method);
+    let polled = turn::begin(&executor.host, subject, &mut executor.message_turn);
+    let gives_way =
+        executor.stopwatch.stop(subject.method, began) && queue::can_read_ahead(&executor.host);
+    match polled {
+        Polled::Ended(Outcome::Runs(entity, timers)) if !gives_way => {
             let state = table.activator.deactivate(entity);
             entry.set(Some(Idle { state, used: executor.clock }));
             if !timers.is_empty() {
@@ -61,7 +66,12 @@ pub(super) fn deliver<E: AsyncEntity>(
             let key = known.to_shared();
             entities.remove(key.typed::<E::Key>());
             table.total -= 1;
-            shard.take_over(executor, key, polled);
+            match polled {
+                Polled::Ended(outcome) if gives_way => {
+                    shard.give_way(executor, Queue::new(&executor.host, key), outcome);
+                }
+                polled => shard.take_over(executor, key, polled),
+            }
         }
     }
 }
@@ -75,7 +85,13 @@ fn enqueue<E: AsyncEntity>(
     caller: Option<Caller>,
 ) {
     if let Some(queue) = shard.queue(&key) {
-        return queue.push(message, caller);
+        queue.push(message, caller);
+        if queue.is_at_limit() {
+            // An entity that only gives way must make room now.
+            let finished = Event::Finished { key: queue.key.clone(), shard: shard.number };
+            executor.agenda.push_back(Step::React(finished));
+        }
+        return;
     }
     match shard.start(executor, &key) {
         Start::Idle => deliver::<E>(shard, executor, key, message, caller),

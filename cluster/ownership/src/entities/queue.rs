@@ -3,7 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use tokio::time::Instant;
 use umbel_actors::__private::deadlock::FullQueue;
 use umbel_actors::__private::owned::Caller;
 use umbel_actors::wire::Unanswered;
@@ -18,6 +20,12 @@ use super::message::{BoxedMessage, Envelope, Next, Unboxed};
 /// Number of messages that a queue takes beyond its capacity, because they were already on their way.
 const OVERFLOW_MAX: usize = 65_536;
 
+/// The backlog of a worker, beyond the capacity of one queue, up to which its entities give way.
+const READ_AHEAD: usize = 8192;
+
+/// Interval at which the senders to a full queue learn that its entity still computes.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The backlog of a worker from which it slows down tells.
 const CROWDED: usize = 65_536;
 
@@ -31,9 +39,9 @@ pub(super) struct Queue {
     /// The message of an entry without one is the next in `unboxed`.
     entries: VecDeque<(Option<BoxedMessage>, Envelope)>,
     unboxed: Option<Box<dyn Unboxed>>,
-    /// The questions of sending nodes, which are answered when there is room.
-    probes: Vec<Reply<Room>>,
-    /// Present while there are probes.
+    /// The questions of sending nodes, which are answered when there is room, with their times of arrival.
+    probes: Vec<(Reply<Room>, Instant)>,
+    /// Present from the first probe until there is room.
     awaited: Option<FullQueue>,
     is_moving: bool,
 }
@@ -60,14 +68,20 @@ impl Queue {
         self.len() >= self.host.settings.queue_capacity
     }
 
+    /// Returns whether a further message would be refused.
+    #[inline]
+    pub(super) fn is_at_limit(&self) -> bool {
+        let len_max = self.host.settings.queue_capacity.saturating_add(OVERFLOW_MAX);
+        self.len() >= len_max || self.host.backlog() >= BACKLOG_MAX
+    }
+
     pub(super) fn backlog(&self) -> Backlog<'_> {
         Backlog { key: &self.key, len: self.len() as u64, is_full: self.is_full() }
     }
 
     /// Appends a message, or refuses it if its sender has ignored the bounds.
     pub(super) fn push<M: RemoteMessage>(&mut self, message: M, caller: Option<Caller>) {
-        let len_max = self.host.settings.queue_capacity.saturating_add(OVERFLOW_MAX);
-        if self.len() >= len_max || self.host.backlog() >= BACKLOG_MAX {
+        if self.is_at_limit() {
             let message: BoxedMessage = Box::new(message);
             return self.host.refuse(&*self.key, [message], DeadLetterReason::NotStored);
         }
@@ -90,7 +104,7 @@ impl Queue {
             self.count_out(1);
             if !self.is_full() {
                 self.awaited = None;
-                self.probes.drain(..).for_each(|probe| probe.send(room(&self.host)));
+                self.probes.drain(..).for_each(|(probe, _)| probe.send(room(&self.host)));
             }
             if !envelope.caller.as_ref().is_some_and(Caller::has_left) {
                 return Some((next(boxed, &mut self.unboxed), envelope));
@@ -103,13 +117,18 @@ impl Queue {
     /// Answers a sending node as soon as the queue has room.
     pub(super) fn probe(&mut self, probe: Reply<Room>) {
         if self.is_full() {
-            self.probes.retain(|probe| !probe.is_cancelled());
-            self.probes.push(probe);
+            self.probes.retain(|(probe, _)| !probe.is_cancelled());
+            self.probes.push((probe, Instant::now()));
             let full = || FullQueue::new(self.host.system(), self.host.identity(&*self.key).0);
             self.awaited.get_or_insert_with(full);
         } else {
             probe.send(room(&self.host));
         }
+    }
+
+    /// Drops the probes that have waited for long. Their nodes take that as progress, and probe again.
+    pub(super) fn report_progress(&mut self) {
+        self.probes.retain(|(_, since)| since.elapsed() < PROGRESS_INTERVAL);
     }
 
     /// Prepares the queue for a move. The sending nodes then probe the next holder.
@@ -162,6 +181,11 @@ fn next(boxed: Option<BoxedMessage>, unboxed: &mut Option<Box<dyn Unboxed>>) -> 
 pub(super) fn room(host: &Host) -> Room {
     let pause_millis = host.backlog().saturating_sub(CROWDED) as u64 * 1000 / CROWDED as u64;
     Room { capacity: host.settings.queue_capacity as u64, pause_millis }
+}
+
+/// Returns whether a worker may queue messages that it could handle. If not, senders wait for its mailbox.
+pub(super) fn can_read_ahead(host: &Host) -> bool {
+    host.backlog() < host.settings.queue_capacity.saturating_add(READ_AHEAD).min(CROWDED / 2)
 }
 
 /// Returns whether a worker has so many busy entities and messages that it starts no further entity.

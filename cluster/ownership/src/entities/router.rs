@@ -176,12 +176,12 @@ impl Router {
 
     fn open_gate(&self, key: SharedKey, hash: u64) {
         let this = self.clone();
-        let probe = move || this.clone().probe(key.clone(), hash).boxed();
+        let probe = move |gate| this.clone().probe(key.clone(), hash, gate).boxed();
         self.shared.runtime.spawn(self.gates.clone().watch(hash, Box::new(probe)));
     }
 
     /// Waits until an entity's queue has room. Returns `None` if no holder of this release answers.
-    async fn probe(self, key: SharedKey, hash: u64) -> Option<Room> {
+    async fn probe(self, key: SharedKey, hash: u64, gate: Arc<Gate>) -> Option<Room> {
         let shared = &self.shared;
         let shard = self.shard(hash);
         let row = self.row(shard);
@@ -216,9 +216,11 @@ impl Router {
                 };
                 match answer {
                     Ok(room) => return Some(room),
-                    // A holder that has kept the probe was reachable meanwhile.
-                    Err(_) => until += since.elapsed(),
+                    Err(AskError::Dropped) => gate.record_progress(),
+                    Err(_) => {}
                 }
+                // A holder that has kept the probe was reachable meanwhile.
+                until += since.elapsed();
             }
             sleep(RETRY_INTERVAL).await;
         }

@@ -217,6 +217,7 @@ impl Scheduler {
     pub(super) fn poll_agenda(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.evict();
         loop {
+            ready!(self.executor.slice.reset_if_pending(self.executor.stopwatch.poll_yield(cx)));
             ready!(self.executor.slice.poll_yield(cx));
             let Some(step) = self.executor.agenda.pop_front() else { break };
             self.take_step(step);

@@ -1,5 +1,7 @@
 //! The entities of one shard.
 
+mod fairness;
+
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,6 +44,8 @@ enum Work {
     Turn(Parked, Kind),
     /// The turn has ended, and the worker yields before the next one. No other message of the worker sees this.
     Paused(Outcome, Kind),
+    /// The last turn was long, so the worker reads its mailbox first. `None` if that turn has ended the entity.
+    GivesWay(Option<Box<dyn Instance>>),
     /// The entity is still on the previous holder. So many messages of its queue have arrived.
     Awaited(usize),
 }
@@ -163,6 +167,10 @@ impl Shard {
         if let Some(Busy { work: Work::Turn(_, kind @ Kind::First), .. }) = self.busy.get_mut(&key)
         {
             *kind = Kind::Start;
+        } else if matches!(self.busy.get(&key), Some(Busy { work: Work::GivesWay(None), .. }))
+            && let Some(Busy { queue, .. }) = self.busy.remove(&key)
+        {
+            self.restart(executor, queue);
         } else if !self.has(executor, &*key) {
             self.restart(executor, Queue::new(&executor.host, key));
         }
@@ -176,10 +184,17 @@ impl Shard {
         {
             *work = Work::Paused(outcome, *kind);
         }
-        if matches!(work, Work::Paused(..))
-            && let Some(Busy { work: Work::Paused(outcome, kind), queue }) = self.busy.remove(key)
-        {
-            self.proceed(executor, queue, Polled::Ended(outcome), kind);
+        if matches!(work, Work::Turn(..) | Work::Awaited(_)) {
+            return;
+        }
+        match self.busy.remove(key) {
+            Some(Busy { work: Work::Paused(outcome, kind), queue }) => {
+                self.proceed(executor, queue, Polled::Ended(outcome), kind);
+            }
+            Some(Busy { work: Work::GivesWay(entity), queue }) => {
+                self.go_on(executor, queue, entity)
+            }
+            _ => {}
         }
     }
 
@@ -197,7 +212,7 @@ impl Shard {
         executor.call(entity, Hook::Start)
     }
 
-    /// Runs the turns of an entity that is neither idle nor busy, until one waits or the queue is empty.
+    /// Runs the turns of an entity that is neither idle nor busy, until one waits or is long, or the queue is empty.
     /// `polled` and `kind` are those of its last turn.
     fn proceed(
         &mut self,
@@ -207,12 +222,16 @@ impl Shard {
         mut kind: Kind,
     ) {
         let mut span = None;
+        let mut gives_way = false;
         let (subject, turn) = loop {
             let outcome = match polled {
                 Polled::Ended(outcome) => outcome,
                 Polled::Waits(subject, turn) => break (subject, turn),
             };
             drop(span.take());
+            if gives_way {
+                return self.give_way(executor, queue, outcome);
+            }
             if queue.len() > 0 && executor.slice.is_used_up() {
                 let finished = Event::Finished { shard: self.number, key: queue.key.clone() };
                 executor.agenda.push_front(Step::React(finished));
@@ -237,7 +256,7 @@ impl Shard {
                 return executor.idle.insert(self.number, entity, executor.clock);
             };
             span = Some(envelope.span.entered());
-            polled = executor.handle(entity, message);
+            (polled, gives_way) = executor.handle(entity, message);
             kind = Kind::Other;
         };
         let events = executor.events.clone();
@@ -429,15 +448,19 @@ impl Shard {
             add(key, Activity::Dormant, None);
         }
         for (key, Busy { work, mut queue }) in self.busy.drain() {
-            let Work::Turn(parked, kind) = work else { continue };
             // The next holder does not learn how this start ends.
-            if kind == Kind::First
+            if matches!(work, Work::Turn(_, Kind::First))
                 && let Some(remembered) = &mut self.remembered
             {
                 remembered.record(&*key, true);
             }
+            let activity = match work {
+                Work::Turn(parked, _) => Activity::Busy(parked),
+                Work::GivesWay(entity) => entity.map_or(Activity::Dormant, Activity::Idle),
+                Work::Paused(..) | Work::Awaited(_) => continue,
+            };
             queue.depart();
-            add(key, Activity::Busy(parked), Some(queue));
+            add(key, activity, Some(queue));
         }
         entities
     }

@@ -1,5 +1,6 @@
 //! Entities. The tests in this file use the synchronous form.
 
+mod fairness;
 mod life;
 mod moves;
 mod overlaps;
@@ -9,12 +10,13 @@ mod states;
 mod wallet;
 
 use tokio::time::{sleep, timeout};
+use umbel_ownership::entities::AsyncEntity;
 use umbel_ownership::{Entities, Entity, EntityContext, EntityOptions, OwnershipError};
 
 use crate::actors::{List, Note, add};
 use crate::cluster::{Cluster, SECOND, until};
 
-async fn alone<E: Entity>(options: EntityOptions<E>) -> Entities<E> {
+async fn alone<E: AsyncEntity>(options: EntityOptions<E>) -> Entities<E> {
     Cluster::new()
         .dev("a", &[])
         .await

@@ -1,0 +1,43 @@
+//! The sharing of a worker among entities that compute.
+//!
+//! After a long turn, an entity *gives way*: it stays busy until an event has passed through the worker's
+//! mailbox. Its messages in that mailbox go into its queue, and all others are handled before its next turn.
+
+use super::{Busy, Kind, Shard, Work};
+use crate::entities::executor::{Event, Executor};
+use crate::entities::instance::{Instance, Outcome};
+use crate::entities::queue::Queue;
+use crate::entities::turn::Polled;
+
+impl Shard {
+    /// Carries out the outcome of a long turn, and puts the entity behind the worker's mailbox.
+    #[cold]
+    pub(in crate::entities) fn give_way(
+        &mut self,
+        executor: &mut Executor,
+        mut queue: Queue,
+        outcome: Outcome,
+    ) {
+        let entity = self.settle(executor, &mut queue, outcome, Kind::Other);
+        queue.report_progress();
+        drop(executor.events.send(Event::Finished { shard: self.number, key: queue.key.clone() }));
+        self.busy.insert(queue.key.clone(), Busy { work: Work::GivesWay(entity), queue });
+    }
+
+    /// Continues with the queue of an entity that has given way.
+    pub(super) fn go_on(
+        &mut self,
+        executor: &mut Executor,
+        queue: Queue,
+        entity: Option<Box<dyn Instance>>,
+    ) {
+        executor.stopwatch.alert();
+        if let Some(entity) = entity {
+            let polled = Polled::Ended(Outcome::Runs(entity, Vec::new()));
+            self.proceed(executor, queue, polled, Kind::Other);
+        } else if queue.len() > 0 {
+            self.record(&*queue.key, true);
+            self.restart(executor, queue);
+        }
+    }
+}
