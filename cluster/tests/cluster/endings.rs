@@ -211,7 +211,7 @@ async fn answers_sent_before_a_node_leaves_arrive_over_tls() {
 async fn tells_arrive(pair: Pair) {
     let Pair { a, b: _b, on_a, on_b, b_from_a, .. } = pair;
     let told = 500;
-    on_a.ask(|reply| Hold::Tell(told, b_from_a, reply)).await.unwrap();
+    on_a.ask_within(LONG, |reply| Hold::Tell(told, b_from_a, reply)).await.unwrap();
     a.leave(LONG).await;
     umbel_testkit::until(LONG, "all messages arrive", async || count(&on_b).await >= told).await;
 }
