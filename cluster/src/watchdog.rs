@@ -113,7 +113,7 @@ fn is_hung(lateness: &Option<Lateness>) -> bool {
     lateness.as_ref().is_some_and(|it| it.is_hung)
 }
 
-/// Publishes the state of the runtime, and logs each change between timely, late and hung.
+/// Publishes the state of the runtime, and logs each change between timely, late, blocked and hung.
 fn report(context: &NodeContext, now: Option<Lateness>) {
     if *context.lateness.borrow() == now {
         return;
@@ -129,6 +129,7 @@ fn report(context: &NodeContext, now: Option<Lateness>) {
     export(&now, 1.0);
     let (actor, method) =
         now.occupants.first().map_or((OTHER_TASKS, ""), |it| (&it.actor, it.method));
+    let before = before.filter(|it| now.is_hung || it.blocked.is_some() == now.blocked.is_some());
     match (before.map(|it| it.is_hung), now.is_hung) {
         (None | Some(false), true) => tracing::error!(
             target: "umbel", %node, actor, method, stalled = ?now.stalled,
