@@ -44,8 +44,8 @@ pub(super) enum Next<'a> {
 pub(super) struct Envelope {
     pub(super) caller: Option<Caller>,
     pub(super) span: Span,
-    /// Keeps an interval from sending its next tick.
-    pub(super) _tick: Option<Arc<()>>,
+    /// Identifies the message of a timer, and keeps an interval from sending its next one.
+    pub(super) tick: Option<Arc<()>>,
 }
 
 impl<M: RemoteMessage> AnyMessage for M {
@@ -94,7 +94,7 @@ impl Next<'_> {
 
 impl Envelope {
     pub(super) fn new(caller: Option<Caller>) -> Self {
-        Self { caller, span: Span::current(), _tick: None }
+        Self { caller, span: Span::current(), tick: None }
     }
 }
 

@@ -1,13 +1,14 @@
 //! The messages that wait for one busy entity.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::Instant;
 use umbel_actors::__private::deadlock::FullQueue;
 use umbel_actors::__private::owned::Caller;
+use umbel_actors::supervision::__private::contained;
 use umbel_actors::wire::Unanswered;
 use umbel_actors::{DeadLetterReason, Exit, RemoteMessage, Reply};
 
@@ -39,6 +40,8 @@ pub(super) struct Queue {
     /// The message of an entry without one is the next in `unboxed`.
     entries: VecDeque<(Option<BoxedMessage>, Envelope)>,
     unboxed: Option<Box<dyn Unboxed>>,
+    /// The messages that a change of their timer takes back, by its name.
+    ticks: BTreeMap<String, Weak<()>>,
     /// The questions of sending nodes, which are answered when there is room, with their times of arrival.
     probes: Vec<(Reply<Room>, Instant)>,
     /// Present from the first probe until there is room.
@@ -54,6 +57,7 @@ impl Queue {
             key,
             entries: VecDeque::new(),
             unboxed: None,
+            ticks: BTreeMap::new(),
             probes: Vec::new(),
             awaited: None,
             is_moving: false,
@@ -97,15 +101,43 @@ impl Queue {
         self.entries.insert(place, (Some(message), envelope));
     }
 
+    /// Appends the message of a timer, which [`Self::cancel_tick`] can remove.
+    pub(super) fn push_tick(
+        &mut self,
+        name: String,
+        message: BoxedMessage,
+        mut envelope: Envelope,
+    ) {
+        if self.ticks.len() > 2 * self.len() {
+            self.ticks.retain(|_, it| it.strong_count() > 0);
+        }
+        self.ticks.insert(name, Arc::downgrade(envelope.tick.get_or_insert_default()));
+        self.insert(self.len(), message, envelope);
+    }
+
+    pub(super) fn cancel_tick(&mut self, name: &str) {
+        let Some(tick) = self.ticks.remove(name).and_then(|it| it.upgrade()) else { return };
+        let is_it = |it: &Envelope| it.tick.as_ref().is_some_and(|it| Arc::ptr_eq(it, &tick));
+        if let Some(place) = self.entries.iter().position(|(_, it)| is_it(it)) {
+            contained::discard(self.entries.remove(place));
+            self.count_out(1);
+            self.answer_probes();
+        }
+    }
+
+    fn answer_probes(&mut self) {
+        if !self.is_full() {
+            self.awaited = None;
+            self.probes.drain(..).for_each(|(probe, _)| probe.send(room(&self.host)));
+        }
+    }
+
     /// Takes the next message. Requests whose callers have given up are skipped.
     pub(super) fn pop(&mut self) -> Option<(Next<'_>, Envelope)> {
         loop {
             let (boxed, envelope) = self.entries.pop_front()?;
             self.count_out(1);
-            if !self.is_full() {
-                self.awaited = None;
-                self.probes.drain(..).for_each(|(probe, _)| probe.send(room(&self.host)));
-            }
+            self.answer_probes();
             if !envelope.caller.as_ref().is_some_and(Caller::has_left) {
                 return Some((next(boxed, &mut self.unboxed), envelope));
             }

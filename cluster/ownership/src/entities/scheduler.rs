@@ -274,7 +274,8 @@ impl Scheduler {
     fn fire(&mut self, now: Instant) -> bool {
         let decode = self.host().codec.decode_message;
         let tick = self.tick;
-        let Some(Fired { shard, key, firing }) = self.executor.timers.fire(now, decode) else {
+        let Some(Fired { shard, key, name, firing }) = self.executor.timers.fire(now, decode)
+        else {
             return false;
         };
         self.host().check_lease();
@@ -282,9 +283,10 @@ impl Scheduler {
         self.executor.slice.begin_turn();
         match firing {
             Firing::Message(message, envelope) => {
-                self.with(shard, |shard, executor| match shard.queue(&*key) {
-                    Some(queue) => queue.insert(queue.len(), message, envelope),
-                    None => tick(shard, executor, &*key, message),
+                self.with(shard, |shard, executor| {
+                    if let Some(message) = shard.queue_tick(&*key, name, message, envelope) {
+                        tick(shard, executor, &*key, message);
+                    }
                 });
             }
             Firing::Undecodable => {

@@ -33,6 +33,7 @@ pub(super) struct Shard {
     /// The entities that could not start, and whose timers have moved here. Each timer tries again.
     dormant: Map<SharedKey, ()>,
     pub(super) remembered: Option<Remembered>,
+    is_draining: bool,
 }
 
 struct Busy {
@@ -100,7 +101,15 @@ impl Shard {
         };
         permit.set_end(Duration::from_nanos(u64::MAX));
         let busy = Map::with_hasher(seed.clone());
-        Self { number, epoch, permit, busy, dormant: Map::with_hasher(seed), remembered }
+        Self {
+            number,
+            epoch,
+            permit,
+            busy,
+            dormant: Map::with_hasher(seed),
+            remembered,
+            is_draining: false,
+        }
     }
 
     /// Returns the queues of the busy entities.
@@ -275,6 +284,9 @@ impl Shard {
         outcome: Outcome,
         kind: Kind,
     ) -> Option<Box<dyn Instance>> {
+        if let Outcome::Runs(_, timers) = &outcome {
+            timers.iter().for_each(|it| queue.cancel_tick(it.name()));
+        }
         let key = &*queue.key;
         let exit = match outcome {
             Outcome::Runs(entity, timers) => {

@@ -100,6 +100,11 @@ impl Timer {
 }
 
 impl TimerChange {
+    pub(super) fn name(&self) -> &str {
+        let (Self::Set(Timer { name, .. }) | Self::Cancel(name)) = self;
+        name
+    }
+
     /// Applies changes to the timers of an entity that has left its worker.
     pub(super) fn apply(changes: Vec<Self>, timers: &mut Vec<Timer>) {
         if changes.is_empty() {
@@ -108,8 +113,7 @@ impl TimerChange {
         // The last change of each name decides.
         let mut decided = BTreeSet::new();
         for change in std::mem::take(timers).into_iter().map(Self::Set).chain(changes).rev() {
-            let (Self::Set(Timer { name, .. }) | Self::Cancel(name)) = &change;
-            if decided.insert(name.clone())
+            if decided.insert(change.name().to_owned())
                 && let Self::Set(timer) = change
             {
                 timers.push(timer);
@@ -176,7 +180,7 @@ impl Timers {
         let Scheduled { shard, key, timer: Timer { name, due, payload } } = first.remove();
         let firing = match payload {
             Payload::Once(message) => {
-                self.forget(&*key, name);
+                self.forget(&*key, name.clone());
                 match message {
                     Some(Content::Decoded(message)) => {
                         Firing::Message(message, Envelope::new(None))
@@ -191,7 +195,7 @@ impl Timers {
                 let firing = match is_taken.then(|| decode(&encoded)) {
                     Some(Ok(message)) => Firing::Message(
                         message,
-                        Envelope { _tick: Some(token), ..Envelope::new(None) },
+                        Envelope { tick: Some(token), ..Envelope::new(None) },
                     ),
                     Some(Err(_)) => Firing::Undecodable,
                     None => Firing::Skipped,
@@ -200,11 +204,15 @@ impl Timers {
                 let next = due + period.min(FAR_OFF);
                 let due = if next > now { next } else { after(period) };
                 let payload = Payload::Every { period, encoded, tick };
-                self.change(shard, &*key, TimerChange::Set(Timer { name, due, payload }));
+                self.change(
+                    shard,
+                    &*key,
+                    TimerChange::Set(Timer { name: name.clone(), due, payload }),
+                );
                 firing
             }
         };
-        Some(Fired { shard, key, firing })
+        Some(Fired { shard, key, name, firing })
     }
 
     /// Removes the name of a timer, and returns its position.
@@ -227,6 +235,7 @@ fn names_of(id: u64) -> Range<(u64, String)> {
 pub(super) struct Fired {
     pub(super) shard: u16,
     pub(super) key: SharedKey,
+    pub(super) name: String,
     pub(super) firing: Firing,
 }
 

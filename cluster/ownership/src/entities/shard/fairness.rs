@@ -3,9 +3,13 @@
 //! After a long turn, an entity *gives way*: it stays busy until an event has passed through the worker's
 //! mailbox. Its messages in that mailbox go into its queue, and all others are handled before its next turn.
 
+use umbel_actors::supervision::__private::contained;
+
 use super::{Busy, Kind, Shard, Work};
 use crate::entities::executor::{Event, Executor};
 use crate::entities::instance::{Instance, Outcome};
+use crate::entities::key::AnyKey;
+use crate::entities::message::{BoxedMessage, Envelope};
 use crate::entities::queue::Queue;
 use crate::entities::turn::Polled;
 
@@ -22,6 +26,32 @@ impl Shard {
         queue.report_progress();
         drop(executor.events.send(Event::Finished { shard: self.number, key: queue.key.clone() }));
         self.busy.insert(queue.key.clone(), Busy { work: Work::GivesWay(entity), queue });
+    }
+
+    /// Queues the message of a timer, or returns it if the entity is not busy.
+    ///
+    /// An entity that never awaits must not get the message of a timer that it has cancelled or replaced.
+    pub(in crate::entities) fn queue_tick(
+        &mut self,
+        key: &dyn AnyKey,
+        name: String,
+        message: BoxedMessage,
+        envelope: Envelope,
+    ) -> Option<BoxedMessage> {
+        let Some(Busy { work, queue }) = self.busy.get_mut(key) else { return Some(message) };
+        let is_interval = envelope.tick.is_some();
+        match work {
+            Work::GivesWay(_) if self.is_draining && is_interval => contained::discard(message),
+            Work::GivesWay(_) => queue.push_tick(name, message, envelope),
+            _ => queue.insert(queue.len(), message, envelope),
+        }
+        None
+    }
+
+    /// Returns whether no entity has work left. From now on, intervals keep no entity busy that only gives way.
+    pub(in crate::entities) fn drain(&mut self) -> bool {
+        self.is_draining = true;
+        self.busy.values().all(|it| matches!(it.work, Work::GivesWay(_)) && it.queue.len() == 0)
     }
 
     /// Continues with the queue of an entity that has given way.

@@ -29,6 +29,8 @@ enum Job {
     Plan,
     /// Computes until that timer is due, and cancels it.
     SolveAndCancel,
+    /// Sets an interval that computes without a pause.
+    Repeat,
     /// Tells another entity so many jobs.
     Delegate(u64, u64, Reply<()>),
     Read(Reply<Vec<u64>>),
@@ -76,6 +78,7 @@ impl AsyncEntity for Solver {
                 context.stop();
             }
             Job::Plan => context.send_after("plan", TURN / 2, Job::Solve(TURN, 99)),
+            Job::Repeat => context.send_interval("repeat", TURN, &Job::Solve(TURN, 0))?,
             Job::SolveAndCancel => {
                 context.resources().compute(TURN);
                 context.cancel_timer("plan");
@@ -177,4 +180,27 @@ async fn a_timer_that_a_long_turn_has_cancelled_does_not_fire() {
     }
     sleep(SECOND).await;
     assert_eq!(read(&solvers, 1).await, [0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timer_that_is_due_behind_a_backlog_can_still_be_cancelled() {
+    let solvers = alone(Turns::default().options()).await;
+    read(&solvers, 1).await;
+    solvers.tell(1, Job::Plan).await.unwrap();
+    tell_many(&solvers, 1, 50).await;
+    solvers.tell(1, Job::SolveAndCancel).await.unwrap();
+    sleep(10 * SECOND).await;
+    assert_eq!(read(&solvers, 1).await, Vec::from_iter(0..50));
+}
+
+#[tokio::test(start_paused = true)]
+async fn intervals_that_compute_do_not_hold_up_the_leave_of_the_last_node() {
+    let (a, turns) = (Cluster::new().dev("a", &[]).await, Turns::default());
+    let solvers = a.owned.entities_with("solvers", turns.options()).await.unwrap();
+    for key in 0..3 {
+        solvers.tell(key, Job::Repeat).await.unwrap();
+    }
+    sleep(2 * SECOND).await;
+    let report = a.node.leave(120 * SECOND).await;
+    assert!(report.is_clean() && turns.count() < 800, "{} turns: {report}", turns.count());
 }
