@@ -139,8 +139,13 @@ fn is_opening(table: &Grants) -> bool {
 fn has_taker(shared: &Shared) -> bool {
     let present = shared.links.present();
     let state = shared.state.lock();
-    present.values().any(|status| !status.leaves())
-        && state.session().is_some_and(|session| has_moves(&state.table, session))
+    let staying =
+        state.table.sessions().values().filter(|it| {
+            present.get(&it.enrolment.node.name).is_some_and(|status| !status.leaves())
+        });
+    (state.table.rows().values())
+        .filter(|row| row.grant.is_some_and(|it| Some(it.session) == state.session()))
+        .any(|row| row.outlives_its_node() && staying.clone().any(|it| it.accepts(row)))
 }
 
 /// Returns when there has been no leader for longer than an election takes, and waiting for one would save nothing.

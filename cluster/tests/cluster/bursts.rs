@@ -24,6 +24,10 @@ impl Rooms {
     pub fn known(&self) -> usize {
         self.0.topics_view().topics.len()
     }
+
+    pub fn close(&self, context: &umbel::Context<Self>) {
+        context.stop();
+    }
 }
 
 #[derive(Default)]
@@ -134,4 +138,16 @@ async fn an_ask_waits_for_earlier_subscriptions_and_not_for_later_ones() {
         async { pair.subscribe(1000..15_000) },
     );
     assert!((1000..10_000).contains(&known), "{known}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tell_behind_a_burst_arrives_although_its_node_leaves_at_once() {
+    let pair = Pair::new().await;
+    let actor = pair.a.system().start(Rooms(pair.a.clone())).await.unwrap();
+    pair.a.register("rooms", &actor).await.unwrap();
+    let remote = pair.b.resolve::<RoomsMessage>("rooms").await.unwrap();
+    let _watches: Vec<_> = (0..10_000).map(|_| remote.watch()).collect();
+    RoomsRef::of(remote).close().tell().await.unwrap();
+    assert!(pair.b.leave(20 * SECOND).await.is_clean());
+    tokio::time::timeout(60 * SECOND, actor.watch()).await.unwrap();
 }

@@ -95,8 +95,8 @@ pub(super) fn world(seed: u64) -> World {
             } else {
                 Duration::ZERO
             });
-            // A shard that moves waits for the lease.
-            if pause.as_millis() > pause_max_ms && !has_move {
+            // A shard that moves waits for its busy holder, and for the lease.
+            if pause.as_millis() > pause_max_ms + if has_move { 15_000 } else { 0 } {
                 Err(format!("actors have paused for {pause:?}"))
             } else {
                 Ok(())
