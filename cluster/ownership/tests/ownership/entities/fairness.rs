@@ -78,7 +78,7 @@ impl AsyncEntity for Solver {
                 context.stop();
             }
             Job::Plan => context.send_after("plan", TURN / 2, Job::Solve(TURN, 99)),
-            Job::Repeat => context.send_interval("repeat", TURN, &Job::Solve(TURN, 0))?,
+            Job::Repeat => context.send_interval("repeat", TURN, Job::Solve(TURN, 0))?,
             Job::SolveAndCancel => {
                 context.resources().compute(TURN);
                 context.cancel_timer("plan");
