@@ -49,7 +49,7 @@ impl Shard {
     }
 
     /// Returns whether no entity has work left. From now on, intervals keep no entity busy that only gives way.
-    pub(in crate::entities) fn drain(&mut self) -> bool {
+    pub(in crate::entities) fn wind_down(&mut self) -> bool {
         self.is_draining = true;
         self.busy.values().all(|it| matches!(it.work, Work::GivesWay(_)) && it.queue.len() == 0)
     }
