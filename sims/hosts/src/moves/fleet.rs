@@ -10,7 +10,7 @@ use tokio::time::sleep;
 
 use super::accounts::SHARDS;
 use super::bank::LEAVE_WITHIN;
-use super::event::{Order, View};
+use super::event::{Event, Order, View};
 use super::ledger::{Ledger, Progress};
 use crate::Result;
 use crate::cluster::Programs;
@@ -219,7 +219,11 @@ impl Fleet {
         command.args(transfers.then_some("--transfers"));
         command.args(self.load.postgres.iter().map(|url| format!("--postgres={url}")));
         let (events, logs) = (self.ledger.clone(), self.ledger.clone());
+        let is_old = programs.version == "old";
         let on_event = move |line: String| match serde_json::from_str::<(Time, _)>(&line) {
+            // A node of 0ac809c finishes a durable turn after its own pause, without a check of its lease.
+            Ok((_, Event::Printed { during, .. }))
+                if is_old && during.start + PAUSE <= during.end => {}
             Ok((at, event)) => events.lock().add((host, number), at, event),
             Err(why) => events.lock().violate(now(), format!("{host} printed `{line}`: {why}")),
         };
