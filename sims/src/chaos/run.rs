@@ -360,8 +360,10 @@ impl Run {
         self.judge.settle(self.now, &self.standings(), None);
         let seconds = took.as_secs_f64();
         self.screen.say(self.now, &format!("all was well after {seconds:.1} s"))?;
-        // At the start there is nothing to recover from.
-        if !self.tally.faults.is_empty() {
+        if self.tally.faults.is_empty() {
+            // The start is no recovery. On a busy machine, it would use up the time of the faults.
+            self.plan.lasts += took;
+        } else {
             self.tally.recoveries_seconds.push(seconds);
         }
         if self.now < self.plan.lasts {
