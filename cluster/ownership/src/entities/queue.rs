@@ -116,13 +116,33 @@ impl Queue {
     }
 
     pub(super) fn cancel_tick(&mut self, name: &str) {
-        let Some(tick) = self.ticks.remove(name).and_then(|it| it.upgrade()) else { return };
-        let is_it = |it: &Envelope| it.tick.as_ref().is_some_and(|it| Arc::ptr_eq(it, &tick));
-        if let Some(place) = self.entries.iter().position(|(_, it)| is_it(it)) {
-            contained::discard(self.entries.remove(place));
-            self.count_out(1);
-            self.answer_probes();
+        if let Some(tick) = self.ticks.remove(name) {
+            contained::discard(self.take_tick(&tick));
         }
+    }
+
+    /// Removes the messages of [`Self::push_tick`], and returns them in their order, with the names of their timers.
+    pub(super) fn take_ticks(&mut self) -> Vec<(String, BoxedMessage)> {
+        let mut ticks = Vec::from_iter(std::mem::take(&mut self.ticks));
+        ticks.sort_by_cached_key(|(_, tick)| self.place_of(tick));
+        ticks.into_iter().filter_map(|(name, tick)| Some((name, self.take_tick(&tick)?))).collect()
+    }
+
+    pub(super) fn has_only_ticks(&self) -> bool {
+        self.len() == self.ticks.values().filter(|it| it.strong_count() > 0).count()
+    }
+
+    fn take_tick(&mut self, tick: &Weak<()>) -> Option<BoxedMessage> {
+        let (message, _) = self.entries.remove(self.place_of(tick)?)?;
+        self.count_out(1);
+        self.answer_probes();
+        message
+    }
+
+    fn place_of(&self, tick: &Weak<()>) -> Option<usize> {
+        let tick = tick.upgrade()?;
+        let is_it = |it: &Envelope| it.tick.as_ref().is_some_and(|it| Arc::ptr_eq(it, &tick));
+        self.entries.iter().position(|(_, it)| is_it(it))
     }
 
     fn answer_probes(&mut self) {

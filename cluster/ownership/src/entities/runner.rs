@@ -225,7 +225,7 @@ impl OpenShard<'_> {
         };
         while must_drain
             && Instant::now() + STOP_TIME_MIN < deadline
-            && !self.with(|shard, _| shard.wind_down()).await?
+            && !self.with(|shard, _| shard.is_drained()).await?
         {
             sleep(DRAIN_INTERVAL).await;
         }

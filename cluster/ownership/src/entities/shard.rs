@@ -33,7 +33,6 @@ pub(super) struct Shard {
     /// The entities that could not start, and whose timers have moved here. Each timer tries again.
     dormant: Map<SharedKey, ()>,
     pub(super) remembered: Option<Remembered>,
-    is_draining: bool,
 }
 
 struct Busy {
@@ -101,15 +100,7 @@ impl Shard {
         };
         permit.set_end(Duration::from_nanos(u64::MAX));
         let busy = Map::with_hasher(seed.clone());
-        Self {
-            number,
-            epoch,
-            permit,
-            busy,
-            dormant: Map::with_hasher(seed),
-            remembered,
-            is_draining: false,
-        }
+        Self { number, epoch, permit, busy, dormant: Map::with_hasher(seed), remembered }
     }
 
     /// Returns the queues of the busy entities.
@@ -286,6 +277,8 @@ impl Shard {
     ) -> Option<Box<dyn Instance>> {
         if let Outcome::Runs(_, timers) = &outcome {
             timers.iter().for_each(|it| queue.cancel_tick(it.name()));
+        } else {
+            contained::discard(queue.take_ticks());
         }
         let key = &*queue.key;
         let exit = match outcome {
@@ -448,6 +441,7 @@ impl Shard {
 
     /// Takes all entities out. Nothing may be awaited.
     pub(super) fn drain(&mut self, executor: &mut Executor) -> Vec<Migrating> {
+        self.recall_ticks(executor);
         let mut entities = Vec::new();
         let mut add = |key: SharedKey, activity, queue| {
             entities.push(Migrating { timers: executor.timers.take(&*key), key, activity, queue });

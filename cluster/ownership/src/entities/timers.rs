@@ -165,6 +165,21 @@ impl Timers {
         contained::discard(replaced.and_then(|position| self.by_time.remove(&position)));
     }
 
+    /// Makes a timer due again whose message was not handled. An interval leaves that tick out.
+    pub(super) fn restore(
+        &mut self,
+        shard: u16,
+        key: &dyn AnyKey,
+        name: String,
+        message: BoxedMessage,
+    ) {
+        if self.ids.get(key).is_some_and(|id| self.by_name.contains_key(&(*id, name.clone()))) {
+            contained::discard(message);
+        } else {
+            self.change(shard, key, TimerChange::Set(Timer::once(name, Duration::ZERO, message)));
+        }
+    }
+
     /// Removes and returns all timers of an entity, in the order of their times.
     pub(super) fn take(&mut self, key: &dyn AnyKey) -> Vec<Timer> {
         let Some(id) = self.ids.remove(key) else { return Vec::new() };

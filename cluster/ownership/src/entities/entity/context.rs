@@ -100,7 +100,7 @@ impl<'a, E: AsyncEntity> EntityContext<'a, E> {
         Ok(())
     }
 
-    /// Ends the timer of this name, if there is one. A message that is already in the queue stays.
+    /// Ends the timer of this name, if there is one. A message that is already in the queue may still run.
     pub fn cancel_timer(&mut self, name: impl Into<String>) {
         self.effects.timers.get_mut().push(TimerChange::Cancel(name.into()));
     }

@@ -3,8 +3,6 @@
 //! After a long turn, an entity *gives way*: it stays busy until an event has passed through the worker's
 //! mailbox. Its messages in that mailbox go into its queue, and all others are handled before its next turn.
 
-use umbel_actors::supervision::__private::contained;
-
 use super::{Busy, Kind, Shard, Work};
 use crate::entities::executor::{Event, Executor};
 use crate::entities::instance::{Instance, Outcome};
@@ -39,19 +37,27 @@ impl Shard {
         envelope: Envelope,
     ) -> Option<BoxedMessage> {
         let Some(Busy { work, queue }) = self.busy.get_mut(key) else { return Some(message) };
-        let is_interval = envelope.tick.is_some();
         match work {
-            Work::GivesWay(_) if self.is_draining && is_interval => contained::discard(message),
             Work::GivesWay(_) => queue.push_tick(name, message, envelope),
             _ => queue.insert(queue.len(), message, envelope),
         }
         None
     }
 
-    /// Returns whether no entity has work left. From now on, intervals keep no entity busy that only gives way.
-    pub(in crate::entities) fn wind_down(&mut self) -> bool {
-        self.is_draining = true;
-        self.busy.values().all(|it| matches!(it.work, Work::GivesWay(_)) && it.queue.len() == 0)
+    /// Returns whether no entity has work left. Timers keep no entity busy that only gives way.
+    pub(in crate::entities) fn is_drained(&self) -> bool {
+        self.busy
+            .values()
+            .all(|it| matches!(it.work, Work::GivesWay(_)) && it.queue.has_only_ticks())
+    }
+
+    /// Turns the queued messages of timers into timers again, which an entity can still cancel after a move.
+    pub(super) fn recall_ticks(&mut self, executor: &mut Executor) {
+        for (key, Busy { queue, .. }) in &mut self.busy {
+            for (name, message) in queue.take_ticks() {
+                executor.timers.restore(self.number, &**key, name, message);
+            }
+        }
     }
 
     /// Continues with the queue of an entity that has given way.

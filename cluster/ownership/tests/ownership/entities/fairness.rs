@@ -31,6 +31,8 @@ enum Job {
     SolveAndCancel,
     /// Sets an interval that computes without a pause.
     Repeat,
+    /// Does the same with a timer that sets itself.
+    Again,
     /// Tells another entity so many jobs.
     Delegate(u64, u64, Reply<()>),
     Read(Reply<Vec<u64>>),
@@ -79,6 +81,10 @@ impl AsyncEntity for Solver {
             }
             Job::Plan => context.send_after("plan", TURN / 2, Job::Solve(TURN, 99)),
             Job::Repeat => context.send_interval("repeat", TURN, Job::Solve(TURN, 0))?,
+            Job::Again => {
+                context.send_after("again", TURN, Job::Again);
+                context.resources().compute(TURN);
+            }
             Job::SolveAndCancel => {
                 context.resources().compute(TURN);
                 context.cancel_timer("plan");
@@ -194,13 +200,45 @@ async fn a_timer_that_is_due_behind_a_backlog_can_still_be_cancelled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn intervals_that_compute_do_not_hold_up_the_leave_of_the_last_node() {
+async fn timers_that_compute_do_not_hold_up_the_leave_of_the_last_node() {
     let (a, turns) = (Cluster::new().dev("a", &[]).await, Turns::default());
     let solvers = a.owned.entities_with("solvers", turns.options()).await.unwrap();
     for key in 0..3 {
         solvers.tell(key, Job::Repeat).await.unwrap();
+        solvers.tell(3 + key, Job::Again).await.unwrap();
     }
     sleep(2 * SECOND).await;
     let report = a.node.leave(120 * SECOND).await;
     assert!(report.is_clean() && turns.count() < 800, "{} turns: {report}", turns.count());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timer_that_is_due_behind_a_backlog_ends_with_its_entity() {
+    let solvers = alone(Turns::default().options()).await;
+    read(&solvers, 1).await;
+    solvers.tell(1, Job::Plan).await.unwrap();
+    tell_many(&solvers, 1, 50).await;
+    solvers.tell(1, Job::SolveAndStop).await.unwrap();
+    sleep(10 * SECOND).await;
+    assert_eq!(read(&solvers, 1).await, [0; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timer_that_is_due_behind_a_backlog_moves_as_a_timer() {
+    for cancels in [false, true] {
+        let (_cluster, [a, b, _c]) = Cluster::of_three().await;
+        let on_b = b.owned.entities_with("solvers", Turns::default().options()).await.unwrap();
+        read(&on_b, 1).await;
+        let on_a = a.owned.entities_with("solvers", Turns::default().options()).await.unwrap();
+        on_b.tell(1, Job::Plan).await.unwrap();
+        for _ in 0..900 {
+            on_b.try_tell(1, Job::Solve(TURN, 0)).unwrap();
+        }
+        if cancels {
+            on_b.try_tell(1, Job::SolveAndCancel).unwrap();
+        }
+        assert!(b.node.leave(HOUR).await.is_clean());
+        sleep(60 * SECOND).await;
+        assert_eq!(read(&on_a, 1).await.len(), 900 + usize::from(!cancels));
+    }
 }
