@@ -74,7 +74,8 @@ pub(super) fn world(seed: u64) -> World {
     let has_move = seed % 60 >= 40 && !has_twin && !is_brief;
     let joins = has_move && seed % 20 >= 15;
     let at_ms = if joins { BALANCE_MS } else { FAULT_MS } + chance.below(1_000) as u64;
-    let plan = if has_move { planned_move(&mut chance, node, at_ms, joins) } else { Plan::new() };
+    let (plan, move_ms) =
+        if has_move { planned_move(&mut chance, node, at_ms, joins) } else { (Plan::new(), 0) };
     let plan = fault.into_iter().fold(plan, |plan, fault| plan.at(at_ms, fault));
     let mut world = World::new(seed)
         .named(NAME)
@@ -95,26 +96,35 @@ pub(super) fn world(seed: u64) -> World {
             } else {
                 Duration::ZERO
             });
-            // A shard that moves waits for its busy holder, and for the lease.
-            if pause.as_millis() > pause_max_ms + if has_move { 15_000 } else { 0 } {
+            if pause.as_millis() > pause_max_ms + move_ms {
                 Err(format!("actors have paused for {pause:?}"))
             } else {
                 Ok(())
             }
         });
     world.step = Duration::from_millis(10);
-    if has_twin { world.workload(move |host, _| twin(host, node, at_ms)) } else { world }
+    if has_twin {
+        world.workload(move |host, _| twin(host, node, at_ms))
+    } else {
+        world.workload(|host, _| last_answers(host))
+    }
 }
 
 /// Returns a leave or a join whose shards move at the time of the fault. A node that gives shards away is then mostly busy.
-fn planned_move(chance: &mut Chance, victim: usize, at_ms: u64, joins: bool) -> Plan {
+///
+/// Also returns the milliseconds that this adds to a pause: a shard that moves waits for its busy holder, and for the lease.
+fn planned_move(chance: &mut Chance, victim: usize, at_ms: u64, joins: bool) -> (Plan, u128) {
     let node = (victim + 1 + chance.below(NODES - 1)) % NODES;
     let plan = if joins {
         Plan::new().at(2_500, Operation::Add { node: NODES - 1 })
     } else {
         Plan::new().at(at_ms - 200 - chance.below(600) as u64, Operation::Remove { node })
     };
-    if chance.below(4) == 0 { plan } else { plan.at(at_ms, ProcessFault::busy(node, 7_500)) }
+    if chance.below(4) == 0 {
+        (plan, 7_500)
+    } else {
+        (plan.at(at_ms, ProcessFault::busy(node, 7_500)), 15_000)
+    }
 }
 
 async fn start(host: Host, story: Story) -> Result<Node, StartError> {
@@ -162,26 +172,39 @@ async fn work(host: &Host, node: &Node, story: Story) {
     );
 }
 
-/// Calls an actor until the faults have ended. Each node but the victim times its calls of a pure one.
+/// Calls an actor until the faults have ended. Each node but the victim times a pure one from a call to the next answer.
 async fn call<A: Durable<Message = ()>>(host: &Host, actors: &Actors<A>, key: &str, story: Story) {
-    while !host.faults_are_over() {
+    let is_timed = A::PURE && host.number() != story.victim;
+    let _caller = is_timed.then(|| host.oracle::<Effects>().lock().callers.clone());
+    let mut failed_since = None;
+    while !host.faults_are_over() || failed_since.is_some() {
         let began = host.now();
         let id = format!("{} {began:?}", host.name());
         let answer = match story.is_brief {
             true => actors.ask(key, ()).await,
             false => actors.ask_once(key, &id, ()).await,
         };
+        let since = failed_since.unwrap_or(began);
+        failed_since = answer.is_err().then_some(since);
         if let Some(why) = answer.err().filter(|_| story.is_brief) {
             host.oracle::<Effects>().lock().failure = Some(why.to_string());
         }
-        if A::PURE && host.number() != story.victim && host.now().as_millis() > u128::from(FAULT_MS)
-        {
+        if is_timed && host.now().as_millis() > u128::from(FAULT_MS) {
             let effects = host.oracle::<Effects>();
             let longest = &mut effects.lock().longest_call;
-            *longest = (host.now() - began).max(*longest);
+            *longest = (host.now() - since).max(*longest);
         }
         sleep(Duration::from_millis(200)).await;
     }
+}
+
+/// Lets the run last until each timed caller has its last answer.
+async fn last_answers(host: Host) -> Result<(), Failure> {
+    while !host.faults_are_over() || Arc::strong_count(&host.oracle::<Effects>().lock().callers) > 1
+    {
+        sleep(Duration::from_millis(200)).await;
+    }
+    Ok(())
 }
 
 /// Runs a second process under the name of a running node for some seconds, with a copy of the record of its session.
@@ -196,7 +219,7 @@ async fn twin(host: Host, of: usize, at_ms: u64) -> Result<(), Failure> {
     let _ = timeout(Duration::from_secs(3), builder.probe(Planted(host.mutant())).start()).await;
     sleep(Duration::from_secs(2)).await;
     node.system().shutdown(Duration::ZERO).await;
-    Ok(())
+    last_answers(host).await
 }
 
 impl Probe for Planted {

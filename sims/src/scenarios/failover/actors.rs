@@ -1,6 +1,7 @@
 //! A kind that the database alone protects, and one with effects outside it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -31,8 +32,10 @@ pub(super) struct Effects {
     pub(super) failure: Option<String>,
     /// The longest time between two effects of one job.
     pub(super) longest_gap: Duration,
-    /// The longest call of a tally.
+    /// The longest wait for the answer of a tally.
     pub(super) longest_call: Duration,
+    /// Each caller whose waits count holds a clone.
+    pub(super) callers: Arc<()>,
 }
 
 impl Durable for Tally {
