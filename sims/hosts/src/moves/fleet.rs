@@ -219,11 +219,15 @@ impl Fleet {
         command.args(transfers.then_some("--transfers"));
         command.args(self.load.postgres.iter().map(|url| format!("--postgres={url}")));
         let (events, logs) = (self.ledger.clone(), self.ledger.clone());
-        let is_old = programs.version == "old";
+        let is_excused = programs.directory.iter().any(|folder| folder == "0ac809c");
         let on_event = move |line: String| match serde_json::from_str::<(Time, _)>(&line) {
             // A node of 0ac809c finishes a durable turn after its own pause, without a check of its lease.
-            Ok((_, Event::Printed { during, .. }))
-                if is_old && during.start + PAUSE <= during.end => {}
+            Ok((at, Event::Printed { key, during }))
+                if is_excused && during.start + PAUSE <= during.end =>
+            {
+                let start = Event::Printed { key, during: during.start..during.start };
+                events.lock().add((host, number), at, start);
+            }
             Ok((at, event)) => events.lock().add((host, number), at, event),
             Err(why) => events.lock().violate(now(), format!("{host} printed `{line}`: {why}")),
         };
