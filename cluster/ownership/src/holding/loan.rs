@@ -64,10 +64,25 @@ struct Time {
 /// The loans of a node.
 pub(crate) struct Loans {
     taken: Vec<Weak<Terms>>,
-    /// For each shard, the borrower's epoch and the end.
-    given: BTreeMap<Key, (u64, Instant)>,
+    given: BTreeMap<Key, Given>,
     /// The end of the node's lease. A loan with the same end outlasts a freeze.
     lease_end: Instant,
+}
+
+/// A loan, on its lender.
+struct Given {
+    /// The borrower's epoch.
+    epoch: u64,
+    end: Instant,
+    /// The time by which a borrower that runs has asked again.
+    renewal_due: Instant,
+}
+
+impl Given {
+    fn new(epoch: u64, end: Instant) -> Self {
+        let now = Instant::now();
+        Self { epoch, end, renewal_due: now + end.saturating_duration_since(now) * 2 / RENEWALS }
+    }
 }
 
 impl Loan {
@@ -202,12 +217,14 @@ impl Loans {
         self.taken.push(Arc::downgrade(terms));
     }
 
-    /// Records a later end of the node's lease. After a freeze, the loans that it has interrupted get that end.
+    /// Records a later end of the node's lease. The loans that a freeze has interrupted get that end. So do those
+    /// whose renewal is not due yet, because a freeze can begin before it.
     pub(crate) fn follow_lease(&mut self, lease_end: Instant) {
         let before = std::mem::replace(&mut self.lease_end, lease_end);
-        if before <= Instant::now() {
-            for (_, end) in self.given.values_mut().filter(|(_, end)| *end == before) {
-                *end = lease_end;
+        let now = Instant::now();
+        for given in self.given.values_mut().filter(|it| it.end == before) {
+            if before <= now || now < given.renewal_due {
+                given.end = lease_end;
             }
         }
     }
@@ -216,9 +233,9 @@ impl Loans {
     pub(crate) fn lend(&mut self, key: &Key, epoch: u64, may_begin: bool) -> Option<Duration> {
         let now = Instant::now();
         self.forget_ended();
-        let is_allowed = self.given.get(key).map_or(may_begin, |(lent, _)| *lent == epoch);
+        let is_allowed = self.given.get(key).map_or(may_begin, |it| it.epoch == epoch);
         is_allowed.then(|| {
-            self.given.insert(key.clone(), (epoch, self.lease_end));
+            self.given.insert(key.clone(), Given::new(epoch, self.lease_end));
             self.lease_end.saturating_duration_since(now)
         })
     }
@@ -227,9 +244,9 @@ impl Loans {
     fn renew(&mut self, asked: &BTreeSet<u64>) -> Renewed {
         self.forget_ended();
         let mut epochs = BTreeSet::new();
-        for (epoch, end) in self.given.values_mut().filter(|(epoch, _)| asked.contains(epoch)) {
-            *end = self.lease_end;
-            epochs.insert(*epoch);
+        for given in self.given.values_mut().filter(|it| asked.contains(&it.epoch)) {
+            *given = Given::new(given.epoch, self.lease_end);
+            epochs.insert(given.epoch);
         }
         Renewed { epochs, time: self.lease_end.saturating_duration_since(Instant::now()) }
     }
@@ -237,20 +254,20 @@ impl Loans {
     /// Removes the loans that have ended, so that nothing renews them.
     pub(crate) fn forget_ended(&mut self) {
         let now = Instant::now();
-        self.given.retain(|_, (_, end)| *end > now || *end == self.lease_end);
+        self.given.retain(|_, it| it.end > now || it.end == self.lease_end);
     }
 
     pub(crate) fn take_back(&mut self, key: &Key, epoch: u64) {
-        if self.given.get(key).is_some_and(|(lent, _)| *lent == epoch) {
+        if self.given.get(key).is_some_and(|it| it.epoch == epoch) {
             self.given.remove(key);
         }
     }
 
     /// Returns the time until which the previous holder of a shard may run entities, unless it has passed.
     pub(crate) fn end(&self, key: &Key) -> Option<Instant> {
-        match *self.given.get(key)? {
-            (_, end) if end > Instant::now() => Some(end),
-            (_, end) => (end == self.lease_end).then(|| end + SUSPENSION),
+        match self.given.get(key)?.end {
+            end if end > Instant::now() => Some(end),
+            end => (end == self.lease_end).then(|| end + SUSPENSION),
         }
     }
 
@@ -274,11 +291,25 @@ mod tests {
         for (key, epoch) in keys.iter().zip(1..) {
             loans.lend(key, epoch, true).unwrap();
         }
+        sleep(LEASE / 5).await;
         loans.follow_lease(Instant::now() + 2 * LEASE);
         loans.take_back(&keys[1], 2);
         assert_eq!(loans.renew(&[1, 2, 4].into()).epochs, BTreeSet::from([1]));
         sleep(LEASE).await;
         assert_eq!(loans.renew(&[1, 3].into()).epochs, BTreeSet::from([1]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_loan_outlasts_a_freeze_that_begins_between_a_longer_lease_and_its_own_renewal() {
+        let key = Key::from(Name::new("a").unwrap());
+        let mut loans = Loans::new(Instant::now() + LEASE);
+        loans.lend(&key, 1, true).unwrap();
+        for pause in [LEASE / RENEWALS, 2 * LEASE] {
+            sleep(pause).await;
+            loans.forget_ended();
+            loans.follow_lease(Instant::now() + LEASE);
+        }
+        assert_eq!(loans.end(&key), Some(Instant::now() + LEASE));
     }
 
     #[tokio::test(start_paused = true)]
