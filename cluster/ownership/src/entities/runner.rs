@@ -80,6 +80,9 @@ pub(super) trait LocalWorker: Send + Sync {
 
     /// Puts an instruction into the mailbox, or drops it if the worker has ended.
     fn send(&self, call: Call) -> BoxFuture<'_, ()>;
+
+    /// Drops this handle. The last one first lets the worker refuse its unread requests, so that callers can repeat them.
+    fn release(self: Arc<Self>) -> BoxFuture<'static, ()>;
 }
 
 struct KnownWorker(Arc<Lease>, Weak<dyn LocalWorker>);
@@ -307,12 +310,10 @@ impl Drop for OpenShard<'_> {
         if !is_revoked {
             return;
         }
-        let (worker, number, epoch) =
-            (Arc::downgrade(&self.worker), self.number, self.holding.epoch);
+        let (worker, number, epoch) = (self.worker.clone(), self.number, self.holding.epoch);
         self.holding.shared.runtime.spawn(async move {
-            if let Some(worker) = worker.upgrade() {
-                let _ = call_in(&*worker, move |it| it.discard(number, epoch)).await;
-            }
+            let _ = call_in(&*worker, move |it| it.discard(number, epoch)).await;
+            worker.release().await;
         });
     }
 }

@@ -9,6 +9,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use umbel_actors::__private::after;
 use umbel_actors::__private::owned::Grant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::wire::Deliver;
@@ -30,7 +31,7 @@ use super::sender::Sender;
 use super::snapshot::Codec;
 use crate::holding::shared::Shared;
 use crate::holding::{AnyFamily, Holding, Runner};
-use crate::supervised::Supervised;
+use crate::supervised::{STOP_TIME_MIN, Supervised};
 
 /// The actor that runs the entities of several shards. It never waits. Its path is a label of metrics.
 struct Worker<E>(Scheduler, PhantomData<E>);
@@ -134,5 +135,13 @@ impl<K: Key, M: RemoteMessage> LocalWorker for Supervised<Mail<K, M>> {
 
     fn send(&self, call: Call) -> BoxFuture<'_, ()> {
         Box::pin(async { drop(self.address.tell(Mail::Call(call)).await) })
+    }
+
+    fn release(self: Arc<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async {
+            if let Some(last) = Arc::into_inner(self) {
+                last.stop(after(STOP_TIME_MIN)).await;
+            }
+        })
     }
 }
