@@ -165,7 +165,7 @@ impl Timers {
         contained::discard(replaced.and_then(|position| self.by_time.remove(&position)));
     }
 
-    /// Makes a timer due again whose message was not handled. An interval leaves that tick out.
+    /// Makes a timer due again whose message was not handled.
     pub(super) fn restore(
         &mut self,
         shard: u16,
@@ -173,11 +173,14 @@ impl Timers {
         name: String,
         message: BoxedMessage,
     ) {
-        if self.ids.get(key).is_some_and(|id| self.by_name.contains_key(&(*id, name.clone()))) {
-            contained::discard(message);
-        } else {
-            self.change(shard, key, TimerChange::Set(Timer::once(name, Duration::ZERO, message)));
-        }
+        let timer = match self.forget(key, name.clone()).and_then(|it| self.by_time.remove(&it)) {
+            Some(interval) => {
+                contained::discard(message);
+                Timer { due: Instant::now(), ..interval.timer }
+            }
+            None => Timer::once(name, Duration::ZERO, message),
+        };
+        self.change(shard, key, TimerChange::Set(timer));
     }
 
     /// Removes and returns all timers of an entity, in the order of their times.

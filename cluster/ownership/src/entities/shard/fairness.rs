@@ -51,9 +51,11 @@ impl Shard {
             .all(|it| matches!(it.work, Work::GivesWay(_)) && it.queue.has_only_ticks())
     }
 
-    /// Turns the queued messages of timers into timers again, which an entity can still cancel after a move.
+    /// Turns the queues that have only ticks into timers again. A tick among other messages keeps its place.
     pub(super) fn recall_ticks(&mut self, executor: &mut Executor) {
-        for (key, Busy { queue, .. }) in &mut self.busy {
+        for (key, Busy { queue, .. }) in
+            self.busy.iter_mut().filter(|it| it.1.queue.has_only_ticks())
+        {
             for (name, message) in queue.take_ticks() {
                 executor.timers.restore(self.number, &**key, name, message);
             }

@@ -224,21 +224,20 @@ async fn a_timer_that_is_due_behind_a_backlog_ends_with_its_entity() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_timer_that_is_due_behind_a_backlog_moves_as_a_timer() {
-    for cancels in [false, true] {
-        let (_cluster, [a, b, _c]) = Cluster::of_three().await;
-        let on_b = b.owned.entities_with("solvers", Turns::default().options()).await.unwrap();
-        read(&on_b, 1).await;
-        let on_a = a.owned.entities_with("solvers", Turns::default().options()).await.unwrap();
-        on_b.tell(1, Job::Plan).await.unwrap();
-        for _ in 0..900 {
-            on_b.try_tell(1, Job::Solve(TURN, 0)).unwrap();
+async fn a_timer_that_is_due_behind_a_backlog_keeps_its_place_in_a_move() {
+    let (_cluster, [a, b, _c]) = Cluster::of_three().await;
+    let on_b = b.owned.entities_with("solvers", Turns::default().options()).await.unwrap();
+    read(&on_b, 1).await;
+    let on_a = a.owned.entities_with("solvers", Turns::default().options()).await.unwrap();
+    tell_many(&on_b, 1, 2).await;
+    on_b.tell(1, Job::Plan).await.unwrap();
+    for number in [0, 1] {
+        for _ in 0..400 {
+            on_b.tell(1, Job::Solve(TURN, number)).await.unwrap();
         }
-        if cancels {
-            on_b.try_tell(1, Job::SolveAndCancel).unwrap();
-        }
-        assert!(b.node.leave(HOUR).await.is_clean());
-        sleep(60 * SECOND).await;
-        assert_eq!(read(&on_a, 1).await.len(), 900 + usize::from(!cancels));
+        sleep(10 * TURN).await;
     }
+    assert!(b.node.leave(HOUR).await.is_clean());
+    let solved = read(&on_a, 1).await;
+    assert_eq!((solved.len(), solved.last()), (803, Some(&1)));
 }
