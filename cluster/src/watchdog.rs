@@ -57,7 +57,7 @@ pub(crate) fn start(
             () = context.publish_stalls() => {}
             () = end_links(&context, &coordinator) => {}
         }
-        report(&context, None);
+        context.lateness.send_replace(None).inspect(|last| export(last, 0.0));
     });
 }
 

@@ -190,3 +190,16 @@ async fn a_singleton_ends_with_the_lease_only_with_a_linked_child_or_without_a_t
         assert_eq!(exit, ends.then(|| Exit::Failed("lease lost".into())), "{links} {seconds}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_leave_reports_the_actors_that_the_end_of_the_last_session_has_killed() {
+    let cluster = Cluster::new();
+    let (a, b) = (cluster.dev("a", &[]).await, cluster.node("b", &["a"]).await);
+    let owned = Ownership::builder(&b).freeze_max(SECOND).start().await.unwrap();
+    let _one = owned.singleton("one", || (Parent, false)).await.unwrap();
+    sleep(2 * SECOND).await;
+    a.crash().await;
+    sleep(20 * SECOND).await;
+    let report = b.leave(10 * SECOND).await;
+    assert!(report.to_string().contains("killed with the lease"), "{report}");
+}
