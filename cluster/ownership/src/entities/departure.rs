@@ -13,7 +13,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::Semaphore;
 use tokio::task::coop::consume_budget;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use umbel_actors::__private::methods::Asking;
 use umbel_actors::__private::owned::Lease;
 use umbel_actors::__private::{TimeSlice, after};
@@ -29,7 +29,7 @@ use super::migration::{Migration, Reader, Step, Way};
 use super::queue::Queue;
 use super::router::{HeldShard, Request};
 use super::shard::{Activity, Migrating, Shard};
-use super::snapshot::Snapshot;
+use super::snapshot::{Record, Snapshot};
 use super::timers::{Timer, TimerChange};
 use super::turn::{self, Parked, Polled, Subject};
 use crate::holding::inbox;
@@ -42,6 +42,8 @@ const TRANSFERS_MAX: usize = 256;
 
 /// Time in which the next holder must confirm the late entities, after the time for their turns.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 const TOO_SLOW: &str = "its turn did not end in the time for a move";
 
@@ -210,7 +212,7 @@ impl Departure {
     /// Sends each late entity when its turn has ended, as long as the loan lasts.
     async fn follow(self: Arc<Self>, late: Vec<Late>, loan: Loan) {
         let deadline = self.host.settings.finish_by(&self.host.router.shared);
-        let worker = &loan.worker().shared();
+        let (loan, opened) = (&loan, &loan.worker().map(drop).shared());
         let transfers = &Semaphore::new(TRANSFERS_MAX);
         let (this, within) = (&*self, deadline.saturating_duration_since(Instant::now()));
         let out_of_time = &self.host.router.shared.state.lock().out_of_time.clone();
@@ -223,13 +225,9 @@ impl Departure {
                         Snapshot::default()
                     }
                 };
-            let connect =
-                |(path, actor, epoch)| (this.host.router.connect)(path, actor, this.shard, epoch);
-            let Some(next) = worker.clone().await.and_then(connect) else {
-                return this.losses.explain(Some(&*key), "the next holder has ended");
-            };
+            opened.clone().await;
             let _transfer = transfers.acquire().await;
-            this.confirm(1, this.transfer(&*next, &*key, snapshot, queue).await);
+            this.send_late(loan, &*key, snapshot, queue).await;
         };
         tokio::select! {
             biased;
@@ -238,6 +236,33 @@ impl Departure {
             _ = late.into_iter().map(send).collect::<FuturesUnordered<_>>().count() => {}
         }
         loan.give_back().await;
+    }
+
+    /// Sends a late entity, and sends it again if a link breaks. The next holder takes only the first copy.
+    async fn send_late(
+        &self,
+        loan: &Loan,
+        key: &dyn AnyKey,
+        mut snapshot: Snapshot,
+        mut queue: Option<Queue>,
+    ) {
+        let (codec, router) = (self.host.codec, &self.host.router);
+        let copy = codec.encode(Record::Entity(key, &snapshot)).filter(|_| !snapshot.is_empty());
+        let connect = |(path, actor, epoch)| (router.connect)(path, actor, self.shard, epoch);
+        while let Some(next) = loan.worker().await.and_then(connect) {
+            let sent = self.transfer(&*next, key, snapshot, queue.take()).await;
+            let may_repeat = |why: &AskError| {
+                matches!(why, AskError::LinkLost(_) | AskError::Unreachable(_) | AskError::Closed)
+            };
+            let copy = copy.as_ref().filter(|_| sent.as_ref().is_err_and(may_repeat));
+            let Some(Ok(Record::Entity(_, again))) = copy.map(|it| codec.decode(it)) else {
+                self.confirm(1, sent);
+                return;
+            };
+            snapshot = again;
+            sleep(RETRY_INTERVAL).await;
+        }
+        self.losses.explain(Some(key), "the next holder has ended");
     }
 
     /// Sends the queue of a late entity, and then the entity.
