@@ -172,7 +172,11 @@ impl Turn<'_> {
             }
             Err(why) => {
                 connection.renewal.withdraw();
-                connection.replace_deadline = None;
+                // This peer has shown its certificate, and its last switch still waits for a busy application.
+                if !matches!(why, DialError::Refused { refusal: Refusal::AlreadyLinked { .. }, .. })
+                {
+                    connection.replace_deadline = None;
+                }
                 let why = format!("{}, {lane} lane: {why}", link.peer.id);
                 self.shell.context.refusals.note("renewal", &why);
             }
