@@ -226,8 +226,13 @@ async fn follow_incarnations(shared: &Shared, session: SessionId, mut node: Node
             return;
         }
         let mut attempts = 1..RAISES_MAX;
-        while shared.refresh().await.is_err() || !format::raise_if_new(shared).await {
-            if !shared.links.own().is_new || attempts.next().is_none() {
+        loop {
+            // A raise ends this, so only a later refresh is sure to show that raise.
+            let was_new = shared.links.own().is_new;
+            if shared.refresh().await.is_ok() && format::raise_if_new(shared).await {
+                break;
+            }
+            if !was_new || attempts.next().is_none() {
                 return;
             }
             sleep(shared.lease / RAISES_MAX).await;

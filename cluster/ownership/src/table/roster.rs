@@ -251,7 +251,8 @@ impl Roster {
         let (path, status) = self.leader()?;
         let leader_epoch = status.leads?;
         let status = status.clone();
-        self.own.is_new = status.is_new;
+        // A status that has come through a relay lacks this field.
+        self.own.is_new = self.status(&path.node).unwrap_or(&self.own).is_new;
         self.last_leader = Some((path.node.clone(), status));
         Some((path, leader_epoch))
     }
