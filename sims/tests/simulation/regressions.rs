@@ -144,3 +144,23 @@ fn holds_under(scenario: &str, seed: u64, plan: &str) {
     let outcome = world.plan(plan.parse().unwrap()).run_once();
     assert!(outcome.ok, "{outcome}");
 }
+
+#[test]
+fn a_worker_whose_last_shard_is_revoked_refuses_its_unread_calls() {
+    holds("failover", 217, None);
+}
+
+#[test]
+fn a_late_entity_reaches_a_holder_that_has_become_a_new_incarnation() {
+    holds("operations", 1151, None);
+}
+
+#[test]
+fn a_link_outlasts_its_age_while_a_busy_peer_finishes_the_last_replacement() {
+    holds("busy", 1289, None);
+}
+
+#[test]
+fn a_new_incarnation_keeps_its_states_although_it_reaches_the_leader_through_a_relay() {
+    holds("ownership", 1468, None);
+}

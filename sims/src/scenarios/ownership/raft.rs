@@ -29,7 +29,12 @@ impl Raft {
     /// Returns the number of commands that have begun or completed the end of a session.
     /// The return of a log that went back counts as one. It ends all sessions, and shows only as a leap.
     pub(super) fn ended_sessions(&self) -> usize {
-        let ends = |it: &&Command| matches!(it, Command::Drain { .. } | Command::Expire { .. });
+        let is_drained =
+            |session| self.commands.values().any(|it| *it == Command::Drain { session });
+        let ends = |it: &&Command| match it {
+            Command::Close { session } => !is_drained(*session),
+            _ => matches!(it, Command::Drain { .. } | Command::Expire { .. }),
+        };
         let steps = self.commands.keys().zip(self.commands.keys().skip(1));
         let leaps = steps.filter(|&(index, next)| next - index > LEAP).count();
         self.commands.values().filter(ends).count() + leaps
