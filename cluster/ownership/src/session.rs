@@ -194,10 +194,13 @@ fn thaw(shared: &Arc<Shared>, session: SessionId, end: Instant) {
     if shared.state.lock().session().is_some() {
         tracing::info!(target: "umbel", node = %shared.node.id(), "this node has its lease again: its owned actors go on");
     }
+    let leaves = shared.links.own().leaves();
     shared.update(|state| {
         match &mut state.holdings {
             Some(holdings) => holdings.is_frozen = false,
             None => {
+                // A later leave does not report the losses of a node that has recovered.
+                state.has_killed &= leaves;
                 state.holdings = Some(Holdings::new(session, end));
                 state.runners.databases.values().for_each(|it| it.reset());
             }

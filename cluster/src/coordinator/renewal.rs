@@ -21,6 +21,9 @@ const ROTATION_SPREAD: Duration = Duration::from_secs(2);
 /// each connection, the scans of all links would grow with the square of their number.
 const CHECK_EARLY_MAX: Duration = Duration::from_secs(10);
 
+/// Time beyond its maximum age for which a connection waits for a busy peer.
+const BUSY_GRACE: Duration = Duration::from_secs(30);
+
 impl Turn<'_> {
     /// Returns how long the peer's certificate is still valid, or what is wrong with it.
     fn check_certificate(&self, proof: Option<&Proof>) -> Result<Duration, CertificateFault> {
@@ -173,8 +176,11 @@ impl Turn<'_> {
             Err(why) => {
                 connection.renewal.withdraw();
                 // This peer has shown its certificate, and its last switch still waits for a busy application.
-                if !matches!(why, DialError::Refused { refusal: Refusal::AlreadyLinked { .. }, .. })
-                {
+                let is_busy = matches!(
+                    why,
+                    DialError::Refused { refusal: Refusal::AlreadyLinked { .. }, .. }
+                );
+                if !is_busy || Instant::now() >= connection.lifetime.ends_at + BUSY_GRACE {
                     connection.replace_deadline = None;
                 }
                 let why = format!("{}, {lane} lane: {why}", link.peer.id);

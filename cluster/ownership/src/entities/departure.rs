@@ -288,11 +288,15 @@ impl Departure {
         }
         let restore = |reply, asking| next.ask(key, Request::Restore(snapshot, reply), asking);
         Asking::ask(TRANSFER_TIMEOUT, restore).await.inspect_err(|why| {
-            if let AskError::LinkLost(node) | AskError::Unreachable(node) = why {
-                let why = DeadLetterReason::Refused(Unanswered::LinkLost(node.clone()));
-                self.host.totals().lost_messages += sent as u64;
-                self.host.report(key, sent, why);
-            }
+            let why = match why {
+                AskError::LinkLost(node) | AskError::Unreachable(node) => {
+                    Unanswered::LinkLost(node.clone())
+                }
+                AskError::Closed => Unanswered::NoSuchActor,
+                _ => return,
+            };
+            self.host.totals().lost_messages += sent as u64;
+            self.host.report(key, sent, DeadLetterReason::Refused(why));
         })
     }
 

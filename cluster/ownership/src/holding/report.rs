@@ -15,8 +15,6 @@ pub(crate) fn account(shared: &Shared) -> Account {
     let known = links.losses.lock().clone();
     let mut state = shared.state.lock();
     state.overdue.clear();
-    // A node that has found no new session since, such as a hung one, still reports that loss.
-    state.has_killed &= state.holdings.is_none();
     let runners = state.runners.offered.iter();
     let before = runners.filter_map(|(kind, runner)| {
         Some((kind.name().clone(), runner.clone(), runner.census()?.totals))

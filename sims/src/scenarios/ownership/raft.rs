@@ -1,6 +1,6 @@
 //! The invariant `raft`: the promises of the consensus algorithm.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use umbel_grants::Command;
 use umbel_ownership::__private::quorum::Progress;
@@ -26,18 +26,18 @@ impl Raft {
         self.commands.last_key_value().map_or(0, |(index, _)| *index)
     }
 
-    /// Returns the number of commands that have begun or completed the end of a session.
+    /// Returns the number of sessions whose end has begun.
     /// The return of a log that went back counts as one. It ends all sessions, and shows only as a leap.
     pub(super) fn ended_sessions(&self) -> usize {
-        let is_drained =
-            |session| self.commands.values().any(|it| *it == Command::Drain { session });
-        let ends = |it: &&Command| match it {
-            Command::Close { session } => !is_drained(*session),
-            _ => matches!(it, Command::Drain { .. } | Command::Expire { .. }),
+        let end = |it: &Command| match it {
+            Command::Drain { session }
+            | Command::Close { session }
+            | Command::Expire { session, .. } => Some(*session),
+            _ => None,
         };
         let steps = self.commands.keys().zip(self.commands.keys().skip(1));
         let leaps = steps.filter(|&(index, next)| next - index > LEAP).count();
-        self.commands.values().filter(ends).count() + leaps
+        self.commands.values().filter_map(end).collect::<BTreeSet<_>>().len() + leaps
     }
 
     /// Checks that all nodes apply the same command at one index.

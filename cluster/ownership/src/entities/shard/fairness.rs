@@ -28,7 +28,7 @@ impl Shard {
 
     /// Queues the message of a timer, or returns it if the entity is not busy.
     ///
-    /// An entity that never awaits must not get the message of a timer that it has cancelled or replaced.
+    /// Unless its queue moves, an entity that never awaits does not get the message of a timer that it has cancelled or replaced.
     pub(in crate::entities) fn queue_tick(
         &mut self,
         key: &dyn AnyKey,
