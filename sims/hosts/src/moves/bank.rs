@@ -108,11 +108,11 @@ pub(crate) async fn run(arguments: BankArguments) -> Result<()> {
     tasks.spawn(call_teller(teller, open.clone()));
     tasks.spawn(process::watch_lag(Event::Lag));
     tasks.spawn(watch_view(ownership, accounts.clone()));
-    let mut _closed = None;
     loop {
         match orders.recv().await {
             Some(Order::Rest) => {
-                _closed = Some(open.write().await);
+                // The callers must not go on after the leave, while their tasks are being dropped.
+                std::mem::forget(open.write().await);
                 report(&Event::Rests);
             }
             Some(Order::Audit) => audit(&accounts).await,
