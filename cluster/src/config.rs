@@ -41,7 +41,7 @@ pub struct NodeConfig {
     /// The node replaces each connection before that age. Both ends then present their certificates
     /// again, and no message is lost or delayed. If the replacement fails, the link is closed at
     /// this age. A replacement that is still running then gets twice the handshake deadline to
-    /// complete. A busy peer that has not finished the previous one gets 30 seconds.
+    /// complete. A busy peer that has not finished the previous one gets up to 30 seconds more.
     pub link_age_max: Duration,
     /// Enables busy polling where it is faster: instead of sleeping until the kernel wakes it, a
     /// task that waits for a connection polls it in a loop. Default: true.
