@@ -153,7 +153,7 @@ type Holds = dyn Fn(&Snapshot<'_>) -> Result<(), String> + Send + Sync;
 /// An invariant of the user.
 #[derive(Clone)]
 pub(crate) struct Check {
-    pub(crate) name: String,
+    name: String,
     in_the_end: bool,
     holds: Arc<Holds>,
 }

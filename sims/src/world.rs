@@ -69,8 +69,6 @@ pub struct World {
     pub(crate) has_deadlines: bool,
     /// The longest stall that an explored scenario draws.
     pub(crate) stall_ms_max: u64,
-    /// The invariant whose time limit allows only for the scenario's own faults, and not for added stalls or crashes.
-    pub(crate) timed_check: Option<&'static str>,
     pub(crate) limits: Limits,
     pub(crate) mutant: Option<Mutant>,
     pub(crate) keep_lines: bool,
@@ -115,7 +113,6 @@ impl World {
             checks_network: false,
             has_deadlines: false,
             stall_ms_max: u64::MAX,
-            timed_check: None,
             limits: Limits::default(),
             mutant: None,
             keep_lines: false,

@@ -30,8 +30,6 @@ use crate::world::World;
 
 pub(super) const NAME: &str = "failover";
 
-const PAUSE_SHORT: &str = "pause-short";
-
 const NODES: usize = 4;
 
 /// The earliest time of the fault. All shards have holders by then.
@@ -90,7 +88,7 @@ pub(super) fn world(seed: u64) -> World {
             it.oracle::<Effects>().lock().failure.clone().map_or(Ok(()), Err)
         })
         .invariant("no-fight", actors::no_fight)
-        .invariant(PAUSE_SHORT, move |it| {
+        .invariant("pause-short", move |it| {
             let effects = it.oracle::<Effects>();
             let effects = effects.lock();
             let pause = effects.longest_call.max(if has_proof {
@@ -104,7 +102,6 @@ pub(super) fn world(seed: u64) -> World {
                 Ok(())
             }
         });
-    world.timed_check = Some(PAUSE_SHORT);
     world.step = Duration::from_millis(10);
     if has_twin {
         world.workload(move |host, _| twin(host, node, at_ms))

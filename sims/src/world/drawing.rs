@@ -67,7 +67,7 @@ impl World {
     }
 
     /// Lets the world of a scenario explore, even if it lists its faults.
-    pub(crate) fn exploring_any_plan(mut self) -> Self {
+    pub(crate) fn exploring_any_plan(self) -> Self {
         let mut plan = self.clone().exploring().all_planned();
         if !self.draws_faults() {
             plan = theme::extend(
@@ -75,15 +75,6 @@ impl World {
                 plan,
                 self.lasts.as_millis() as u64,
             );
-        }
-        let delays = |it: &Entry| {
-            matches!(
-                it.fault,
-                AnyFault::Process(ProcessFault::SlowTurns { .. } | ProcessFault::Interrupt { .. })
-            )
-        };
-        if plan.0.iter().any(delays) {
-            self.checks.retain(|it| Some(&*it.name) != self.timed_check);
         }
         plan.0.retain(|it| !(self.has_deadlines && self.draws_faults() && it.fault.is_busy()));
         for entry in &mut plan.0 {
