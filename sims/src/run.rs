@@ -86,6 +86,7 @@ impl<'a> Run<'a> {
         let network = Network::new(machines, world.seed, world.keep_lines).mutant(world.mutant);
         let store = Server::new(world.seed, &plan, world.mutant);
         let shared = Shared::new(network, store, world.mutant);
+        shared.plan().clone_from(&plan);
         *shared.fleet() = Fleet::new(world.programs.len(), world.clients.len(), &world.spares);
         shared.fleet().is_checked = world.is_checked;
         shared.fleet().has_control_threads = plan.faults().any(|(_, it)| it.is_busy())

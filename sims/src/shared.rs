@@ -13,6 +13,7 @@ use crate::fleet::Fleet;
 use crate::invariants::Audits;
 use crate::mutant::Mutant;
 use crate::network::{Network, Place};
+use crate::plan::Plan;
 use crate::record::{Record, Recorded};
 use crate::store::Server;
 use crate::turns::Turns;
@@ -30,6 +31,7 @@ pub(crate) struct Shared {
     fleet: Mutex<Fleet>,
     turns: Mutex<Turns>,
     directories: Mutex<Directories>,
+    plan: Mutex<Plan>,
 }
 
 impl Shared {
@@ -45,6 +47,7 @@ impl Shared {
             fleet: Mutex::default(),
             turns: Mutex::default(),
             directories: Mutex::default(),
+            plan: Mutex::default(),
         })
     }
 
@@ -70,6 +73,11 @@ impl Shared {
 
     pub(crate) fn directories(&self) -> MutexGuard<'_, Directories> {
         self.directories.lock()
+    }
+
+    /// Returns all faults of the run.
+    pub(crate) fn plan(&self) -> MutexGuard<'_, Plan> {
+        self.plan.lock()
     }
 
     pub(crate) fn audits(&self) -> &Audits {

@@ -24,8 +24,8 @@ use crate::fault::Fault;
 use crate::host::Host;
 use crate::mutant::Mutant;
 use crate::operation::Operation;
-use crate::plan::Plan;
-use crate::process_fault::ProcessFault;
+use crate::plan::{AnyFault, Plan};
+use crate::process_fault::{Interruption, ProcessFault};
 use crate::world::World;
 
 pub(super) const NAME: &str = "failover";
@@ -91,12 +91,13 @@ pub(super) fn world(seed: u64) -> World {
         .invariant("pause-short", move |it| {
             let effects = it.oracle::<Effects>();
             let effects = effects.lock();
-            let pause = effects.longest_call.max(if has_proof {
+            let plan = it.shared.expect("the scenario is simulated").plan();
+            let pause = effects.longest_call.max(if has_proof && !loses_power(&plan) {
                 effects.longest_gap
             } else {
                 Duration::ZERO
             });
-            if pause.as_millis() > pause_max_ms + move_ms {
+            if pause.as_millis() > pause_max_ms + move_ms + stall_ms(&plan) {
                 Err(format!("actors have paused for {pause:?}"))
             } else {
                 Ok(())
@@ -108,6 +109,25 @@ pub(super) fn world(seed: u64) -> World {
     } else {
         world.workload(|host, _| last_answers(host))
     }
+}
+
+/// Returns whether a machine may reboot. Its next process then has no proof of the old one's end, and waits for the lease.
+fn loses_power(plan: &Plan) -> bool {
+    plan.faults().any(|(_, it)| {
+        matches!(
+            it,
+            AnyFault::Process(ProcessFault::Interrupt { by: Interruption::PowerLoss(_), .. })
+        )
+    })
+}
+
+/// Returns the milliseconds that slow turns add to a pause: one stall on the old holder, and one on the new.
+fn stall_ms(plan: &Plan) -> u128 {
+    let added = |(_, fault): (u64, &AnyFault)| match fault {
+        AnyFault::Process(ProcessFault::SlowTurns { max_ms, .. }) => 2 * u128::from(*max_ms),
+        _ => 0,
+    };
+    plan.faults().map(added).sum()
 }
 
 /// Returns a leave or a join whose shards move at the time of the fault. A node that gives shards away is then mostly busy.
