@@ -67,7 +67,15 @@ impl<T> SubscriberList<T> {
 
     /// Returns the position of a subscriber, or else that of the next one.
     pub(super) fn position(&self, id: u64) -> Result<usize, usize> {
-        self.entries.binary_search_by_key(&id, |it| it.id)
+        let Some((first, last)) = self.entries.first().zip(self.entries.last()) else {
+            return Err(0);
+        };
+        // Ids are distinct, so their distances bound the position. Each probe of a long list misses the cache.
+        let len = self.entries.len() as u64;
+        let start = (len - 1).saturating_sub(last.id.saturating_sub(id)) as usize;
+        let end = id.saturating_sub(first.id).min(len - 1) as usize;
+        let found = self.entries[start..=end].binary_search_by_key(&id, |it| it.id);
+        found.map(|it| start + it).map_err(|it| start + it)
     }
 
     pub(super) fn remove(&mut self, id: u64) -> Option<Receiver<T>> {
@@ -139,6 +147,23 @@ impl LossCount {
                 return count - std::mem::replace(seen, count);
             }
             risen.await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_position_equals_that_of_a_search_of_the_whole_list() {
+        for subset in 0..256 {
+            let ids: Vec<u64> = (0..8).filter(|it| subset >> it & 1 == 1).collect();
+            let entries = ids.iter().map(|&id| Subscriber::<()> { id, receiver: None, behind: 0 });
+            let list = SubscriberList { entries: entries.collect(), vacant: 0 };
+            for id in (0..10).chain([u64::MAX]) {
+                assert_eq!(list.position(id), ids.binary_search(&id), "{id} in {ids:?}");
+            }
         }
     }
 }
