@@ -94,4 +94,5 @@ pub mod __private {
     pub use crate::limits::reason;
     pub use crate::probe::{Cause, Probe, Safeguard, Step};
     pub use crate::request::{Caller, Outcome, Request};
+    pub use crate::store::queues::{ALL_KEYS, Heads, NewError, POSTPONED, Queues, Share};
 }

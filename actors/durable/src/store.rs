@@ -11,6 +11,7 @@
 mod commit;
 mod lookup;
 mod memory;
+pub(crate) mod queues;
 mod read;
 
 use std::fmt;
@@ -111,6 +112,12 @@ pub trait Store: fmt::Debug + Send + Sync + 'static {
         Box::pin(lookup.by_pages(self))
     }
 
+    /// Returns the calls for the mail of single keys, if the store has them now.
+    #[doc(hidden)]
+    fn queues(&self) -> Option<&dyn queues::Queues> {
+        None
+    }
+
     /// Returns the observer of a simulation.
     #[doc(hidden)]
     fn probe(&self) -> Option<Arc<dyn Probe>> {
@@ -150,6 +157,9 @@ pub enum StoreError {
     /// The database refuses a value of the commit, for example because of a unique index.
     #[error("the database has rejected a value: {0}")]
     Rejected(String),
+    /// Another transaction has locked rows of these keys. The commit can succeed without their turns.
+    #[error("another transaction has locked the rows of {0:?}")]
+    Locked(Vec<Arc<str>>),
     /// The database has answered, and the store cannot read the result. Waiting does not help.
     #[error(
         "the database has returned a malformed result ({0}): undo edits of its tables and functions, or upgrade Umbel"

@@ -37,6 +37,7 @@ impl Engine {
         (!self.sought.is_empty()).then(|| Lookup {
             kind: self.profile.kind,
             shards: self.sought.iter().map(|(key, _)| shard_of(key)).collect(),
+            keys: self.sought.iter().map(|(key, _)| key.clone()).collect(),
             ids: self.sought.iter().map(|(_, id)| *id).collect(),
         })
     }

@@ -1,6 +1,7 @@
 //! The search for mail by its id.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::{Listing, Place, Store, StoreError, Waiting};
 
@@ -17,6 +18,8 @@ pub struct Lookup {
     pub kind: &'static str,
     /// The shards of the mail.
     pub shards: BTreeSet<u8>,
+    /// The keys of the mail. If there are none, it can have any key.
+    pub keys: BTreeSet<Arc<str>>,
     /// The ids of the mail.
     pub ids: BTreeSet<i64>,
 }

@@ -1,0 +1,73 @@
+//! The calls by which Umbel's own stores keep the mail of each key apart.
+
+use std::sync::Arc;
+
+use super::{Place, Read, Snapshot, Stored};
+
+/// The start of the error of mail that waits for a time of its handler's choice, and has used no attempt for that.
+pub const POSTPONED: &str = "postponed for ";
+
+/// The key whose pause holds all keys of its kind. No actor has it.
+pub const ALL_KEYS: &str = "";
+
+/// The mail of a store as one queue for each key.
+///
+/// A key's *queue* is its mail that is due, merged from two lists: the mail whose `due` is 0 by `n`, and the other mail
+/// by `due` and `n`. The head of the first list goes first unless its `sent` is above the `due` of the other head.
+///
+/// A *retry* is mail whose `due` is above 0 and below `NEVER`, and which has attempts or is [`POSTPONED`].
+pub trait Queues: Send + Sync {
+    /// Reads as [`Store::read`](super::Store::read) does, but returns a start of the queue for some keys of each
+    /// shard. `mail_max` is only the aim for the number of a shard's rows.
+    ///
+    /// It leaves out the keys that are skipped, paused or held. Its work does not depend on the backlog of any key.
+    fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads>;
+
+    /// Pauses a key, or [`ALL_KEYS`].
+    fn pause<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()>;
+
+    /// Ends the pause of a key, or that of [`ALL_KEYS`]. Other pauses stay.
+    fn resume<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()>;
+
+    /// Returns up to `limit` paused keys that follow `after`, in the order of their bytes.
+    fn paused<'a>(
+        &'a self,
+        kind: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> Stored<'a, Vec<Arc<str>>>;
+
+    /// Reserves the next free `span` of a kind's time, and returns the wait until it begins. Both are microseconds.
+    ///
+    /// If that wait exceeds `wait_max`, it reserves nothing. A store without a clock of its own uses `now`.
+    fn reserve<'a>(&'a self, kind: &'a str, now: i64, span: i64, wait_max: i64) -> Stored<'a, i64>;
+
+    /// Replaces the errors of mail in place. It skips mail that is gone or locked. The change must outlast this
+    /// process, but need not be on disk.
+    fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()>;
+}
+
+/// The place and the id of mail, and its new error.
+pub type NewError = (Place, i64, Option<Arc<str>>);
+
+/// The part of a read that one key may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Share {
+    /// Maximum number of the rows of a key.
+    pub rows_max: usize,
+    /// The length of a key's messages after which it gets no further row.
+    pub bytes: usize,
+    /// True if a retry *holds* its key: the key's queue then has only its retries that are due.
+    pub in_order: bool,
+}
+
+/// The result of [`Queues::read_queues`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Heads {
+    /// The rows. The lists of a mailbox are in order for each key.
+    pub snapshot: Snapshot,
+    /// The shards in which further keys may have mail. Each of them has brought some.
+    pub more: Vec<u8>,
+    /// The skipped keys that are paused, or [`ALL_KEYS`]. It can be empty in a read without mail.
+    pub paused: Vec<Arc<str>>,
+}
