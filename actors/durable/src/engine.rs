@@ -103,6 +103,7 @@ pub(crate) struct Engine {
     /// The number of tells that this holder has stored.
     told: u64,
     running: usize,
+    cancelled: usize,
     /// The turns that have ended and are in no call yet, in order.
     pending: VecDeque<Done>,
     pending_bytes: usize,
@@ -141,6 +142,7 @@ impl Engine {
             taken: Recent::default(),
             told: 0,
             running: 0,
+            cancelled: 0,
             pending: VecDeque::new(),
             pending_bytes: 0,
             flight: Flight::new(),
@@ -169,6 +171,7 @@ impl Engine {
             let shard = &mut self.shards[usize::from(number)];
             shard.wants_mail |= shard.next_due.take_if(|due| *due <= now.wall).is_some() || polls;
             if shard.leaves_at.is_some_and(|it| it <= now.instant || shard.actors.is_empty()) {
+                self.cancelled += self.running_in(number);
                 self.revoke(number);
             }
         }

@@ -16,6 +16,8 @@ pub struct Options {
     pub(crate) turn_within: Duration,
     pub(crate) attempts: u32,
     pub(crate) pauses: Backoff,
+    pub(crate) in_order: bool,
+    pub(crate) rate: Option<(u32, Duration)>,
     pub(crate) keep_answers: Duration,
     pub(crate) keep_events: Option<Duration>,
     pub(crate) cache_bytes_max: usize,
@@ -45,6 +47,8 @@ impl Options {
             attempts: 20,
             pauses: Backoff::exponential(Duration::from_secs(1), Duration::from_secs(3600)),
             keep_answers: Duration::from_secs(24 * 3600),
+            in_order: false,
+            rate: None,
             keep_events: None,
             cache_bytes_max: 64 << 20,
             failover: None,
@@ -71,6 +75,18 @@ impl Options {
     /// one, and up to a quarter more at random. Default: 1 s and 1 hour.
     pub fn pauses(self, first: Duration, longest: Duration) -> Self {
         Self { pauses: Backoff::exponential(first, longest), ..self }
+    }
+
+    /// Lets a stored message that has failed hold back all other mail of its actor, until it has succeeded or is a
+    /// dead letter. Default: later mail goes on meanwhile.
+    pub fn in_order(self) -> Self {
+        Self { in_order: true, ..self }
+    }
+
+    /// Limits the turns of stored messages and reminders to `turns` in each `period`, on all nodes together. They
+    /// start evenly spaced. Calls whose callers wait do not count. Default: no limit.
+    pub fn rate(self, turns: u32, period: Duration) -> Self {
+        Self { rate: Some((turns, period.min(FAR_OFF))), ..self }
     }
 
     /// Sets the time for which the answer to a request with an id is kept, so that a repetition gets it,
@@ -103,6 +119,11 @@ impl Options {
         self
     }
 
+    /// Returns whether an option works only with the queues of a store.
+    pub(crate) fn needs_queues(&self) -> bool {
+        self.in_order || self.rate.is_some()
+    }
+
     /// Returns the first option that cannot work.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         if self.concurrency == 0 {
@@ -111,6 +132,8 @@ impl Options {
             Err("`attempts` must be at least 1")
         } else if self.turn_within.is_zero() {
             Err("`turn_within` must be above zero")
+        } else if self.rate.is_some_and(|(turns, period)| turns == 0 || period.is_zero()) {
+            Err("`rate` needs at least 1 turn, and a period above zero")
         } else {
             Ok(())
         }

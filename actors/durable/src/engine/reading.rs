@@ -48,7 +48,8 @@ impl Engine {
         let is_probing = self.flight.outage.is_some();
         for number in shards() {
             let shard = &mut self.shards[usize::from(number)];
-            if has_room && shard.is_open() && shard.held.is_some() && take(&mut shard.wants_mail) {
+            if has_room && shard.takes_mail() && shard.held.is_some() && take(&mut shard.wants_mail)
+            {
                 let busy = shard.actors.iter().filter(|(_, actor)| actor.letters > 0);
                 read.skipped.extend(busy.map(|(key, _)| key.clone()));
                 read.mail.push(number);
@@ -94,7 +95,7 @@ impl Engine {
         let is_cut = lists.map(|it| it.mail.message.len()).sum::<usize>() >= LIST_BYTES;
         let complete = snapshot.mail.len().saturating_sub(usize::from(is_cut));
         for (number, mailbox) in read.mail.iter().copied().zip(snapshot.mail) {
-            if is_valid(number) && self.shards[usize::from(number)].is_open() {
+            if is_valid(number) && self.shards[usize::from(number)].takes_mail() {
                 self.receive(number, mailbox);
             }
         }

@@ -29,6 +29,8 @@ pub(super) struct Shard {
     pub(super) held: Option<Fence>,
     /// The time at which a shard that is being released drops its turns.
     pub(super) leaves_at: Option<Instant>,
+    /// True while the shard starts no stored mail, because it will move.
+    pub(super) is_draining: bool,
     /// A number that grows whenever the memory of the shard is dropped.
     pub(super) tenure: u64,
     /// The last version that the store has confirmed to this node.
@@ -45,6 +47,11 @@ impl Shard {
     pub(super) fn is_open(&self) -> bool {
         self.is_granted && self.leaves_at.is_none()
     }
+
+    /// Returns whether the shard takes further mail from the store.
+    pub(super) fn takes_mail(&self) -> bool {
+        self.is_open() && !self.is_draining
+    }
 }
 
 impl Engine {
@@ -52,8 +59,25 @@ impl Engine {
     pub(crate) fn grant(&mut self, number: u8) {
         let shard = &mut self.shards[usize::from(number)];
         (shard.is_granted, shard.leaves_at) = (true, None);
+        shard.is_draining = false;
         shard.claims_at = shard.held.is_none().then_some(self.now.instant);
         self.doubted &= !(1 << number);
+    }
+
+    /// Starts no further stored mail in a shard until its next grant. Requests go on.
+    pub(crate) fn drain(&mut self, number: u8) {
+        self.shards[usize::from(number)].is_draining = true;
+        self.dismiss(number, |job| matches!(job, Job::Mail(_)), &Outcome::Later(MOVING.into()));
+    }
+
+    /// Returns the number of handlers that run in a shard.
+    pub(crate) fn running_in(&self, number: u8) -> usize {
+        self.shards[usize::from(number)].actors.values().filter(|it| it.running.is_some()).count()
+    }
+
+    /// Returns the number of turns that have not ended within the time of a release.
+    pub(crate) fn cancelled(&self) -> usize {
+        self.cancelled
     }
 
     /// Starts no further turn in a shard, and ends its grant when the running ones are committed.
