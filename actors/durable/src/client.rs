@@ -1,19 +1,23 @@
 //! The caller's end of a request, which repeats it as far as that is safe.
 
+mod direct;
+mod joining;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
-use umbel_actors::__private::FAR_OFF;
+use umbel_actors::__private::{FAR_OFF, after};
 use umbel_actors::Backoff;
 
 use crate::DurableError::{self, Invalid, Unavailable, Unknown};
+use crate::ids;
 use crate::inbox::Inbox;
 use crate::json;
 use crate::limits;
 use crate::probe::{Safeguard, Step};
-use crate::request::{Caller, Outcome, Request, margin};
+use crate::request::{ACTOR_IS_FULL, Caller, NODE_IS_FULL, Outcome, Request, margin};
 use crate::shared::Shared;
 use crate::store::shard_of;
 
@@ -49,14 +53,33 @@ impl Client {
         let mut request = self.request(draft).map_err(Invalid)?;
         let last_tells = &self.inbox.last_tells;
         let flow = last_tells.flow(&request);
-        if !request.is_tell && !self.omits(Safeguard::FollowsTells) {
-            request.after = flow.and_then(|it| it.last).map(|it| it.id);
+        let (mut within, until) = (within.min(FAR_OFF), after(within));
+        let follows = !request.is_tell && !self.omits(Safeguard::FollowsTells);
+        let last = flow.filter(|_| follows).map_or([None; 2], |it| it.last.map(|it| Some(it?.id)));
+        request.after = last[0].or(last[1]);
+        if let Some(tell) = request.after.and_then(|_| request.as_tell())
+            && last.contains(&Some(ids::of_request(self.kind, &tell)))
+        {
+            match Box::pin(self.join(&tell, until)).await {
+                Some(answer) => return answer,
+                None => within = until - Instant::now(),
+            }
         }
         self.observe(Step::Called(&request));
-        let result = self.retry(&request, within.min(FAR_OFF)).await;
+        // A request can name only one tell to its holder.
+        if let [Some(_), Some(direct)] = last {
+            Box::pin(self.follow(&request, direct, until)).await?;
+            within = until - Instant::now();
+        }
+        let result = self.retry(&request, within).await;
         self.observe(Step::Returned(&request, &result));
         if let (Some(flow), Ok(answer)) = (flow, &result) {
             last_tells.answered(flow, &request, answer);
+        }
+        if result == Err(DurableError::IdReused)
+            && let Some(tell) = request.as_tell()
+        {
+            return Box::pin(self.join(&tell, until)).await.unwrap_or(result);
         }
         result
     }
@@ -72,7 +95,16 @@ impl Client {
         let (began, mut is_in_doubt, mut tries) = (Instant::now(), false, 0);
         let mut left = within;
         loop {
-            let (why, repeats) = match self.send(request.clone(), left).await {
+            let mut outcome = self.send(request.clone(), left).await;
+            if let Outcome::Later(why) = &outcome
+                && request.is_tell
+                && ![ACTOR_IS_FULL, NODE_IS_FULL].contains(&why.as_str())
+                && began.elapsed() + 2 * margin(within) < within
+            {
+                let left = within.saturating_sub(began.elapsed());
+                outcome = Box::pin(self.insert(request, left)).await;
+            }
+            let (why, repeats) = match outcome {
                 Outcome::Answered(answer) => return Ok(answer),
                 Outcome::Later(why) => (Unavailable(why), true),
                 Outcome::Failed(why) => {

@@ -9,6 +9,7 @@ pub(crate) mod turn;
 
 use std::error::Error;
 use std::fmt;
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -98,19 +99,32 @@ pub trait Durable: Default + Serialize + DeserializeOwned + Send + 'static {
 
 /// The reason why a turn has failed, and may succeed later. `?` converts any error or text to it.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failure(String);
+#[serde(transparent)]
+pub struct Failure {
+    why: String,
+    #[serde(skip)]
+    pub(crate) delay: Option<Duration>,
+}
 
 impl Failure {
     /// Creates a failure with this reason.
     pub fn new(why: impl fmt::Display) -> Self {
-        Self(why.to_string())
+        Self { why: why.to_string(), delay: None }
+    }
+
+    /// Creates a failure after which a stored message is tried again in `delay`, and has used no attempt.
+    ///
+    /// The method must return it as a `Failure`. An awaited call fails as with any other one.
+    #[must_use]
+    pub fn retry_after(delay: Duration) -> Self {
+        Self { why: format!("try again in {delay:?}"), delay: Some(delay) }
     }
 }
 
 impl<E: Into<Box<dyn Error>>> From<E> for Failure {
     fn from(why: E) -> Self {
         let why = why.into();
-        Self(with_causes(why.to_string(), why.source()))
+        Self { why: with_causes(why.to_string(), why.source()), delay: None }
     }
 }
 
@@ -128,13 +142,13 @@ impl From<Failure> for anyhow::Error {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.why)
     }
 }
 
 /// A `main` that returns the failure prints this, so it is a sentence.
 impl fmt::Debug for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.why)
     }
 }

@@ -1,17 +1,21 @@
 //! The decisions of a holder of one kind: which turn starts, what is read, what is committed, who is answered.
 //!
 //! The engine is pure. It knows states and messages only as JSON, so undoing a turn means dropping a text.
-//! It has at most one claim, read or commit in progress. All turns that end meanwhile form the next commit.
+//! It has at most one call of the store in progress. All turns that end meanwhile form the next commit.
 
 mod actor;
+mod attempts;
 mod batch;
 mod cache;
 mod calls;
 mod ending;
+mod locks;
 mod order;
+mod rate;
 mod reading;
 mod requests;
 mod shard;
+mod suspects;
 mod turns;
 
 use std::collections::VecDeque;
@@ -27,8 +31,13 @@ use self::cache::Cache;
 use self::calls::Flight;
 pub(crate) use self::calls::{Call, Reply};
 pub(crate) use self::ending::{Change, Effects, Ending};
+pub(crate) use self::rate::RESERVED_WAIT_MAX;
+use self::rate::Rate;
 use self::shard::Shard;
+use self::suspects::Suspects;
+use self::turns::Ready;
 pub(crate) use self::turns::Start;
+use crate::isolation::Isolation;
 use crate::options::Options;
 use crate::probe::{Probe, Safeguard, Step};
 use crate::recent::Recent;
@@ -81,6 +90,10 @@ pub(crate) enum Note {
     Failed(Mail),
     /// The success of mail that had failed before is committed.
     Passed(Mail),
+    /// Another transaction has locked a row of this actor.
+    Locked(Arc<str>),
+    /// Mail starts again, although processes have ended during this number of its turns.
+    Suspect { key: Arc<str>, turns: u8 },
     /// This number of turns is committed.
     Committed(usize),
 }
@@ -92,8 +105,14 @@ pub(crate) struct Engine {
     random: u64,
     shards: [Shard; SHARDS],
     cache: Cache,
-    /// The actors whose next turn can start.
-    ready: VecDeque<Arc<str>>,
+    ready: Ready,
+    rate: Option<Rate>,
+    suspects: Suspects,
+    isolation: Arc<Isolation>,
+    /// True if the last read has come from the store's queues.
+    has_queues: bool,
+    /// True if the holder must learn of pauses, even if it has no room for mail.
+    wants_pauses: bool,
     /// The actors that need their state or a receipt.
     unread: VecDeque<Arc<str>>,
     /// The keys and ids of the mail in the lookup that is in progress.
@@ -103,7 +122,6 @@ pub(crate) struct Engine {
     /// The number of tells that this holder has stored.
     told: u64,
     running: usize,
-    cancelled: usize,
     /// The turns that have ended and are in no call yet, in order.
     pending: VecDeque<Done>,
     pending_bytes: usize,
@@ -129,20 +147,25 @@ struct Load {
 }
 
 impl Engine {
-    pub(crate) fn new(profile: Profile, now: Now, seed: u64) -> Self {
+    pub(crate) fn new(profile: Profile, isolation: Arc<Isolation>, now: Now, seed: u64) -> Self {
         Self {
             cache: Cache::new(profile.options.cache_bytes_max),
+            rate: profile.options.rate.map(|it| Rate::new(it, now.instant)),
             profile,
             now,
             random: seed,
             shards: std::array::from_fn(|_| Shard::default()),
-            ready: VecDeque::new(),
+            ready: Ready::default(),
+            suspects: Suspects::default(),
+            isolation,
+            has_queues: false,
+            wants_pauses: false,
             unread: VecDeque::new(),
             sought: Vec::new(),
             taken: Recent::default(),
             told: 0,
             running: 0,
-            cancelled: 0,
+
             pending: VecDeque::new(),
             pending_bytes: 0,
             flight: Flight::new(),
@@ -162,8 +185,10 @@ impl Engine {
         if self.expiry.is_some_and(|it| it <= now.instant) {
             self.expire();
         }
+        self.retry_suspects();
         let polls = self.poll_at <= now.instant;
         if polls {
+            self.wants_pauses = self.has_queues;
             self.poll_at = now.instant + POLL_INTERVAL;
         }
         let polls = polls && !self.omits(Safeguard::Polls);
@@ -171,7 +196,6 @@ impl Engine {
             let shard = &mut self.shards[usize::from(number)];
             shard.wants_mail |= shard.next_due.take_if(|due| *due <= now.wall).is_some() || polls;
             if shard.leaves_at.is_some_and(|it| it <= now.instant || shard.actors.is_empty()) {
-                self.cancelled += self.running_in(number);
                 self.revoke(number);
             }
         }
@@ -187,8 +211,14 @@ impl Engine {
             let claims_at = shard.claims_at.filter(|it| *it > instant);
             [due.map(|it| instant + Duration::from_millis(it)), leaves_at, claims_at]
         });
-        let retry_at = self.flight.retry_at.filter(|it| *it > instant);
-        of_shards.chain([self.expiry, retry_at]).flatten().fold(self.poll_at, Instant::min)
+        let pauses = [
+            self.flight.retry_at,
+            self.flight.locked_until,
+            self.rate.as_ref().map(|it| it.next_at),
+        ];
+        let pauses = pauses.map(|it| it.filter(|it| *it > instant));
+        let times = of_shards.chain(pauses).chain([self.expiry, self.suspects.retry_at]);
+        times.flatten().fold(self.poll_at, Instant::min)
     }
 
     /// Returns the instructions since the last call.
@@ -216,7 +246,10 @@ impl Engine {
                 self.requests.remove(&asked.request.message);
                 self.outputs.push(Output::Answer(asked.caller, outcome));
             }
-            Job::Mail(waiting) => self.letters.remove(&waiting.mail.message),
+            Job::Mail(waiting) => {
+                self.letters.remove(&waiting.mail.message);
+                self.suspects.dropped(&waiting);
+            }
         }
     }
 

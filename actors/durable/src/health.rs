@@ -112,6 +112,14 @@ impl Reporter {
                     );
                 }
             }
+            Note::Locked(key) => {
+                if self.logs("locked") {
+                    tracing::warn!(target: "umbel", kind, key = &*key, "a durable actor waits for a row that another transaction has locked");
+                }
+            }
+            Note::Suspect { key, turns } => {
+                tracing::warn!(target: "umbel", kind, key = &*key, turns, "processes have ended during turns of a stored message, which now runs beside fewer others");
+            }
             Note::Passed(mail) => self.health.update(kind, |it| it.failing.passed(&mail)),
             Note::Failed(mail) => {
                 self.health.update(kind, |it| it.failing.failed(&mail));

@@ -43,10 +43,13 @@ mod events;
 mod health;
 mod home;
 mod host;
+mod ids;
 mod inbox;
+mod isolation;
 mod json;
 mod limits;
 mod options;
+mod pauses;
 mod probe;
 mod recent;
 mod request;
@@ -82,6 +85,7 @@ pub use self::limits::{
     KEY_BYTES_MAX, REQUEST_DEADLINE, TURN_BYTES_MAX, TURN_ITEMS_MAX, VALUE_BYTES_MAX,
 };
 pub use self::options::{Failover, Options};
+pub use self::pauses::Keys;
 #[doc(no_inline)]
 pub use self::store::{MemoryStore, Store, StoreError, Which};
 pub use self::when::When;

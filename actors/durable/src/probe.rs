@@ -32,6 +32,8 @@ pub enum Cause<'a> {
 pub enum Step<'a> {
     /// A caller begins a request.
     Called(&'a Request),
+    /// A holder takes a request.
+    Arrived(&'a Request),
     /// A handler starts.
     Began {
         /// The number of the turn.
@@ -109,4 +111,12 @@ pub enum Safeguard {
     FollowsTells,
     /// A holder that was fenced asks its cluster before it claims again.
     ChecksGrant,
+    /// The mail of an actor runs in the order of its times.
+    OrdersByTime,
+    /// A tick that has failed for good becomes a dead letter.
+    KeepsTicks,
+    /// The asks and the mail of an actor take turns.
+    TakesTurns,
+    /// The id of mail follows from its cause.
+    DerivesIds,
 }

@@ -9,6 +9,13 @@ use umbel_actors::Reply;
 
 use crate::DurableError;
 
+pub(crate) const BEHIND_TELLS: &str = "the actor was busy until the deadline, and an ask follows the earlier \
+                                       tells of its caller: give it more time, or ask from another task";
+
+/// The reasons of a holder that has no room. They slow its callers down.
+pub(crate) const ACTOR_IS_FULL: &str = "too many requests wait for the actor";
+pub(crate) const NODE_IS_FULL: &str = "too many requests wait on the actor's node";
+
 /// An ask or a tell.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Request {
@@ -30,7 +37,7 @@ pub struct Request {
 /// The answer to a tell: the place of its mail among the tells to one actor. Older holders answer `null`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Position {
-    /// The version of the shard, which is higher under each later holder.
+    /// The version of the shard, which is higher under each later holder. It is 0 if the caller has stored the tell.
     pub(crate) version: i64,
     /// The number of the tell among those that its holder has stored.
     pub(crate) number: u64,
@@ -64,6 +71,22 @@ pub enum Outcome {
 impl Request {
     pub(crate) fn id(&self) -> Option<&Arc<str>> {
         self.once.as_ref().map(|(id, _)| id)
+    }
+
+    /// Returns the tell with the id and the message of this ask.
+    pub(crate) fn as_tell(&self) -> Option<Self> {
+        let (id, digest) = self.once.clone().filter(|_| !self.is_tell)?;
+        Some(Self { is_tell: true, once: Some((id, digest ^ 1)), ..self.clone() })
+    }
+}
+
+impl Position {
+    pub(crate) fn from_json(answer: &str) -> Option<Self> {
+        serde_json::from_str(answer).ok()
+    }
+
+    pub(crate) fn to_json(self) -> Arc<str> {
+        serde_json::to_string(&self).expect("numbers are JSON").into()
     }
 }
 

@@ -10,6 +10,9 @@ pub const SHARDS: usize = 64;
 /// The `due` of a dead letter.
 pub const NEVER: i64 = i64::MAX;
 
+/// The start of the error of mail that waits for a time of its handler's choice, and has used no attempt for that.
+pub const POSTPONED: &str = "postponed for ";
+
 /// The state of an actor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {
@@ -31,7 +34,7 @@ pub struct Receipt {
 /// A stored message, a reminder or a dead letter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mail {
-    /// A random number, which stays the same in all attempts.
+    /// A number that follows from its cause, and stays the same in all attempts.
     pub id: i64,
     /// The key of the receiver.
     pub key: Arc<str>,
@@ -41,7 +44,7 @@ pub struct Mail {
     pub name: Option<Arc<str>>,
     /// The schedule of a periodic reminder.
     pub repeat: Option<Arc<str>>,
-    /// The time at which it was sent.
+    /// The time at which it was sent. For a reminder that is tried again, the time at which it was first due.
     pub sent: i64,
     /// The time from which it is handled: 0 for at once, and [`NEVER`] for a dead letter.
     pub due: i64,
@@ -162,6 +165,24 @@ pub struct Backlog {
 }
 
 impl Mail {
+    /// Returns the time from which this attempt is due.
+    pub(crate) fn time(&self) -> i64 {
+        if self.due == 0 { self.sent } else { self.due }
+    }
+
+    /// Returns the time from which the first attempt was due.
+    pub(crate) fn due_at(&self) -> i64 {
+        if self.is_retry() { self.sent } else { self.time() }
+    }
+
+    /// Returns whether this is a further try, after a failure or a postponement.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_retry(&self) -> bool {
+        let is_postponed = self.error.as_ref().is_some_and(|it| it.starts_with(POSTPONED));
+        (1..NEVER).contains(&self.due) && (self.attempts > 0 || is_postponed)
+    }
+
     /// Returns mail that is due at once, and has no id or time yet.
     pub(crate) fn plain(key: Arc<str>, message: Arc<str>) -> Self {
         Self {

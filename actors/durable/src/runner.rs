@@ -64,7 +64,10 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
     );
     let answer = match answer.await {
         Ok(answer) => json::encode("answer", &answer),
-        Err(why) => Err(why.to_string()),
+        Err(why) => match why.delay.filter(|_| turn.record.start.is_mail) {
+            Some(delay) => return Ending::Postponed(delay),
+            None => Err(why.to_string()),
+        },
     };
     if seen.is_some() && seen != actor.encode(&unknown).ok() {
         warn_of_lost_change(&turn.record.setting, A::KIND);

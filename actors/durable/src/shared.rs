@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use umbel_actors::__private::rendezvous::mixed;
 use umbel_actors::System;
 
 use crate::health::Health;
 use crate::home::Cluster;
 use crate::inbox::Inbox;
+use crate::isolation::Isolation;
 use crate::probe::Probe;
-use crate::store::Store;
+use crate::store::{SHARDS, Store};
 
 pub(crate) struct Shared {
     pub(crate) system: System,
@@ -19,6 +21,11 @@ pub(crate) struct Shared {
     pub(crate) cluster: Option<Arc<dyn Cluster>>,
     pub(crate) probe: Option<Arc<dyn Probe>>,
     pub(crate) health: Arc<Health>,
+    pub(crate) isolation: Arc<Isolation>,
+    /// That option of each kind that runs on this node, in milliseconds.
+    pub(crate) keep_answers: Mutex<BTreeMap<&'static str, i64>>,
+    /// For each shard, the number of the last tell that a caller on this node has stored itself.
+    pub(crate) inserted: [tokio::sync::Mutex<u64>; SHARDS],
     inboxes: Mutex<BTreeMap<&'static str, Arc<Inbox>>>,
     /// The time of the start. It keeps a system with a fixed seed from repeating its stamps and ids.
     salt: u64,
@@ -37,6 +44,9 @@ impl Shared {
             cluster,
             probe,
             health: Arc::default(),
+            isolation: Isolation::new(Instant::now()).into(),
+            keep_answers: Mutex::default(),
+            inserted: std::array::from_fn(|_| 0.into()),
             inboxes: Mutex::default(),
             salt,
         }

@@ -24,8 +24,9 @@ pub(crate) struct LastTells {
 #[derive(Clone, Copy)]
 pub(crate) struct Flow {
     hash: u64,
-    /// The last tell, unless an ask has followed it.
-    pub(crate) last: Option<Position>,
+    /// The last tell that a holder has stored, and the last that a caller has, unless a request has followed it.
+    /// The order of these two is not known.
+    pub(crate) last: [Option<Position>; 2],
 }
 
 impl LastTells {
@@ -37,14 +38,14 @@ impl LastTells {
             self.hasher.get()?
         };
         let hash = hasher.hash_one((Origin::current().identity(), &request.key));
-        Some(Flow { hash, last: self.positions.lock().get(&hash).copied() })
+        let positions = self.positions.lock();
+        Some(Flow { hash, last: [hash, !hash].map(|it| positions.get(&it).copied()) })
     }
 
     /// Takes the answer to a request.
     pub(crate) fn answered(&self, flow: Flow, request: &Request, answer: &str) {
-        let told: Option<Position> =
-            request.is_tell.then(|| serde_json::from_str(answer).ok()).flatten();
-        if told.is_none() && flow.last.is_none() {
+        let told = request.is_tell.then(|| Position::from_json(answer)).flatten();
+        if told.is_none() && flow.last == [None; 2] {
             return;
         }
         // A request follows the tells before its start, unless it repeats an old tell. That also holds after
@@ -53,11 +54,13 @@ impl LastTells {
             && request.once.is_some()
             && told.is_none_or(|it| it.token != request.token);
         let mut positions = self.positions.lock();
-        let known =
-            positions.get(&flow.hash).copied().filter(|it| is_repeated || Some(*it) != flow.last);
-        match known.max(told) {
-            Some(last) => positions.insert(flow.hash, last),
-            None => positions.remove(&flow.hash),
+        for (is_direct, last) in [false, true].into_iter().zip(flow.last) {
+            let hash = if is_direct { !flow.hash } else { flow.hash };
+            let known = positions.get(&hash).copied().filter(|it| is_repeated || Some(*it) != last);
+            match known.max(told.filter(|it| (it.version == 0) == is_direct)) {
+                Some(last) => positions.insert(hash, last),
+                None => positions.remove(&hash),
+            }
         }
     }
 }

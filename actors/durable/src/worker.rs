@@ -1,5 +1,8 @@
 //! The shell of the engine: it runs the turns and the calls of the store.
 
+mod calls;
+mod slow;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::pending;
@@ -12,17 +15,20 @@ use tokio::sync::oneshot;
 use tokio::task::coop::consume_budget;
 use tokio::task::{AbortHandle, JoinSet, yield_now};
 use tokio::time::{Instant, sleep_until, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use umbel_actors::__private::TimeSlice;
 
+use self::calls::{perform, publish};
+use self::slow::{Rest, SlowKeys};
 use crate::durable::turn::Setting;
-use crate::engine::{Call, Ending, Engine, Now, Output, Profile, Reply, Start};
+use crate::engine::{Ending, Engine, Now, Output, Profile, Reply, Start};
 use crate::health::Reporter;
 use crate::inbox::{Inbox, Input};
 use crate::limits::millis;
 use crate::options::Failover;
 use crate::runner::Runner;
 use crate::shared::Shared;
-use crate::store::{Store, StoreError, Stored, shard_of, shards};
+use crate::store::{StoreError, Stored, shard_of, shards};
 
 /// Time after which a call of the store counts as unanswered. A store should give up earlier by itself.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,6 +51,7 @@ struct Worker {
     setting: Arc<Setting>,
     engine: Engine,
     reporter: Reporter,
+    slow: SlowKeys,
     /// A turn has no ending if its lease has ended first.
     turns: JoinSet<(Arc<str>, u64, Option<Ending>)>,
     running: BTreeMap<u64, AbortHandle>,
@@ -64,13 +71,18 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
         has_warned: false.into(),
         label: OnceLock::new(),
     });
-    let engine = Engine::new(profile.clone(), now(shared), shared.random());
+    let engine =
+        Engine::new(profile.clone(), shared.isolation.clone(), now(shared), shared.random());
     let reporter = Reporter::new(shared.health.clone(), profile.kind);
+    let (shared, kind, keep) = (shared.clone(), profile.kind, millis(profile.options.keep_answers));
+    let _publishing =
+        AbortOnDropHandle::new(tokio::spawn(async move { publish(&shared, kind, keep).await }));
     let mut worker = Worker {
         parts,
         setting,
         engine,
         reporter,
+        slow: SlowKeys::default(),
         turns: JoinSet::new(),
         running: BTreeMap::new(),
         call: None,
@@ -129,8 +141,8 @@ impl Worker {
                 self.parts.shared.cluster.as_ref().map(|it| it.granted(self.parts.profile.kind));
         }
         if let Some(call) = self.engine.next_call() {
-            let (store, kind) = (self.parts.shared.store.clone(), self.parts.profile.kind);
-            self.call = Some(Box::pin(async move { in_time(perform(&*store, kind, call)).await }));
+            let (shared, kind) = (self.parts.shared.clone(), self.parts.profile.kind);
+            self.call = Some(Box::pin(async move { in_time(perform(&shared, kind, call)).await }));
         }
         self.carry_out();
         self.releases.retain(|(shard, _)| self.engine.has(*shard));
@@ -184,10 +196,12 @@ impl Worker {
         let repeats =
             start.is_mail && !is_pure && self.setting.system.buggify("durable.turn.twice");
         let lost = repeats.then(|| run(start.clone()));
-        let mut running = run(start);
-        if is_pure && let Some(ending) = running.try_finish() {
-            return self.engine.ended(&key, turn, ending);
-        }
+        let begun =
+            if is_pure { self.slow.run(&key, run(start)) } else { Err(Rest::Here(run(start))) };
+        let running = match begun {
+            Ok(ending) => return self.engine.ended(&key, turn, ending),
+            Err(rest) => rest,
+        };
         let within = self.setting.options.turn_within;
         let attempts = async move {
             if let Some(lost) = lost {
@@ -218,16 +232,6 @@ impl Worker {
                 Output::Note(note) => self.reporter.report(note),
             }
         }
-    }
-}
-
-async fn perform(store: &dyn Store, kind: &'static str, call: Call) -> Result<Reply, StoreError> {
-    match call {
-        Call::Claim { shards, stamp } => {
-            store.claim(kind, &shards, stamp).await.map(Reply::Claimed)
-        }
-        Call::Read(read) => store.read(&read).await.map(Reply::Read),
-        Call::Commit(commit) => store.commit(&commit).await.map(|_| Reply::Committed),
     }
 }
 

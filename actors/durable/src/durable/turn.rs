@@ -86,8 +86,21 @@ impl<A: Durable> Turn<A> {
         UNIX_EPOCH + self.record.now
     }
 
+    /// Returns the time at which a stored message was sent, or a reminder was due. It is the same in all attempts.
+    /// For a call whose caller waits, it is [`now`](Self::now).
+    #[must_use]
+    pub fn due_at(&self) -> SystemTime {
+        UNIX_EPOCH + self.record.start.due_at.map_or(self.record.now, limits::duration)
+    }
+
+    /// Returns the number of this attempt, from 1.
+    #[must_use]
+    pub fn attempt(&self) -> u32 {
+        self.record.start.attempt
+    }
+
     /// Returns whether the message is not tried again if this turn fails. That is always so for a request
-    /// whose caller waits, and for the tick of a periodic reminder.
+    /// whose caller waits.
     #[must_use]
     pub fn is_last_attempt(&self) -> bool {
         self.record.start.is_last_attempt

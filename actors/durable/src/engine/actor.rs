@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::Load;
+use crate::isolation::Permit;
 use crate::probe::Cause;
 use crate::request::{Caller, Request};
 use crate::store::{Receipt, State, Waiting};
@@ -18,14 +19,24 @@ pub(super) type Known<T> = Option<Option<T>>;
 pub(super) struct Actor {
     /// The state after its last turn, which may not be committed yet.
     pub(super) state: Known<State>,
-    /// The asks and the mail that wait for a turn.
-    pub(super) queue: VecDeque<Job>,
+    /// The asks that wait for a turn.
+    pub(super) asks: VecDeque<Job>,
+    /// The mail that waits for a turn, in the order of its times.
+    pub(super) mail: VecDeque<Job>,
     /// The tells, which need no turn of the handler and so do not wait for one.
     pub(super) tells: VecDeque<Job>,
-    /// The asks whose callers have told mail that is not in the queue yet.
+    /// The asks whose callers have told mail that has not begun yet.
     pub(super) deferred: VecDeque<Job>,
     /// The turn whose handler runs.
     pub(super) running: Option<(u64, Job)>,
+    /// The count of that turn in the process, if it is one of mail.
+    pub(super) permit: Option<Permit>,
+    /// The time at which the last turn began.
+    pub(super) began: i64,
+    /// True if the last turn was an ask, so that mail comes next.
+    pub(super) was_asked: bool,
+    /// True while its pending turns wait for a lock in the database.
+    pub(super) is_locked: bool,
     /// The receipts for the ids of its requests, each with the number of those requests.
     pub(super) receipts: BTreeMap<Arc<str>, (usize, Known<Receipt>)>,
     /// The number of turns of its handler that wait for their commit.
@@ -33,8 +44,9 @@ pub(super) struct Actor {
     /// Its requests and its letters, from their arrival to their end.
     pub(super) requests: Load,
     pub(super) letters: usize,
-    /// True while it is in the list of that name in the engine.
-    pub(super) is_ready: bool,
+    /// For each list of ready actors, whether it is in that.
+    pub(super) is_ready: [bool; 2],
+    /// True while it is in the engine's list of that name.
     pub(super) is_unread: bool,
 }
 
@@ -51,6 +63,8 @@ pub(super) struct Asked {
     pub(super) caller: Caller,
     /// The id of the mail that the ask follows, until a lookup has it.
     pub(super) unsought: Option<i64>,
+    /// True once the store has rejected this tell.
+    pub(super) was_rejected: bool,
 }
 
 impl Actor {
@@ -66,25 +80,35 @@ impl Actor {
         if let Some(id) = job.id() {
             self.receipts.entry(id.clone()).or_default().0 += 1;
         }
-        if job.after().is_some_and(|id| !self.has_mail(id)) {
+        let running = self.running.as_ref().and_then(|(_, job)| job.mail_id());
+        if job.after().is_some_and(|id| running != Some(id)) {
             return self.deferred.push_back(job);
         }
-        let mail = job.mail_id();
         self.line_of(&job).push_back(job);
-        if let Some(id) = mail {
-            self.admit(id);
-        }
     }
 
-    fn has_mail(&self, id: i64) -> bool {
-        let running = self.running.iter().map(|(_, job)| job);
-        running.chain(&self.queue).any(|job| job.mail_id() == Some(id))
+    /// Returns whether this mail waits for its turn here.
+    pub(super) fn has_mail(&self, id: i64) -> bool {
+        self.mail.iter().any(|job| job.mail_id() == Some(id))
+    }
+
+    /// Returns the mail that waits for a turn.
+    pub(super) fn letters(&self) -> impl Iterator<Item = &Waiting> {
+        self.mail.iter().filter_map(Job::letter)
+    }
+
+    /// Returns a job whose turn is undone to the front of its queue. The asks that follow it wait again.
+    pub(super) fn put_back(&mut self, job: Job) {
+        if let Some(id) = job.mail_id() {
+            self.deferred.extend(extract(&mut self.asks, |it| it.after() == Some(id)));
+        }
+        self.line_of(&job).push_front(job);
     }
 
     /// Queues the asks that follow this mail.
     pub(super) fn admit(&mut self, id: i64) {
         let asks = self.take_deferred(id);
-        self.queue.extend(asks);
+        self.asks.extend(asks);
     }
 
     /// Takes the deferred asks that follow this mail.
@@ -93,8 +117,12 @@ impl Actor {
     }
 
     /// Returns the queue in which a job waits.
-    pub(super) fn line_of(&mut self, job: &Job) -> &mut VecDeque<Job> {
-        if job.is_tell() { &mut self.tells } else { &mut self.queue }
+    fn line_of(&mut self, job: &Job) -> &mut VecDeque<Job> {
+        match job {
+            Job::Mail(_) => &mut self.mail,
+            Job::Request(_) if job.is_tell() => &mut self.tells,
+            Job::Request(_) => &mut self.asks,
+        }
     }
 
     /// Counts the end of a job. Returns `true` if it was the actor's last letter.
@@ -109,10 +137,7 @@ impl Actor {
         }
         match job {
             Job::Request(asked) => self.requests.remove(&asked.request.message),
-            Job::Mail(waiting) => {
-                self.letters -= 1;
-                self.admit(waiting.mail.id);
-            }
+            Job::Mail(_) => self.letters -= 1,
         }
         matches!(job, Job::Mail(_)) && self.letters == 0
     }
@@ -127,7 +152,7 @@ impl Actor {
     }
 
     pub(super) fn lacks_state(&self) -> bool {
-        self.state.is_none() && !self.queue.is_empty()
+        self.state.is_none() && !(self.asks.is_empty() && self.mail.is_empty())
     }
 
     /// Returns the ids whose receipts are not read yet.
@@ -137,7 +162,7 @@ impl Actor {
 
     /// Takes the waiting jobs for which `leaves` is true out of all queues.
     pub(super) fn extract(&mut self, mut leaves: impl FnMut(&Job) -> bool) -> Vec<Job> {
-        let lines = [&mut self.queue, &mut self.tells, &mut self.deferred];
+        let lines = [&mut self.asks, &mut self.mail, &mut self.tells, &mut self.deferred];
         lines.into_iter().flat_map(|line| extract(line, &mut leaves)).collect()
     }
 }
@@ -165,10 +190,14 @@ impl Job {
         }
     }
 
-    fn mail_id(&self) -> Option<i64> {
+    pub(super) fn mail_id(&self) -> Option<i64> {
+        Some(self.letter()?.mail.id)
+    }
+
+    pub(super) fn letter(&self) -> Option<&Waiting> {
         match self {
             Self::Request(_) => None,
-            Self::Mail(waiting) => Some(waiting.mail.id),
+            Self::Mail(waiting) => Some(waiting),
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::Engine;
 use super::actor::Job;
 use super::ending::{Change, Effects};
+use crate::ids;
 use crate::limits::millis;
 use crate::request::Outcome;
 use crate::store::{Commit, EventRow, Forgotten, Mail, NewReceipt, Posted, Receipt, shard_of};
@@ -54,14 +55,31 @@ impl Done {
         }
     }
 
-    /// Sets the answer, and makes a receipt of it if the request has an id.
+    /// Sets the answer, and makes a receipt of it if the call has an id.
     pub(super) fn answer(&mut self, answer: Arc<str>) {
-        if let Job::Request(asked) = &self.job {
-            let receipt =
-                |(_, digest): &(_, i64)| Receipt { digest: *digest, answer: answer.clone() };
-            self.receipt = asked.request.once.as_ref().map(receipt);
+        let digest = match &self.job {
+            Job::Request(asked) => asked.request.once.as_ref().map(|(_, digest)| *digest),
+            Job::Mail(it) => ids::keeps_answer(&it.mail).then_some(0),
+        };
+        self.receipt = digest.map(|digest| Receipt { digest, answer: answer.clone() });
+        if digest.is_some() || matches!(self.job, Job::Request(_)) {
             self.outcome = Outcome::Answered(answer);
         }
+    }
+
+    /// Returns the row of the receipt. The answer of a tell expires with the receipt of that tell.
+    fn new_receipt(&self, keep: i64) -> Option<NewReceipt> {
+        let receipt = self.receipt.clone()?;
+        let (id, since) = match &self.job {
+            Job::Request(asked) => (asked.request.id()?.clone(), self.at),
+            Job::Mail(it) => (ids::of_answer(it.mail.id), it.mail.sent),
+        };
+        Some(NewReceipt {
+            key: self.job.key().clone(),
+            id,
+            receipt,
+            until: since.saturating_add(keep),
+        })
     }
 
     pub(super) fn writes(&self) -> bool {
@@ -85,14 +103,15 @@ impl Done {
 
 impl Engine {
     /// Returns the number of pending turns that the next call takes.
-    pub(super) fn batch_len(&self) -> usize {
+    pub(super) fn batch_len(&mut self) -> usize {
+        let most = self.unlocked_len().min(self.flight.turns_max);
         let mut bytes = 0;
         let fits = |done: &&Done| {
             let has_room = bytes < BATCH_BYTES;
             bytes += done.bytes();
             has_room
         };
-        self.pending.iter().take(self.flight.turns_max).take_while(fits).count()
+        self.pending.iter().take(most).take_while(fits).count()
     }
 
     pub(super) fn take_batch(&mut self, len: usize) -> Vec<Done> {
@@ -137,10 +156,7 @@ impl Engine {
                 Change::Set(state) => states.insert(key, state),
                 Change::Deleted => states.remove(key),
             };
-            if let Some((id, receipt)) = done.job.id().cloned().zip(done.receipt.clone()) {
-                let until = done.at + millis(self.profile.options.keep_answers);
-                commit.receipts.push(NewReceipt { key: key.clone(), id, receipt, until });
-            }
+            commit.receipts.extend(done.new_receipt(millis(self.profile.options.keep_answers)));
             for json in done.effects.events.iter().cloned() {
                 fence.events += 1;
                 let (shard, number, key) = (done.shard, fence.events, key.clone());

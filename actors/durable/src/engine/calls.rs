@@ -11,12 +11,14 @@ use umbel_actors::Backoff;
 use super::actor::Job;
 use super::batch::{BATCH_TURNS_MAX, Done};
 use super::ending::Ending;
+use super::reading::heads_of;
 use super::shard::MOVING;
 use super::{Engine, Note, Output};
 use crate::DurableError::{Failed, Unknown, Unreadable};
 use crate::limits::reason;
 use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
+use crate::store::queues::{Heads, NewError, Share};
 use crate::store::{
     Claimed, Commit, Fence, NEVER, Posted, Read, Snapshot, StoreError, shard_of, shards,
 };
@@ -28,15 +30,21 @@ const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(20), Duration
 #[derive(Clone)]
 pub(crate) enum Call {
     Claim { shards: Arc<[u8]>, stamp: i64 },
-    Read(Arc<Read>),
+    Read(Arc<Read>, Share),
     Commit(Arc<Commit>),
+    Mark(Arc<[NewError]>),
+    Reserve { starts: u32, interval: Duration },
 }
 
 /// The result of a successful call.
 pub(crate) enum Reply {
     Claimed(Vec<Claimed>),
+    /// The read of a store without queues.
     Read(Snapshot),
-    Committed,
+    Heads(Heads),
+    /// The wait for the first start.
+    Reserved(Duration),
+    Done,
 }
 
 /// The state of the calls.
@@ -57,6 +65,10 @@ pub(super) struct Flight {
     pub(super) turns_max: usize,
     /// True if the last call was a commit. Reads and commits alternate, so that neither starves.
     has_committed: bool,
+    /// True if the last call was a reservation. Those alternate with the others.
+    has_reserved: bool,
+    /// The time until which commits leave out the turns of locked actors.
+    pub(super) locked_until: Option<Instant>,
 }
 
 impl Flight {
@@ -83,12 +95,39 @@ impl Engine {
         if !shards.is_empty() {
             return Some(Call::Claim { shards: shards.into(), stamp: self.draw().cast_signed() });
         }
+        if self.suspects.unwritten().next().is_some() {
+            return Some(Call::Mark(self.suspects.take_writes()));
+        }
+        let call = match self.flight.has_reserved {
+            true => self.plan_turns().or_else(|| self.plan_reservation()),
+            false => self.plan_reservation().or_else(|| self.plan_turns()),
+        };
+        self.flight.has_reserved = matches!(call, Some(Call::Reserve { .. }));
+        call
+    }
+
+    /// Returns whether marks of a shard are on their way to a store that answers.
+    pub(super) fn writes_marks(&self, shard: u8) -> bool {
+        let sent = if let Some(Call::Mark(errors)) = &self.flight.call { &errors[..] } else { &[] };
+        let mut places = sent.iter().map(|it| &it.0).chain(self.suspects.unwritten());
+        self.flight.outage.is_none() && places.any(|it| it.shard == shard)
+    }
+
+    fn plan_reservation(&self) -> Option<Call> {
+        let rate =
+            self.rate.as_ref().filter(|_| self.ready.with_mail() > 0 && self.has_free_turn())?;
+        let starts = rate.wanted(self.letters.count, self.now.instant)?;
+        Some(Call::Reserve { starts, interval: rate.interval })
+    }
+
+    /// Returns the next read or commit.
+    fn plan_turns(&mut self) -> Option<Call> {
         let len = self.batch_len();
         let writes = self.pending.iter().take(len).any(Done::writes);
         if (!writes || take(&mut self.flight.has_committed))
             && let Some(read) = self.plan_read(if writes { 0 } else { len })
         {
-            return Some(Call::Read(read.into()));
+            return Some(Call::Read(read.into(), self.share()));
         }
         writes.then(|| {
             let batch = self.take_batch(len);
@@ -106,8 +145,29 @@ impl Engine {
             (Call::Claim { stamp, .. }, Ok(Reply::Claimed(shards))) => {
                 shards.into_iter().for_each(|claimed| self.claimed(claimed, *stamp));
             }
-            (Call::Read(read), Ok(Reply::Read(snapshot))) => self.was_read(read, snapshot),
-            (Call::Commit(commit), Ok(Reply::Committed)) => self.committed(commit),
+            (Call::Read(read, _), Ok(Reply::Read(snapshot))) => {
+                self.has_queues = false;
+                self.was_read(read, heads_of(read, snapshot));
+            }
+            (Call::Read(read, _), Ok(Reply::Heads(heads))) => {
+                self.has_queues = true;
+                self.was_read(read, heads);
+            }
+            (Call::Commit(commit), Ok(Reply::Done)) => self.committed(commit),
+            (Call::Mark(errors), Ok(Reply::Done) | Err(StoreError::Rejected(_))) => {
+                self.marked(errors)
+            }
+            (Call::Reserve { starts, .. }, Ok(Reply::Reserved(wait))) => {
+                let chance = self.draw() as u8;
+                let rate = self.rate.as_mut().expect("only a kind with a rate reserves");
+                rate.reserved(*starts, wait, self.now.instant, chance);
+            }
+            (Call::Commit(_), Err(StoreError::Locked(keys)))
+                if !self.flight.is_in_doubt && self.can_leave_out(&keys) =>
+            {
+                self.put_back();
+                self.locked(&keys);
+            }
             (Call::Commit(_), Err(why @ (StoreError::Fenced { .. } | StoreError::Rejected(_)))) => {
                 self.refused(&why);
             }
@@ -130,7 +190,8 @@ impl Engine {
         let is_malformed = matches!(why, StoreError::Malformed(_));
         match &call {
             Call::Claim { shards, .. } => shards.iter().for_each(|it| self.doubt(*it)),
-            Call::Read(read) => {
+            Call::Mark(_) | Call::Reserve { .. } => self.flight.call = Some(call),
+            Call::Read(read, _) => {
                 self.put_back();
                 self.read_again(read, 0);
             }
@@ -205,7 +266,12 @@ impl Engine {
     /// Ends a turn that the store has confirmed.
     pub(super) fn confirm(&mut self, mut done: Done) {
         self.observe(Step::Answered { turn: done.turn });
-        if let Some(mail) = done.failure.take() {
+        if let Job::Mail(it) = &done.job {
+            self.suspects.committed(done.tenure, it);
+        }
+        // Mail that is postponed has used no attempt.
+        let attempts = done.job.letter().map(|it| it.mail.attempts);
+        if let Some(mail) = done.failure.take().filter(|it| Some(it.attempts) != attempts) {
             self.note(Note::Failed(*mail));
         } else if let Job::Mail(it) = &done.job
             && it.mail.error.is_some()
@@ -222,7 +288,12 @@ impl Engine {
             self.taken.insert((done.tenure, it.mail.id), ());
         }
         let key = done.job.key().clone();
-        self.activate(&key).uncommitted -= usize::from(done.blocks);
+        let actor = self.activate(&key);
+        actor.uncommitted -= usize::from(done.blocks);
+        actor.is_locked &= !done.needs_rows();
+        if let Some(id) = done.job.mail_id() {
+            actor.admit(id);
+        }
         self.settle(done.job, done.outcome);
         self.advance(&key);
     }
@@ -271,9 +342,14 @@ impl Engine {
     }
 
     /// Fails the turn whose values the store has rejected. The later turns of its actor run again.
-    fn rejected(&mut self, done: Done, why: &StoreError) {
+    fn rejected(&mut self, mut done: Done, why: &StoreError) {
         if !self.is_current(&done) {
             return self.undone(done, MOVING);
+        }
+        // The answer of an earlier tell with the same id may not be swept yet.
+        if done.job.letter().is_some() && done.receipt.take().is_some() {
+            self.flight.batch.push(done);
+            return self.put_back();
         }
         let (key, why) = (done.job.key().clone(), Failed(reason(&why.to_string())));
         let later = self.take_pending(|it| *it.job.key() == key);
@@ -281,7 +357,7 @@ impl Engine {
         let actor = self.activate(&key);
         actor.state.take_if(|_| forgets);
         actor.receipts.values_mut().for_each(|(_, receipt)| *receipt = None);
-        actor.uncommitted = 0;
+        (actor.uncommitted, actor.is_locked, actor.permit) = (0, false, None);
         // A tell does not block its actor, so a turn of the handler may follow it.
         let running = actor.running.take();
         if let Some((turn, _)) = &running {
@@ -292,7 +368,17 @@ impl Engine {
             if let Job::Request(asked) = &job {
                 self.watch(asked.until);
             }
-            self.activate(&key).line_of(&job).push_front(job);
+            self.activate(&key).put_back(job);
+        }
+        // The caller of the same tell may have stored it, so its receipt is read once more.
+        if let Job::Request(asked) = &mut done.job
+            && asked.request.is_tell
+            && asked.request.once.is_some()
+            && !std::mem::replace(&mut asked.was_rejected, true)
+        {
+            self.watch(asked.until);
+            self.activate(&key).put_back(done.job);
+            return self.advance(&key);
         }
         match done.failure {
             // Not even the failure can be stored, so the mail stays as it is.

@@ -1,16 +1,16 @@
 //! The end of a turn, and the rows that follow from it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Engine;
 use super::actor::Job;
 use super::batch::Done;
 use crate::DurableError::{self, IdReused};
-use crate::limits::millis;
+use crate::ids;
 use crate::probe::{Safeguard, Step};
 use crate::request::{Outcome, Position, Request};
 use crate::store::{Mail, NEVER, Posted, Receipt, State, shard_of};
-use crate::when::next_tick;
 
 /// The way in which a handler has ended.
 pub(crate) enum Ending {
@@ -25,6 +25,8 @@ pub(crate) enum Ending {
         why: String,
     },
     Failed(DurableError),
+    /// The turn of mail is undone, and runs again after this time.
+    Postponed(Duration),
 }
 
 /// The effect of a turn on the state.
@@ -65,10 +67,9 @@ impl Change {
 impl Engine {
     /// Takes the result of a turn. That of a cancelled one is ignored.
     pub(crate) fn ended(&mut self, key: &Arc<str>, turn: u64, ending: Ending) {
-        let Some((_, job)) = self.actor(key).and_then(|it| it.running.take_if(|it| it.0 == turn))
-        else {
-            return;
-        };
+        let Some(actor) = self.actor(key) else { return };
+        let Some((_, job)) = actor.running.take_if(|it| it.0 == turn) else { return };
+        actor.permit = None;
         self.running -= 1;
         self.conclude(turn, job, ending);
         self.advance(key);
@@ -79,13 +80,16 @@ impl Engine {
         match (ending, &done.job) {
             (Ending::Done { answer, change, effects }, _) => {
                 (done.change, done.effects) = (change, effects);
+                if !done.effects.mail.is_empty() {
+                    ids::assign(self.id_of(&done), &mut done.effects.mail);
+                }
                 for posted in &mut done.effects.mail {
-                    (posted.mail.id, posted.mail.sent) = (self.draw().cast_signed(), self.now.wall);
+                    posted.mail.sent = self.now.wall;
                 }
                 if let Job::Mail(it) = &done.job
                     && !done.effects.forgets(&it.mail)
                 {
-                    let next = self.following_tick(&it.mail, None);
+                    let next = self.following_tick(&it.mail);
                     done.effects.mail.extend(next);
                 }
                 done.answer(answer);
@@ -97,16 +101,29 @@ impl Engine {
             }
             (Ending::Refused { why, .. }, Job::Mail(it)) => {
                 let mail = it.mail.clone();
-                self.fail(&mut done, mail, &why, 1);
+                self.give_up(&mut done, &mail, &why);
+            }
+            (Ending::Postponed(delay), job) => {
+                let mail = job.letter().expect("only mail is postponed").mail.clone();
+                self.postpone(&mut done, &mail, delay);
             }
             (Ending::Failed(why), Job::Mail(it)) => {
                 let why = if let DurableError::Failed(why) = why { why } else { why.to_string() };
                 let mail = it.mail.clone();
-                self.fail(&mut done, mail, &why, self.profile.options.attempts);
+                self.fail(&mut done, &mail, &why);
             }
         }
         done.blocks = done.writes();
         self.queue_up(done);
+    }
+
+    /// Returns the id of a turn's cause.
+    fn id_of(&self, done: &Done) -> i64 {
+        match &done.job {
+            _ if self.omits(Safeguard::DerivesIds) => done.turn.cast_signed(),
+            Job::Request(asked) => ids::of_request(self.profile.kind, &asked.request),
+            Job::Mail(it) => it.mail.id,
+        }
     }
 
     /// Stores a tell, or answers a repeated request from its receipt.
@@ -125,59 +142,28 @@ impl Engine {
                 };
             }
             None => {
-                let (id, sent) = (self.draw().cast_signed(), self.now.wall);
+                let (id, sent) = (self.id_of(&done), self.now.wall);
+                // An id that has expired can be used again.
+                self.taken.remove(&(done.tenure, id));
                 let mail = Mail { id, sent, ..Mail::plain(key.clone(), message.clone()) };
                 done.effects.mail.push(Posted { kind: self.profile.kind, mail });
                 self.told += 1;
                 let version = self.shards[usize::from(done.shard)].version;
                 let position =
                     Position { version, number: self.told, id, token: asked.request.token };
-                done.answer(serde_json::to_string(&position).expect("numbers are JSON").into());
+                done.answer(position.to_json());
             }
         }
         self.queue_up(done);
     }
 
-    /// Replaces mail whose attempt has failed by its next attempt, its next tick, or a dead letter.
-    fn fail(&mut self, done: &mut Done, mail: Mail, why: &str, attempts_max: u32) {
-        let (attempts, error) = (mail.attempts.saturating_add(1), Some(Arc::from(why)));
-        let tick = self.following_tick(&mail, error.clone());
-        let options = &self.profile.options;
-        let due = match &tick {
-            Some(tick) => tick.mail.due,
-            None if mail.repeat.is_some() || attempts >= attempts_max => NEVER,
-            None => {
-                let pause = millis(options.pauses.ceiling(attempts));
-                let jitter = (self.draw() % (pause.unsigned_abs() / 4 + 1)).cast_signed();
-                (self.now.wall + pause + jitter).max(1)
-            }
-        };
-        let failed = Mail { due, attempts, error, ..mail };
-        let again = || Posted { kind: self.profile.kind, mail: failed.clone() };
-        done.effects.mail.push(tick.unwrap_or_else(again));
-        (done.is_handled, done.failure) = (false, Some(Box::new(failed)));
-    }
-
-    /// Returns the next tick of a periodic reminder. One with an unknown schedule becomes a dead letter.
-    fn following_tick(&mut self, mail: &Mail, error: Option<Arc<str>>) -> Option<Posted> {
-        let (due, error) = match next_tick(mail.repeat.as_ref()?, mail.due, self.now.wall) {
-            Ok(due) => (due?, error),
-            Err(why) => (NEVER, Some(why.into())),
-        };
-        let (id, sent) = (self.draw().cast_signed(), self.now.wall);
-        Some(Posted {
-            kind: self.profile.kind,
-            mail: Mail { id, sent, due, attempts: 0, error, ..mail.clone() },
-        })
-    }
-
-    fn done(&self, turn: u64, job: Job) -> Done {
+    pub(super) fn done(&self, turn: u64, job: Job) -> Done {
         let shard = shard_of(job.key());
         Done::new(turn, job, self.shards[usize::from(shard)].tenure, self.now.wall)
     }
 
     /// Lets the next turns of the actor see an ended turn, and adds that to the next commit.
-    fn queue_up(&mut self, mut done: Done) {
+    pub(super) fn queue_up(&mut self, mut done: Done) {
         self.observe(Step::Ended {
             turn: done.turn,
             cause: done.job.cause(),
@@ -190,6 +176,8 @@ impl Engine {
         });
         let sees_receipt = !self.omits(Safeguard::SeesOwnReceipt);
         let drops = !done.effects.forgotten.is_empty() && !self.omits(Safeguard::DropsForgotten);
+        let holds = self.profile.options.in_order
+            && done.failure.as_ref().is_some_and(|it| it.due != NEVER);
         let actor = self.activate(done.job.key());
         actor.uncommitted += usize::from(done.blocks);
         if let Some(state) = done.change.state() {
@@ -200,10 +188,10 @@ impl Engine {
         {
             actor.receipts.entry(id.clone()).or_default().1 = Some(Some(Receipt::clone(receipt)));
         }
-        if drops {
-            for job in
-                actor.extract(|job| matches!(job, Job::Mail(it) if done.effects.forgets(&it.mail)))
-            {
+        if drops || holds {
+            for job in actor.extract(
+                |job| matches!(job, Job::Mail(it) if holds || done.effects.forgets(&it.mail)),
+            ) {
                 self.settle(job, Outcome::Later(String::new()));
             }
         }

@@ -1,6 +1,6 @@
 //! The asks that wait for an earlier tell of their caller.
 //!
-//! Such an ask names the mail of that tell. It is deferred until the mail is in the actor's queue, or has had
+//! Such an ask names the mail of that tell. It is deferred until the mail has begun
 //! its turn. The holder remembers its recent turns. For any other mail, a lookup asks the store.
 //!
 //! Mail that the store lacks has had its turn for good. So a lookup needs no stamp, and runs beside the
@@ -26,12 +26,14 @@ impl Engine {
             if shard.held.is_none() || !take(&mut shard.wants_lookup) {
                 continue;
             }
-            for job in shard.actors.values_mut().flat_map(|actor| &mut actor.deferred) {
-                if let Job::Request(asked) = job
-                    && let Some(id) = asked.unsought.take()
-                {
-                    self.sought.push((asked.request.key.clone(), id));
-                }
+            for (key, actor) in &mut shard.actors {
+                let unsought = actor.deferred.iter_mut().filter_map(|job| match job {
+                    Job::Request(asked) => asked.unsought.take(),
+                    Job::Mail(_) => None,
+                });
+                let unknown =
+                    unsought.collect::<Vec<_>>().into_iter().filter(|id| !actor.has_mail(*id));
+                self.sought.extend(unknown.map(|id| (key.clone(), id)));
             }
         }
         (!self.sought.is_empty()).then(|| Lookup {

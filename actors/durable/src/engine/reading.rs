@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::Arc;
 
-use super::Engine;
 use super::actor::Job;
 use super::shard::MOVING;
+use super::{Engine, Load};
 use crate::probe::Safeguard;
+use crate::request::Outcome;
+use crate::store::queues::{ALL_KEYS, Heads, Share, merged};
 use crate::store::{LIST_BYTES, Mailbox, Read, SHARDS, Snapshot, Waiting, shard_of, shards};
 
 /// The number of states and receipts from which a read takes no further actor.
@@ -16,9 +18,12 @@ const ROWS: usize = 1000;
 /// Maximum length of each list of a shard's mail in one read.
 const MAIL_MAX: usize = 64;
 
-/// Maximum number of letters from one such list that an actor keeps if it is not pure. Each needs a commit
+/// Maximum number of letters that an actor keeps if it is not pure. Each needs a commit
 /// of its own, so more would only take the room of other actors.
 const ACTOR_MAIL_MAX: usize = 16;
+
+/// The length of its letters from which such an actor keeps no further one. A pure actor has 16 times as much.
+const ACTOR_MAIL_BYTES: usize = 64 << 10;
 
 /// The number of actors that wait for a free turn from which no further mail is read.
 const READY_MAX: usize = 1024;
@@ -44,12 +49,13 @@ impl Engine {
             stamps.insert(shard_of(&key));
         }
         // During an outage no turn starts, so only a read can show its end.
-        let has_room = !self.letters.is_full() && self.ready.len() < READY_MAX;
+        let has_room = !self.letters.is_full() && self.ready.with_mail() < READY_MAX;
         let is_probing = self.flight.outage.is_some();
+        let only_pauses = take(&mut self.wants_pauses) && !has_room;
         for number in shards() {
             let shard = &mut self.shards[usize::from(number)];
-            if has_room && shard.takes_mail() && shard.held.is_some() && take(&mut shard.wants_mail)
-            {
+            let is_held = shard.takes_mail() && shard.held.is_some();
+            if is_held && (only_pauses || has_room && take(&mut shard.wants_mail)) {
                 let busy = shard.actors.iter().filter(|(_, actor)| actor.letters > 0);
                 read.skipped.extend(busy.map(|(key, _)| key.clone()));
                 read.mail.push(number);
@@ -57,6 +63,11 @@ impl Engine {
             stamps.extend((is_probing && shard.held.is_some()).then_some(number));
         }
         stamps.extend(&read.mail);
+        if only_pauses {
+            // A store reports pauses with mail, so this reads as little as it can, and drops it.
+            read.mail.truncate(1);
+            read.mail_max = 1;
+        }
         if stamps.is_empty() && !is_probing {
             return None;
         }
@@ -67,7 +78,23 @@ impl Engine {
         Some(read)
     }
 
-    pub(super) fn was_read(&mut self, read: &Read, snapshot: Snapshot) {
+    /// Returns the part of a read that one actor may take.
+    pub(super) fn share(&self) -> Share {
+        let (rows_max, bytes) = match self.profile.is_pure {
+            // The second half of the room is for the actors that have no letter yet.
+            _ if self.letters.count >= Load::COUNT_MAX / 2
+                || self.letters.bytes >= Load::BYTES_MAX / 2 =>
+            {
+                (1, 1)
+            }
+            true => (MAIL_MAX, 16 * ACTOR_MAIL_BYTES),
+            false => (ACTOR_MAIL_MAX, ACTOR_MAIL_BYTES),
+        };
+        Share { rows_max, bytes, in_order: self.profile.options.in_order }
+    }
+
+    pub(super) fn was_read(&mut self, read: &Read, Heads { snapshot, more, paused }: Heads) {
+        let complete = snapshot.mail.len().saturating_sub(usize::from(is_cut(&snapshot)));
         let mut is_valid = [false; SHARDS];
         for (number, stamp) in read.stamps.iter().copied().zip(snapshot.stamps) {
             match self.shards[usize::from(number)].held {
@@ -91,14 +118,19 @@ impl Engine {
                 known.get_or_insert(receipt);
             }
         }
-        let lists = snapshot.mail.iter().flat_map(|it| it.timed.iter().chain(&it.plain));
-        let is_cut = lists.map(|it| it.mail.message.len()).sum::<usize>() >= LIST_BYTES;
-        let complete = snapshot.mail.len().saturating_sub(usize::from(is_cut));
         for (number, mailbox) in read.mail.iter().copied().zip(snapshot.mail) {
-            if is_valid(number) && self.shards[usize::from(number)].takes_mail() {
+            if is_valid(number)
+                && read.mail_max == MAIL_MAX
+                && self.shards[usize::from(number)].takes_mail()
+            {
                 self.receive(number, mailbox);
             }
         }
+        for number in more {
+            let shard = &mut self.shards[usize::from(number)];
+            shard.wants_mail |= !shard.is_draining;
+        }
+        self.drop_paused(&paused.into_iter().collect());
         self.read_again(read, complete);
     }
 
@@ -110,42 +142,71 @@ impl Engine {
         }
     }
 
+    fn drop_paused(&mut self, keys: &BTreeSet<Arc<str>>) {
+        let is_paused = |key: &str| keys.contains(ALL_KEYS) || keys.contains(key);
+        for number in shards().filter(|_| !keys.is_empty()) {
+            let leaves = |job: &Job| job.letter().is_some() && is_paused(job.key());
+            self.dismiss(number, leaves, &Outcome::Later(String::new()));
+        }
+    }
+
     fn receive(&mut self, number: u8, Mailbox { mut timed, plain, next_due }: Mailbox) {
-        let shard = &mut self.shards[usize::from(number)];
-        shard.wants_mail |= timed.len().max(plain.len()) >= MAIL_MAX;
-        shard.next_due = next_due;
-        if !timed.is_empty() || plain.iter().any(|it| it.mail.name.is_some()) {
-            if self.omits(Safeguard::FiresLate) {
-                timed.retain(|it| it.mail.due + 2000 > self.now.wall);
-            }
-            return self.keep_unless_forgotten(number, [timed, plain]);
+        self.shards[usize::from(number)].next_due = next_due;
+        if self.omits(Safeguard::FiresLate) {
+            timed.retain(|it| it.mail.due + 2000 > self.now.wall);
         }
-        self.keep(plain);
-    }
-
-    /// Keeps the mail but for the reminders that a pending turn forgets. The store still has those.
-    fn keep_unless_forgotten(&mut self, number: u8, lists: [Vec<Waiting>; 2]) {
-        let drops = !self.omits(Safeguard::DropsForgotten);
-        for mut list in lists {
-            let pending = self.pending.iter().filter(|it| it.shard == number && drops);
+        let mut mail: Vec<_> = plain.into_iter().chain(timed).collect();
+        mail.retain(|it| self.shards[usize::from(number)].takes_mail_of(&it.mail.key));
+        // The store still has the reminders that a pending turn forgets.
+        if mail.iter().any(|it| it.mail.name.is_some()) && !self.omits(Safeguard::DropsForgotten) {
+            let pending = self.pending.iter().filter(|it| it.shard == number);
             for done in pending.filter(|it| !it.effects.forgotten.is_empty()) {
-                list.retain(|it| it.mail.key != *done.job.key() || !done.effects.forgets(&it.mail));
+                mail.retain(|it| it.mail.key != *done.job.key() || !done.effects.forgets(&it.mail));
             }
-            self.keep(list);
         }
-    }
-
-    fn keep(&mut self, list: Vec<Waiting>) {
-        let mut counts = BTreeMap::<Arc<str>, usize>::new();
-        for waiting in list {
-            let key = waiting.mail.key.clone();
-            let count = counts.entry(key.clone()).or_default();
-            if self.profile.is_pure || *count < ACTOR_MAIL_MAX {
-                *count += 1;
+        let mut queues = BTreeMap::<Arc<str>, [Vec<Waiting>; 2]>::new();
+        let is_ordered = !self.omits(Safeguard::OrdersByTime);
+        if !is_ordered {
+            mail.sort_by_key(|it| it.mail.due == 0);
+        }
+        for waiting in mail {
+            let list = usize::from(is_ordered && waiting.mail.due != 0);
+            queues.entry(waiting.mail.key.clone()).or_default()[list].push(waiting);
+        }
+        for (key, [plain, timed]) in queues {
+            for waiting in self.share().of(merged(plain, timed)) {
                 self.letters.add(&waiting.mail.message);
                 self.activate(&key).push(Job::Mail(waiting));
             }
+            self.advance(&key);
         }
-        counts.keys().for_each(|key| self.advance(key));
     }
+}
+
+/// Returns the read of a store without queues, less the mail that unread mail may have to precede.
+pub(super) fn heads_of(read: &Read, mut snapshot: Snapshot) -> Heads {
+    if is_cut(&snapshot) && snapshot.mail.len() > 1 {
+        // The last shard has had only the rest of the room. It is read again.
+        snapshot.mail.pop();
+    }
+    let (is_cut, mut more) = (is_cut(&snapshot), Vec::new());
+    for (number, Mailbox { timed, plain, .. }) in read.mail.iter().zip(&mut snapshot.mail) {
+        let end = |list: &[Waiting], is_cut| {
+            list.last().filter(|_| is_cut || list.len() >= read.mail_max).map(|it| it.mail.time())
+        };
+        let (last_due, last_sent) = (end(timed, false), end(plain, is_cut));
+        more.extend((is_cut || last_due.or(last_sent).is_some()).then_some(*number));
+        let is_early = |it: &&Waiting| last_due.is_none_or(|due| it.mail.sent <= due);
+        plain.truncate(plain.iter().take_while(is_early).count());
+        if let Some(sent) = last_sent.filter(|_| !plain.is_empty()) {
+            timed.retain(|it| it.mail.due < sent);
+        }
+    }
+    Heads { snapshot, more, paused: Vec::new() }
+}
+
+/// Returns whether the mail has ended early, because of its length.
+fn is_cut(snapshot: &Snapshot) -> bool {
+    let lists = snapshot.mail.iter().flat_map(|it| it.timed.iter().chain(&it.plain));
+    lists.map(|it| it.mail.message.len()).sum::<usize>() >= LIST_BYTES
 }

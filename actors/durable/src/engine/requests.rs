@@ -7,7 +7,8 @@ use tokio::time::Instant;
 use super::actor::{Asked, Job};
 use super::shard::MOVING;
 use super::{Engine, Output};
-use crate::request::{Caller, Outcome, Request};
+use crate::probe::Step;
+use crate::request::{ACTOR_IS_FULL, BEHIND_TELLS, Caller, NODE_IS_FULL, Outcome, Request};
 use crate::store::{shard_of, shards};
 
 /// Maximum number and length of the requests of one actor, so that a slow actor leaves room for the others.
@@ -16,9 +17,6 @@ const ACTOR_BYTES_MAX: usize = 8 << 20;
 
 /// Maximum number of the deferred asks of one actor. They wait for a backlog, which other requests pass.
 const DEFERRED_MAX: usize = ACTOR_REQUESTS_MAX / 2;
-
-const BEHIND_TELLS: &str = "the actor was busy until the deadline, and an ask follows the earlier tells of \
-                            its caller: give it more time, or ask from another task";
 
 /// Minimum time between two searches for expired requests.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(20);
@@ -31,12 +29,21 @@ impl Engine {
         if let Some(why) = self.refusal(&request) {
             return self.outputs.push(Output::Answer(caller, Outcome::Later(why.into())));
         }
+        self.observe(Step::Arrived(&request));
         let key = request.key.clone();
         self.requests.add(&request.message);
         self.watch(until);
         let unsought = request.after;
-        self.shards[usize::from(shard_of(&key))].wants_lookup |= unsought.is_some();
-        self.activate(&key).push(Job::Request(Asked { request, until, caller, unsought }));
+        let shard = &mut self.shards[usize::from(shard_of(&key))];
+        shard.wants_lookup |= unsought.is_some();
+        shard.wants_mail |= unsought.is_some() && shard.is_draining;
+        self.activate(&key).push(Job::Request(Asked {
+            request,
+            until,
+            caller,
+            unsought,
+            was_rejected: false,
+        }));
         self.advance(&key);
     }
 
@@ -49,11 +56,11 @@ impl Engine {
         } else if load
             .is_some_and(|it| it.count >= ACTOR_REQUESTS_MAX || it.bytes >= ACTOR_BYTES_MAX)
         {
-            Some("too many requests wait for the actor")
+            Some(ACTOR_IS_FULL)
         } else if after.is_some() && actor.is_some_and(|it| it.deferred.len() >= DEFERRED_MAX) {
             Some(BEHIND_TELLS)
         } else {
-            self.requests.is_full().then_some("too many requests wait on the actor's node")
+            self.requests.is_full().then_some(NODE_IS_FULL)
         }
     }
 

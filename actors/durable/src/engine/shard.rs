@@ -35,6 +35,8 @@ pub(super) struct Shard {
     pub(super) tenure: u64,
     /// The last version that the store has confirmed to this node.
     pub(super) version: i64,
+    /// The wall clock at the last claim.
+    pub(super) claimed_at: i64,
     pub(super) actors: BTreeMap<Arc<str>, Actor>,
     pub(super) wants_mail: bool,
     /// True if an ask was deferred since the last lookup began.
@@ -50,7 +52,12 @@ impl Shard {
 
     /// Returns whether the shard takes further mail from the store.
     pub(super) fn takes_mail(&self) -> bool {
-        self.is_open() && !self.is_draining
+        self.is_open() && (!self.is_draining || self.actors.keys().any(|it| self.takes_mail_of(it)))
+    }
+
+    /// Returns whether an actor takes further mail. In a shard that drains, an ask must wait for it.
+    pub(super) fn takes_mail_of(&self, key: &str) -> bool {
+        !self.is_draining || self.actors.get(key).is_some_and(|it| !it.deferred.is_empty())
     }
 }
 
@@ -75,11 +82,6 @@ impl Engine {
         self.shards[usize::from(number)].actors.values().filter(|it| it.running.is_some()).count()
     }
 
-    /// Returns the number of turns that have not ended within the time of a release.
-    pub(crate) fn cancelled(&self) -> usize {
-        self.cancelled
-    }
-
     /// Starts no further turn in a shard, and ends its grant when the running ones are committed.
     pub(crate) fn release(&mut self, number: u8, within: Duration) {
         let shard = &mut self.shards[usize::from(number)];
@@ -102,9 +104,9 @@ impl Engine {
         self.lose(number, MOVING);
     }
 
-    /// Returns whether a shard is granted, or is still being released.
+    /// Returns whether a shard is granted, or is still being released. A release also removes the marks of dropped turns.
     pub(crate) fn has(&self, number: u8) -> bool {
-        self.shards[usize::from(number)].is_granted
+        self.shards[usize::from(number)].is_granted || self.writes_marks(number)
     }
 
     /// Notes that a shard may have new mail.
@@ -150,7 +152,7 @@ impl Engine {
                 self.cancel(turn);
                 self.finish(job, self.dropped(why));
             }
-            for job in actor.queue.into_iter().chain(actor.tells).chain(actor.deferred) {
+            for job in [actor.asks, actor.mail, actor.tells, actor.deferred].into_iter().flatten() {
                 self.finish(job, Outcome::Later(why.into()));
             }
         }
@@ -206,6 +208,7 @@ impl Engine {
         if shard.is_open() {
             shard.held = Some(Fence { shard: number, stamp, version, events });
             (shard.claims_at, shard.wants_mail) = (None, true);
+            shard.claimed_at = self.now.wall;
             for key in shard.actors.keys().cloned().collect::<Vec<_>>() {
                 self.advance(&key);
             }

@@ -1,15 +1,32 @@
-//! The start of turns.
+//! The start of turns. Asks and mail take turns, for each actor and for the kind.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::Engine;
 use super::actor::{Actor, Job};
+use super::suspects::unfinished;
+use crate::isolation::ALONE;
 use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
-use crate::store::{State, shard_of};
+use crate::store::{Mail, State, Waiting, shard_of};
 
 /// The length of the ended turns from which no further one starts until they are committed.
 const PENDING_BYTES_MAX: usize = 16 << 20;
+
+/// The list of the actors with an ask, or with mail that has passed all limits and is marked.
+const URGENT: usize = 0;
+
+/// The list of the actors with other mail.
+const MAIL: usize = 1;
+
+/// The actors whose next turn can start.
+#[derive(Default)]
+pub(super) struct Ready {
+    lists: [VecDeque<Arc<str>>; 2],
+    /// The list of the last turn.
+    last: usize,
+}
 
 /// A turn that the shell must run.
 #[derive(Clone)]
@@ -25,50 +42,147 @@ pub(crate) struct Start {
     pub(crate) token: u64,
     pub(crate) is_mail: bool,
     pub(crate) is_last_attempt: bool,
+    /// The number of the attempt, from 1.
+    pub(crate) attempt: u32,
+    /// The time from which the first attempt at mail was due.
+    pub(crate) due_at: Option<i64>,
+}
+
+impl Ready {
+    /// Returns the number of actors whose mail waits for a free turn.
+    pub(super) fn with_mail(&self) -> usize {
+        self.lists[MAIL].len()
+    }
 }
 
 impl Engine {
     /// Returns the next turn that can start.
     pub(crate) fn next_turn(&mut self) -> Option<Start> {
-        let runs_ahead = self.runs_ahead();
-        while self.running < self.profile.options.concurrency
-            && self.pending_bytes < PENDING_BYTES_MAX
-            && self.flight.outage.is_none()
-        {
-            let (key, turn) = (self.ready.pop_front()?, self.draw());
+        while self.has_free_turn() {
+            let has_mail = self.ready.with_mail() > 0 && self.allows_mail();
+            let is_next = self.ready.last == URGENT || self.ready.lists[URGENT].is_empty();
+            let list = if has_mail && is_next { MAIL } else { URGENT };
+            let key = self.ready.lists[list].pop_front()?;
             let Some(actor) = self.actor(&key) else { continue };
-            actor.is_ready = false;
-            if can_start(actor, runs_ahead)
-                && let Some(job) = actor.queue.pop_front()
-            {
-                if job.is_cancelled() {
-                    self.settle(job, Outcome::Later("the caller has cancelled the ask".into()));
-                    self.advance(&key);
-                    continue;
-                }
-                let state = actor.state.clone().flatten();
-                let start = self.start(turn, &job, state);
-                self.activate(&key).running = Some((turn, job));
-                self.running += 1;
-                return Some(start);
+            actor.is_ready[list] = false;
+            let Some(job) = self.next_job(&key) else { continue };
+            if job.is_cancelled() {
+                self.settle(job, Outcome::Later("the caller has cancelled the ask".into()));
+                self.advance(&key);
+                continue;
             }
+            self.ready.last = list;
+            return Some(self.start(job));
         }
         None
     }
 
-    fn start(&self, turn: u64, job: &Job, state: Option<State>) -> Start {
-        let (now, is_pure) = (self.now.wall, self.profile.is_pure);
-        self.observe(Step::Began { turn, cause: job.cause(), state: state.as_ref(), now, is_pure });
-        let (message, token, is_last_attempt) = match job {
-            Job::Request(asked) => (&asked.request.message, asked.request.token, true),
-            Job::Mail(it) => {
-                let is_last = it.mail.attempts.saturating_add(1) >= self.profile.options.attempts;
-                (&it.mail.message, it.mail.id.cast_unsigned(), is_last || it.mail.repeat.is_some())
+    pub(super) fn has_free_turn(&self) -> bool {
+        self.running < self.profile.options.concurrency
+            && self.pending_bytes < PENDING_BYTES_MAX
+            && self.flight.outage.is_none()
+    }
+
+    /// Returns whether the limits of the kind and of the process let further mail start.
+    fn allows_mail(&mut self) -> bool {
+        let now = self.now.instant;
+        if self.isolation.is_closed(now) {
+            self.suspects.retry(now);
+            return false;
+        }
+        self.running + self.suspects.starting < self.profile.options.concurrency
+            && self.rate.as_mut().is_none_or(|it| it.allows(now))
+    }
+
+    /// Takes the job of an actor's next turn, if that can start.
+    fn next_job(&mut self, key: &Arc<str>) -> Option<Job> {
+        let (runs_ahead, takes_turns) = (self.runs_ahead(), !self.omits(Safeguard::TakesTurns));
+        let actor = self.actor(key).filter(|it| is_free(it, runs_ahead))?;
+        let is_for_mail = actor.was_asked || actor.asks.is_empty() || !takes_turns;
+        if is_for_mail && !actor.mail.is_empty() && self.admits_letter(key) {
+            return self.actor(key)?.mail.pop_front();
+        }
+        self.actor(key).filter(|it| is_free(it, runs_ahead) && has_ask(it))?.asks.pop_front()
+    }
+
+    /// Returns whether the next letter of an actor starts now. If it needs a mark first, that begins.
+    fn admits_letter(&mut self, key: &Arc<str>) -> bool {
+        let allows = self.allows_mail();
+        let actor = &self.shards[usize::from(shard_of(key))].actors[key];
+        let Some(letter) = actor.letters().next() else { return false };
+        if let Some(is_written) = self.suspects.is_written(letter) {
+            return is_written;
+        }
+        if !allows {
+            self.list(key, MAIL);
+            return false;
+        }
+        let needs_mark = self.needs_mark(&letter.mail);
+        if unfinished(&letter.mail) > ALONE {
+            self.set_letter_aside(key);
+            return false;
+        } else if needs_mark {
+            // The next turns of a pure actor share the commit of this one, so any of them can prevent it.
+            let is_batch =
+                self.profile.is_pure && self.rate.is_none() && unfinished(&letter.mail) == 0;
+            let is_new =
+                |it: &&Waiting| unfinished(&it.mail) == 0 && self.suspects.is_written(it).is_none();
+            let others = actor.letters().skip(1).take_while(|it| is_batch && is_new(it));
+            let batch: Vec<_> = std::iter::once(letter).chain(others).cloned().collect();
+            if !batch.iter().all(|it| self.mark(it)) {
+                return false;
             }
+        }
+        if let Some(rate) = &mut self.rate {
+            rate.take();
+        }
+        !needs_mark
+    }
+
+    fn set_letter_aside(&mut self, key: &Arc<str>) {
+        let turn = self.draw();
+        let Some(Job::Mail(letter)) = self.activate(key).mail.pop_front() else { return };
+        let mut done = self.done(turn, Job::Mail(letter.clone()));
+        self.set_aside(&mut done, &letter.mail);
+        self.queue_up(done);
+        self.advance(key);
+    }
+
+    fn start(&mut self, job: Job) -> Start {
+        let (turn, now, is_pure) = (self.draw(), self.now.wall, self.profile.is_pure);
+        let mail = job.letter().map(|it| &it.mail);
+        let (message, token) = match &job {
+            Job::Request(asked) => (asked.request.message.clone(), asked.request.token),
+            Job::Mail(it) => (it.mail.message.clone(), it.mail.id.cast_unsigned()),
         };
-        let (key, message, id) = (job.key().clone(), message.clone(), job.id().cloned());
-        let is_mail = matches!(job, Job::Mail(_));
-        Start { turn, key, state, message, id, token, is_mail, is_last_attempt }
+        let start = Start {
+            turn,
+            key: job.key().clone(),
+            state: self.activate(job.key()).state.clone().flatten(),
+            message,
+            id: job.id().cloned(),
+            token,
+            is_mail: mail.is_some(),
+            is_last_attempt: mail.is_none_or(|it| self.is_last_attempt(it, now)),
+            attempt: mail.map_or(1, |it| it.attempts.saturating_add(1)),
+            due_at: mail.map(Mail::due_at),
+        };
+        self.observe(Step::Began {
+            turn,
+            cause: job.cause(),
+            state: start.state.as_ref(),
+            now,
+            is_pure,
+        });
+        self.running += 1;
+        let permit = start.is_mail.then(|| self.isolation.turn());
+        let actor = self.activate(&start.key);
+        if let Some(id) = job.mail_id() {
+            actor.admit(id);
+        }
+        (actor.began, actor.was_asked) = (now, !start.is_mail);
+        (actor.running, actor.permit) = (Some((turn, job)), permit);
+        start
     }
 
     /// Takes the next steps of an actor that need no handler, and lists it for the one that it waits for.
@@ -94,9 +208,21 @@ impl Engine {
             actor.is_unread = true;
             self.unread.push_back(key.clone());
         }
-        if is_held && !actor.is_ready && can_start(actor, runs_ahead) {
-            actor.is_ready = true;
-            self.ready.push_back(key.clone());
+        if is_held && is_free(actor, runs_ahead) {
+            let mark = actor.letters().next().map(|it| self.suspects.is_written(it));
+            if has_ask(actor) || mark == Some(Some(true)) {
+                self.list(key, URGENT);
+            }
+            if mark == Some(None) {
+                self.list(key, MAIL);
+            }
+        }
+    }
+
+    fn list(&mut self, key: &Arc<str>, list: usize) {
+        if let Some(actor) = self.actor(key).filter(|it| !it.is_ready[list]) {
+            actor.is_ready[list] = true;
+            self.ready.lists[list].push_back(key.clone());
         }
     }
 
@@ -105,23 +231,29 @@ impl Engine {
     }
 }
 
-fn can_start(actor: &Actor, runs_ahead: bool) -> bool {
+/// Returns whether an actor can begin a turn.
+fn is_free(actor: &Actor, runs_ahead: bool) -> bool {
     actor.running.is_none()
         && (runs_ahead || actor.uncommitted == 0)
         && actor.state.is_some()
-        && actor.queue.front().is_some_and(|job| actor.receipt(job) == Some(None))
+        && !actor.is_locked
+}
+
+/// Returns whether the next ask needs a turn.
+fn has_ask(actor: &Actor) -> bool {
+    actor.asks.front().is_some_and(|job| actor.receipt(job) == Some(None))
 }
 
 /// Takes a tell whose receipt is known, or an ask that has one.
 fn take_without_turn(actor: &mut Actor) -> Option<Job> {
     let running = actor.running.as_ref().and_then(|(_, job)| job.id());
-    let is_free =
+    let is_known =
         |job: &Job| actor.receipt(job).is_some() && (running.is_none() || job.id() != running);
-    if actor.tells.front().is_some_and(is_free) {
+    if actor.tells.front().is_some_and(is_known) {
         return actor.tells.pop_front();
     }
     // An answer shows its caller that the earlier tells have had their turns, and one of those may still run.
-    let ask = actor.queue.front().filter(|it| it.after().is_none() || actor.running.is_none())?;
+    let ask = actor.asks.front().filter(|it| it.after().is_none() || actor.running.is_none())?;
     actor.receipt(ask)??;
-    actor.queue.pop_front()
+    actor.asks.pop_front()
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 pub use self::tables::Tables;
+use super::queues::{Heads, NewError, Queues, Share};
 use super::{
     Backlog, Claimed, Commit, Committed, EventRows, Listing, Read, SHARDS, Snapshot, State, Store,
     Stored, Sweep, Waiting, Which,
@@ -37,6 +38,10 @@ fn done<'a, T: Send + 'a>(value: T) -> Stored<'a, T> {
 }
 
 impl Store for MemoryStore {
+    fn queues(&self) -> Option<&dyn Queues> {
+        Some(self)
+    }
+
     fn dedicated(&self) -> Option<Box<dyn Store>> {
         Some(Box::new(self.clone()))
     }
@@ -95,5 +100,48 @@ impl Store for MemoryStore {
 
     fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
         done(self.tables().survey(now))
+    }
+}
+
+impl Queues for MemoryStore {
+    fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
+        done(self.tables().read_queues(read, share))
+    }
+
+    fn pause<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {
+        self.tables().pause(kind, key);
+        done(())
+    }
+
+    fn resume<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {
+        self.tables().resume(kind, key);
+        done(())
+    }
+
+    fn paused<'a>(
+        &'a self,
+        kind: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> Stored<'a, Vec<Arc<str>>> {
+        done(self.tables().paused(kind, after, limit))
+    }
+
+    fn reserve<'a>(&'a self, name: &'a str, now: i64, span: i64, wait_max: i64) -> Stored<'a, i64> {
+        done(self.tables().reserve(name, now, span, wait_max))
+    }
+
+    fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()> {
+        self.tables().set_errors(kind, errors);
+        done(())
+    }
+
+    fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()> {
+        self.tables().set_keep_answers(kind, ms);
+        done(())
+    }
+
+    fn keep_answers<'a>(&'a self, kind: &'a str) -> Stored<'a, Option<i64>> {
+        done(self.tables().keep_answers(kind))
     }
 }

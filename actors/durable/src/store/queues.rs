@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Place, Read, Snapshot, Stored};
-
-/// The start of the error of mail that waits for a time of its handler's choice, and has used no attempt for that.
-pub const POSTPONED: &str = "postponed for ";
+use super::{Place, Read, Snapshot, Stored, Waiting};
+pub use crate::rows::POSTPONED;
 
 /// The key whose pause holds all keys of its kind. No actor has it.
 pub const ALL_KEYS: &str = "";
@@ -45,6 +43,12 @@ pub trait Queues: Send + Sync {
     /// Replaces the errors of mail in place. It skips mail that is gone or locked. The change must outlast this
     /// process, but need not be on disk.
     fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()>;
+
+    /// Stores the milliseconds for which a kind keeps its answers.
+    fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()>;
+
+    /// Returns that time, if it was ever stored.
+    fn keep_answers<'a>(&'a self, kind: &'a str) -> Stored<'a, Option<i64>>;
 }
 
 /// The place and the id of mail, and its new error.
@@ -70,4 +74,29 @@ pub struct Heads {
     pub more: Vec<u8>,
     /// The skipped keys that are paused, or [`ALL_KEYS`]. It can be empty in a read without mail.
     pub paused: Vec<Arc<str>>,
+}
+
+impl Share {
+    /// Returns this part of a queue.
+    pub(crate) fn of(self, queue: impl Iterator<Item = Waiting>) -> impl Iterator<Item = Waiting> {
+        let mut bytes = 0;
+        queue.take(self.rows_max).take_while(move |it| {
+            let has_room = bytes < self.bytes;
+            bytes += it.mail.message.len();
+            has_room
+        })
+    }
+}
+
+/// Merges the two lists of a queue.
+pub(crate) fn merged(
+    plain: impl IntoIterator<Item = Waiting>,
+    timed: impl IntoIterator<Item = Waiting>,
+) -> impl Iterator<Item = Waiting> {
+    let (mut plain, mut timed) = (plain.into_iter().peekable(), timed.into_iter().peekable());
+    std::iter::from_fn(move || {
+        let is_first =
+            |it: &Waiting| timed.peek().is_none_or(|other| it.mail.sent <= other.mail.due);
+        plain.next_if(is_first).or_else(|| timed.next())
+    })
 }

@@ -13,6 +13,7 @@ use umbel::durable::store::{
     Sweep, Waiting,
 };
 use umbel::durable::{Durables, MemoryStore, Store, StoreError, Which};
+use umbel_durable::__private::{Heads, NewError, Queues, Share};
 
 /// The wall clock at the start of a test: Monday, 2026-01-05 00:00 UTC.
 pub(crate) const START: Duration = Duration::from_secs(1_767_571_200);
@@ -26,6 +27,7 @@ pub(crate) struct Bench {
     pub(crate) memory: MemoryStore,
     pub(crate) faults: Arc<Mutex<Faults>>,
     began: Instant,
+    has_queues: bool,
 }
 
 #[derive(Debug, Default)]
@@ -37,6 +39,8 @@ pub(crate) struct Faults {
     pub(crate) lost_answers: usize,
     /// A commit is rejected if one of its states contains this text.
     pub(crate) poison: Option<&'static str>,
+    /// The key whose state another transaction has locked.
+    pub(crate) locked: Option<&'static str>,
     /// The number of turns in each successful commit.
     pub(crate) commits: Vec<usize>,
     /// The number of the listings of mail.
@@ -45,7 +49,17 @@ pub(crate) struct Faults {
 
 impl Bench {
     pub(crate) fn new() -> Self {
-        Self { memory: MemoryStore::new(), faults: Arc::default(), began: Instant::now() }
+        Self {
+            memory: MemoryStore::new(),
+            faults: Arc::default(),
+            began: Instant::now(),
+            has_queues: true,
+        }
+    }
+
+    /// Returns a store like Umbel's own, and one with only the calls that a user implements.
+    pub(crate) fn both() -> impl Iterator<Item = Self> {
+        [true, false].into_iter().map(|has_queues| Self { has_queues, ..Self::new() })
     }
 
     /// Starts a further process on this store.
@@ -104,6 +118,10 @@ impl Clock for Bench {
 }
 
 impl Store for Bench {
+    fn queues(&self) -> Option<&dyn Queues> {
+        self.has_queues.then_some(self)
+    }
+
     fn claim<'a>(
         &'a self,
         kind: &'a str,
@@ -123,7 +141,10 @@ impl Store for Bench {
             let is_poisoned = |text| commit.states.iter().any(|it| it.1.json.contains(text));
             let mut result = match faults.poison.filter(|text| is_poisoned(*text)) {
                 Some(text) => Err(StoreError::Rejected(format!("a state contains {text}"))),
-                None => self.memory.tables().commit(commit),
+                None => match commit.states.iter().find(|it| Some(&*it.0) == faults.locked) {
+                    Some((key, _)) => Err(StoreError::Locked(vec![key.clone()])),
+                    None => self.memory.tables().commit(commit),
+                },
             };
             faults.commits.extend((result == Ok(Committed::Done)).then_some(commit.turns.len()));
             if faults.lost_answers > 0 {
@@ -171,5 +192,44 @@ impl Store for Bench {
 
     fn survey(&self, now: i64) -> Stored<'_, Vec<Backlog>> {
         self.call(move || self.memory.survey(now))
+    }
+}
+
+impl Queues for Bench {
+    fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
+        self.call(move || self.memory.read_queues(read, share))
+    }
+
+    fn pause<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {
+        self.call(move || self.memory.pause(kind, key))
+    }
+
+    fn resume<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {
+        self.call(move || self.memory.resume(kind, key))
+    }
+
+    fn paused<'a>(
+        &'a self,
+        kind: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> Stored<'a, Vec<Arc<str>>> {
+        self.call(move || self.memory.paused(kind, after, limit))
+    }
+
+    fn reserve<'a>(&'a self, name: &'a str, now: i64, span: i64, wait_max: i64) -> Stored<'a, i64> {
+        self.call(move || self.memory.reserve(name, now, span, wait_max))
+    }
+
+    fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()> {
+        self.call(move || self.memory.set_errors(kind, errors))
+    }
+
+    fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()> {
+        self.call(move || self.memory.set_keep_answers(kind, ms))
+    }
+
+    fn keep_answers<'a>(&'a self, kind: &'a str) -> Stored<'a, Option<i64>> {
+        self.call(move || self.memory.keep_answers(kind))
     }
 }

@@ -3,12 +3,16 @@
 mod bench;
 mod bounds;
 mod failures;
+mod fairness;
 mod interfaces;
+mod jobs;
+mod kills;
 mod mail;
 mod methods;
 mod order;
 mod reading;
 mod reminders;
 mod script;
+mod times;
 mod turns;
 mod versions;

@@ -67,9 +67,10 @@ async fn a_periodic_reminder_goes_on_after_a_failure_and_ends_when_its_own_turn_
     stage.play("a", [Every("x".into(), 10 * SECOND, vec![Fail])]).await;
     stage.play("b", [Every("x".into(), SECOND, vec![push(1), Forget("x".into())])]).await;
     sleep(35 * SECOND).await;
-    assert_eq!((seconds(&stage), stage.texts("b")), (vec![0, 10, 20, 30], vec!["1".into()]));
-    let [next] = &stage.bench.mail(KIND)[..] else { panic!("one reminder") };
-    assert_eq!(next.mail.error.as_deref(), Some("it was told to"));
+    let firsts = stage.runs("a").into_iter().filter(|it| it.attempt == 1).map(|it| it.at.as_secs());
+    assert_eq!((firsts.collect(), stage.texts("b")), (vec![0, 10, 20, 30], vec!["1".into()]));
+    let dead = stage.actors.dead(None).await.unwrap();
+    assert_eq!(dead.iter().map(|it| &*it.error).collect::<Vec<_>>(), ["it was told to"; 2]);
 }
 
 #[tokio::test(start_paused = true)]

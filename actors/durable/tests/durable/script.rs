@@ -24,6 +24,8 @@ pub(crate) enum Step {
     Fail,
     /// Fails unless this is the last attempt.
     FailAtFirst,
+    /// Asks for a retry after this time, in so many runs of the message.
+    Postpone(Duration, usize),
     Panic,
     Send(String, Vec<Step>),
     After(String, Duration, Vec<Step>),
@@ -41,9 +43,11 @@ pub(crate) struct Run {
     pub(crate) id: String,
     /// The time since the start of the test.
     pub(crate) at: Duration,
+    pub(crate) due: Duration,
+    pub(crate) attempt: u32,
 }
 
-type Runs = Arc<Mutex<Vec<Run>>>;
+pub(crate) type Runs = Arc<Mutex<Vec<Run>>>;
 
 /// A process that runs scripts.
 pub(crate) struct Stage<const PURE: bool = false> {
@@ -65,7 +69,9 @@ impl<const PURE: bool> Durable for Script<PURE> {
         turn: &mut Turn<Self>,
     ) -> Result<Vec<String>, Failure> {
         let (key, at) = (turn.key().to_owned(), turn.now().duration_since(UNIX_EPOCH + START)?);
-        turn.resource::<Runs>()?.lock().push(Run { key: key.clone(), id: turn.id(), at });
+        let due = turn.due_at().duration_since(UNIX_EPOCH + START).unwrap_or_default();
+        let runs = turn.resource::<Runs>()?;
+        runs.lock().push(Run { key: key.clone(), id: turn.id(), at, due, attempt: turn.attempt() });
         let own = |steps| Letter::to::<Self>(&key, &steps);
         for step in steps {
             match step {
@@ -73,6 +79,11 @@ impl<const PURE: bool> Durable for Script<PURE> {
                 Step::Sleep(time) => tokio::time::sleep(time).await,
                 Step::FailAtFirst if turn.is_last_attempt() => {}
                 Step::Fail | Step::FailAtFirst => return Err("it was told to".into()),
+                Step::Postpone(delay, times) => {
+                    if runs.lock().iter().filter(|it| it.id == turn.id()).count() <= times {
+                        return Err(Failure::retry_after(delay));
+                    }
+                }
                 Step::Panic => panic!("it was told to"),
                 Step::Send(to, steps) => turn.send(Letter::to::<Self>(&to, &steps)),
                 Step::After(name, delay, steps) => {

@@ -1,5 +1,8 @@
 //! The data of a store in memory, with the effect of each call.
 
+mod queues;
+
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
@@ -15,6 +18,8 @@ use crate::store::{
 pub struct Tables {
     kinds: BTreeMap<String, Kind>,
     last_n: i64,
+    /// The end of the reserved time of each rate.
+    reserved: BTreeMap<String, i64>,
 }
 
 type Pair = (Arc<str>, Arc<str>);
@@ -26,6 +31,10 @@ struct Kind {
     mail: BTreeMap<Place, Mail>,
     /// The places of the reminders, by key and name.
     named: BTreeMap<Arc<str>, BTreeMap<Arc<str>, Place>>,
+    /// The places of all mail, by shard and key.
+    keyed: BTreeMap<(u8, Arc<str>), BTreeSet<Place>>,
+    paused: BTreeSet<Arc<str>>,
+    keep_answers: Option<i64>,
     receipts: BTreeMap<Pair, (Receipt, i64)>,
     events: BTreeMap<(u8, u64), EventRow>,
 }
@@ -268,11 +277,19 @@ impl Kind {
         if let Some(name) = &mail.name {
             self.named.entry(mail.key.clone()).or_default().insert(name.clone(), place);
         }
+        self.keyed.entry((place.shard, mail.key.clone())).or_default().insert(place);
         self.mail.insert(place, mail);
     }
 
     fn remove(&mut self, place: Place) {
-        if let Some(Mail { key, name: Some(name), .. }) = self.mail.remove(&place)
+        let Some(Mail { key, name, .. }) = self.mail.remove(&place) else { return };
+        if let Entry::Occupied(mut places) = self.keyed.entry((place.shard, key.clone())) {
+            places.get_mut().remove(&place);
+            if places.get().is_empty() {
+                places.remove();
+            }
+        }
+        if let Some(name) = name
             && let Some(named) = self.named.get_mut(&key)
         {
             named.remove(&name);

@@ -1,0 +1,120 @@
+//! A tell that its caller stores itself, because the actor has no holder.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::{Client, PAUSES};
+use crate::DurableError::{self, Failed, IdReused, Unavailable, Unknown};
+use crate::ids;
+use crate::limits::{millis, reason};
+use crate::options::Options;
+use crate::probe::{Cause, Step};
+use crate::request::{BEHIND_TELLS, Outcome, Position, Request};
+use crate::store::{Commit, Lookup, Mail, NewReceipt, Posted, Receipt, StoreError, shard_of};
+
+impl Client {
+    /// Stores a tell.
+    pub(super) async fn insert(&self, request: &Request, within: Duration) -> Outcome {
+        let mut is_sent = false;
+        let late = |_| Err(StoreError::Unknown("the deadline has passed".into()));
+        match timeout(within, self.try_insert(request, &mut is_sent)).await.unwrap_or_else(late) {
+            Ok(outcome) => outcome,
+            Err(why @ StoreError::Rejected(_)) => Outcome::Failed(Failed(reason(&why.to_string()))),
+            Err(why @ (StoreError::Unknown(_) | StoreError::Malformed(_))) if is_sent => {
+                Outcome::Failed(Unknown(why.to_string()))
+            }
+            Err(why) => Outcome::Later(why.to_string()),
+        }
+    }
+
+    /// Waits until mail has had its first attempt.
+    pub(super) async fn follow(
+        &self,
+        request: &Request,
+        id: i64,
+        until: Instant,
+    ) -> Result<(), DurableError> {
+        let lookup = Lookup {
+            kind: self.kind,
+            shards: [shard_of(&request.key)].into(),
+            keys: [request.key.clone()].into(),
+            ids: [id].into(),
+        };
+        let waiting = async {
+            let mut tries = 0;
+            while !self.shared.store.waiting(&lookup).await.is_ok_and(|it| it.is_empty()) {
+                tries += 1;
+                sleep(PAUSES.ceiling(tries)).await;
+            }
+        };
+        timeout_at(until, waiting).await.map_err(|_| Unavailable(BEHIND_TELLS.into()))
+    }
+
+    /// `is_sent` is true while a commit may take effect.
+    async fn try_insert(
+        &self,
+        request: &Request,
+        is_sent: &mut bool,
+    ) -> Result<Outcome, StoreError> {
+        let (kind, key, shard) = (self.kind, &request.key, shard_of(&request.key));
+        // The numbers of this node's tells to an actor have the order of their rows.
+        let mut number = self.shared.inserted[usize::from(shard)].lock().await;
+        let now = self.shared.system.clock().now();
+        *number = (*number + 1).max(now.as_micros() as u64);
+        let (id, sent) = (ids::of_request(kind, request), millis(now));
+        let answer = Position { version: 0, number: *number, id, token: request.token }.to_json();
+        let mail = Mail { id, sent, ..Mail::plain(key.clone(), request.message.clone()) };
+        let mut commit = Commit { kind, mail: vec![Posted { kind, mail }], ..Commit::default() };
+        if let Some((id, digest)) = request.once.clone() {
+            let receipt = Receipt { digest, answer: answer.clone() };
+            let until = sent.saturating_add(self.keep_answers().await?);
+            commit.receipts.push(NewReceipt { key: key.clone(), id, receipt, until });
+        }
+        let turn = self.observe_turn(request, &commit.mail);
+        commit.turns.push(turn);
+        *is_sent = true;
+        if let Err(why) = self.shared.store.commit(&commit).await {
+            let (StoreError::Rejected(_), Some((id, digest))) = (&why, &request.once) else {
+                return Err(why);
+            };
+            *is_sent = false;
+            let receipt = self.receipt(key, id).await?.ok_or(why)?;
+            self.observe(Step::Answered { turn: self.observe_turn(request, &[]) });
+            return Ok(match receipt.digest == *digest {
+                true => Outcome::Answered(receipt.answer),
+                false => Outcome::Failed(IdReused),
+            });
+        }
+        self.observe(Step::Answered { turn });
+        self.shared.hint(kind, shard);
+        Ok(Outcome::Answered(answer))
+    }
+
+    /// Returns the option of the kind in milliseconds: that of this node, that of the last holder, or the default.
+    async fn keep_answers(&self) -> Result<i64, StoreError> {
+        let own = self.shared.keep_answers.lock().get(self.kind).copied();
+        let known = match (own, self.shared.store.queues()) {
+            (None, Some(queues)) => queues.keep_answers(self.kind).await?,
+            _ => own,
+        };
+        Ok(known.unwrap_or_else(|| millis(Options::new().keep_answers)))
+    }
+
+    /// Shows a simulation the tell as a turn, and returns its number. A repetition has no mail.
+    fn observe_turn(&self, request: &Request, mail: &[Posted]) -> u64 {
+        let (turn, writes) = (self.shared.random(), !mail.is_empty());
+        let cause = Cause::Request(request);
+        self.observe(Step::Ended {
+            turn,
+            cause,
+            is_handled: writes,
+            writes,
+            change: None,
+            mail,
+            forgotten: &[],
+            events: &[],
+        });
+        turn
+    }
+}

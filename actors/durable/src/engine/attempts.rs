@@ -1,0 +1,108 @@
+//! The rows that follow the turn of mail: its next attempt, its next tick, or a dead letter.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::Engine;
+use super::batch::Done;
+use super::suspects::MARK;
+use crate::ids;
+use crate::limits::millis;
+use crate::probe::Safeguard;
+use crate::store::queues::POSTPONED;
+use crate::store::{Mail, NEVER, Posted};
+use crate::when::next_tick;
+
+const KILLS: &str = "four processes have ended during this turn, which ran alone in the last one: look \
+                     for an abort, a stack overflow or a lack of memory";
+
+impl Engine {
+    /// Returns whether a failure of an attempt that begins at this time is final.
+    pub(super) fn is_last_attempt(&self, mail: &Mail, began: i64) -> bool {
+        mail.attempts.saturating_add(1) >= self.profile.options.attempts
+            || began + self.pause_after(mail) >= retries_end(mail, began)
+    }
+
+    /// Replaces mail whose attempt has failed by its next attempt, or by a dead letter.
+    pub(super) fn fail(&mut self, done: &mut Done, mail: &Mail, why: &str) {
+        let began = self.activate(&mail.key).began;
+        if self.is_last_attempt(mail, began) {
+            return self.give_up(done, mail, why);
+        }
+        let pause = self.pause_after(mail);
+        let jitter = (self.draw() % (pause.unsigned_abs() / 4 + 1)).cast_signed();
+        let due = (self.now.wall + pause + jitter).min(retries_end(mail, began) - 1).max(1);
+        self.replace(done, Mail { due, sent: mail.due_at(), ..failed(mail, why) });
+    }
+
+    /// Lets mail wait for a time, without the use of an attempt.
+    pub(super) fn postpone(&self, done: &mut Done, mail: &Mail, delay: Duration) {
+        // Both times are rounded down, and the mail must not be early.
+        let due = self.now.wall + millis(delay) + 2;
+        if due >= retries_end(mail, self.now.wall) {
+            return self.give_up(
+                done,
+                mail,
+                &format!("the next tick comes before a retry in {delay:?}"),
+            );
+        }
+        let error = Some(format!("{POSTPONED}{delay:?}").into());
+        self.replace(done, Mail { due, sent: mail.due_at(), error, ..mail.clone() });
+    }
+
+    /// Makes mail a dead letter. The next tick of a periodic reminder takes over its name.
+    pub(super) fn give_up(&self, done: &mut Done, mail: &Mail, why: &str) {
+        let mut dead = Mail { due: NEVER, ..failed(mail, why) };
+        let tick = self.following_tick(mail);
+        if tick.is_some() {
+            (dead.name, dead.repeat) = (None, None);
+        }
+        self.replace(done, dead);
+        if tick.is_some() && self.omits(Safeguard::KeepsTicks) {
+            done.effects.mail.clear();
+        }
+        done.effects.mail.extend(tick);
+    }
+
+    /// Makes mail that kills its process a dead letter. A periodic reminder stops with it.
+    pub(super) fn set_aside(&self, done: &mut Done, mail: &Mail) {
+        self.replace(done, Mail { due: NEVER, ..failed(mail, KILLS) });
+    }
+
+    /// Returns the next tick of a periodic reminder. One with an unknown schedule becomes a dead letter.
+    pub(super) fn following_tick(&self, mail: &Mail) -> Option<Posted> {
+        let (due, error) = match tick_after(mail, self.now.wall) {
+            Ok(due) => (due?, None),
+            Err(why) => (NEVER, Some(why.into())),
+        };
+        let (id, sent) = (ids::of_tick(mail.id, due), self.now.wall);
+        let mail = Mail { id, sent, due, attempts: 0, error, ..mail.clone() };
+        Some(Posted { kind: self.profile.kind, mail })
+    }
+
+    fn replace(&self, done: &mut Done, mail: Mail) {
+        done.effects.mail.push(Posted { kind: self.profile.kind, mail: mail.clone() });
+        (done.is_handled, done.failure) = (false, Some(Box::new(mail)));
+    }
+
+    fn pause_after(&self, mail: &Mail) -> i64 {
+        millis(self.profile.options.pauses.ceiling(mail.attempts.saturating_add(1)))
+    }
+}
+
+fn failed(mail: &Mail, why: &str) -> Mail {
+    // The text of a handler must not count as a mark.
+    let error = if why.contains(MARK) { Arc::from(format!("{why}.")) } else { why.into() };
+    Mail { attempts: mail.attempts.saturating_add(1), error: Some(error), ..mail.clone() }
+}
+
+/// Returns the time of the tick after this mail. A retry that is late does not stand for the ticks that it has passed.
+fn tick_after(mail: &Mail, now: i64) -> Result<Option<i64>, String> {
+    let Some(repeat) = &mail.repeat else { return Ok(None) };
+    next_tick(repeat, mail.due_at(), if mail.is_retry() { mail.due } else { now })
+}
+
+/// Returns the time before which all further attempts must be due.
+fn retries_end(mail: &Mail, now: i64) -> i64 {
+    tick_after(mail, now).ok().flatten().unwrap_or(NEVER)
+}

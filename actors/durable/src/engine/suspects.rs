@@ -1,0 +1,175 @@
+//! The search for mail that kills its process.
+//!
+//! Mail from before the claim of its shard may have killed the last holder. So the first turn of each actor with such
+//! mail is *marked* before it starts: the mail's error counts it as unfinished. The turn's commit deletes that row, and
+//! a holder that drops the turn restores it. Each mark that stays lets the mail run beside fewer others.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::{Engine, Note};
+use crate::isolation::{ALONE, Permit};
+use crate::recent::Recent;
+use crate::store::queues::NewError;
+use crate::store::{Mail, Place, Waiting, shard_of};
+
+/// The text before the digit with which the error of marked mail ends.
+pub(super) const MARK: &str = "\nturns that have begun and not ended: ";
+
+/// Interval at which mail that waits for that of other kinds tries again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+
+#[derive(Default)]
+pub(super) struct Suspects {
+    /// The letters that this holder marks.
+    marks: BTreeMap<Place, Mark>,
+    /// The ids and the errors that the next call writes.
+    unwritten: BTreeMap<Place, (i64, Option<Arc<str>>)>,
+    /// The mark of the letter that waits to be alone.
+    deferred: Option<NewError>,
+    /// The number of marks whose turns wait for their writes.
+    pub(super) starting: usize,
+    /// The actors whose next letter has found no room.
+    waiting: BTreeSet<Arc<str>>,
+    pub(super) retry_at: Option<Instant>,
+    /// The tenures and keys of the actors that have finished a marked turn.
+    cleared: Recent<(u64, Arc<str>), ()>,
+}
+
+struct Mark {
+    key: Arc<str>,
+    is_written: bool,
+    _permits: [Permit; 2],
+}
+
+impl Suspects {
+    /// Returns whether the mark of a letter is written, if it has one.
+    pub(super) fn is_written(&self, letter: &Waiting) -> Option<bool> {
+        if self.marks.is_empty() {
+            return None;
+        }
+        Some(self.marks.get(&letter.place())?.is_written)
+    }
+
+    /// Returns the places whose errors the next call writes.
+    pub(super) fn unwritten(&self) -> impl Iterator<Item = &Place> {
+        self.unwritten.keys()
+    }
+
+    pub(super) fn take_writes(&mut self) -> Arc<[NewError]> {
+        take(&mut self.unwritten).into_iter().map(|(place, (id, why))| (place, id, why)).collect()
+    }
+
+    /// Takes note that the turn of a letter is committed.
+    pub(super) fn committed(&mut self, tenure: u64, letter: &Waiting) {
+        if self.remove(letter) {
+            self.cleared.insert((tenure, letter.mail.key.clone()), ());
+        }
+    }
+
+    /// Restores the error of a letter that stays in the store.
+    pub(super) fn dropped(&mut self, letter: &Waiting) {
+        if self.remove(letter) {
+            self.unwritten.insert(letter.place(), (letter.mail.id, letter.mail.error.clone()));
+        }
+    }
+
+    /// Makes the engine try again soon.
+    pub(super) fn retry(&mut self, now: Instant) {
+        self.retry_at.get_or_insert(now + RETRY_INTERVAL);
+    }
+
+    fn remove(&mut self, letter: &Waiting) -> bool {
+        let Some(is_written) = self.is_written(letter) else { return false };
+        self.starting -= usize::from(!is_written);
+        self.marks.remove(&letter.place());
+        self.deferred.take_if(|it| it.0 == letter.place());
+        true
+    }
+}
+
+impl Engine {
+    /// Returns whether a letter without a mark of this holder needs one.
+    pub(super) fn needs_mark(&self, mail: &Mail) -> bool {
+        let shard = &self.shards[usize::from(shard_of(&mail.key))];
+        let is_first = || self.suspects.cleared.get(&(shard.tenure, mail.key.clone())).is_none();
+        self.has_queues && (unfinished(mail) > 0 || mail.time() < shard.claimed_at && is_first())
+    }
+
+    /// Begins to mark a letter. Returns `false` if it must wait for room.
+    pub(super) fn mark(&mut self, letter: &Waiting) -> bool {
+        let (mail, isolation) = (&letter.mail, &self.isolation);
+        let (error, turns) = split(mail);
+        let Some(permit) = isolation.admit(turns, self.now.instant) else {
+            self.suspects.waiting.insert(mail.key.clone());
+            self.suspects.retry(self.now.instant);
+            return false;
+        };
+        let mark =
+            Mark { key: mail.key.clone(), is_written: false, _permits: [permit, isolation.turn()] };
+        self.suspects.marks.insert(letter.place(), mark);
+        self.suspects.starting += 1;
+        let error = Some(format!("{error}{MARK}{}", turns + 1).into());
+        if turns == ALONE {
+            self.suspects.deferred = Some((letter.place(), mail.id, error));
+            self.suspects.retry(self.now.instant);
+        } else {
+            self.suspects.unwritten.insert(letter.place(), (mail.id, error));
+        }
+        if turns > 1 {
+            self.note(Note::Suspect { key: mail.key.clone(), turns });
+        }
+        true
+    }
+
+    /// Lets the turns start whose marks the store has written.
+    pub(super) fn marked(&mut self, errors: &[NewError]) {
+        for (place, ..) in errors {
+            let suspects = &mut self.suspects;
+            // This call may have restored the error of a letter that has got a new mark since.
+            let is_newer = suspects.unwritten.contains_key(place)
+                || suspects.deferred.as_ref().is_some_and(|it| it.0 == *place);
+            if let Some(mark) =
+                suspects.marks.get_mut(place).filter(|it| !it.is_written && !is_newer)
+            {
+                mark.is_written = true;
+                suspects.starting -= 1;
+                let key = mark.key.clone();
+                self.advance(&key);
+            }
+        }
+    }
+
+    /// Tries the letters again that wait for other mail.
+    pub(super) fn retry_suspects(&mut self) {
+        let (now, suspects) = (self.now.instant, &mut self.suspects);
+        if suspects.retry_at.take_if(|it| *it <= now).is_none() {
+            return;
+        }
+        if let Some((place, id, error)) =
+            suspects.deferred.take_if(|_| self.isolation.is_quiet(now))
+        {
+            suspects.unwritten.insert(place, (id, error));
+        } else if suspects.deferred.is_some() {
+            suspects.retry(now);
+        }
+        for key in take(&mut suspects.waiting) {
+            self.advance(&key);
+        }
+    }
+}
+
+/// Returns the number of the turns of this mail during which a process has ended.
+pub(super) fn unfinished(mail: &Mail) -> u8 {
+    split(mail).1
+}
+
+fn split(mail: &Mail) -> (&str, u8) {
+    let error = mail.error.as_deref().unwrap_or_default();
+    let marked = error.rsplit_once(MARK).and_then(|(why, turns)| Some((why, turns.parse().ok()?)));
+    marked.unwrap_or((error, 0))
+}

@@ -1,0 +1,58 @@
+//! The ids of mail. Each follows from its cause, so a turn that runs again after a restore sends the same ones.
+//!
+//! These functions never change. An id is odd if a caller may wait for the answer of the mail.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use umbel_actors::__private::rendezvous::{mixed, place};
+
+use crate::json;
+use crate::request::Request;
+use crate::rows::{Mail, Posted};
+
+/// Returns the id of a request. The mail of a tell has it too.
+pub(crate) fn of_request(kind: &str, request: &Request) -> i64 {
+    match &request.once {
+        Some((id, digest)) => hash(*digest, [kind, &request.key, id].map(text)) | 1,
+        None => request.token.cast_signed() & !1,
+    }
+}
+
+/// Gives ids to the mail of a turn. Only equal messages to one actor depend on their positions.
+pub(crate) fn assign(cause: i64, mail: &mut [Posted]) {
+    let mut used = BTreeSet::new();
+    for Posted { kind, mail } in mail {
+        let name = mail.name.as_deref().unwrap_or_default();
+        let parts = [text(kind), text(&mail.key), text(name), json::digest(&mail.message)];
+        let first = hash(cause, parts);
+        let last = used.range((first, 0)..=(first, u64::MAX)).next_back();
+        let position = last.map_or(0, |(_, position)| position + 1);
+        used.insert((first, position));
+        mail.id = hash(first, [position]) & !1;
+    }
+}
+
+/// Returns the id of the tick at `due`.
+pub(crate) fn of_tick(previous: i64, due: i64) -> i64 {
+    hash(previous, [due.cast_unsigned()]) & !1
+}
+
+/// Returns whether the turn of this mail stores its answer.
+pub(crate) fn keeps_answer(mail: &Mail) -> bool {
+    mail.id & 1 == 1 && mail.name.is_none()
+}
+
+/// Returns the id of the receipt with that answer.
+pub(crate) fn of_answer(mail: i64) -> Arc<str> {
+    format!("$umbel/{mail:016x}").into()
+}
+
+fn hash(seed: i64, parts: impl IntoIterator<Item = u64>) -> i64 {
+    let step = |sum: u64, part| mixed(sum.wrapping_add(0x9e37_79b9_7f4a_7c15) ^ part);
+    parts.into_iter().fold(mixed(seed.cast_unsigned()), step).cast_signed()
+}
+
+fn text(text: &str) -> u64 {
+    place(text.as_bytes())
+}

@@ -1,0 +1,77 @@
+//! The pauses of stored mail.
+
+use std::sync::Arc;
+
+use crate::actors::Actors;
+use crate::durable::Durable;
+use crate::limits;
+use crate::store::queues::{ALL_KEYS, Queues};
+use crate::store::{StoreError, shard_of, shards};
+
+/// Maximum number of pauses on a page.
+const PAGE: usize = 1000;
+
+/// A choice among the actors of a kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Keys<'a> {
+    /// The actor with this key.
+    One(&'a str),
+    /// The whole kind.
+    All,
+}
+
+impl<A: Durable> Actors<A> {
+    /// Stops the stored messages and reminders of some actors on all nodes, within about a second.
+    ///
+    /// Running turns finish, tells are stored, and awaited calls go on. The pause is stored, and lasts until
+    /// [`resume`](Self::resume).
+    ///
+    /// # Errors
+    /// Returns the error of the store. A [`Store`](crate::Store) of your own has no pauses.
+    pub async fn pause(&self, keys: Keys<'_>) -> Result<(), StoreError> {
+        self.queues()?.pause(A::KIND, &keys.stored()?).await?;
+        self.hint(keys);
+        Ok(())
+    }
+
+    /// Ends the pause with the same `keys`, if there is one. So the pauses of single keys outlast one of the kind.
+    ///
+    /// # Errors
+    /// Returns the error of the store.
+    pub async fn resume(&self, keys: Keys<'_>) -> Result<(), StoreError> {
+        self.queues()?.resume(A::KIND, &keys.stored()?).await?;
+        self.hint(keys);
+        Ok(())
+    }
+
+    /// Returns up to 1,000 paused keys that follow `after`. An empty one stands for [`Keys::All`].
+    ///
+    /// # Errors
+    /// Returns the error of the store.
+    pub async fn paused(&self, after: Option<&str>) -> Result<Vec<Arc<str>>, StoreError> {
+        self.queues()?.paused(A::KIND, after, PAGE).await
+    }
+
+    fn queues(&self) -> Result<&dyn Queues, StoreError> {
+        let why = "a pause needs `MemoryStore`, or a `SqlStore` whose migration has finished";
+        self.client.shared.store.queues().ok_or_else(|| StoreError::Unavailable(why.into()))
+    }
+
+    fn hint(&self, keys: Keys<'_>) {
+        let hint = |shard| self.client.shared.hint(A::KIND, shard);
+        match keys {
+            Keys::One(key) => hint(shard_of(key)),
+            Keys::All => shards().for_each(hint),
+        }
+    }
+}
+
+impl Keys<'_> {
+    fn stored(self) -> Result<Arc<str>, StoreError> {
+        match self {
+            Self::One(key) => limits::name("key", key).map_err(StoreError::Rejected),
+            Self::All => Ok(ALL_KEYS.into()),
+        }
+    }
+}

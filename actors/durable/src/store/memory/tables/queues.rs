@@ -1,0 +1,113 @@
+//! The effects of the calls for the mail of single keys.
+
+use std::collections::BTreeSet;
+use std::ops::{Bound, RangeInclusive};
+use std::sync::Arc;
+
+use super::{Budget, Kind, Tables};
+use crate::store::queues::{ALL_KEYS, Heads, NewError, Share, merged};
+use crate::store::{Mailbox, NEVER, Place, Read, Waiting};
+
+#[doc(hidden)]
+impl Tables {
+    #[must_use]
+    pub fn read_queues(&self, read: &Read, share: Share) -> Heads {
+        let snapshot = self.read(&Read { mail_max: 0, ..read.clone() });
+        let mut heads = Heads { snapshot, ..Heads::default() };
+        let Some(kind) = self.kinds.get(read.kind) else { return heads };
+        if kind.paused.contains(ALL_KEYS) {
+            return Heads { paused: vec![ALL_KEYS.into()], ..heads };
+        }
+        heads.paused =
+            read.skipped.iter().filter(|it| kind.paused.contains(*it)).cloned().collect();
+        let mut passed: BTreeSet<_> = read.skipped.iter().cloned().collect();
+        let (mut budget, mut complete) = (Budget::default(), 0);
+        for (&shard, Mailbox { timed, plain, .. }) in read.mail.iter().zip(&mut heads.snapshot.mail)
+        {
+            if !budget.takes(0) {
+                break;
+            }
+            complete += 1;
+            let keys = kind.keys(shard, read).filter(|it| !kind.paused.contains(it));
+            for key in keys.filter(|it| passed.insert(it.clone())) {
+                let queue = kind.queue(shard, &key, read.now, share).into_iter();
+                for row in queue.take_while(|it| budget.takes(it.mail.message.len())) {
+                    if row.mail.due == 0 { plain.push(row) } else { timed.push(row) }
+                }
+                if timed.len() + plain.len() >= read.mail_max || !budget.takes(0) {
+                    heads.more.push(shard);
+                    break;
+                }
+            }
+        }
+        heads.snapshot.mail.truncate(complete);
+        heads
+    }
+
+    pub fn pause(&mut self, kind: &str, key: &str) {
+        self.kind_mut(kind).paused.insert(key.into());
+    }
+
+    pub fn resume(&mut self, kind: &str, key: &str) {
+        self.kind_mut(kind).paused.remove(key);
+    }
+
+    #[must_use]
+    pub fn paused(&self, kind: &str, after: Option<&str>, limit: usize) -> Vec<Arc<str>> {
+        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let keys = self.kinds.get(kind).into_iter().flat_map(|it| it.paused.range::<str, _>(range));
+        keys.take(limit).cloned().collect()
+    }
+
+    pub fn reserve(&mut self, name: &str, now: i64, span: i64, wait_max: i64) -> i64 {
+        let until = self.reserved.entry(name.into()).or_default();
+        let wait = (*until - now).max(0);
+        if wait <= wait_max {
+            *until = now + wait + span;
+        }
+        wait
+    }
+
+    pub fn set_errors(&mut self, kind: &str, errors: &[NewError]) {
+        let all = &mut self.kind_mut(kind).mail;
+        for (place, id, error) in errors {
+            if let Some(mail) = all.get_mut(place).filter(|it| it.id == *id) {
+                mail.error.clone_from(error);
+            }
+        }
+    }
+
+    pub fn set_keep_answers(&mut self, kind: &str, ms: i64) {
+        self.kind_mut(kind).keep_answers = Some(ms);
+    }
+
+    #[must_use]
+    pub fn keep_answers(&self, kind: &str) -> Option<i64> {
+        self.kinds.get(kind)?.keep_answers
+    }
+}
+
+impl Kind {
+    /// Returns the keys of a shard's oldest mail. If there is more, all keys with mail follow.
+    fn keys(&self, shard: u8, read: &Read) -> impl Iterator<Item = Arc<str>> {
+        let all = merged(self.due(shard, 0..=0), self.due(shard, 1..=read.now));
+        let oldest: Vec<_> = all.take(read.mail_max).map(|it| it.mail.key).collect();
+        let has_more = oldest.len() == read.mail_max;
+        let others = self.keyed.range((shard, ALL_KEYS.into())..).map(|(it, _)| it);
+        let others = others.take_while(move |it| has_more && it.0 == shard);
+        oldest.into_iter().chain(others.map(|(_, key)| key.clone()))
+    }
+
+    /// Returns the start of a key's queue.
+    fn queue(&self, shard: u8, key: &Arc<str>, now: i64, share: Share) -> Vec<Waiting> {
+        let places = &self.keyed[&(shard, key.clone())];
+        let due = |due: RangeInclusive<i64>| {
+            let places = places.range(Place { shard, due: *due.start(), n: i64::MIN }..);
+            let places = places.take_while(move |it| it.due <= *due.end());
+            places.map(|it| Waiting { n: it.n, mail: self.mail[it].clone() })
+        };
+        let is_held = share.in_order && due(1..=NEVER - 1).any(|it| it.mail.is_retry());
+        let timed = due(1..=now).filter(|it| !is_held || it.mail.is_retry());
+        share.of(merged(due(0..=0).take_while(|_| !is_held), timed)).collect()
+    }
+}

@@ -1,0 +1,111 @@
+//! Calls and other keys go on beside a key that is slow, large or locked.
+
+use std::sync::mpsc;
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+use umbel::System;
+use umbel::durable::{Durables, MemoryStore, Options, Turn};
+
+use crate::bench::{Bench, until};
+use crate::script::Step::Sleep;
+use crate::script::{SECOND, Stage, push, send};
+
+#[tokio::test(start_paused = true)]
+async fn the_asks_and_the_mail_of_an_actor_take_turns() {
+    for bench in Bench::both() {
+        let stage = Stage::<false>::on(&bench, Options::new()).await;
+        stage.play("source", vec![send("a", [Sleep(SECOND), push("m")]); 100]).await;
+        until(|| !stage.runs("a").is_empty()).await;
+        let answers = join_all((0..3).map(|_| stage.play("a", [push("a")]))).await;
+        assert_eq!(answers[2].concat(), "mamama");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_ask_gets_the_next_free_turn_of_its_kind() {
+    let stage = Stage::<false>::on(&Bench::new(), Options::new().concurrency(2)).await;
+    stage.play("source", (0..200).map(|key| send(key, [Sleep(SECOND)])).collect::<Vec<_>>()).await;
+    sleep(SECOND / 2).await;
+    assert!(stage.actors.within(SECOND).ask("idle", vec![]).await.is_ok());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_large_messages_of_slow_actors_leave_room_for_other_mail() {
+    let stage = Stage::new().await;
+    let large = vec![Sleep(25 * SECOND), push("x".repeat(900_000))];
+    let letter = |key: u32| {
+        umbel::durable::Letter::to::<crate::script::Script<false>>(&key.to_string(), &large)
+    };
+    for posted in (0..6).map(|key| letter(key).into_posted(0, 0).unwrap()) {
+        (0..16).for_each(|_| stage.bench.memory.tables().post(&posted));
+    }
+    sleep(2 * SECOND).await;
+    stage.actors.tell("healthy", vec![push(1)]).await.unwrap();
+    sleep(SECOND).await;
+    assert_eq!(stage.texts("healthy"), ["1"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_locked_row_delays_only_the_turns_of_its_actor_and_repeats_none() {
+    async fn check<const PURE: bool>() {
+        let stage = Stage::<PURE>::on(&Bench::new(), Options::new()).await;
+        stage.bench.faults.lock().locked = Some("locked");
+        let waiting = join_all((1..=3).map(|it| stage.play("locked", [push(it)])));
+        let others = async {
+            for key in 0..20 {
+                let began = Instant::now();
+                stage.play(&key.to_string(), [push(1)]).await;
+                assert!(began.elapsed() < SECOND / 20);
+                sleep(SECOND / 4).await;
+            }
+            stage.actors.tell("locked", vec![]).await.unwrap();
+            assert!(stage.texts("locked").is_empty());
+            stage.bench.faults.lock().locked = None;
+        };
+        assert_eq!(tokio::join!(waiting, others).0[2], ["1", "2", "3"]);
+        stage.drained().await;
+        assert_eq!(stage.runs("locked").len(), 4);
+    }
+    check::<true>().await;
+    check::<false>().await;
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Renderer;
+
+struct Signals {
+    has_begun: std::sync::Arc<Notify>,
+    may_end: Mutex<mpsc::Receiver<()>>,
+}
+
+#[umbel::actor(durable)]
+impl Renderer {
+    /// Keeps its thread until the test lets it end, or for this time. Returns `true` in the first case.
+    pub fn render(&self, ms: u64, turn: &mut Turn<Self>) -> bool {
+        let signals = turn.resource::<Signals>().unwrap();
+        signals.has_begun.notify_one();
+        signals.may_end.lock().recv_timeout(std::time::Duration::from_millis(ms)).is_ok()
+    }
+
+    pub fn ping(&self) {}
+}
+
+#[tokio::test]
+async fn other_keys_answer_while_a_pure_actor_computes_for_long_again() {
+    let ((end, may_end), has_begun) = (mpsc::channel(), std::sync::Arc::new(Notify::new()));
+    let signals = Signals { has_begun: has_begun.clone(), may_end: Mutex::new(may_end) };
+    let durables = Durables::start(&System::new("test"), MemoryStore::new()).await.unwrap();
+    let all = durables.run_with::<Renderer>(Options::new().resource(signals)).await.unwrap();
+    assert!(!all.get("slow").render(20).await.unwrap());
+    has_begun.notified().await;
+    let other = async {
+        has_begun.notified().await;
+        all.get("other").ping().await.unwrap();
+        end.send(()).unwrap();
+    };
+    assert!(tokio::join!(all.get("slow").render(20_000).ask_owned(), other).0.unwrap());
+}

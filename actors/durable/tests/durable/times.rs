@@ -1,0 +1,101 @@
+//! The order of mail by its times, ticks that fail, and ids that follow from their causes.
+
+use std::collections::BTreeSet;
+
+use tokio::time::sleep;
+use umbel::durable::store::shard_of;
+use umbel::durable::{Options, Which};
+
+use crate::bench::{Bench, until};
+use crate::script::Step::{After, Every, Fail, FailAtFirst, Forget, Postpone};
+use crate::script::{KIND, SECOND, Script, Stage, push, send};
+
+#[tokio::test(start_paused = true)]
+async fn after_an_outage_mail_and_reminders_run_in_the_order_of_their_times() {
+    async fn check<const PURE: bool>(bench: Bench, keys: usize, each: usize) {
+        let all = (0_u32..).map(|it| it.to_string()).filter(|it| shard_of(it) == 0);
+        let keys: Vec<_> = all.take(keys).collect();
+        let first = Stage::<PURE>::on(&bench, Options::new()).await;
+        for key in &keys {
+            let expiries =
+                (0..each).map(|it| After(it.to_string(), 60 * SECOND, vec![push("expiry")]));
+            first.play(key, expiries.collect::<Vec<_>>()).await;
+        }
+        first.system.shutdown(SECOND).await;
+        let (_system, durables) = bench.start().await;
+        for text in ["early", "late"] {
+            for key in keys.iter().cycle().take(keys.len() * each) {
+                durables.actors::<Script<PURE>>().tell(key, vec![push(text)]).await.unwrap();
+            }
+            sleep(70 * SECOND).await;
+        }
+        let second = Stage::<PURE>::on(&bench, Options::new()).await;
+        second.drained().await;
+        let expected = ["early", "expiry", "late"].map(|it| vec![it; each]).concat();
+        assert!(keys.iter().all(|key| second.texts(key) == expected));
+    }
+    for (keys, each) in [(1, 1), (1, 100), (100, 1), (5, 20)] {
+        for (one, other) in Bench::both().zip(Bench::both()) {
+            check::<true>(one, keys, each).await;
+            check::<false>(other, keys, each).await;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_tick_is_tried_until_the_next_one_and_knows_its_last_attempt() {
+    let stage = Stage::new().await;
+    stage.play("a", [Every("x".into(), 10 * SECOND, vec![FailAtFirst, push(1)])]).await;
+    until(|| stage.texts("a").len() == 2).await;
+    let runs = &stage.runs("a")[1..];
+    let seen: Vec<_> = runs.iter().map(|it| (it.due.as_secs(), it.attempt)).collect();
+    assert_eq!(seen, [10, 20].map(|due| [1, 2, 3, 4].map(|it| (due, it))).concat());
+    assert!(runs[0].id == runs[3].id && runs[0].id != runs[4].id);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_that_is_late_does_not_replace_the_next_tick() {
+    let first = Stage::<false>::on(&Bench::new(), Options::new()).await;
+    first.play("a", [Every("x".into(), 10 * SECOND, vec![FailAtFirst])]).await;
+    until(|| first.runs("a").len() == 2).await;
+    first.system.shutdown(SECOND).await;
+    sleep(15 * SECOND).await;
+    let second = Stage::<false>::on(&first.bench, Options::new()).await;
+    until(|| second.runs("a").len() == 2).await;
+    assert_eq!(second.runs("a").iter().map(|it| it.due.as_secs()).collect::<Vec<_>>(), [10, 20]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dead_tick_keeps_its_id_and_a_forgotten_one_is_not_tried_again() {
+    for step in [Fail, Postpone(4 * SECOND, 100)] {
+        let stage = Stage::new().await;
+        stage.play("a", [Every("x".into(), 10 * SECOND, vec![step])]).await;
+        sleep(22 * SECOND).await;
+        stage.play("a", [Forget("x".into())]).await;
+        assert_eq!(stage.bench.mail(KIND).len(), 1);
+        let before = stage.runs("a");
+        assert_eq!(stage.actors.retry(Which::All).await, Ok(1));
+        until(|| stage.runs("a").len() > before.len()).await;
+        assert_eq!(stage.runs("a")[before.len()].id, before[1].id);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_same_causes_lead_to_the_same_ids_and_equal_messages_have_different_ones() {
+    async fn ids() -> BTreeSet<String> {
+        let stage = Stage::new().await;
+        let twice = vec![send("bank", []), send("bank", [])];
+        stage.actors.tell_once("bank", "told", twice.clone()).await.unwrap();
+        stage.actors.ask_once("a", "asked", vec![Every("x".into(), SECOND, twice)]).await.unwrap();
+        until(|| stage.runs("bank").len() == 7).await;
+        stage.runs("bank").into_iter().map(|it| it.id).collect()
+    }
+    let first = ids().await;
+    assert_eq!((first.len(), &first), (7, &ids().await));
+    // Nodes of all later versions must derive these.
+    assert_eq!(
+        first.into_iter().collect::<Vec<_>>().join(" "),
+        "24835c2113071eb0 30e8050126fe3892 418c9d11d1ec7512 4da8c6fc3e5ff6ea \
+         86ac33b2cef67da1 9cdb36b005c9e242 e9c58faa5178f140"
+    );
+}
