@@ -187,6 +187,14 @@ pub enum Mutant {
     ClaimsUnchecked,
     /// A durable turn whose shard has moved checks only its own node's lease.
     OutlastsLoan,
+    /// All reminders that are due run before other mail.
+    RemindersFirst,
+    /// A tick that has failed for good leaves no dead letter.
+    DropsTicks,
+    /// An ask waits for all mail that its holder has read.
+    MailFirst,
+    /// The ids of mail are drawn at random.
+    RandomIds,
 }
 
 impl Mutant {
@@ -298,7 +306,7 @@ impl Mutant {
     ];
 
     /// The mutants of durable actors and of their store.
-    pub const OF_DURABLE: [Self; 19] = [
+    pub const OF_DURABLE: [Self; 23] = [
         Self::AnswersEarly,
         Self::ReadSkipsStamp,
         Self::NoStamp,
@@ -318,6 +326,10 @@ impl Mutant {
         Self::OnlyHints,
         Self::NeverClaimsAgain,
         Self::OvertakesTells,
+        Self::RemindersFirst,
+        Self::DropsTicks,
+        Self::MailFirst,
+        Self::RandomIds,
     ];
 
     /// The unsafe shortcuts of a failover.
@@ -384,6 +396,10 @@ impl Mutant {
             Self::RunsAhead => "sees-committed",
             Self::TakesLater | Self::IgnoresGoneMail => "mail-once",
             Self::OvertakesTells => "ask-follows-tells",
+            Self::RemindersFirst => "mail-by-time",
+            Self::DropsTicks => "ticks-kept",
+            Self::MailFirst => "asks-take-turns",
+            Self::RandomIds => "ids-stay",
             Self::SortsById => "mail-in-order",
             Self::ReceiptLater | Self::MissesOwnReceipt => "once-per-id",
             Self::UnknownAsRefused => "errors-true",

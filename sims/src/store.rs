@@ -3,6 +3,7 @@
 mod bugs;
 mod committed;
 mod data;
+mod queues;
 mod server;
 
 use std::fmt;
@@ -10,7 +11,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 use umbel_actors::Clock;
-use umbel_durable::__private::{Probe, Safeguard, Step};
+use umbel_durable::__private::{Probe, Queues, Safeguard, Step};
 use umbel_durable::store::{
     self, Backlog, Claimed, Commit, EventRows, Listing, Read, SHARDS, State, Stored, Sweep, Waiting,
 };
@@ -152,6 +153,10 @@ impl Store for SimStore {
 
     fn dedicated(&self) -> Option<Box<dyn Store>> {
         Some(Box::new(self.clone()))
+    }
+
+    fn queues(&self) -> Option<&dyn Queues> {
+        Some(self)
     }
 
     fn probe(&self) -> Option<Arc<dyn Probe>> {

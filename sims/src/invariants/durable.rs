@@ -2,6 +2,7 @@
 //! store has written, so an application records nothing.
 
 mod events;
+mod fairness;
 mod mail;
 mod order;
 mod requests;
@@ -15,7 +16,8 @@ use umbel_durable::__private::{self as probe, Request, Step};
 use umbel_durable::store::{Commit, Mail, Posted, State, Tables};
 
 use self::events::Events;
-use self::mail::Mailbox;
+use self::fairness::Fairness;
+use self::mail::{Controls, Mailbox};
 use self::order::Order;
 use self::requests::Requests;
 use self::states::Histories;
@@ -33,6 +35,10 @@ pub(crate) struct Ledger {
     histories: Histories,
     requests: Requests,
     order: Order,
+    fairness: Fairness,
+    pub(crate) controls: Controls,
+    /// The id of the first message that a turn has sent, by the id of its own mail, the receiver and the message.
+    ids: BTreeMap<(i64, Actor, Arc<str>), i64>,
     content: Content,
     /// The latest time that each machine has seen. Its clock may have been set back since then.
     latest: BTreeMap<usize, i64>,
@@ -52,6 +58,8 @@ pub(crate) struct Content {
     /// The tokens of the requests that have taken effect.
     effective: BTreeSet<u64>,
     events: Events,
+    /// The kinds and keys that are paused.
+    paused: BTreeSet<(String, String)>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,8 +110,10 @@ impl Ledger {
                 self.called(kind, request);
                 self.order.called(place, kind, request);
             }
+            Step::Arrived(request) => self.fairness.arrived(place, kind, request),
             Step::Began { turn, cause, state, is_pure, .. } => {
                 let (actor, state) = (Actor::of(kind, cause), state.cloned());
+                self.check_turns(place, &actor, cause);
                 if !is_pure {
                     self.check_committed(&actor, &state);
                 }
@@ -128,6 +138,7 @@ impl Ledger {
                     events: events.to_vec(),
                 };
                 self.check_sequel(&ended, earliest);
+                self.check_id(&ended);
                 self.ended.insert(turn, ended.into());
             }
             Step::Answered { turn } => {
@@ -136,6 +147,7 @@ impl Ledger {
                 self.check_order(&ended);
             }
             Step::Returned(request, result) => {
+                self.fairness.returned(kind, request);
                 self.returned(kind, request, result);
                 self.order.returned(kind, request, result.is_ok());
             }

@@ -79,6 +79,11 @@ async fn run(host: &Host, durables: &Durables, seed: u64) -> Result<Branch, Fail
         .keep_answers(ms(2_000))
         .concurrency([1, 2, 1024][chance.below(3)])
         .cache_bytes_max([0, 1_000, 1 << 20][chance.below(3)]);
+    let options = match seed % 7 {
+        4 | 5 => options.in_order(),
+        6 => options.rate(200, ms(1_000)),
+        _ => options,
+    };
     if host.number() == 2 && chance.one_in(4) {
         return Ok(Branch::new(host, durables.actors(), durables.actors()));
     }

@@ -28,8 +28,8 @@ impl Bugs {
         Self { mutant, ..Self::default() }
     }
 
-    pub(super) fn read(&self, tables: &Tables, read: &Read) -> Snapshot {
-        let mut snapshot = tables.read(read);
+    /// Changes the result of a read.
+    pub(super) fn read(&self, tables: &Tables, read: &Read, mut snapshot: Snapshot) -> Snapshot {
         match self.mutant {
             Some(Mutant::SortsById) => {
                 snapshot.mail.iter_mut().for_each(|it| it.plain.sort_by_key(|it| it.mail.id));
@@ -121,6 +121,10 @@ pub(super) fn omitted(mutant: Mutant) -> Option<Safeguard> {
         Mutant::OnlyHints => Safeguard::Polls,
         Mutant::NeverClaimsAgain => Safeguard::ClaimsAgain,
         Mutant::ClaimsUnchecked => Safeguard::ChecksGrant,
+        Mutant::RemindersFirst => Safeguard::OrdersByTime,
+        Mutant::DropsTicks => Safeguard::KeepsTicks,
+        Mutant::MailFirst => Safeguard::TakesTurns,
+        Mutant::RandomIds => Safeguard::DerivesIds,
         _ => return None,
     })
 }

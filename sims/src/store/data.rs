@@ -1,5 +1,6 @@
 //! The content of the store, and the effect of each call.
 
+use umbel_durable::__private::{Heads, Share};
 use umbel_durable::store::{
     Claimed, Commit, Committed, EventRows, Read, SHARDS, Snapshot, Sweep, Tables,
 };
@@ -54,7 +55,17 @@ impl Data {
     }
 
     pub(super) fn read(&self, read: &Read) -> Snapshot {
-        self.bugs.read(&self.tables, read)
+        self.bugs.read(&self.tables, read, self.tables.read(read))
+    }
+
+    pub(super) fn read_queues(&mut self, read: &Read, share: Share) -> Heads {
+        self.ledger.controls.in_order.extend(share.in_order.then_some(read.kind));
+        let heads = self.tables.read_queues(read, share);
+        Heads { snapshot: self.bugs.read(&self.tables, read, heads.snapshot), ..heads }
+    }
+
+    pub(super) fn tables_mut(&mut self) -> &mut Tables {
+        &mut self.tables
     }
 
     pub(super) fn commit(
@@ -71,7 +82,7 @@ impl Data {
                 self.ledger.committed(commit, &self.tables);
                 self.written = Some((machine, commit.turns.clone()));
             }
-            Err(StoreError::Rejected(_)) => self.ledger.check_ids(commit),
+            Err(StoreError::Rejected(_)) => self.ledger.rejected(commit),
             _ => {}
         }
         result

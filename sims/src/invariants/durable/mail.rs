@@ -1,9 +1,11 @@
-//! `mail-once`, `mail-in-order`, `reminders-fire` and `drains`: the way of each stored message.
+//! The way of each stored message: `mail-once`, `mail-in-order`, `mail-by-time`, `reminders-fire`, `ticks-kept`,
+//! `ids-stay` and `drains`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 use std::time::Duration;
 
+use umbel_durable::__private::ALL_KEYS;
 use umbel_durable::Which;
 use umbel_durable::store::{Mail, NEVER, Posted, Waiting};
 
@@ -33,11 +35,36 @@ struct Letter {
     /// The sender, if the letter must keep its order. A tell counts as sent by its receiver.
     sender: Option<Actor>,
     waited: Duration,
+    /// The latest time that any machine had seen at its commit.
+    stored_at: i64,
+}
+
+/// The kinds whose options let due mail wait.
+#[derive(Default)]
+pub(crate) struct Controls {
+    pub(crate) in_order: BTreeSet<&'static str>,
+    pub(crate) rated: BTreeSet<String>,
 }
 
 impl Turn {
     fn forgets(&self, mail: &Mail) -> bool {
         mail.name.is_some() && self.forgotten.iter().any(|it| it.is_none() || *it == mail.name)
+    }
+}
+
+impl Controls {
+    /// Returns whether the due mail of an actor may wait.
+    fn hold(
+        &self,
+        actor: &Actor,
+        mailbox: &Mailbox,
+        paused: &BTreeSet<(String, String)>,
+        now: i64,
+    ) -> bool {
+        let holds = |it: &Letter| it.mail.is_retry() && it.mail.due > now;
+        self.rated.contains(actor.kind)
+            || is_paused(actor, paused)
+            || self.in_order.contains(actor.kind) && mailbox.letters.iter().any(holds)
     }
 }
 
@@ -57,25 +84,38 @@ impl Ledger {
         }
     }
 
-    /// Checks that a periodic reminder goes on after `now`, and that other mail outlasts a failed attempt.
+    /// Checks that a periodic reminder goes on after `now`, and that mail outlasts a failed attempt.
     pub(super) fn check_sequel(&mut self, turn: &Turn, now: i64) {
         let Cause::Mail(mail) = &turn.cause else { return };
         let (message, mut posted) = (&mail.message, turn.mail.iter().map(|it| &it.mail));
-        match &mail.repeat {
-            Some(repeat) if !turn.forgets(mail) => {
-                // A cron expression may have no further time.
-                let next = posted.find(|it| it.name == mail.name);
-                if next.map_or(repeat.starts_with("every"), |it| it.due <= now) {
-                    let what = format_args!("has no tick in the future after {message}");
-                    self.verdicts.report(REMINDERS_FIRE, &turn.actor, what);
-                }
-            }
-            None if !turn.is_handled && !posted.any(|it| it.id == mail.id) => {
-                let what = format_args!("drops {message} after a failed attempt");
-                self.verdicts.report(MAIL_ONCE, &turn.actor, what);
-            }
-            _ => {}
+        if !turn.is_handled && !posted.clone().any(|it| it.id == mail.id) {
+            let invariant = if mail.repeat.is_some() { "ticks-kept" } else { MAIL_ONCE };
+            let what = format_args!("drops {message} after a failed attempt");
+            self.verdicts.report(invariant, &turn.actor, what);
         }
+        let Some(repeat) = mail.repeat.as_ref().filter(|_| !turn.forgets(mail)) else { return };
+        // A late retry is followed by the tick that it has passed. A cron expression may have no further time.
+        let after = if mail.is_retry() { mail.due } else { now };
+        let next = posted.find(|it| it.name == mail.name);
+        if next.map_or(repeat.starts_with("every"), |it| it.id != mail.id && it.due <= after) {
+            let what = format_args!("has no tick in the future after {message}");
+            self.verdicts.report(REMINDERS_FIRE, &turn.actor, what);
+        }
+    }
+
+    /// Checks that a turn that runs again gives the same message the same id.
+    pub(super) fn check_id(&mut self, turn: &Turn) {
+        let sent = turn.mail.iter().find(|it| turn.is_handled && it.mail.name.is_none());
+        let (Cause::Mail(cause), Some(Posted { kind, mail })) = (&turn.cause, sent) else { return };
+        let key = (cause.id, Actor::new(kind, &mail.key), mail.message.clone());
+        if *self.ids.entry(key).or_insert(mail.id) != mail.id {
+            let what = format_args!("sends {} again, under another id", mail.message);
+            self.verdicts.report("ids-stay", &turn.actor, what);
+        }
+    }
+
+    pub(crate) fn paused(&mut self) -> &mut BTreeSet<(String, String)> {
+        &mut self.content.paused
     }
 
     pub(super) fn write_mail(&mut self, turn: &Turn) {
@@ -91,8 +131,9 @@ impl Ledger {
         for Posted { kind, mail } in &turn.mail {
             let sender = (turn.is_handled && mail.name.is_none()).then(|| turn.actor.clone());
             let mailbox = self.content.mail.entry(Actor::new(kind, &mail.key)).or_default();
-            let waited = Duration::ZERO;
-            mailbox.letters.push_back(Letter { mail: mail.clone(), sender, waited });
+            let (waited, stored_at) =
+                (Duration::ZERO, self.latest.values().copied().fold(0, i64::max));
+            mailbox.letters.push_back(Letter { mail: mail.clone(), sender, waited, stored_at });
         }
     }
 
@@ -108,6 +149,16 @@ impl Ledger {
             return self.verdicts.report(invariant, actor, what);
         };
         let sender = letters.remove(at).and_then(|it| it.sender);
+        // No holder has read this reminder before such a message was stored. A retried dead letter has no sender.
+        if let Some(first) =
+            letters.iter().find(|it| it.mail.due == 0).filter(|it| it.sender.is_some())
+            && first.stored_at.max(first.mail.sent) < mail.due
+            && !mail.is_retry()
+        {
+            let what =
+                format_args!("has handled {message} before the older {}", first.mail.message);
+            self.verdicts.report("mail-by-time", actor, what);
+        }
         if let Some(Actor { kind, key }) = &sender
             && let Some(earlier) = letters.iter().take(at).find(|it| it.sender == sender)
         {
@@ -139,15 +190,17 @@ impl Ledger {
         }
         for kind in self.content.mail.keys().map(|actor| actor.kind).collect::<BTreeSet<_>>() {
             let rows = stored(kind);
-            let mut sent: BTreeMap<_, _> = (self.content.mail.iter())
-                .filter(|(actor, _)| actor.kind == kind)
-                .flat_map(|(_, it)| it.letters.iter().map(|it| (attempt(&it.mail), &it.mail)))
-                .collect();
+            // An id that has expired can be used again, so two letters can be equal.
+            let mut sent = BTreeMap::<_, Vec<_>>::new();
+            let mailboxes = self.content.mail.iter().filter(|(actor, _)| actor.kind == kind);
+            for letter in mailboxes.flat_map(|(_, it)| &it.letters) {
+                sent.entry(attempt(&letter.mail)).or_default().push(&letter.mail);
+            }
             let mut rows = rows.iter().map(|it| &it.mail);
-            let surplus = rows.find(|it| sent.remove(&attempt(it)).is_none());
-            let (mail, why) = match (surplus, sent.pop_first()) {
+            let surplus = rows.find(|it| sent.get_mut(&attempt(it)).and_then(Vec::pop).is_none());
+            let (mail, why) = match (surplus, sent.into_values().flatten().next()) {
                 (Some(mail), _) => (mail, "is stored, but was taken, forgotten or never sent"),
-                (None, Some((_, mail))) => (mail, "was sent and not taken, but is not stored"),
+                (None, Some(mail)) => (mail, "was sent and not taken, but is not stored"),
                 (None, None) => continue,
             };
             let what = format_args!("has the mail {}, which {why}", mail.message);
@@ -164,6 +217,9 @@ impl Ledger {
         for (actor, mailbox) in &mut self.content.mail {
             let is_idle = !take(&mut mailbox.is_busy) && !busy.contains(actor.kind);
             let Some(now) = clocks.get(actor.kind).filter(|_| is_idle) else { continue };
+            if self.controls.hold(actor, mailbox, &self.content.paused, *now) {
+                continue;
+            }
             for letter in mailbox.letters.iter_mut().filter(|it| it.mail.due <= *now) {
                 letter.waited += time;
                 if letter.waited > WAIT_MAX {
@@ -180,6 +236,7 @@ impl Ledger {
     pub(crate) fn due(&self, clocks: &Clocks) -> BTreeSet<(i64, i64, u32)> {
         let letters = self.content.mail.iter().flat_map(|(actor, mailbox)| {
             let now = clocks.get(actor.kind);
+            let now = now.filter(|_| !is_paused(actor, &self.content.paused));
             mailbox.letters.iter().filter(move |it| now.is_some_and(|now| it.mail.due <= *now))
         });
         letters.map(|it| attempt(&it.mail)).collect()
@@ -189,4 +246,10 @@ impl Ledger {
 /// Returns the values that identify one attempt at mail.
 fn attempt(mail: &Mail) -> (i64, i64, u32) {
     (mail.id, mail.due, mail.attempts)
+}
+
+fn is_paused(actor: &Actor, paused: &BTreeSet<(String, String)>) -> bool {
+    paused
+        .iter()
+        .any(|(kind, key)| kind == actor.kind && [ALL_KEYS, &actor.key].contains(&key.as_str()))
 }

@@ -22,6 +22,8 @@ pub(super) struct Requests {
     receipts: BTreeMap<(Actor, Arc<str>), Vec<Receipt>>,
     /// The time before which the receipts of each kind may have expired.
     swept: BTreeMap<&'static str, i64>,
+    /// The ids of the tells that their callers have stored. A holder may learn of one only by a rejection.
+    direct: BTreeSet<(Actor, Arc<str>)>,
 }
 
 #[derive(Default)]
@@ -109,6 +111,7 @@ impl Ledger {
         for NewReceipt { key, id, receipt, until } in &commit.receipts {
             let id = (Actor::new(commit.kind, key), id.clone());
             self.requests.receipts.entry(id.clone()).or_default().push(receipt.clone());
+            self.requests.direct.extend(commit.shards.is_empty().then(|| id.clone()));
             self.content.ids.insert(id, *until);
         }
         for turn in turns.iter().filter(|turn| turn.writes) {
@@ -128,8 +131,16 @@ impl Ledger {
     }
 
     /// Checks a commit that has passed its fence. The store rejects a second receipt, but a caller then
-    /// gets an error in place of the first answer.
-    pub(crate) fn check_ids(&mut self, commit: &Commit) {
+    /// gets an error in place of the first answer. That does not hold for a tell without a holder.
+    pub(crate) fn rejected(&mut self, commit: &Commit) {
+        let mut ids =
+            commit.receipts.iter().map(|it| (Actor::new(commit.kind, &it.key), it.id.clone()));
+        if !commit.shards.is_empty() && !ids.any(|it| self.requests.direct.contains(&it)) {
+            self.check_ids(commit);
+        }
+    }
+
+    fn check_ids(&mut self, commit: &Commit) {
         let swept = self.requests.swept.get(commit.kind).copied().unwrap_or(i64::MIN);
         let mut ids = BTreeSet::new();
         for turn in self.turns_of(commit).iter().filter(|turn| turn.is_handled) {

@@ -130,7 +130,8 @@ impl Durable for Courier {
             turn.send(deposit(&to, cents));
             match turn.system().random() % 16 {
                 0 => std::future::pending().await,
-                1..5 => return Err("the road is closed".into()),
+                1 => return Err(Failure::retry_after(Duration::from_millis(120))),
+                2..5 => return Err("the road is closed".into()),
                 5..10 => {}
                 luck => sleep(Duration::from_millis(30 * (luck - 9))).await,
             }

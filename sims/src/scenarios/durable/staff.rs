@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 use umbel_durable::store::shard_of;
-use umbel_durable::{Actors, Cursor, Durable, EventsError, Page, Which};
+use umbel_durable::{Actors, Cursor, Durable, EventsError, Keys, Page, Which};
 
 use super::bank::{Account, Courier, Payment, ToAccount, ToCourier};
 use crate::chance::Chance;
@@ -74,7 +74,7 @@ impl Branch {
         &self.keys[chance.below(among)]
     }
 
-    /// Reads the events and ends the dead letters, on the first machine. A failed call is made again later.
+    /// Reads the events, pauses an account and ends the dead letters, on the first machine. A failed call is made again later.
     async fn supervise(&self) {
         let statements = self.host.oracle::<Statements>();
         for round in (1_u32..).take_while(|_| self.host.number() == 0) {
@@ -87,8 +87,13 @@ impl Branch {
                 Err(EventsError::Store(_)) => {}
                 Err(why) => statements.lock().gap = Some(why.to_string()),
             }
+            let paused = Keys::One(&self.keys[1]);
+            let _ = self.accounts.resume(paused).await;
             if self.host.faults_are_over() {
                 return;
+            }
+            if round.is_multiple_of(5) {
+                let _ = self.accounts.pause(paused).await;
             }
             if round.is_multiple_of(4) {
                 let _ = self.couriers.retry(Which::All).await;

@@ -1,0 +1,81 @@
+//! The calls for the mail of single keys.
+
+use std::sync::Arc;
+
+use umbel_durable::__private::{Heads, NewError, Queues, Share};
+use umbel_durable::store::{Read, Stored};
+
+use super::data::Data;
+use super::server::Access;
+use super::{SimStore, wall_ms};
+
+impl SimStore {
+    fn write<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        kind: &str,
+        effect: impl FnOnce(&mut Data, &str) -> T + Send + 'static,
+    ) -> Stored<'_, T> {
+        let kind = kind.to_owned();
+        self.call((name, Access::Write), move |it| Ok(effect(it, &kind)))
+    }
+}
+
+impl Queues for SimStore {
+    fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
+        let read = read.clone();
+        self.shared.store().data.ledger.sees_time(self.place.machine, wall_ms(&self.clock));
+        self.call(("read", Access::Read), move |it| Ok(it.read_queues(&read, share)))
+    }
+
+    fn pause<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {
+        let key = key.to_owned();
+        self.write("pause", kind, move |it, kind| {
+            it.tables_mut().pause(kind, &key);
+            it.ledger.paused().insert((kind.into(), key));
+        })
+    }
+
+    fn resume<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {
+        let key = key.to_owned();
+        self.write("resume", kind, move |it, kind| {
+            it.tables_mut().resume(kind, &key);
+            it.ledger.paused().remove(&(kind.into(), key));
+        })
+    }
+
+    fn paused<'a>(
+        &'a self,
+        kind: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> Stored<'a, Vec<Arc<str>>> {
+        let (kind, after) = (kind.to_owned(), after.map(str::to_owned));
+        self.call(("paused", Access::Read), move |it| {
+            Ok(it.tables().paused(&kind, after.as_deref(), limit))
+        })
+    }
+
+    fn reserve<'a>(&'a self, name: &'a str, _: i64, span: i64, wait_max: i64) -> Stored<'a, i64> {
+        // As a database does, the store uses one clock for all machines.
+        let now = self.shared.now().as_micros() as i64;
+        self.write("reserve", name, move |it, name| {
+            it.ledger.controls.rated.extend(name.rsplit_once('/').map(|(kind, _)| kind.to_owned()));
+            it.tables_mut().reserve(name, now, span, wait_max)
+        })
+    }
+
+    fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()> {
+        let errors = errors.to_vec();
+        self.write("mark", kind, move |it, kind| it.tables_mut().set_errors(kind, &errors))
+    }
+
+    fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()> {
+        self.write("options", kind, move |it, kind| it.tables_mut().set_keep_answers(kind, ms))
+    }
+
+    fn keep_answers<'a>(&'a self, kind: &'a str) -> Stored<'a, Option<i64>> {
+        let kind = kind.to_owned();
+        self.call(("options", Access::Read), move |it| Ok(it.tables().keep_answers(&kind)))
+    }
+}
