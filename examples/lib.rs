@@ -89,6 +89,8 @@ pub mod pages {
     pub mod durable_clusters {}
     #[doc = include_str!("../docs/guides/durable-events.md")]
     pub mod durable_events {}
+    #[doc = include_str!("../docs/guides/durable-jobs.md")]
+    pub mod durable_jobs {}
     #[doc = include_str!("../docs/guides/durable-messages.md")]
     pub mod durable_messages {}
     #[doc = include_str!("../docs/guides/ending-actors.md")]
