@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use croner::Cron;
+use croner::parser::{CronParser, FixedTimeRule};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
@@ -33,6 +33,9 @@ pub enum When {
 impl When {
     /// Returns the times of a cron expression in a time zone, such as `("30 2 * * MON", "Europe/Berlin")`.
     /// Six fields begin with the second. A wrong expression or zone fails the turn that sets the reminder.
+    ///
+    /// A time that daylight saving skips fires at the end of the gap, and one that it repeats fires once. An
+    /// expression with `*` or `/` in its time of day is an interval instead, and fires whenever the clock matches.
     pub fn cron(expression: impl Into<String>, zone: impl Into<String>) -> Self {
         Self::Cron { expression: expression.into(), zone: zone.into() }
     }
@@ -83,8 +86,11 @@ pub(crate) fn next_tick(repeat: &str, due: i64, now: i64) -> Result<Option<i64>,
 }
 
 fn occurrence(expression: &str, zone: &str, after: i64) -> Result<Option<i64>, String> {
-    let cron: Cron =
-        expression.parse().map_err(|why| format!("`{expression}` is no cron expression: {why}"))?;
+    // By default, croner takes a list of times for an interval, which skips or repeats with the clock.
+    let parser = CronParser::builder().fixed_time_rule(FixedTimeRule::NoWildcard).build();
+    let cron = parser
+        .parse(expression)
+        .map_err(|why| format!("`{expression}` is no cron expression: {why}"))?;
     let zone = TimeZone::get(zone).map_err(|_| {
         format!("`{zone}` is no time zone: write a name such as `Europe/Berlin` or `UTC`")
     })?;

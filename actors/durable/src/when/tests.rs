@@ -48,3 +48,24 @@ fn a_time_is_never_rounded_down_and_never_means_plain_or_dead_mail() {
     assert_eq!((due(When::After(Duration::ZERO)), due(When::At(UNIX_EPOCH))), (2, 1));
     assert!(due(When::After(Duration::MAX)) < crate::store::NEVER);
 }
+
+#[test]
+fn a_list_or_a_range_of_times_fires_each_once_when_the_clocks_change() {
+    let spring = ["2026-03-29T01:00Z", "2026-03-29T12:30Z", "2026-03-30T00:30Z"];
+    assert_eq!(ticks("30 2,14 * * *", "2026-03-29T00:00Z"), spring.map(at));
+    let autumn = ["2026-10-25T00:30Z", "2026-10-25T13:30Z", "2026-10-26T01:30Z"];
+    assert_eq!(ticks("30 2,14 * * *", "2026-10-25T00:00Z"), autumn.map(at));
+    let range = ["2026-10-25T00:30Z", "2026-10-25T02:30Z"];
+    assert_eq!(ticks("30 2-3 * * *", "2026-10-25T00:00Z"), range.map(at));
+    let late =
+        next_tick("cron Europe/Berlin 30 2,14 * * *", at(autumn[0]), at("2026-10-25T01:10Z"));
+    assert_eq!(late, Ok(Some(at(autumn[1]))));
+}
+
+#[test]
+fn an_interval_keeps_its_period_when_the_clocks_change() {
+    for day in ["2026-03-29", "2026-10-25"] {
+        let expected = [0, 1, 2].map(|hour| at(&format!("{day}T0{hour}:30Z")));
+        assert_eq!(ticks("30 * * * *", &format!("{day}T00:00Z")), expected);
+    }
+}
