@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::actors::Actors;
 use crate::durable::Durable;
 use crate::durable::state::decode_state;
-use crate::json;
+use crate::json::{self, StateType};
 use crate::store::{Listing, StoreError};
 
 const PAGE: usize = 1000;
@@ -25,6 +25,9 @@ pub struct Checked {
     pub unreadable: u64,
     /// The key and the reason for each of the first 100 unreadable ones.
     pub examples: Vec<(Arc<str>, String)>,
+    /// The number of readable states in which a nested value has an unknown field or variant. A turn that
+    /// changes such a value can fail. If this program has removed that part, raise [`Durable::FORMAT`].
+    pub partly_known: u64,
 }
 
 impl<A: Durable> Actors<A> {
@@ -40,6 +43,9 @@ impl<A: Durable> Actors<A> {
             for (key, state) in page {
                 checked.states += 1;
                 checked.add(key, "state", decode_state::<A>(state).err());
+                if state.format == A::FORMAT && StateType::of::<A>().is_partly_known(&state.json) {
+                    checked.partly_known += 1;
+                }
             }
             after = Some(last.clone());
         }

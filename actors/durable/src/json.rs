@@ -1,5 +1,13 @@
 //! The encoding of values. It fails wherever a value would not come back as it was.
 
+mod aliases;
+mod difference;
+mod merge;
+mod tree;
+mod unread;
+mod wide;
+
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,7 +18,10 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 use umbel_actors::__private::lossless::{Issue, Issues, Null};
 use umbel_actors::__private::rendezvous::{mixed, place};
+use umbel_actors::supervision::__private::contained;
 
+use self::unread::{Comparison, Copier};
+pub(crate) use self::wide::edit_as_value;
 use crate::limits::{DEPTH_MAX, VALUE_BYTES_MAX};
 
 /// The decoder cannot distinguish a field that is only written from one of another version.
@@ -29,7 +40,7 @@ struct Ignored {
     deep: Option<String>,
 }
 
-/// Encodes a state, a message, an answer or an event.
+/// Encodes a state, a message, an answer or an event, without reading it back.
 pub(crate) fn encode(what: &str, value: &impl Serialize) -> Result<Arc<str>, String> {
     storable(what, text(value))
 }
@@ -91,16 +102,128 @@ fn depth(json: &str) -> usize {
     deepest
 }
 
+/// Encodes a message, and checks that it can be read back.
+pub(crate) fn encode_message<T: Serialize + DeserializeOwned>(
+    message: &T,
+) -> Result<Arc<str>, String> {
+    let json = encode("message", message)?;
+    read_back("message", &json, copy_message::<T>)?;
+    Ok(json)
+}
+
+/// Checks that an encoded answer can be read back.
+pub(crate) fn check_answer<T: Serialize + DeserializeOwned>(json: &str) -> Result<(), String> {
+    read_back("answer", json, |json| {
+        // A caller ignores the fields that are only written.
+        let mut ignored = Ignored::default();
+        let value: T = decode(json, &mut ignored)?;
+        Ok(if ignored.deny().is_ok() { copy(&value, json) } else { json.to_owned() })
+    })
+}
+
+fn read_back(what: &str, json: &str, copier: Copier) -> Result<(), String> {
+    let copy = contained::run(|| copier(json))
+        .flatten()
+        .map_err(|why| format!("the {what} would be unreadable: {why}"))?;
+    match Comparison::new(json, &copy, copier).and_then(|it| it.damage()) {
+        Some(damage) => Err(format!(
+            "the {what} would be read as another value: {damage}; give an `untagged` enum a tag, and let \
+             `skip_serializing_if` skip only the default of a field that is read"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Encodes a value that was decoded from `json`. A variant that is only read has nothing to compare.
+fn copy(value: &impl Serialize, json: &str) -> String {
+    text(value).unwrap_or_else(|_| json.to_owned())
+}
+
+fn copy_message<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, String> {
+    Ok(copy(&decode_strictly::<T>(json)?, json))
+}
+
+fn copy_state<T: Serialize + DeserializeOwned>(json: &str) -> Result<String, String> {
+    let (value, unknown) = decode_keeping::<T>(json)?;
+    let copy = copy(&value, json);
+    if unknown.0.is_empty() {
+        return Ok(copy);
+    }
+    Ok(unknown.added_to(&copy).unwrap_or(copy))
+}
+
+/// The checks of the states of one type.
+#[derive(Clone, Copy)]
+pub(crate) struct StateType(Copier);
+
+impl StateType {
+    pub(crate) fn of<T: Serialize + DeserializeOwned>() -> Self {
+        Self(copy_state::<T>)
+    }
+
+    /// Checks that an encoded state can be read back.
+    pub(crate) fn check(self, json: &str) -> Result<(), String> {
+        read_back("new state", json, self.0)
+    }
+
+    /// Adds to a new state the parts of the stored one that serde has dropped without notice.
+    pub(crate) fn merge(self, stored: &str, new: Arc<str>) -> Result<Arc<str>, String> {
+        let (stored, copy) = self.with_copy(stored)?;
+        let Some(stored) = Comparison::new(&stored, &copy, self.0) else { return Ok(new) };
+        let merged = merge::merged(&stored, &new).map_err(|path| {
+            format!(
+                "the turn changes the value around `{path}`, which only another version of this program \
+                 knows; run that version, or raise `FORMAT` if you have removed it"
+            )
+        })?;
+        if merged == *new {
+            return Ok(new);
+        }
+        self.0(&merged).map_err(|why| format!("the new state would be unreadable: {why}"))?;
+        storable("state", Ok(merged))
+    }
+
+    /// Returns whether [`merge`](Self::merge) can fail for a stored state.
+    pub(crate) fn is_partly_known(self, stored: &str) -> bool {
+        let Ok((stored, copy)) = self.with_copy(stored) else { return false };
+        let Some(stored) = Comparison::new(&stored, &copy, self.0) else { return false };
+        stored.unread().iter().any(|it| it.copy.at != stored.copy.at && it.subject().text != "null")
+    }
+
+    fn with_copy(self, stored: &str) -> Result<(Cow<'_, str>, String), String> {
+        self.0(stored).map(|copy| (stored.into(), copy)).or_else(|why| {
+            let stored = aliases::repaired(stored, why, self.0)?;
+            self.0(&stored).map(|copy| (stored.into(), copy))
+        })
+    }
+}
+
 /// Decodes a message. A field that this program does not know is an error.
-pub(crate) fn decode_message<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+pub(crate) fn decode_message<T: Serialize + DeserializeOwned>(json: &str) -> Result<T, String> {
+    let value = decode_strictly(json)?;
+    let copy = copy(&value, json);
+    match Comparison::new(json, &copy, copy_message::<T>).and_then(|it| it.unknown_field()) {
+        Some(path) => Err(format!("unknown field `{path}`")),
+        None => Ok(value),
+    }
+}
+
+fn decode_strictly<T: DeserializeOwned>(json: &str) -> Result<T, String> {
     let mut ignored = Ignored::default();
     let value = decode(json, &mut ignored)?;
     ignored.deny()?;
     Ok(value)
 }
 
-/// Decodes a value, and returns the fields of its outermost object that this program does not know.
-pub(crate) fn decode_fields<T: DeserializeOwned>(json: &str) -> Result<(T, Unknown), String> {
+/// Decodes a state, and returns the fields of its outermost object that this program does not know.
+pub(crate) fn decode_fields<T: Serialize + DeserializeOwned>(
+    json: &str,
+) -> Result<(T, Unknown), String> {
+    decode_keeping(json)
+        .or_else(|why| decode_keeping(&aliases::repaired(json, why, copy_state::<T>)?))
+}
+
+fn decode_keeping<T: DeserializeOwned>(json: &str) -> Result<(T, Unknown), String> {
     let mut ignored = Ignored::default();
     Ok((decode(json, &mut ignored)?, ignored.keep(json)?))
 }
@@ -148,13 +271,17 @@ impl Unknown {
         if self.0.is_empty() {
             return Ok(json);
         }
-        let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(&json).map_err(
+        storable("state", Ok(self.added_to(&json)?))
+    }
+
+    fn added_to(&self, json: &str) -> Result<String, String> {
+        let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(json).map_err(
             |_| "the state is no object, and so would lose the fields of a later version",
         )?;
         for (name, value) in &self.0 {
             fields.entry(name.clone()).or_insert(value);
         }
-        storable("state", serde_json::to_string(&fields))
+        serde_json::to_string(&fields).map_err(|why| why.to_string())
     }
 }
 

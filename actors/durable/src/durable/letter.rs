@@ -16,7 +16,7 @@ pub struct Letter(pub(crate) Result<Posted, String>);
 impl Letter {
     /// Creates a letter for an actor that implements [`Durable`] by hand.
     pub fn to<A: Durable>(key: &str, message: &A::Message) -> Self {
-        Self::new(A::KIND, key, json::encode("message", message))
+        Self::new(A::KIND, key, json::encode_message(message))
     }
 
     pub(super) fn new(kind: &'static str, key: &str, message: Result<Arc<str>, String>) -> Self {

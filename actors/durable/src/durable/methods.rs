@@ -1,6 +1,7 @@
 //! Durable actors with methods: the traits behind `#[umbel::actor(durable)]`.
 
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use umbel_actors::methods::Deduplicates;
 
 use super::answer::{Answerer, Json};
@@ -35,7 +36,7 @@ pub trait Implements: Durable<Answer = Json> {
 )]
 pub trait DurableInterface: Deduplicates {
     /// A call without its caller.
-    type Stored: Serialize;
+    type Stored: Serialize + DeserializeOwned;
 
     /// Separates a call into its stored message and the way back to its caller.
     fn split_call(call: Self::Calls) -> (Self::Stored, Answerer);

@@ -34,7 +34,7 @@ struct Encoded {
 impl Encoded {
     fn new<A: DurableInterface>(call: Invocation<A>) -> Self {
         let (message, answerer) = A::split_call(call.0);
-        Self { message: json::encode("message", &message), answerer }
+        Self { message: json::encode_message(&message), answerer }
     }
 }
 

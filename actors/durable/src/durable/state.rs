@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{Durable, Failure};
 use crate::engine::Change;
-use crate::json::{self, Unknown};
+use crate::json::{self, StateType, Unknown};
 use crate::store::State;
 
 /// The state of an actor of any type.
@@ -17,8 +17,8 @@ pub(crate) trait AnyState {
     /// Encodes the `Default` of the same type.
     fn encode_default(&self, unknown: &Unknown) -> Result<State, String>;
 
-    /// Checks that a row decodes as the same type.
-    fn check(&self, state: &State) -> Result<(), String>;
+    /// Returns the checks for states of the same type.
+    fn state_type(&self) -> StateType;
 }
 
 impl<A: Durable> AnyState for A {
@@ -30,8 +30,8 @@ impl<A: Durable> AnyState for A {
         A::default().encode(unknown)
     }
 
-    fn check(&self, state: &State) -> Result<(), String> {
-        decode_state::<A>(state).map(drop)
+    fn state_type(&self) -> StateType {
+        StateType::of::<A>()
     }
 }
 
@@ -53,22 +53,34 @@ fn upgraded(
     if format == own {
         return Ok(Cow::Borrowed(&state.json));
     }
-    let mut value = serde_json::from_str(&state.json).map_err(|why| why.to_string())?;
-    upgrade(format, &mut value).map_err(|why| format!("upgrade from format {format}: {why}"))?;
-    Ok(Cow::Owned(value.to_string()))
+    let edit = |value: &mut Value| {
+        upgrade(format, value).map_err(|why| format!("upgrade from format {format}: {why}"))
+    };
+    json::edit_as_value(&state.json, edit).map(Cow::Owned)
 }
 
-/// Returns the change from `before` to `actor`. A new state must decode, or its row would be unreadable.
+/// Returns the change from `before` to `actor`. Fails if the new state cannot be read back, or would damage
+/// the data of another version.
 pub(crate) fn change(
     actor: &dyn AnyState,
     unknown: &Unknown,
     before: Option<State>,
 ) -> Result<Change, String> {
-    let state = actor.encode(unknown)?;
-    let before = before.or_else(|| actor.encode_default(unknown).ok());
-    if before.as_ref() == Some(&state) {
+    let mut state = actor.encode(unknown)?;
+    let is_same = match &before {
+        Some(before) => *before == state,
+        None => actor.encode_default(unknown).is_ok_and(|it| it == state),
+    };
+    if is_same {
         return Ok(Change::None);
     }
-    actor.check(&state).map_err(|why| format!("the new state would be unreadable: {why}"))?;
+    actor.state_type().check(&state.json)?;
+    // A lower format is that of an earlier version, so this program has removed the parts that it does not read.
+    if let Some(before) = before.filter(|it| it.format == state.format) {
+        state.json = actor.state_type().merge(&before.json, state.json)?;
+        if before == state {
+            return Ok(Change::None);
+        }
+    }
     Ok(Change::Set(state))
 }

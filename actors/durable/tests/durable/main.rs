@@ -15,4 +15,5 @@ mod reminders;
 mod script;
 mod times;
 mod turns;
+mod values;
 mod versions;
