@@ -97,7 +97,7 @@ impl<A: Durable> Actors<A> {
         message: A::Message,
         is_tell: bool,
     ) -> Result<Arc<str>, DurableError> {
-        let message = json::encode("message", &message);
+        let message = json::encode_message(&message);
         self.client.call(Draft { key, id, message, is_tell }, self.within).await
     }
 }

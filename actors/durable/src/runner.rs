@@ -63,7 +63,9 @@ async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {
         actor.handle(message, &mut turn),
     );
     let answer = match answer.await {
-        Ok(answer) => json::encode("answer", &answer),
+        Ok(answer) if turn.record.start.is_mail => json::encode("answer", &answer),
+        Ok(answer) => json::encode("answer", &answer)
+            .and_then(|it| json::check_answer::<A::Answer>(&it).map(|()| it)),
         Err(why) => match why.delay.filter(|_| turn.record.start.is_mail) {
             Some(delay) => return Ending::Postponed(delay),
             None => Err(why.to_string()),

@@ -86,7 +86,12 @@ pub fn answer_by<R: RemoteReturns, A: Durable>(
     turn: &mut Turn<A>,
 ) -> Result<Json, Failure> {
     // A method that cannot fail also stores a `Result`, so that a later version of it may fail.
-    encode(error, &R::split(value), &mut turn.record.refusal)
+    let answer = encode(error, &R::split(value), &mut turn.record.refusal)?;
+    // A job must not fail for an answer that may never be read.
+    if !turn.record.start.is_mail {
+        json::check_answer::<Result<R::Ok, R::Err>>(answer.get())?;
+    }
+    Ok(answer)
 }
 
 /// Fails or refuses a turn with an error, and encodes the answer of any turn that has not failed.
