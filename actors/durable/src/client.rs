@@ -23,6 +23,9 @@ use crate::store::shard_of;
 
 const PAUSES: Backoff = Backoff::exponential(Duration::from_millis(5), Duration::from_millis(250));
 
+/// The tries without a holder after which an ask looks for a tell with its id in the store.
+const TRIES_BEFORE_JOIN: u32 = 6;
+
 /// The way to the actors of one kind.
 #[derive(Clone)]
 pub(crate) struct Client {
@@ -97,12 +100,17 @@ impl Client {
         loop {
             let mut outcome = self.send(request.clone(), left).await;
             if let Outcome::Later(why) = &outcome
-                && request.is_tell
                 && ![ACTOR_IS_FULL, NODE_IS_FULL].contains(&why.as_str())
                 && began.elapsed() + 2 * margin(within) < within
             {
                 let left = within.saturating_sub(began.elapsed());
-                outcome = Box::pin(self.insert(request, left)).await;
+                if request.is_tell {
+                    outcome = Box::pin(self.insert(request, left)).await.unwrap_or(outcome);
+                } else if tries == TRIES_BEFORE_JOIN
+                    && Box::pin(self.was_told(request, margin(within))).await
+                {
+                    return Err(DurableError::IdReused);
+                }
             }
             let (why, repeats) = match outcome {
                 Outcome::Answered(answer) => return Ok(answer),

@@ -7,7 +7,7 @@ use crate::actors::Actors;
 use crate::durable::Durable;
 use crate::limits::{duration, millis};
 use crate::shared::Shared;
-use crate::store::{Listing, Place, StoreError, Waiting, Which, shards};
+use crate::store::{Listing, Place, StoreError, Stored, Waiting, Which, shards};
 
 /// Maximum number of dead letters on a page.
 const PAGE: usize = 100;
@@ -25,7 +25,7 @@ pub struct DeadLetter {
     pub message: Arc<str>,
     /// The name, if the message is a reminder.
     pub name: Option<Arc<str>>,
-    /// The time at which it was sent, or last retried.
+    /// The time at which it was sent, or at which the reminder was due. In a `Store` of your own, that of its last retry.
     pub sent: SystemTime,
     /// The number of its attempts.
     pub attempts: u32,
@@ -49,7 +49,7 @@ impl<A: Durable> Actors<A> {
     /// Returns the error of the store.
     pub async fn retry(&self, which: Which) -> Result<u64, StoreError> {
         let shared = &self.client.shared;
-        let count = shared.store.retry(A::KIND, which, millis(shared.system.clock().now())).await?;
+        let count = shared.retry(A::KIND, which).await?;
         shards().filter(|_| count > 0).for_each(|shard| shared.hint(A::KIND, shard));
         Ok(count)
     }
@@ -64,6 +64,13 @@ impl<A: Durable> Actors<A> {
 }
 
 impl Shared {
+    pub(crate) fn retry<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        match self.store.queues() {
+            Some(queues) => queues.retry_in_place(kind, which),
+            None => self.store.retry(kind, which, millis(self.system.clock().now())),
+        }
+    }
+
     pub(crate) async fn dead(
         &self,
         kind: &str,

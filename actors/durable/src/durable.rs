@@ -132,6 +132,10 @@ impl Retryable for Failure {
     fn is_retryable(&self) -> bool {
         true
     }
+
+    fn delay(&self) -> Option<Duration> {
+        self.delay
+    }
 }
 
 impl From<Failure> for anyhow::Error {

@@ -15,9 +15,6 @@ const GROUP_MAX: usize = 32;
 /// The age from which a process runs mail alone. One that fails at each start for another reason blames no mail.
 const AGE_MIN: Duration = Duration::from_secs(5);
 
-/// Maximum time for which a letter waits to be alone. Other mail then waits as long again for it.
-const WAIT_MAX: Duration = Duration::from_secs(30);
-
 /// A place in a count, until it is dropped.
 pub(crate) type Permit = Arc<()>;
 
@@ -28,14 +25,13 @@ pub(crate) struct Isolation {
     group: Permit,
     single: Permit,
     alone: Permit,
-    /// The time at which the last letter began its wait to be alone. The lock also orders all admissions.
-    alone_since: Mutex<Instant>,
+    admission: Mutex<()>,
 }
 
 impl Isolation {
     pub(crate) fn new(now: Instant) -> Self {
         let (turns, group, single, alone) = Default::default();
-        Self { started: now, turns, group, single, alone, alone_since: Mutex::new(now) }
+        Self { started: now, turns, group, single, alone, admission: Mutex::new(()) }
     }
 
     /// Counts a turn of mail.
@@ -44,27 +40,25 @@ impl Isolation {
     }
 
     /// Admits a letter with this number of unfinished turns, if there is room for it.
-    pub(crate) fn admit(&self, unfinished: u8, now: Instant) -> Option<Permit> {
-        let mut alone_since = self.alone_since.lock();
-        match unfinished {
-            0 => Some(Permit::default()),
-            1 => (count(&self.group) < GROUP_MAX).then(|| self.group.clone()),
-            2 => (count(&self.single) == 0).then(|| self.single.clone()),
-            _ => (count(&self.alone) == 0 && now >= self.started + AGE_MIN).then(|| {
-                *alone_since = now;
-                self.alone.clone()
-            }),
-        }
+    pub(crate) fn admit(&self, unfinished: u8) -> Option<Permit> {
+        let _admission = self.admission.lock();
+        let (permit, most) = match unfinished {
+            0 => return Some(Permit::default()),
+            1 => (&self.group, GROUP_MAX),
+            2 => (&self.single, 1),
+            _ => (&self.alone, 1),
+        };
+        (count(permit) < most).then(|| permit.clone())
     }
 
     /// Returns whether other mail must wait, because a letter runs alone.
-    pub(crate) fn is_closed(&self, now: Instant) -> bool {
-        count(&self.alone) > 0 && now < *self.alone_since.lock() + 2 * WAIT_MAX
+    pub(crate) fn is_closed(&self) -> bool {
+        count(&self.alone) > 0
     }
 
     /// Returns whether the letter that runs alone can start. It counts as a turn itself.
     pub(crate) fn is_quiet(&self, now: Instant) -> bool {
-        count(&self.turns) <= 1 || now >= *self.alone_since.lock() + WAIT_MAX
+        count(&self.turns) <= 1 && now >= self.started + AGE_MIN
     }
 }
 

@@ -44,7 +44,7 @@ pub struct Mail {
     pub name: Option<Arc<str>>,
     /// The schedule of a periodic reminder.
     pub repeat: Option<Arc<str>>,
-    /// The time at which it was sent. For a reminder that is tried again, the time at which it was first due.
+    /// The time at which it was sent. For a reminder that has failed, the time at which it was first due.
     pub sent: i64,
     /// The time from which it is handled: 0 for at once, and [`NEVER`] for a dead letter.
     pub due: i64,

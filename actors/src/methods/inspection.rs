@@ -7,6 +7,7 @@
 use std::any::type_name;
 use std::error::Error;
 use std::fmt::{self, Display};
+use std::time::Duration;
 
 use umbel_supervision::__private::with_causes;
 
@@ -18,12 +19,19 @@ pub struct ErrorReport {
     pub text: String,
     /// True if another attempt may succeed.
     pub is_retryable: bool,
+    /// The time for which that attempt must wait.
+    pub delay: Option<Duration>,
 }
 
 /// An error that knows whether another attempt may succeed.
 pub trait Retryable: Display {
     /// Returns whether another attempt may succeed.
     fn is_retryable(&self) -> bool;
+
+    /// Returns the time for which that attempt must wait, if the error names one.
+    fn delay(&self) -> Option<Duration> {
+        None
+    }
 }
 
 /// The answer of a method.
@@ -39,17 +47,17 @@ pub trait Inspect {
 impl ErrorReport {
     /// Creates the report of an error that is final.
     pub fn new(why: &dyn Display) -> Self {
-        Self { text: why.to_string(), is_retryable: false }
+        Self { text: why.to_string(), is_retryable: false, delay: None }
     }
 
     /// Creates the report of an error that is final, and may have causes.
     fn of_error(why: &dyn Error) -> Self {
-        Self { text: with_causes(why.to_string(), why.source()), is_retryable: false }
+        Self { text: with_causes(why.to_string(), why.source()), is_retryable: false, delay: None }
     }
 
     /// Creates the report of an error that may not be final. Its alternate format has its causes.
     pub fn of_retryable(why: &dyn Retryable) -> Self {
-        Self { text: format!("{why:#}"), is_retryable: why.is_retryable() }
+        Self { text: format!("{why:#}"), is_retryable: why.is_retryable(), delay: why.delay() }
     }
 }
 

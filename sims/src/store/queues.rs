@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use umbel_durable::__private::{Heads, NewError, Queues, Share};
-use umbel_durable::store::{Read, Stored};
+use umbel_durable::store::{Read, Stored, Which};
 
 use super::data::Data;
 use super::server::Access;
@@ -67,7 +67,18 @@ impl Queues for SimStore {
 
     fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()> {
         let errors = errors.to_vec();
-        self.write("mark", kind, move |it, kind| it.tables_mut().set_errors(kind, &errors))
+        self.write("mark", kind, move |it, kind| {
+            let mut texts = errors.iter().filter_map(|(.., error)| error.as_ref());
+            it.ledger.controls.isolates |= texts.any(|it| it.ends_with("not ended: 2"));
+            it.tables_mut().set_errors(kind, &errors);
+        })
+    }
+
+    fn retry_in_place<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        self.write("retry", kind, move |it, kind| {
+            it.ledger.end_dead(kind, which, true);
+            it.tables_mut().retry_in_place(kind, which)
+        })
     }
 
     fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()> {

@@ -11,14 +11,37 @@ use crate::limits::{millis, reason};
 use crate::options::Options;
 use crate::probe::{Cause, Step};
 use crate::request::{BEHIND_TELLS, Outcome, Position, Request};
-use crate::store::{Commit, Lookup, Mail, NewReceipt, Posted, Receipt, StoreError, shard_of};
+use crate::store::{Commit, Lookup, Mail, NewReceipt, Posted, Read, Receipt, StoreError, shard_of};
+
+/// Time for the check of the store. A holder may appear meanwhile, and may reach the database.
+const CHECK_WITHIN: Duration = Duration::from_secs(2);
 
 impl Client {
-    /// Stores a tell.
-    pub(super) async fn insert(&self, request: &Request, within: Duration) -> Outcome {
+    /// Stores a tell. Returns `None` if this node's store cannot take it, or may not be that of the holders.
+    pub(super) async fn insert(&self, request: &Request, within: Duration) -> Option<Outcome> {
+        // The store of a user may not expect a commit without shards.
+        self.shared.store.queues()?;
+        let until = Instant::now() + within;
+        if let Some(cluster) = &self.shared.cluster {
+            // A node that only calls can have any store. One in which no holder has claimed the shard is not theirs.
+            let read =
+                Read { kind: self.kind, stamps: vec![shard_of(&request.key)], ..Read::default() };
+            let stamps = timeout((within / 2).min(CHECK_WITHIN), self.shared.store.read(&read))
+                .await
+                .ok()?
+                .ok()?
+                .stamps;
+            if !matches!(stamps[..], [Some(_)]) || cluster.doubts_store() {
+                return None;
+            }
+        }
+        Some(self.insert_by(request, until).await)
+    }
+
+    async fn insert_by(&self, request: &Request, until: Instant) -> Outcome {
         let mut is_sent = false;
         let late = |_| Err(StoreError::Unknown("the deadline has passed".into()));
-        match timeout(within, self.try_insert(request, &mut is_sent)).await.unwrap_or_else(late) {
+        match timeout_at(until, self.try_insert(request, &mut is_sent)).await.unwrap_or_else(late) {
             Ok(outcome) => outcome,
             Err(why @ StoreError::Rejected(_)) => Outcome::Failed(Failed(reason(&why.to_string()))),
             Err(why @ (StoreError::Unknown(_) | StoreError::Malformed(_))) if is_sent => {

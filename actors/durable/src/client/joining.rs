@@ -1,8 +1,9 @@
 //! An ask with the id of a tell, which waits for the answer of that stored message.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{Client, PAUSES};
 use crate::DurableError::{self, Failed, Unknown};
@@ -52,6 +53,13 @@ impl Client {
         };
         let late = "the stored call has no answer yet: repeat this call to wait further";
         timeout_at(until, waiting).await.unwrap_or_else(|_| Some(Err(Unknown(late.into()))))
+    }
+
+    /// Returns whether the store shows in time that the id and the message of an ask are those of a tell.
+    pub(super) async fn was_told(&self, ask: &Request, within: Duration) -> bool {
+        let Some((id, digest)) = ask.as_tell().and_then(|it| it.once) else { return false };
+        let receipt = timeout(within, self.receipt(&ask.key, &id)).await;
+        matches!(receipt, Ok(Ok(Some(it))) if it.digest == digest)
     }
 
     pub(super) async fn receipt(

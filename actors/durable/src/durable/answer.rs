@@ -101,7 +101,7 @@ fn encode(
     refusal: &mut Option<String>,
 ) -> Result<Json, Failure> {
     match error {
-        Some(why) if why.is_retryable => return Err(Failure::new(why)),
+        Some(why) if why.is_retryable => return Err(Failure { why: why.text, delay: why.delay }),
         Some(why) => *refusal = Some(why.text),
         None => {}
     }

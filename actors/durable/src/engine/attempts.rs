@@ -13,6 +13,9 @@ use crate::store::queues::POSTPONED;
 use crate::store::{Mail, NEVER, Posted};
 use crate::when::next_tick;
 
+/// Minimum time of a postponement. Another system may ask for a retry in no time, again and again.
+const DELAY_MIN: Duration = Duration::from_millis(100);
+
 const KILLS: &str = "four processes have ended during this turn, which ran alone in the last one: look \
                      for an abort, a stack overflow or a lack of memory";
 
@@ -32,13 +35,13 @@ impl Engine {
         let pause = self.pause_after(mail);
         let jitter = (self.draw() % (pause.unsigned_abs() / 4 + 1)).cast_signed();
         let due = (self.now.wall + pause + jitter).min(retries_end(mail, began) - 1).max(1);
-        self.replace(done, Mail { due, sent: mail.due_at(), ..failed(mail, why) });
+        self.replace(done, Mail { due, ..failed(mail, why) });
     }
 
     /// Lets mail wait for a time, without the use of an attempt.
     pub(super) fn postpone(&self, done: &mut Done, mail: &Mail, delay: Duration) {
         // Both times are rounded down, and the mail must not be early.
-        let due = self.now.wall + millis(delay) + 2;
+        let due = self.now.wall + millis(delay.max(DELAY_MIN)) + 2;
         if due >= retries_end(mail, self.now.wall) {
             return self.give_up(
                 done,
@@ -93,7 +96,12 @@ impl Engine {
 fn failed(mail: &Mail, why: &str) -> Mail {
     // The text of a handler must not count as a mark.
     let error = if why.contains(MARK) { Arc::from(format!("{why}.")) } else { why.into() };
-    Mail { attempts: mail.attempts.saturating_add(1), error: Some(error), ..mail.clone() }
+    Mail {
+        attempts: mail.attempts.saturating_add(1),
+        sent: mail.due_at(),
+        error: Some(error),
+        ..mail.clone()
+    }
 }
 
 /// Returns the time of the tick after this mail. A retry that is late does not stand for the ticks that it has passed.

@@ -65,8 +65,9 @@ pub(super) struct Flight {
     pub(super) turns_max: usize,
     /// True if the last call was a commit. Reads and commits alternate, so that neither starves.
     has_committed: bool,
-    /// True if the last call was a reservation. Those alternate with the others.
-    has_reserved: bool,
+    reads_again: bool,
+    /// True if the last call has prepared turns. Such calls alternate with the others.
+    has_prepared: bool,
     /// The time until which commits leave out the turns of locked actors.
     pub(super) locked_until: Option<Instant>,
 }
@@ -95,14 +96,15 @@ impl Engine {
         if !shards.is_empty() {
             return Some(Call::Claim { shards: shards.into(), stamp: self.draw().cast_signed() });
         }
-        if self.suspects.unwritten().next().is_some() {
+        // A read would take the mark of a dropped turn for a crash.
+        if self.suspects.must_restore() {
             return Some(Call::Mark(self.suspects.take_writes()));
         }
-        let call = match self.flight.has_reserved {
-            true => self.plan_turns().or_else(|| self.plan_reservation()),
-            false => self.plan_reservation().or_else(|| self.plan_turns()),
+        let call = match self.flight.has_prepared {
+            true => self.plan_turns().or_else(|| self.plan_preparation()),
+            false => self.plan_preparation().or_else(|| self.plan_turns()),
         };
-        self.flight.has_reserved = matches!(call, Some(Call::Reserve { .. }));
+        self.flight.has_prepared = matches!(call, Some(Call::Mark(_) | Call::Reserve { .. }));
         call
     }
 
@@ -113,7 +115,11 @@ impl Engine {
         self.flight.outage.is_none() && places.any(|it| it.shard == shard)
     }
 
-    fn plan_reservation(&self) -> Option<Call> {
+    /// Returns the marks or the reservation for which turns wait.
+    fn plan_preparation(&mut self) -> Option<Call> {
+        if self.suspects.unwritten().next().is_some() {
+            return Some(Call::Mark(self.suspects.take_writes()));
+        }
         let rate =
             self.rate.as_ref().filter(|_| self.ready.with_mail() > 0 && self.has_free_turn())?;
         let starts = rate.wanted(self.letters.count, self.now.instant)?;
@@ -147,7 +153,11 @@ impl Engine {
             }
             (Call::Read(read, _), Ok(Reply::Read(snapshot))) => {
                 self.has_queues = false;
-                self.was_read(read, heads_of(read, snapshot));
+                let heads = heads_of(read, snapshot);
+                // One more read before the commit skips the keys that have filled this one.
+                self.flight.reads_again = !heads.more.is_empty() && !self.flight.reads_again;
+                self.flight.has_committed |= self.flight.reads_again;
+                self.was_read(read, heads);
             }
             (Call::Read(read, _), Ok(Reply::Heads(heads))) => {
                 self.has_queues = true;
@@ -190,7 +200,8 @@ impl Engine {
         let is_malformed = matches!(why, StoreError::Malformed(_));
         match &call {
             Call::Claim { shards, .. } => shards.iter().for_each(|it| self.doubt(*it)),
-            Call::Mark(_) | Call::Reserve { .. } => self.flight.call = Some(call),
+            Call::Mark(_) => self.flight.call = Some(call),
+            Call::Reserve { .. } => {}
             Call::Read(read, _) => {
                 self.put_back();
                 self.read_again(read, 0);

@@ -31,8 +31,8 @@ pub(super) struct Suspects {
     unwritten: BTreeMap<Place, (i64, Option<Arc<str>>)>,
     /// The mark of the letter that waits to be alone.
     deferred: Option<NewError>,
-    /// The number of marks whose turns wait for their writes.
-    pub(super) starting: usize,
+    /// Those whose turns have not begun.
+    pub(super) starting: BTreeSet<Place>,
     /// The actors whose next letter has found no room.
     waiting: BTreeSet<Arc<str>>,
     pub(super) retry_at: Option<Instant>,
@@ -60,6 +60,11 @@ impl Suspects {
         self.unwritten.keys()
     }
 
+    /// Returns whether the store has a mark of a turn that this holder has dropped.
+    pub(super) fn must_restore(&self) -> bool {
+        self.unwritten().any(|it| !self.marks.contains_key(it))
+    }
+
     pub(super) fn take_writes(&mut self) -> Arc<[NewError]> {
         take(&mut self.unwritten).into_iter().map(|(place, (id, why))| (place, id, why)).collect()
     }
@@ -84,8 +89,10 @@ impl Suspects {
     }
 
     fn remove(&mut self, letter: &Waiting) -> bool {
-        let Some(is_written) = self.is_written(letter) else { return false };
-        self.starting -= usize::from(!is_written);
+        if self.is_written(letter).is_none() {
+            return false;
+        }
+        self.starting.remove(&letter.place());
         self.marks.remove(&letter.place());
         self.deferred.take_if(|it| it.0 == letter.place());
         true
@@ -104,7 +111,7 @@ impl Engine {
     pub(super) fn mark(&mut self, letter: &Waiting) -> bool {
         let (mail, isolation) = (&letter.mail, &self.isolation);
         let (error, turns) = split(mail);
-        let Some(permit) = isolation.admit(turns, self.now.instant) else {
+        let Some(permit) = isolation.admit(turns) else {
             self.suspects.waiting.insert(mail.key.clone());
             self.suspects.retry(self.now.instant);
             return false;
@@ -112,7 +119,7 @@ impl Engine {
         let mark =
             Mark { key: mail.key.clone(), is_written: false, _permits: [permit, isolation.turn()] };
         self.suspects.marks.insert(letter.place(), mark);
-        self.suspects.starting += 1;
+        self.suspects.starting.insert(letter.place());
         let error = Some(format!("{error}{MARK}{}", turns + 1).into());
         if turns == ALONE {
             self.suspects.deferred = Some((letter.place(), mail.id, error));
@@ -137,7 +144,6 @@ impl Engine {
                 suspects.marks.get_mut(place).filter(|it| !it.is_written && !is_newer)
             {
                 mark.is_written = true;
-                suspects.starting -= 1;
                 let key = mark.key.clone();
                 self.advance(&key);
             }

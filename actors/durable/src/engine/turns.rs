@@ -14,6 +14,9 @@ use crate::store::{Mail, State, Waiting, shard_of};
 /// The length of the ended turns from which no further one starts until they are committed.
 const PENDING_BYTES_MAX: usize = 16 << 20;
 
+/// The same for the states of one actor, whose commit may have to wait for a lock.
+const ACTOR_PENDING_BYTES_MAX: usize = 4 << 20;
+
 /// The list of the actors with an ask, or with mail that has passed all limits and is marked.
 const URGENT: usize = 0;
 
@@ -86,11 +89,11 @@ impl Engine {
     /// Returns whether the limits of the kind and of the process let further mail start.
     fn allows_mail(&mut self) -> bool {
         let now = self.now.instant;
-        if self.isolation.is_closed(now) {
+        if self.isolation.is_closed() {
             self.suspects.retry(now);
             return false;
         }
-        self.running + self.suspects.starting < self.profile.options.concurrency
+        self.running + self.suspects.starting.len() < self.profile.options.concurrency
             && self.rate.as_mut().is_none_or(|it| it.allows(now))
     }
 
@@ -175,6 +178,9 @@ impl Engine {
             is_pure,
         });
         self.running += 1;
+        if let Some(letter) = job.letter() {
+            self.suspects.starting.remove(&letter.place());
+        }
         let permit = start.is_mail.then(|| self.isolation.turn());
         let actor = self.activate(&start.key);
         if let Some(id) = job.mail_id() {
@@ -233,7 +239,9 @@ impl Engine {
 
 /// Returns whether an actor can begin a turn.
 fn is_free(actor: &Actor, runs_ahead: bool) -> bool {
+    let state_bytes = actor.state.iter().flatten().map(|it| it.json.len()).sum::<usize>();
     actor.running.is_none()
+        && actor.uncommitted * state_bytes < ACTOR_PENDING_BYTES_MAX
         && (runs_ahead || actor.uncommitted == 0)
         && actor.state.is_some()
         && !actor.is_locked

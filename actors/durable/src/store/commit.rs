@@ -13,7 +13,6 @@ pub struct Commit {
     pub stamp: i64,
     /// The shards, in ascending order. At the first one that lacks its old stamp, the commit ends: it
     /// is a repetition if this shard or a later one of the kind has the new stamp, and else it is fenced.
-    /// A tell without a holder has none.
     pub shards: Vec<Fence>,
     /// The places and ids of the mail to delete. If one is gone, the commit is fenced.
     pub taken: Vec<(Place, i64)>,

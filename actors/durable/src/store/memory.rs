@@ -136,6 +136,10 @@ impl Queues for MemoryStore {
         done(())
     }
 
+    fn retry_in_place<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        done(self.tables().retry_in_place(kind, which))
+    }
+
     fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()> {
         self.tables().set_keep_answers(kind, ms);
         done(())

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Place, Read, Snapshot, Stored, Waiting};
+use super::{Place, Read, Snapshot, Stored, Waiting, Which};
 pub use crate::rows::POSTPONED;
 
 /// The key whose pause holds all keys of its kind. No actor has it.
@@ -14,6 +14,8 @@ pub const ALL_KEYS: &str = "";
 /// by `due` and `n`. The head of the first list goes first unless its `sent` is above the `due` of the other head.
 ///
 /// A *retry* is mail whose `due` is above 0 and below `NEVER`, and which has attempts or is [`POSTPONED`].
+///
+/// Such a store also takes a commit without shards, which is a tell that has no holder.
 pub trait Queues: Send + Sync {
     /// Reads as [`Store::read`](super::Store::read) does, but returns a start of the queue for some keys of each
     /// shard. `mail_max` is only the aim for the number of a shard's rows.
@@ -43,6 +45,9 @@ pub trait Queues: Send + Sync {
     /// Replaces the errors of mail in place. It skips mail that is gone or locked. The change must outlast this
     /// process, but need not be on disk.
     fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()>;
+
+    /// Makes dead letters due as [`Store::retry`](super::Store::retry) does, but keeps their `sent`.
+    fn retry_in_place<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64>;
 
     /// Stores the milliseconds for which a kind keeps its answers.
     fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()>;

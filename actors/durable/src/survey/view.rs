@@ -8,7 +8,6 @@ use umbel_actors::__private::inspect::durable::{DurableView, Letter, Page, Readi
 use umbel_actors::__private::inspect::{View, ViewRow};
 
 use super::{READ_WITHIN, bounded, read};
-use crate::limits::millis;
 use crate::shared::Shared;
 use crate::store::{Listing, NEVER, Place, SHARDS, StoreError, Stored, Waiting, Which};
 
@@ -41,8 +40,7 @@ impl DurableView for Shared {
     }
 
     fn retry<'a>(&'a self, kind: &'a str, id: Option<i64>) -> BoxFuture<'a, Result<u64, String>> {
-        let now = millis(self.system.clock().now());
-        Box::pin(change(self, self.store.retry(kind, id.map_or(Which::All, Which::One), now)))
+        Box::pin(change(self, Shared::retry(self, kind, id.map_or(Which::All, Which::One))))
     }
 
     fn discard<'a>(&'a self, kind: &'a str, id: Option<i64>) -> BoxFuture<'a, Result<u64, String>> {

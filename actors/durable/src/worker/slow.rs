@@ -1,6 +1,6 @@
 //! The pure actors whose turns compute for so long that they run on threads of their own.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,11 +17,14 @@ const SLOW: Duration = Duration::from_millis(10);
 /// Maximum number of a kind's turns on other threads. Further ones run on the worker's.
 const THREADS_MAX: usize = 16;
 
+/// The time for which a key then counts as slow. Quick turns may come between its slow ones.
+const SLOW_FOR: Duration = Duration::from_secs(1);
+
 const KEYS_MAX: usize = 1024;
 
-/// The keys of a kind whose last turn was slow. Each turn on another thread has a clone.
+/// The keys of a kind with the end of their last slow turn. Each turn on another thread has a clone.
 #[derive(Clone, Default)]
-pub(super) struct SlowKeys(Arc<Mutex<BTreeSet<Arc<str>>>>);
+pub(super) struct SlowKeys(Arc<Mutex<BTreeMap<Arc<str>, Instant>>>);
 
 /// The part of a turn that its task waits for.
 pub(super) enum Rest {
@@ -48,7 +51,8 @@ impl Rest {
 impl SlowKeys {
     /// Runs a pure turn as far as it needs no waiting, or returns it as a turn that waits for another thread.
     pub(super) fn run(&self, key: &Arc<str>, mut turn: Attempt) -> Result<Ending, Rest> {
-        if !self.0.lock().remove(key) || Arc::strong_count(&self.0) > THREADS_MAX {
+        let is_slow = self.0.lock().get(key).is_some_and(|it| it.elapsed() < SLOW_FOR);
+        if !is_slow || Arc::strong_count(&self.0) > THREADS_MAX {
             return self.timed(key, &mut turn).ok_or(Rest::Here(turn));
         }
         let (keys, key) = (self.clone(), key.clone());
@@ -63,7 +67,7 @@ impl SlowKeys {
             if keys.len() >= KEYS_MAX {
                 keys.clear();
             }
-            keys.insert(key.clone());
+            keys.insert(key.clone(), Instant::now());
         }
         ending
     }

@@ -27,7 +27,7 @@ pub(crate) struct Bench {
     pub(crate) memory: MemoryStore,
     pub(crate) faults: Arc<Mutex<Faults>>,
     began: Instant,
-    has_queues: bool,
+    pub(crate) has_queues: bool,
 }
 
 #[derive(Debug, Default)]
@@ -60,6 +60,11 @@ impl Bench {
     /// Returns a store like Umbel's own, and one with only the calls that a user implements.
     pub(crate) fn both() -> impl Iterator<Item = Self> {
         [true, false].into_iter().map(|has_queues| Self { has_queues, ..Self::new() })
+    }
+
+    /// Returns the same store, with queues.
+    pub(crate) fn with_queues(&self) -> Self {
+        Self { has_queues: true, ..self.clone() }
     }
 
     /// Starts a further process on this store.
@@ -223,6 +228,10 @@ impl Queues for Bench {
 
     fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()> {
         self.call(move || self.memory.set_errors(kind, errors))
+    }
+
+    fn retry_in_place<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        self.memory.retry_in_place(kind, which)
     }
 
     fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()> {

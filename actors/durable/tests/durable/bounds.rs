@@ -11,7 +11,7 @@ use crate::script::Step::{After, Record, Sleep};
 use crate::script::{SECOND, Stage, push, send};
 
 /// Returns another key of the shard of `key`.
-fn neighbour(key: &str) -> String {
+pub(crate) fn neighbour(key: &str) -> String {
     (0..).map(|it: u32| it.to_string()).find(|it| shard_of(it) == shard_of(key)).unwrap()
 }
 

@@ -74,6 +74,21 @@ async fn a_locked_row_delays_only_the_turns_of_its_actor_and_repeats_none() {
     check::<false>().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn the_backlog_of_a_pure_actor_does_not_starve_the_mail_of_its_shard() {
+    for bench in Bench::both() {
+        let stage = Stage::<true>::on(&bench, Options::new()).await;
+        let other = crate::bounds::neighbour("a");
+        let mut sends = vec![send("a", []); 999];
+        sends.push(send(&other, [push(1)]));
+        stage.play("source", sends).await;
+        while stage.texts(&other).is_empty() {
+            stage.play("writer", [push(1)]).await;
+        }
+        assert!(stage.runs("a").len() < 500);
+    }
+}
+
 #[derive(Default, Serialize, Deserialize)]
 struct Renderer;
 

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use tokio::time::sleep;
 use umbel::durable::DurableError::{Failed, IdReused, Unknown};
-use umbel::durable::{Keys, Options};
+use umbel::durable::{Failure, Keys, Options};
 
 use crate::bench::{Bench, until};
 use crate::script::Step::{After, Fail, FailAtFirst, Postpone, Sleep};
@@ -103,6 +103,10 @@ async fn a_tell_without_a_holder_is_stored_once_and_its_callers_ask_follows_it()
     for bench in Bench::both() {
         let (_system, durables) = bench.start().await;
         let actors = durables.actors::<Script<false>>();
+        if !bench.has_queues {
+            assert!(actors.tell("a", vec![]).await.unwrap_err().was_not_handled());
+            continue;
+        }
         for _ in 0..2 {
             actors.tell_once("a", "id", vec![push("once")]).await.unwrap();
         }
@@ -146,6 +150,11 @@ async fn an_ask_with_the_id_of_a_tell_gets_its_answer_after_all_attempts() {
         assert_eq!(stage.actors.ask_once("a", "id", job()).await.unwrap(), ["file"]);
         assert_eq!(other.await.unwrap().unwrap(), ["file"]);
         assert_eq!(stage.actors.ask_once("a", "id", vec![]).await, Err(IdReused));
+        let (_system, web) = bench.start().await;
+        assert_eq!(
+            web.actors::<Script<false>>().ask_once("a", "id", job()).await.unwrap(),
+            ["file"]
+        );
         assert_eq!(stage.runs("a").len(), 3);
         for id in ["first", "second"] {
             stage.actors.tell_once("a", id, vec![Fail]).await.unwrap();
@@ -156,4 +165,35 @@ async fn an_ask_with_the_id_of_a_tell_gets_its_answer_after_all_attempts() {
             );
         }
     }
+}
+
+#[derive(Default, serde::Serialize, serde::Deserialize)]
+struct Hook;
+
+type HookResult = Result<(), Failure>;
+
+#[umbel::actor(durable)]
+impl Hook {
+    pub fn plain(&self) -> Result<(), Failure> {
+        Err(Failure::retry_after(60 * SECOND))
+    }
+
+    pub fn aliased(&self) -> HookResult {
+        self.plain()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_method_postpones_its_message_also_under_an_alias_of_result() {
+    let bench = Bench::new();
+    let (_system, durables) = bench.start().await;
+    let hook = durables.run::<Hook>().await.unwrap().get("a");
+    hook.plain().tell().await.unwrap();
+    hook.aliased().tell().await.unwrap();
+    sleep(10 * SECOND).await;
+    let rows = bench
+        .mail("Hook")
+        .into_iter()
+        .map(|it| (it.mail.attempts, (it.mail.due - it.mail.sent) / 1000));
+    assert_eq!(rows.collect::<Vec<_>>(), [(0, 60); 2]);
 }

@@ -22,7 +22,7 @@ async fn after_an_outage_mail_and_reminders_run_in_the_order_of_their_times() {
             first.play(key, expiries.collect::<Vec<_>>()).await;
         }
         first.system.shutdown(SECOND).await;
-        let (_system, durables) = bench.start().await;
+        let (_system, durables) = bench.with_queues().start().await;
         for text in ["early", "late"] {
             for key in keys.iter().cycle().take(keys.len() * each) {
                 durables.actors::<Script<PURE>>().tell(key, vec![push(text)]).await.unwrap();
@@ -66,7 +66,7 @@ async fn a_retry_that_is_late_does_not_replace_the_next_tick() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_dead_tick_keeps_its_id_and_a_forgotten_one_is_not_tried_again() {
+async fn a_dead_tick_keeps_its_id_and_its_time_and_a_forgotten_one_is_not_tried_again() {
     for step in [Fail, Postpone(4 * SECOND, 100)] {
         let stage = Stage::new().await;
         stage.play("a", [Every("x".into(), 10 * SECOND, vec![step])]).await;
@@ -76,7 +76,8 @@ async fn a_dead_tick_keeps_its_id_and_a_forgotten_one_is_not_tried_again() {
         let before = stage.runs("a");
         assert_eq!(stage.actors.retry(Which::All).await, Ok(1));
         until(|| stage.runs("a").len() > before.len()).await;
-        assert_eq!(stage.runs("a")[before.len()].id, before[1].id);
+        let again = &stage.runs("a")[before.len()];
+        assert_eq!((&again.id, again.due), (&before[1].id, before[1].due));
     }
 }
 

@@ -44,6 +44,8 @@ struct Letter {
 pub(crate) struct Controls {
     pub(crate) in_order: BTreeSet<&'static str>,
     pub(crate) rated: BTreeSet<String>,
+    /// True once mail was marked for a second time. It may then wait for the turns of any kind.
+    pub(crate) isolates: bool,
 }
 
 impl Turn {
@@ -214,6 +216,9 @@ impl Ledger {
     pub(crate) fn wait(&mut self, time: Duration, clocks: &Clocks, runs: impl Fn(Place) -> bool) {
         self.running.retain(|_, it| runs(it.place));
         let busy: BTreeSet<_> = self.running.values().map(|it| it.kind).collect();
+        if self.controls.isolates && !busy.is_empty() {
+            return;
+        }
         for (actor, mailbox) in &mut self.content.mail {
             let is_idle = !take(&mut mailbox.is_busy) && !busy.contains(actor.kind);
             let Some(now) = clocks.get(actor.kind).filter(|_| is_idle) else { continue };

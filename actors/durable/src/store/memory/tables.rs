@@ -183,10 +183,17 @@ impl Tables {
     }
 
     pub fn retry(&mut self, kind: &str, which: Which, now: i64) -> u64 {
+        self.make_due(kind, which, Some(now))
+    }
+
+    fn make_due(&mut self, kind: &str, which: Which, sent: Option<i64>) -> u64 {
         let kind = self.kind_mut(kind);
         let dead = kind.take_dead(which);
         for Waiting { n, mail } in &dead {
-            kind.insert(*n, Mail { due: 0, attempts: 0, sent: now, ..mail.clone() });
+            kind.insert(
+                *n,
+                Mail { due: 0, attempts: 0, sent: sent.unwrap_or(mail.sent), ..mail.clone() },
+            );
         }
         dead.len() as u64
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{Budget, Kind, Tables};
 use crate::store::queues::{ALL_KEYS, Heads, NewError, Share, merged};
-use crate::store::{Mailbox, NEVER, Place, Read, Waiting};
+use crate::store::{Mailbox, NEVER, Place, Read, Waiting, Which};
 
 #[doc(hidden)]
 impl Tables {
@@ -29,16 +29,19 @@ impl Tables {
             }
             complete += 1;
             let keys = kind.keys(shard, read).filter(|it| !kind.paused.contains(it));
-            for key in keys.filter(|it| passed.insert(it.clone())) {
-                let queue = kind.queue(shard, &key, read.now, share).into_iter();
+            let first = Share { rows_max: 1, ..share };
+            let has_mail = |key: &Arc<str>| !kind.queue(shard, key, read.now, first).is_empty();
+            let keys = keys.filter(|it| passed.insert(it.clone())).filter(has_mail);
+            let keys: Vec<_> = keys.take(read.mail_max).collect();
+            for key in &keys {
+                let share =
+                    Share { rows_max: share.rows_max.min(read.mail_max / keys.len()), ..share };
+                let queue = kind.queue(shard, key, read.now, share).into_iter();
                 for row in queue.take_while(|it| budget.takes(it.mail.message.len())) {
                     if row.mail.due == 0 { plain.push(row) } else { timed.push(row) }
                 }
-                if timed.len() + plain.len() >= read.mail_max || !budget.takes(0) {
-                    heads.more.push(shard);
-                    break;
-                }
             }
+            heads.more.extend((keys.len() == read.mail_max || !budget.takes(0)).then_some(shard));
         }
         heads.snapshot.mail.truncate(complete);
         heads
@@ -75,6 +78,10 @@ impl Tables {
                 mail.error.clone_from(error);
             }
         }
+    }
+
+    pub fn retry_in_place(&mut self, kind: &str, which: Which) -> u64 {
+        self.make_due(kind, which, None)
     }
 
     pub fn set_keep_answers(&mut self, kind: &str, ms: i64) {
