@@ -93,6 +93,8 @@ struct Inner {
     is_hurried: AtomicBool,
     /// The grace period of the first shutdown.
     grace: OnceLock<Grace>,
+    /// The time at which the first shutdown cancels the turns of durable actors.
+    jobs_end: OnceLock<tokio::time::Instant>,
     losses: Mutex<Losses>,
     stopped: watch::Sender<bool>,
     end_events: EndEvents,

@@ -147,6 +147,7 @@ impl SystemBuilder {
                 stopping: AtomicBool::new(false),
                 is_hurried: AtomicBool::new(false),
                 grace: Default::default(),
+                jobs_end: Default::default(),
                 losses: Mutex::default(),
                 stopped: watch::Sender::new(false),
                 end_events: EndEvents::default(),

@@ -78,7 +78,7 @@ impl System {
     /// Drains end after three quarters of `deadline`, so that the last hooks still run. Long calls and
     /// piped work can use about the first half. From then on, an actor is killed if it has neither
     /// taken a message nor ended within [`SHUTDOWN_PER_ACTOR`], so that older ones still have time. With
-    /// `Duration::MAX`, that rule applies at once.
+    /// `Duration::MAX`, that rule applies at once. The turns of durable actors can use 70 % of `deadline`.
     ///
     /// All actors are killed at the deadline. Killed actors that block their threads can delay the return by 200 ms.
     ///
@@ -94,6 +94,7 @@ impl System {
     /// Panics outside a tokio runtime.
     pub async fn shutdown(&self, deadline: Duration) -> ShutdownReport {
         self.inner.grace.get_or_init(|| Grace::of_shutdown(deadline));
+        self.inner.jobs_end.get_or_init(|| after(Self::time_for_jobs(deadline)));
         self.inner.stopping.store(true, Ordering::Release);
         let (turn, its_turn) = oneshot::channel();
         let top = hooks::with(|current| current.slot.head().top());
@@ -258,6 +259,22 @@ impl System {
     /// Returns the grace period of the shutdown, if one has started.
     pub(crate) fn grace(&self) -> Option<Grace> {
         self.inner.grace.get().copied()
+    }
+
+    /// Returns the part of a deadline that the turns of durable actors can use.
+    ///
+    /// It ends before the drains do, so that older actors still empty their mailboxes. A short deadline gives up to 4 s.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn time_for_jobs(deadline: Duration) -> Duration {
+        (deadline / 10 * 7).max((deadline / 10 * 8).min(Duration::from_secs(4)))
+    }
+
+    /// Returns the end of that time, if a shutdown has started.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn jobs_end(&self) -> Option<Instant> {
+        self.inner.jobs_end.get().copied()
     }
 
     /// Returns whether a shutdown has no time left for drains.
