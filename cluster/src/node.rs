@@ -318,6 +318,7 @@ impl Node {
     ///
     /// A node with singletons or entities first moves them to other nodes, for at most half of
     /// `deadline`. The steps above share the rest. The report names those that were not handed over.
+    /// The turns of durable actors can use 70 % of `deadline`, and the moves then 85 %.
     ///
     /// In a hook of one of the node's own actors, this method returns at once with an empty report,
     /// and the node leaves in the background. The actor can thus finish its work and answer. Use
@@ -388,7 +389,7 @@ impl Node {
         let mut losses = None;
         if let Some(owner) = self.context().owner() {
             let account = owner.account();
-            let _ = tokio::time::timeout(deadline / 2, owner.hand_over(deadline / 2)).await;
+            owner.hand_over(deadline).await;
             losses = Some((account, owner.unmoved()));
         }
         if let Some(acceptor) = &self.inner.acceptor {

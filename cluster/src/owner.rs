@@ -23,8 +23,8 @@ pub trait Owner: Any + Send + Sync {
     /// Returns whether this node does its share for the quorum, so that the next one may be restarted.
     fn is_ready(&self) -> bool;
 
-    /// Moves the owned actors to other nodes, because this one leaves.
-    fn hand_over(&self, within: Duration) -> BoxFuture<'_, ()>;
+    /// Moves the owned actors to other nodes, because this one leaves within `deadline`. Uses only a part of that.
+    fn hand_over(&self, deadline: Duration) -> BoxFuture<'_, ()>;
 
     /// Returns whether asks have moved to another node, whose answers still pass through this one.
     fn has_moved_asks(&self) -> bool;

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use tokio::sync::Mutex;
-use umbel_actors::{Strategy, Supervisor};
+use umbel_actors::{Shutdown, Strategy, Supervisor};
 
 use crate::actors::Actors;
 use crate::client::Client;
 use crate::durable::Durable;
 use crate::engine::Profile;
 use crate::home::{Home, StartError};
-use crate::host::Host;
+use crate::host::{Host, Inboxes};
 use crate::limits::KIND_BYTES_MAX;
 use crate::options::{Failover, Options};
 use crate::runner::{self, Runner};
@@ -57,6 +57,7 @@ pub struct Durables {
     shared: Arc<Shared>,
     /// The type and the failover of each kind that runs on this node.
     running: Arc<Mutex<BTreeMap<&'static str, (TypeId, Failover)>>>,
+    inboxes: Inboxes,
 }
 
 /// The facts about a type of durable actors.
@@ -82,7 +83,7 @@ impl Durables {
         store.attach(deployment).map_err(StartError::Store)?;
         let shared = Arc::new(Shared::new(system, Arc::new(store), cluster));
         survey::start(&shared);
-        Ok(Self { shared, running: Arc::default() })
+        Ok(Self { shared, running: Arc::default(), inboxes: Arc::default() })
     }
 
     /// Runs the actors of a kind here, with the default [`Options`], and returns them. From now on their
@@ -144,6 +145,11 @@ impl Durables {
             return Err(invalid("names that begin with `$umbel/` are reserved"));
         }
         parts.profile.options.check().map_err(invalid)?;
+        if parts.profile.options.needs_queues() && self.shared.store.queues().is_none() {
+            return Err(invalid(
+                "`in_order` and `rate` need `MemoryStore`, or a `SqlStore` whose migration has finished",
+            ));
+        }
         let mut running = self.running.lock().await;
         match running.get(kind) {
             Some((known, _)) if *known != of => {
@@ -153,10 +159,14 @@ impl Durables {
             None => {
                 self.shared.health.declare(kind, parts.profile.options.turn_within);
                 let name = format!("durable/{kind}");
+                let all = self.inboxes.clone();
+                let make = move || Host::new(parts.clone(), all.clone());
+                // The host limits its own time, by the deadline of the shutdown.
                 let host =
-                    system.supervised(format!("{name}/worker"), move || Host::new(parts.clone()));
+                    system.supervised(format!("{name}/worker"), make).shutdown(Shutdown::Infinity);
                 let tree = Supervisor::new(name, Strategy::OneForOne).child(host);
                 system.supervise(tree).await.map_err(|why| not_started(why.to_string()))?;
+                self.inboxes.lock().push(inbox.clone());
                 running.insert(kind, (of, failover));
             }
         }

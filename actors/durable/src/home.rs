@@ -48,6 +48,8 @@ pub trait Cluster: Send + Sync + 'static {
     fn granted(&self, kind: &'static str) -> BoxFuture<'static, Vec<u8>>;
 
     /// Sends a request to the holder of its key, once.
+    ///
+    /// Without a reachable holder, a tell gets [`Outcome::Later`] within about a second. No holder handles it then.
     fn send(
         &self,
         kind: &'static str,

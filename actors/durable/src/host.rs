@@ -1,18 +1,22 @@
 //! The supervised actor that runs a kind on a node: its worker, and the deletion of expired rows.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::sleep;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tokio::time::{sleep, timeout_at};
+use umbel_actors::__private::after;
 use umbel_actors::Message;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 
-use crate::inbox::Tenure;
+use crate::inbox::{Inbox, Tenure};
 use crate::limits::millis;
 use crate::store::{Sweep, shards};
 use crate::worker::{Parts, work};
 
-/// The time that the running turns have when the system stops. A supervisor waits for 5 s.
+/// The time that the running turns have if the host stops without its system.
 const STOP_WITHIN: Duration = Duration::from_secs(4);
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
@@ -20,8 +24,12 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause between two deletions while rows are left.
 const SWEEP_PAUSE: Duration = Duration::from_millis(5);
 
+/// The inboxes of all kinds that run on one store in a system.
+pub(crate) type Inboxes = Arc<Mutex<Vec<Arc<Inbox>>>>;
+
 pub(crate) struct Host {
     parts: Parts,
+    all: Inboxes,
     /// All shards, if there is no cluster.
     tenures: Vec<Tenure>,
     task: Option<tokio_util::task::AbortOnDropHandle<Infallible>>,
@@ -32,8 +40,8 @@ pub(crate) struct Host {
 pub(crate) struct Crashed;
 
 impl Host {
-    pub(crate) fn new(parts: Parts) -> Self {
-        Self { parts, tenures: Vec::new(), task: None }
+    pub(crate) fn new(parts: Parts, all: Inboxes) -> Self {
+        Self { parts, all, tenures: Vec::new(), task: None }
     }
 }
 
@@ -66,7 +74,17 @@ impl Actor for Host {
     }
 
     async fn stopped(&mut self, _: &mut Context<Self>) -> ActorResult {
-        self.parts.inbox.release(shards(), STOP_WITHIN).await;
+        let Parts { shared, inbox, .. } = &self.parts;
+        let end = shared.system.jobs_end();
+        if let Some(end) = end {
+            // The kinds stop one after the other, and a job may call any of them.
+            let drains: Vec<_> = self.all.lock().iter().map(|it| it.drain()).collect();
+            let _ = timeout_at(end, join_all(drains)).await;
+        }
+        let until = end.unwrap_or_else(|| after(STOP_WITHIN));
+        if join_all(shards().map(|shard| inbox.release(shard, until))).await.contains(&false) {
+            return Err("turns were cancelled, because they did not end in time".into());
+        }
         Ok(())
     }
 }

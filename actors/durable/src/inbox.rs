@@ -14,7 +14,7 @@ use crate::request::{Caller, Outcome, Request, margin};
 use crate::store::{SHARDS, shard_of, shards};
 use crate::tells::LastTells;
 
-/// The time that the running turns of a shard have in a planned move.
+/// The time that the running turns of a shard have if its entity ends without an earlier release.
 const RELEASE_WITHIN: Duration = Duration::from_secs(5);
 
 /// The inputs of a worker. Each request in it has a caller that waits, and the worker empties it between
@@ -40,9 +40,16 @@ struct Content {
 pub(crate) enum Input {
     Request(Request, Instant, Caller),
     Grant(u8),
-    /// The sender is dropped when the shard is released.
-    Release(u8, Duration, oneshot::Sender<()>),
+    Notice(Notice),
     Revoke(u8),
+}
+
+/// The announcement of an orderly end.
+pub(crate) enum Notice {
+    /// The sender is dropped when no stored mail runs any more.
+    Drain(oneshot::Sender<()>),
+    /// The sender gets `false` if turns of the shard were cancelled at that time.
+    Release(u8, Instant, oneshot::Sender<bool>),
 }
 
 /// This node's right to hold a shard. Dropping it ends the turns of the shard at once.
@@ -131,15 +138,34 @@ impl Inbox {
         (take(&mut content.inputs), take(&mut content.hints))
     }
 
-    /// Waits until the worker has finished the turns of some shards, for at most `within`.
-    pub(crate) async fn release(&self, shards: impl Iterator<Item = u8>, within: Duration) {
-        let request = |shard| {
-            let (done, released) = oneshot::channel();
-            self.push(&mut self.content.lock(), Input::Release(shard, within, done));
-            released
+    /// Starts no further job, from this call on. The future waits for the running ones.
+    pub fn drain(&self) -> impl Future<Output = ()> + use<> {
+        let (waiter, drained) = oneshot::channel();
+        self.push(&mut self.content.lock(), Input::Notice(Notice::Drain(waiter)));
+        async { drained.await.unwrap_or_default() }
+    }
+
+    /// Ends the grant of a shard when its turns are committed, and cancels them at `until`. Returns `false` if it has lost any.
+    pub async fn release(&self, shard: u8, until: Instant) -> bool {
+        let (waiter, released) = oneshot::channel();
+        let number = {
+            let mut content = self.content.lock();
+            let grant = content.grants[usize::from(shard)];
+            let Some(number) = grant else { return true };
+            self.push(&mut content, Input::Notice(Notice::Release(shard, until, waiter)));
+            number
         };
-        for released in shards.map(request).collect::<Vec<_>>() {
-            let _ = released.await;
+        // A worker that has failed has reported that itself.
+        let has_finished = released.await.unwrap_or(true);
+        self.revoke(shard, number);
+        has_finished
+    }
+
+    /// Ends a grant, unless a later one has replaced it.
+    fn revoke(&self, shard: u8, number: u64) {
+        let mut content = self.content.lock();
+        if content.grants[usize::from(shard)].take_if(|it| *it == number).is_some() {
+            self.push(&mut content, Input::Revoke(shard));
         }
     }
 
@@ -152,9 +178,9 @@ impl Inbox {
 }
 
 impl Tenure {
-    /// Starts no further turn, and waits for up to 5 s until the running ones are committed.
+    /// Releases the shard, unless that has happened. Its running turns have 5 s.
     pub async fn release(&self) {
-        self.inbox.release([self.shard].into_iter(), RELEASE_WITHIN).await;
+        self.inbox.release(self.shard, after(RELEASE_WITHIN)).await;
     }
 
     /// Returns the shard.
@@ -166,9 +192,6 @@ impl Tenure {
 
 impl Drop for Tenure {
     fn drop(&mut self) {
-        let mut content = self.inbox.content.lock();
-        if content.grants[usize::from(self.shard)].take_if(|it| *it == self.number).is_some() {
-            self.inbox.push(&mut content, Input::Revoke(self.shard));
-        }
+        self.inbox.revoke(self.shard, self.number);
     }
 }

@@ -49,6 +49,7 @@ mod limits;
 mod options;
 mod probe;
 mod recent;
+mod releases;
 mod request;
 mod rows;
 mod runner;

@@ -6,6 +6,7 @@ pub(crate) mod census;
 pub(crate) mod database;
 pub(crate) mod follower;
 pub(crate) mod inbox;
+pub(crate) mod jobs;
 pub(crate) mod loan;
 mod markers;
 pub(crate) mod report;

@@ -1,9 +1,11 @@
 //! The hand-over of a node that leaves its cluster.
 
+use std::pin::pin;
 use std::time::Duration;
 
-use tokio::time::timeout;
+use tokio::time::{timeout, timeout_at};
 use umbel_actors::__private::{FAR_OFF, after};
+use umbel_actors::System;
 use umbel_grants::{Command, Grants, SessionId};
 
 use crate::clean_up::on_drop;
@@ -22,8 +24,20 @@ const OPENING: Duration = Duration::from_millis(500);
 /// Interval at which a leaving node looks whether its tasks have ended and its messages are sent.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Moves everything that can move, stops the rest, and closes the session. The caller gives up after `within`.
-pub(crate) async fn hand_over(shared: &Shared, within: Duration) {
+/// Hands over within half of the deadline of a leave, or within 85 % if jobs need that.
+pub(crate) async fn hand_over(shared: &Shared, deadline: Duration) {
+    let latest = after(deadline / 20 * 17);
+    shared.state.lock().jobs_until = Some(after(System::time_for_jobs(deadline)));
+    // Each shard waits for its own jobs.
+    drop(shared.drain_jobs());
+    let mut moves = pin!(move_all(shared, deadline / 2));
+    if timeout(deadline / 2, &mut moves).await.is_err() && shared.state.lock().has_long_jobs {
+        let _ = timeout_at(latest, moves).await;
+    }
+}
+
+/// Moves everything that can move, stops the rest, and closes the session. All but jobs must end in `within`.
+async fn move_all(shared: &Shared, within: Duration) {
     // The rest is for the actors that cannot move, which stop last. Without a deadline, only the default
     // limits end an actor that is stuck.
     let for_work = within.saturating_sub(shared.move_within.max(within / 4));
@@ -90,7 +104,7 @@ async fn give_up_everything(shared: &Shared) {
     let Some(session) = shared.state.lock().session() else { return };
     let Ok(index) = links.decide(Command::Drain { session }).await else { return };
     shared
-        .until(|it| (it.table.index() >= index && !has_moves(&it.table, session)).then_some(()))
+        .until(|it| (it.table.index() >= index && !has_moves(shared, it, session)).then_some(()))
         .await;
     if let Some(holdings) = &mut shared.state.lock().holdings {
         holdings.close();
@@ -117,12 +131,15 @@ async fn poll(shared: &Shared, holds: impl Fn(&State) -> bool) {
 }
 
 /// Returns whether rows will still move from or to a session.
-fn has_moves(table: &Grants, session: SessionId) -> bool {
-    table.rows().values().any(|row| {
+fn has_moves(shared: &Shared, State { table, runners, .. }: &State, session: SessionId) -> bool {
+    table.rows().iter().any(|(key, row)| {
         let Some(grant) = row.grant else { return false };
         let will_move =
             || grant.moving.is_some() || (row.outlives_its_node() && table.is_offered(row));
-        grant.moving.is_some_and(|moving| moving.to == session)
+        // A shard with jobs brings no state, and may take an hour to come. An older holder needs a loan.
+        let is_awaited =
+            || shared.links.has_older() || !runners.jobs.contains_key(key.name.as_str());
+        grant.moving.is_some_and(|moving| moving.to == session && is_awaited())
             || (grant.session == session && will_move())
     })
 }

@@ -50,6 +50,7 @@ mod lateness;
 mod leader;
 mod leave;
 mod log;
+mod long_moves;
 mod on_application;
 mod ownership;
 mod placed;
@@ -84,7 +85,9 @@ pub mod __private {
     pub use crate::entities::root::locate;
     pub use crate::entities::shard_of;
     pub use crate::holding::database::{DATABASE, Marks};
+    pub use crate::holding::jobs::Jobs;
     pub use crate::log::shared::{Found, LogError, Write};
+    pub use crate::long_moves::{MovingHolder, fail_early, set_jobs};
     pub use crate::ownership::require_database;
     pub use crate::revocable::{held_shards, holder_replaced};
 

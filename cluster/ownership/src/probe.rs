@@ -50,6 +50,6 @@ pub enum Safeguard {
     ConfirmedThaw,
     /// Only the lock of its storage proves the end of a process, and a later incarnation does not.
     Lock,
-    /// The work that an entity has started outside its turns checks the loan of its shard.
+    /// The work that an entity has started outside its turns ends before its shard moves, or checks the loan.
     LoanCheck,
 }

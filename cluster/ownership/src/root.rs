@@ -149,8 +149,8 @@ impl Owner for Shared {
         voters::unready(self).is_none()
     }
 
-    fn hand_over(&self, within: Duration) -> BoxFuture<'_, ()> {
-        Box::pin(leave::hand_over(self, within))
+    fn hand_over(&self, deadline: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(leave::hand_over(self, deadline))
     }
 
     fn has_moved_asks(&self) -> bool {

@@ -16,6 +16,7 @@
 
 #![cfg(feature = "durable")]
 
+mod jobs;
 mod log;
 mod marks;
 mod nodes;

@@ -11,14 +11,20 @@ use umbel_actors::{AskError, System};
 use umbel_durable::__private::{Cluster, Inbox, Outcome, Request};
 use umbel_durable::store::{Deployment, SHARDS, shard_of};
 use umbel_durable::{DurableError, Failover, Home, StartError, Store};
-use umbel_ownership::__private::{DATABASE, held_shards, holder_replaced, require_database};
+use umbel_ownership::__private::{
+    DATABASE, MovingHolder, fail_early, held_shards, holder_replaced, require_database, set_jobs,
+};
 use umbel_ownership::{Entities, EntityOptions, Ownership, OwnershipError};
 
+use crate::jobs::{self, Turns};
 use crate::marks::StoreMarks;
 use crate::shard::{Keys, Shard, ToShard};
 
 /// Minimum time between two searches that hints cause for a kind that no node runs.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Time for which a tell waits for the leader, to find its kind.
+const TELL_FINDS_WITHIN: Duration = Duration::from_millis(500);
 
 /// Pause after a declaration that has failed for this node's database.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
@@ -61,6 +67,7 @@ impl Nodes {
         if let Some(shards) = self.known.lock().kinds.get(kind) {
             return Ok(shards.clone());
         }
+        fail_early(&self.owned, &name(kind));
         let found = self.owned.find_entities(&name(kind)).await.map_err(|why| why.to_string())?;
         let shards = found.ok_or_else(|| format!("no node runs the durable actors `{kind}`"))?;
         self.known.lock().kinds.insert(kind, shards.clone());
@@ -68,6 +75,8 @@ impl Nodes {
     }
 
     async fn declare(&self, kind: &'static str, inbox: &Arc<Inbox>) -> Result<(), OwnershipError> {
+        fail_early(&self.owned, &name(kind));
+        set_jobs(&self.owned, &name(kind), Arc::new(Turns(inbox.clone())));
         let options = EntityOptions::with_resources((inbox.clone(), self.keys.clone()));
         let options = options.shards(SHARDS as u16).remember(self.keys.clone()).end_with_lease();
         let shards = self.owned.entities_with(&name(kind), options).await?;
@@ -151,7 +160,8 @@ impl Cluster for Nodes {
     ) -> BoxFuture<'_, Outcome> {
         Box::pin(async move {
             let began = Instant::now();
-            let shards = match timeout(within, self.find(kind)).await {
+            let finds_within = if request.is_tell { within.min(TELL_FINDS_WITHIN) } else { within };
+            let shards = match timeout(finds_within, self.find(kind)).await {
                 Ok(Ok(shards)) => shards,
                 Ok(Err(why)) => return Outcome::Later(why),
                 Err(_) => {
@@ -161,13 +171,9 @@ impl Cluster for Nodes {
             let (shard, may_repeat) = (shard_of(&request.key), request.once.is_some());
             let (key, left) = (self.keys.of(shard), within.saturating_sub(began.elapsed()));
             let unordered = request.after.map(|_| Request { after: None, ..request.clone() });
-            let message = |reply| match request.after {
-                Some(id) => ToShard::RequestAfter(id, request, left, reply),
-                None => ToShard::Request(request, left, reply),
-            };
             let answer = tokio::select! {
                 biased;
-                answer = shards.ask_within(left, key, message) => answer,
+                answer = ask(&shards, key, request, left) => answer,
                 // Any other request can only wait for the answer of the former holder.
                 () = holder_replaced(&shards, shard.into()), if may_repeat => {
                     return Outcome::Failed(DurableError::Unknown("its holder was replaced".into()));
@@ -190,6 +196,9 @@ impl Cluster for Nodes {
                 Err(AskError::NoRoom(_)) => Outcome::Later(
                     "the actor was busy or without a reachable holder until the deadline".into(),
                 ),
+                Err(AskError::NoOwner | AskError::Restarting) => Outcome::Later(format!(
+                    "the actor has no holder: it moves, no node runs `{kind}`, or this node has no lease"
+                )),
                 Err(why) => {
                     // The error of durable actors says itself whether the request has taken effect.
                     let text = why.to_string();
@@ -215,6 +224,27 @@ impl Cluster for Nodes {
             tokio::spawn(async move { nodes.find(kind).await.is_ok() });
         }
     }
+}
+
+/// Asks the entity of a shard, or its node while the shard moves.
+async fn ask(
+    shards: &Entities<Shard>,
+    key: u16,
+    request: Request,
+    within: Duration,
+) -> Result<Outcome, AskError> {
+    let began = Instant::now();
+    let message = |reply| match request.after {
+        Some(id) => ToShard::RequestAfter(id, request.clone(), within, reply),
+        None => ToShard::Request(request.clone(), within, reply),
+    };
+    let answer = shards.ask_ungated(within, key, message).await;
+    if matches!(answer, Err(AskError::NoOwner))
+        && let Some(holder) = MovingHolder::of(shards, shard_of(&request.key).into())
+    {
+        return Box::pin(jobs::ask(holder, &request, within.saturating_sub(began.elapsed()))).await;
+    }
+    answer
 }
 
 /// Returns the name of the entities of a kind.

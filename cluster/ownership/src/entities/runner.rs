@@ -31,6 +31,7 @@ use super::{arrival, state};
 use crate::holding::census::Census;
 use crate::holding::shared::Shared;
 use crate::holding::{AnyFamily, Fate, Holding, Lapse, Order, Outcome, Runner, Transfer};
+use crate::probe::Safeguard;
 use crate::supervised::STOP_TIME_MIN;
 
 /// Time in which the changes of remembered entities are collected.
@@ -131,11 +132,16 @@ impl ShardRunner {
         open.call(|_| ()).await?;
         let ordered =
             async { matches!(holding.next_order().await, Order::Move(_)).then(Instant::now) };
+        let shared = &holding.shared;
+        let jobs = shared.jobs(&holding.key.name).filter(|_| !shared.omits(Safeguard::LoanCheck));
         let serve = async {
             // In this order, the leader knows of a loan before it may move the shard again.
             let (arrived, deadline, moves_since) =
                 tokio::join!(biased; open.await_late(), holding.serve(actor.id()), ordered);
-            arrived.map(|()| (deadline, moves_since))
+            arrived?;
+            let Some(jobs) = &jobs else { return Ok::<_, String>((deadline, moves_since)) };
+            holding.finish_jobs(&**jobs).await;
+            Ok((after(shared.move_within), None))
         };
         let (deadline, moves_since) = tokio::select! {
             biased;
@@ -143,8 +149,15 @@ impl ShardRunner {
             Err(why) = open.remember(seed) => return Err(why),
             served = serve => served?,
         };
-        open.close(deadline).await?;
-        let shared = &holding.shared;
+        let order = holding.next_order().await;
+        if jobs.is_some()
+            && let Order::Move(moving) = order
+            && shared.state.lock().table.sessions().get(&moving.to).is_none_or(|it| it.is_leaving)
+        {
+            // That node has not waited for this shard, so the leader chooses another one.
+            return open.close(Order::Stop, deadline).await.map(|()| Fate::Stopped);
+        }
+        open.close(order, deadline).await?;
         if moves_since.is_some_and(|it| it.elapsed() > shared.request_timeout())
             && shared.links.has_older()
         {
@@ -208,9 +221,9 @@ impl OpenShard<'_> {
     }
 
     /// Takes the shard out of its worker, and moves or ends its entities.
-    async fn close(&self, deadline: Instant) -> Result<(), String> {
+    async fn close(&self, order: Order, deadline: Instant) -> Result<(), String> {
         let Self { holding, number, .. } = *self;
-        let (why, next) = match holding.next_order().await {
+        let (why, next) = match order {
             Order::Move(moving) => {
                 (Parting::Moving, holding.successor(moving, deadline - STOP_TIME_MIN).await)
             }

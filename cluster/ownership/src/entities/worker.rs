@@ -13,7 +13,7 @@ use umbel_actors::__private::after;
 use umbel_actors::__private::owned::Grant;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::wire::Deliver;
-use umbel_actors::{RemoteMessage, Restart};
+use umbel_actors::{RemoteMessage, Restart, Shutdown};
 use umbel_grants::Name;
 
 use super::by_name::family;
@@ -96,6 +96,11 @@ impl<E: AsyncEntity> Actor for Worker<E> {
         }
         Ok(())
     }
+
+    async fn stopped(&mut self, _: &mut Context<Self>) -> ActorResult {
+        let router = self.0.host().router.clone();
+        Ok(router.shared.stop_jobs(&router.name, router.shards).await?)
+    }
 }
 
 impl<E: AsyncEntity> EntityType for EntityOptions<E> {
@@ -117,7 +122,10 @@ impl<E: AsyncEntity> EntityType for EntityOptions<E> {
         let entities = Entities::new(shared, key.name.clone(), self.settings.shards, row.created);
         let system = shared.node.system();
         let make = move || Worker::new(&parts, entities.clone(), self.clone());
-        let child = system.supervised(format!("{}@{epoch}", key.name), make);
+        let mut child = system.supervised(format!("{}@{epoch}", key.name), make);
+        if shared.jobs(&key.name).is_some() {
+            child = child.shutdown(Shutdown::Infinity);
+        }
         let start =
             Supervised::start(system, child, Restart::Temporary, Grant::new(lease.clone(), None));
         Box::pin(async move { Ok(Arc::new(start.await?.0) as _) })

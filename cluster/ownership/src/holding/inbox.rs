@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use umbel_actors::simple::{Actor, ActorResult, Context};
 use umbel_actors::{Address, AskError, Message, Reply, SpawnError};
 use umbel_cluster::Node;
-use umbel_grants::{Changed, Enrolment, Key, SessionId};
+use umbel_grants::{Changed, Enrolment, Key, Name, SessionId};
 use umbel_protocol::NodeName;
 
 use crate::holding::set::Holdings;
@@ -68,6 +68,15 @@ pub(crate) enum Handoff {
         key: Key,
         opening: Opening,
     },
+    /// A request to a shard that waits for its [jobs](crate::holding::jobs). Older nodes are not asked.
+    #[message(since = "jobs")]
+    Call {
+        name: Name,
+        request: Vec<u8>,
+        within: Duration,
+        /// Gets `None` if the entities have no jobs on this node.
+        reply: Reply<Option<Vec<u8>>>,
+    },
 }
 
 /// The actor that the holder of a grant has started.
@@ -85,6 +94,19 @@ impl Actor for Inbox {
 
     async fn handle(&mut self, message: Handoff, _: &mut Context<Self>) -> ActorResult {
         let Some(shared) = self.0.upgrade() else { return Ok(()) };
+        if let Handoff::Call { name, request, within, reply } = message {
+            let Some(jobs) = shared.jobs(&name) else {
+                reply.send(None);
+                return Ok(());
+            };
+            let answer = jobs.answer(&request, reply.remaining().unwrap_or(within));
+            tokio::spawn(async move {
+                if let Some(answer) = answer.await {
+                    reply.send(Some(answer));
+                }
+            });
+            return Ok(());
+        }
         shared
             .update(|state| state.holdings.as_mut().map_or(Changed::NoRow, |it| message.apply(it)));
         Ok(())
@@ -112,6 +134,7 @@ impl Handoff {
                 }
                 return Changed::NoRow;
             }
+            Self::Call { .. } => return Changed::NoRow,
             Self::Return { key, epoch } => {
                 holdings.loans.take_back(&key, epoch);
                 return Changed::NoRow;

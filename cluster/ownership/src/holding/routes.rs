@@ -1,7 +1,8 @@
 //! The locations of the owned actors to which this node has addresses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use umbel_actors::__private::owned::{Location, Locator, Placement};
 use umbel_actors::wire::ActorPath;
@@ -10,6 +11,9 @@ use umbel_grants::{Grants, Key, Name, Purpose};
 use crate::holding::set::Holdings;
 use crate::holding::shared::Shared;
 
+/// Time for which a sender that fails early waits for a holder.
+const SHORT_PATIENCE: Duration = Duration::from_millis(500);
+
 /// The locators that addresses on this node refer to.
 #[derive(Default)]
 pub(crate) struct Routes {
@@ -17,6 +21,8 @@ pub(crate) struct Routes {
     /// Number of routes at which those without an address are removed.
     sweep_at: usize,
     pub(crate) stage: Stage,
+    /// The entities whose senders wait for no move, and only briefly for a holder.
+    pub(crate) failing_early: BTreeSet<String>,
 }
 
 /// The steps by which a node that leaves stops sending, so that it accepts no message that it would lose.
@@ -71,10 +77,11 @@ impl Routes {
         let Target { key, created } = target.clone();
         let route = self.routes.entry(target).or_insert_with(|| {
             let Shared { node, runtime, .. } = view.shared;
+            let fails_early = self.failing_early.contains(key.name.as_str());
             Locator::new(
                 (format!("={key}").into(), created.unwrap_or(0)),
                 node.system().clone(),
-                view.shared.request_timeout(),
+                if fails_early { SHORT_PATIENCE } else { view.shared.request_timeout() },
                 runtime.clone(),
             )
         });
@@ -96,6 +103,9 @@ impl Routes {
         routes.clone().next()?;
         let row = view.table.rows().get(key);
         let location = match (view.locate(key, known.as_ref()), self.stage) {
+            (Location::Moving, _) if self.failing_early.contains(key.name.as_str()) => {
+                Location::NoOwner
+            }
             (Location::Moving, Stage::Closing) => Location::Pending,
             (_, Stage::Closed) => Location::NoOwner,
             (location, _) => location,

@@ -18,6 +18,7 @@ use umbel_grants::{
 use umbel_protocol::NodeName;
 
 use crate::holding::database::Database;
+use crate::holding::jobs::Jobs;
 use crate::holding::routes::{Routes, Stage, Target, View};
 use crate::holding::set::Holdings;
 use crate::holding::{AnyFamily, Runner};
@@ -78,7 +79,11 @@ pub(crate) struct State {
     pub(crate) out_of_time: CancellationToken,
     /// The time until which a leave lets actors and entities finish their work.
     pub(crate) leave_until: Option<Instant>,
-    /// True once a leave has waited for a busy sender until then. Its further moves need the rest of the time.
+    /// The later time until which it lets jobs finish.
+    pub(crate) jobs_until: Option<Instant>,
+    /// True once a shard has waited for its jobs beyond `leave_until`.
+    pub(crate) has_long_jobs: bool,
+    /// True once a leave has waited for a busy sender until `leave_until`. Its further moves need the rest of the time.
     pub(crate) skips_busy_senders: bool,
     /// True if asks have moved with the queue of an entity. Their answers pass through this node.
     pub(crate) has_moved_asks: bool,
@@ -96,6 +101,8 @@ pub(crate) struct Runners {
     pub(crate) signatures: BTreeMap<Kind, Signature>,
     /// The databases that all nodes with a kind must share, by the name of the kind.
     pub(crate) databases: BTreeMap<String, Arc<Database>>,
+    /// The work that entities stand for, by their name.
+    pub(crate) jobs: BTreeMap<String, Arc<dyn Jobs>>,
     /// The actors of the claims in progress, by their tokens.
     pub(crate) claimed: BTreeMap<u64, Arc<dyn Runner>>,
 }

@@ -2,6 +2,7 @@
 
 mod busy;
 mod databases;
+mod deployments;
 mod log;
 mod nodes;
 mod outages;

@@ -57,18 +57,22 @@ impl Pure {
     }
 }
 
-struct Cluster(MemoryNetwork, MemoryStore, Paused);
+pub(crate) struct Cluster(MemoryNetwork, pub(crate) MemoryStore, Paused);
 
-struct Member {
-    node: Node,
-    owned: Ownership,
-    durables: Durables,
+pub(crate) struct Member {
+    pub(crate) node: Node,
+    pub(crate) owned: Ownership,
+    pub(crate) durables: Durables,
 }
 
 impl Cluster {
+    pub(crate) fn new() -> Self {
+        Self(MemoryNetwork::new(), MemoryStore::new(), Paused::new())
+    }
+
     /// Starts three voters, and a fourth node. The first two run no counters.
     async fn start() -> (Self, [Member; 4], Actors<Counter>) {
-        let cluster = Self(MemoryNetwork::new(), MemoryStore::new(), Paused::new());
+        let cluster = Self::new();
         let members = join_all(["a", "b", "c", "d"].map(|name| cluster.member(name))).await;
         join_all(members[2..].iter().map(async |it| it.durables.run::<Counter>().await.unwrap()))
             .await;
@@ -76,7 +80,7 @@ impl Cluster {
         (cluster, members.try_into().ok().unwrap(), counters)
     }
 
-    async fn member(&self, name: &str) -> Member {
+    pub(crate) async fn member(&self, name: &str) -> Member {
         let transport =
             self.0.transport(Identity::new("dev".parse().unwrap(), name.parse().unwrap()));
         let node =

@@ -9,6 +9,7 @@ use umbel_grants::{Key, Name};
 
 use super::AsyncEntity;
 use crate::entities::gates::Wait;
+use crate::entities::key::AnyKey;
 use crate::entities::mail::Mail;
 use crate::entities::sender::Sender;
 use crate::holding::Holder;
@@ -79,6 +80,19 @@ impl<E: AsyncEntity> Entities<E> {
         let (shard, address) = self.0.shard(hash);
         let asked = address.ask_within(left, move |reply| Mail::new(shard, key, request(reply)));
         asked.await.map_err(|why| self.0.router.explain(why, hash, deadline))
+    }
+
+    /// Asks without a wait for room in the entity's queue. That wait would last through a move or a failover.
+    #[doc(hidden)]
+    pub async fn ask_ungated<T: Send + 'static>(
+        &self,
+        deadline: Duration,
+        key: E::Key,
+        request: impl FnOnce(Reply<T>) -> E::Message,
+    ) -> Result<T, AskError> {
+        let hash = key.stable_hash().map_err(|why| AskError::Unencodable(why.to_string()))?;
+        let (shard, address) = self.0.shard(hash);
+        address.ask_within(deadline, move |reply| Mail::new(shard, key, request(reply))).await
     }
 
     /// Returns the holder of each shard, as far as this node knows.
