@@ -52,6 +52,7 @@ mod options;
 mod pauses;
 mod probe;
 mod recent;
+mod releases;
 mod request;
 mod rows;
 mod runner;
