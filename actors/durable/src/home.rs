@@ -47,6 +47,9 @@ pub trait Cluster: Send + Sync + 'static {
     /// Returns the shards of a kind that this node has by the cluster's newest decisions. Waits while it cannot learn those.
     fn granted(&self, kind: &'static str) -> BoxFuture<'static, Vec<u8>>;
 
+    /// Returns whether this node wants to run a kind, and has not proved that its store is that of the others.
+    fn doubts_store(&self) -> bool;
+
     /// Sends a request to the holder of its key, once.
     ///
     /// Without a reachable holder, a tell gets [`Outcome::Later`] within about a second. No holder handles it then.

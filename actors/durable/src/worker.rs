@@ -11,7 +11,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::sync::oneshot;
 use tokio::task::coop::consume_budget;
 use tokio::task::{AbortHandle, JoinSet, yield_now};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -26,6 +25,7 @@ use crate::health::Reporter;
 use crate::inbox::{Inbox, Input};
 use crate::limits::millis;
 use crate::options::Failover;
+use crate::releases::{Releases, RunningTurn};
 use crate::runner::Runner;
 use crate::shared::Shared;
 use crate::store::{StoreError, Stored, shard_of, shards};
@@ -54,12 +54,11 @@ struct Worker {
     slow: SlowKeys,
     /// A turn has no ending if its lease has ended first.
     turns: JoinSet<(Arc<str>, u64, Option<Ending>)>,
-    running: BTreeMap<u64, AbortHandle>,
+    running: BTreeMap<u64, (AbortHandle, RunningTurn)>,
     call: Option<Stored<'static, Reply>>,
     lookup: Option<Stored<'static, Vec<i64>>>,
     check: Option<BoxFuture<'static, Vec<u8>>>,
-    /// The waiters for the release of shards.
-    releases: Vec<(u8, oneshot::Sender<()>)>,
+    releases: Releases,
 }
 
 /// Runs the worker of a kind until the future is dropped.
@@ -74,6 +73,7 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
     let engine =
         Engine::new(profile.clone(), shared.isolation.clone(), now(shared), shared.random());
     let reporter = Reporter::new(shared.health.clone(), profile.kind);
+    let releases = Releases::new(profile);
     let (shared, kind, keep) = (shared.clone(), profile.kind, millis(profile.options.keep_answers));
     let _publishing =
         AbortOnDropHandle::new(tokio::spawn(async move { publish(&shared, kind, keep).await }));
@@ -88,7 +88,7 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
         call: None,
         lookup: None,
         check: None,
-        releases: Vec::new(),
+        releases,
     };
     let mut slice = TimeSlice::default();
     loop {
@@ -112,17 +112,15 @@ impl Worker {
                 Input::Request(request, until, caller) => {
                     self.engine.request(request, until, caller)
                 }
-                Input::Grant(shard) => self.engine.grant(shard),
+                Input::Grant(shard) => self.releases.grant(&mut self.engine, shard),
                 Input::Revoke(shard) => self.engine.revoke(shard),
-                Input::Release(shard, within, done) => {
-                    self.engine.release(shard, within);
-                    self.releases.push((shard, done));
-                }
+                Input::Notice(notice) => self.releases.take(&mut self.engine, notice),
             }
         }
         shards().filter(|it| hints & (1 << it) != 0).for_each(|it| self.engine.hint(it));
         // A cancelled turn stops before the next one of its actor starts.
         self.carry_out();
+        self.releases.step(&mut self.engine, self.running.values().map(|(_, turn)| *turn));
         let mut started = 0;
         while started < TURNS_AT_ONCE
             && !slice.is_used_up()
@@ -145,13 +143,13 @@ impl Worker {
             self.call = Some(Box::pin(async move { in_time(perform(&shared, kind, call)).await }));
         }
         self.carry_out();
-        self.releases.retain(|(shard, _)| self.engine.has(*shard));
+        self.releases.finish(&self.engine);
         started == TURNS_AT_ONCE || slice.is_used_up()
     }
 
     /// Waits for the next event, unless there is more to do, and passes it to the engine.
     async fn wait(&mut self, has_more: bool) {
-        let wake_at = self.engine.wake_at();
+        let wake_at = self.releases.wake_at(self.engine.wake_at());
         let (mut result, mut turn) = (None, None);
         tokio::select! {
             biased;
@@ -196,6 +194,7 @@ impl Worker {
         let repeats =
             start.is_mail && !is_pure && self.setting.system.buggify("durable.turn.twice");
         let lost = repeats.then(|| run(start.clone()));
+        let is_mail = start.is_mail;
         let begun =
             if is_pure { self.slow.run(&key, run(start)) } else { Err(Rest::Here(run(start))) };
         let running = match begun {
@@ -209,6 +208,7 @@ impl Worker {
             }
             running.finish(within).await
         };
+        let facts = RunningTurn { shard: shard_of(&key), began: Instant::now(), is_mail };
         let task = self.turns.spawn(async move {
             let ending = match leases {
                 Some([node, shard]) => node.run(shard.run(attempts)).await.flatten(),
@@ -216,7 +216,7 @@ impl Worker {
             };
             (key, turn, ending)
         });
-        self.running.insert(turn, task);
+        self.running.insert(turn, (task, facts));
     }
 
     fn carry_out(&mut self) {
@@ -224,7 +224,7 @@ impl Worker {
             match output {
                 Output::Answer(caller, outcome) => caller.answer(outcome),
                 Output::Cancel(turn) => {
-                    if let Some(task) = self.running.remove(&turn) {
+                    if let Some((task, _)) = self.running.remove(&turn) {
                         task.abort();
                     }
                 }

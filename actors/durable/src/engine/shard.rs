@@ -83,9 +83,11 @@ impl Engine {
     }
 
     /// Starts no further turn in a shard, and ends its grant when the running ones are committed.
+    /// A further call can shorten the time.
     pub(crate) fn release(&mut self, number: u8, within: Duration) {
         let shard = &mut self.shards[usize::from(number)];
         if !shard.is_open() {
+            shard.leaves_at = shard.leaves_at.map(|it| it.min(self.now.instant + within));
             return;
         }
         (shard.leaves_at, shard.claims_at) = (Some(self.now.instant + within), None);

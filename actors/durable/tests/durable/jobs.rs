@@ -197,3 +197,13 @@ async fn a_method_postpones_its_message_also_under_an_alias_of_result() {
         .map(|it| (it.mail.attempts, (it.mail.due - it.mail.sent) / 1000));
     assert_eq!(rows.collect::<Vec<_>>(), [(0, 60); 2]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_store_without_queues_refuses_order_rates_and_pauses() {
+    let (_system, durables) = Bench::both().last().unwrap().start().await;
+    for options in [Options::new().in_order(), Options::new().rate(1, SECOND)] {
+        let why = durables.run_with::<Hook>(options).await.unwrap_err();
+        assert!(why.to_string().contains("`SqlStore`"), "{why}");
+    }
+    assert!(durables.actors::<Hook>().pause(Keys::All).await.is_err());
+}

@@ -1,6 +1,6 @@
 //! The way from a node to the holders of durable actors.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -51,6 +51,8 @@ struct Nodes {
 struct Known {
     kinds: BTreeMap<&'static str, Entities<Shard>>,
     searched: BTreeMap<&'static str, Instant>,
+    /// The kinds whose declaration has begun, and has not succeeded.
+    undeclared: BTreeSet<&'static str>,
 }
 
 impl Home<OnCluster> for Ownership {
@@ -79,7 +81,9 @@ impl Nodes {
         set_jobs(&self.owned, &name(kind), Arc::new(Turns(inbox.clone())));
         let options = EntityOptions::with_resources((inbox.clone(), self.keys.clone()));
         let options = options.shards(SHARDS as u16).remember(self.keys.clone()).end_with_lease();
+        self.known.lock().undeclared.insert(kind);
         let shards = self.owned.entities_with(&name(kind), options).await?;
+        self.known.lock().undeclared.remove(kind);
         self.known.lock().kinds.insert(kind, shards);
         Ok(())
     }
@@ -143,6 +147,10 @@ impl Cluster for Nodes {
                 Err(why) => Err(StartError::NotStarted { kind, why: why.to_string() }),
             }
         })
+    }
+
+    fn doubts_store(&self) -> bool {
+        !self.known.lock().undeclared.is_empty()
     }
 
     fn granted(&self, kind: &'static str) -> BoxFuture<'static, Vec<u8>> {
