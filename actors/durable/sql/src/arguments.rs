@@ -4,9 +4,10 @@
 
 use serde::Serialize;
 use umbel_durable::store::{
-    Commit, LIST_BYTES, Listing, NEVER, Place, Posted, Read, shard_of, shards,
+    Commit, LIST_BYTES, Listing, Lookup, NEVER, Place, Posted, Read, shard_of, shards,
 };
 
+use crate::search::Search;
 use crate::statement::Argument;
 
 #[derive(Serialize)]
@@ -137,6 +138,33 @@ pub(crate) fn of_read(read: &Read) -> Vec<Argument> {
         read.now.into(),
         read.mail_max.into(),
         LIST_BYTES.into(),
+    ]
+}
+
+/// Returns the arguments of a read, the share of a key, the starts of the searches, and the bound of their steps.
+pub(crate) fn of_search(search: &Search<'_>) -> Vec<Argument> {
+    let Search { read, share, starts, .. } = search;
+    let lists = shards().flat_map(|shard| [(shard, false), (shard, true)]);
+    let lists = lists.take_while(|it| Some(it) <= starts.keys().next_back());
+    let mut arguments = of_read(read);
+    arguments.extend([
+        share.rows_max.into(),
+        share.bytes.into(),
+        i64::from(share.in_order).into(),
+        Argument::list(lists.map(|it| starts.get(&it))),
+        search.steps_max.into(),
+    ]);
+    arguments
+}
+
+/// Returns the kind, the shards and keys, the ids, and the number of the ids that one key can have.
+pub(crate) fn of_lookup(Lookup { kind, keys, ids, .. }: &Lookup) -> Vec<Argument> {
+    vec![
+        (*kind).into(),
+        Argument::list(keys.iter().map(|key| (shard_of(key), &**key))),
+        Argument::list(ids),
+        // Each of the other keys has at least one.
+        (ids.len().saturating_sub(keys.len()) + 1).into(),
     ]
 }
 

@@ -2,17 +2,18 @@
 
 use std::sync::Arc;
 
+use umbel_durable::__private::Queues;
 use umbel_durable::store::{
     Backlog, Claimed, Commit, Committed, Deployment, EventRows, Followed, LIST_BYTES, Listing,
     Lookup, Read, SHARDS, Snapshot, State, Stored, Sweep, Waiting,
 };
 use umbel_durable::{Store, StoreError, Which};
 
+use crate::arguments;
 use crate::rows::{self, Row};
 use crate::sqlite::{self, statements};
 use crate::statement::Argument;
 use crate::store::SqlStore;
-use crate::{arguments, error};
 
 /// Maximum number of receipts that one sweep deletes.
 const SWEEP_RECEIPTS: usize = 2000;
@@ -52,6 +53,8 @@ const WAITING: Sql = Sql::Query(
         AND id IN (SELECT value FROM json_each($3))
     ORDER BY shard DESC, n DESC LIMIT json_array_length($3)",
 );
+const WAITING_BY_KEY: Sql =
+    Sql::Query("SELECT * FROM umbel_waiting_1($1, $2, $3, $4)", statements::WAITING_BY_KEY);
 
 impl SqlStore {
     pub(crate) async fn call(
@@ -59,19 +62,19 @@ impl SqlStore {
         sql: Sql,
         arguments: Vec<Argument>,
     ) -> Result<Vec<Row>, StoreError> {
-        let database = self.database();
+        let pools = self.pools();
         let rows = match (self.postgres(), sql) {
             (Some(postgres), Sql::Query(sql, _) | Sql::Change(sql, _)) => {
-                postgres.call(database, sql, arguments).await
+                postgres.call(pools, sql, arguments).await
             }
-            (None, Sql::Query(_, sql)) => sqlite::query(database, sql, arguments).await,
+            (None, Sql::Query(_, sql)) => sqlite::query(pools.of_sqlite(), sql, arguments).await,
             (None, Sql::Change(_, sql)) => sqlite::change(self.target(), sql, arguments).await,
         };
-        rows.map_err(error::without_values)
+        rows.map_err(|why| self.failure(why))
     }
 
     /// Makes a call, and decodes each of its rows.
-    fn list<T: Send + 'static>(
+    pub(crate) fn list<T: Send + 'static>(
         &self,
         sql: Sql,
         arguments: Vec<Argument>,
@@ -88,7 +91,13 @@ impl SqlStore {
 
 impl Store for SqlStore {
     fn attach(&self, deployment: Deployment) -> Result<(), String> {
-        self.lock(deployment)
+        self.lock(deployment)?;
+        self.pools().attach();
+        Ok(())
+    }
+
+    fn queues(&self) -> Option<&dyn Queues> {
+        self.has_additions().then_some(self)
     }
 
     fn dedicated(&self) -> Option<Box<dyn Store>> {
@@ -109,16 +118,19 @@ impl Store for SqlStore {
     fn read<'a>(&'a self, read: &'a Read) -> Stored<'a, Snapshot> {
         Box::pin(async move {
             let lists = match self.postgres() {
-                Some(postgres) => postgres.read(self.database(), read).await,
-                None => sqlite::read(self.database(), read).await,
+                Some(postgres) => postgres.read(self.pools(), read).await,
+                None => sqlite::read(self.pools().of_sqlite(), read).await,
             };
-            rows::snapshot(read, lists.map_err(error::without_values)?)
+            rows::snapshot(read, lists.map_err(|why| self.failure(why))?)
         })
     }
 
     fn commit<'a>(&'a self, commit: &'a Commit) -> Stored<'a, Committed> {
         match self.postgres() {
-            Some(postgres) => Box::pin(postgres.commit(self.database(), commit)),
+            Some(postgres) => Box::pin(async move {
+                let committed = postgres.commit(self.pools(), commit, self.has_additions()).await;
+                committed.inspect_err(|why| self.check_after(why))
+            }),
             None => Box::pin(sqlite::commit(self.target(), commit)),
         }
     }
@@ -162,7 +174,11 @@ impl Store for SqlStore {
         self.list(MAIL, arguments::of_listing(listing), |row| row.mail().map(|(_, it)| it))
     }
 
-    fn waiting<'a>(&'a self, Lookup { kind, shards, ids, .. }: &'a Lookup) -> Stored<'a, Vec<i64>> {
+    fn waiting<'a>(&'a self, lookup: &'a Lookup) -> Stored<'a, Vec<i64>> {
+        let Lookup { kind, shards, keys, ids, .. } = lookup;
+        if self.has_additions() && !keys.is_empty() {
+            return self.list(WAITING_BY_KEY, arguments::of_lookup(lookup), Row::head);
+        }
         self.list(
             WAITING,
             vec![(*kind).into(), Argument::list(shards), Argument::list(ids)],

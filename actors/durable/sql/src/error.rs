@@ -35,6 +35,12 @@ pub enum OpenStoreError {
 /// The state with which `umbel_commit_1` refuses a former holder. The detail is the shard.
 const FENCED: &str = "UM001";
 
+/// The state with which `umbel_change_1` reports locked rows. The detail is the list of their keys.
+const LOCKED: &str = "UM002";
+
+/// The state after a wait for a lock has timed out.
+const LOCK_TIMEOUT: &str = "55P03";
+
 /// The beginnings of the states that can also follow a commit: a pooler's loss of its server, a shutdown,
 /// a failure of the system, an internal error, and `statement_completion_unknown`.
 const UNSURE: [&str; 5] = ["08", "57P", "58", "XX", "40003"];
@@ -55,9 +61,19 @@ pub(crate) fn of_postgres(why: &Error) -> StoreError {
     match error.detail().and_then(|it| it.parse().ok()) {
         _ if error.severity() != PgSeverity::Error || is_in(&UNSURE) => StoreError::Unknown(text),
         Some(shard) if error.code() == FENCED => StoreError::Fenced { shard },
+        _ if error.code() == LOCKED => {
+            match serde_json::from_str::<Vec<String>>(error.detail().unwrap_or_default()) {
+                Ok(keys) => StoreError::Locked(keys.into_iter().map(Into::into).collect()),
+                Err(_) => StoreError::Unavailable(text),
+            }
+        }
         _ if is_in(&OF_THE_SERVER) => StoreError::Unavailable(text),
         _ => StoreError::Rejected(text),
     }
+}
+
+pub(crate) fn is_lock_timeout(why: &Error) -> bool {
+    why.as_database_error().and_then(|it| it.code()).is_some_and(|it| it == LOCK_TIMEOUT)
 }
 
 /// Classifies the error of a transaction on SQLite.

@@ -8,13 +8,17 @@
 //!
 //! Both databases get lists as JSON, so the number of statements does not depend on the number of rows.
 
+mod additions;
 mod arguments;
 mod calls;
 mod error;
 mod lock;
+mod pools;
 mod postgres;
 mod projection;
+mod queues;
 mod rows;
+mod search;
 mod sqlite;
 mod statement;
 mod store;

@@ -135,7 +135,7 @@ pub(crate) fn events(rows: &[Row]) -> Result<EventRows, StoreError> {
 }
 
 /// Returns whether a list has ended because of the length of its values.
-fn is_cut(rows: &[Row]) -> bool {
+pub(crate) fn is_cut(rows: &[Row]) -> bool {
     rows.iter().map(|row| row.value().len()).sum::<usize>() >= LIST_BYTES
 }
 

@@ -1,16 +1,19 @@
 //! The calls of SQLite. The driver runs a request on a thread of its own, so a call makes few requests.
 
+mod list;
+pub(crate) mod queues;
 pub(crate) mod statements;
 
 use futures_util::TryStreamExt;
 use futures_util::future::{BoxFuture, Either, select};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
-use umbel_database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor, SqlSafeStr};
+use umbel_database::sqlx::{AssertSqlSafe, Executor};
 use umbel_database::{Database, OperationError};
 use umbel_durable::StoreError;
-use umbel_durable::store::{Commit, Committed, LIST_BYTES, Read};
+use umbel_durable::store::{Commit, Committed, Read};
 
+use self::list::{list, lists};
 use self::statements as sql;
 use crate::rows::{Lists, Row};
 use crate::statement::{Argument, Route};
@@ -120,40 +123,7 @@ async fn drive<T: Send + 'static>(
         .ok_or_else(|| StoreError::Unknown("the transaction's thread has ended".into()))
 }
 
-/// Reads each list on its own. The stamps come last, so they are not older than any row.
 pub(crate) async fn read(database: &Database, read: &Read) -> Result<Lists, StoreError> {
-    let parts = [
-        (sql::READ_STATES, !read.states.is_empty()),
-        (sql::READ_RECEIPTS, !read.receipts.is_empty()),
-        (sql::READ_MAIL, !read.mail.is_empty()),
-        (sql::READ_SHARDS, true),
-    ];
-    let arguments = arguments::of_read(read);
-    let lists = database.run(async move |connection| {
-        let mut lists = Lists::default();
-        for (at, (sql, is_wanted)) in parts.into_iter().enumerate() {
-            if is_wanted {
-                lists[at] = list(connection, sql, arguments.clone()).await?;
-            }
-        }
-        Ok(lists)
-    });
+    let lists = database.run(async move |connection| lists(connection, read, None).await);
     lists.await.map_err(error::of_sqlite)
-}
-
-/// Returns the rows up to the one with which their values reach [`LIST_BYTES`].
-async fn list(
-    connection: &mut AnyConnection,
-    sql: impl SqlSafeStr,
-    arguments: Vec<Argument>,
-) -> Result<Vec<Row>, sqlx::Error> {
-    let mut stream = connection.fetch(Route::Direct.statement(sql, arguments));
-    let (mut rows, mut bytes) = (Vec::new(), 0);
-    while bytes < LIST_BYTES
-        && let Some(row) = stream.try_next().await?.map(Row)
-    {
-        bytes += row.value().len();
-        rows.push(row);
-    }
-    Ok(rows)
 }

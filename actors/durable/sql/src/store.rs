@@ -12,9 +12,12 @@ use umbel_database::{Database, DatabaseKind, Migration};
 use umbel_durable::store::{Deployment, Posted, Read, shard_of};
 use umbel_durable::{Letter, Store, StoreError};
 
-use crate::error::OpenStoreError;
+use crate::additions::Additions;
+use crate::error::{self, OpenStoreError};
 use crate::lock::Lock;
+use crate::pools::Pools;
 use crate::postgres::{self, Postgres};
+use crate::search::Searches;
 use crate::sqlite;
 use crate::statement::Route;
 
@@ -35,14 +38,14 @@ ALTER TABLE umbel_cursor ADD COLUMN error TEXT;",
 ];
 
 /// The store has no system, so the database supplies the time. SQLite's `random()` has one state for the
-/// whole process, which a simulation cannot repeat.
+/// whole process, which a simulation cannot repeat. The id is even, because an odd one asks for a stored answer.
 const TELL_ON_SQLITE: &str = "
     INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    VALUES ($1, $2, 0, $5, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $3, $4)";
+    VALUES ($1, $2, 0, $5 & -2, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $3, $4)";
 
 const TELL_ON_POSTGRES: &str = "
     INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    VALUES ($1, $2, 0, uuid_hash_extended(gen_random_uuid(), 0),
+    VALUES ($1, $2, 0, uuid_hash_extended(gen_random_uuid(), 0) & -2,
         extract(epoch FROM clock_timestamp()) * 1000, 0, $3, $4::json)";
 
 /// The store of durable actors in SQLite or PostgreSQL. Cheap to clone.
@@ -80,7 +83,10 @@ const TELL_ON_POSTGRES: &str = "
 pub struct SqlStore(Arc<Inner>);
 
 struct Inner {
-    database: Database,
+    pools: Pools,
+    /// `None` in the store of a shared log, which has no mail.
+    additions: Option<Additions>,
+    searches: Searches,
     /// `None` on SQLite.
     postgres: Option<Postgres>,
     lock: Arc<Mutex<Option<(Lock, Deployment)>>>,
@@ -117,7 +123,14 @@ impl SqlStore {
             if let Some(&version) = database.migrate(MODULE, MIGRATIONS).await?.ahead.last() {
                 return Err(OpenStoreError::Newer(version));
             }
-            let store = Self(Arc::new(Inner { database, postgres, lock: Arc::default() }));
+            let additions = Some(Additions::open(&database).await?);
+            let store = Self(Arc::new(Inner {
+                pools: Pools::new(database),
+                additions,
+                searches: Searches::default(),
+                postgres,
+                lock: Arc::default(),
+            }));
             // The program's build chooses the release of SQLite. Any other failure can pass by itself.
             let trial = Read { stamps: vec![0], mail: vec![0], ..Read::default() };
             if let Err(why @ StoreError::Malformed(_)) = store.read(&trial).await {
@@ -127,10 +140,11 @@ impl SqlStore {
         })
     }
 
-    /// Returns the database, for the program's own SQL.
+    /// Returns the database, for the program's own SQL. Unless it is in memory, durable actors go on while the program
+    /// uses all its connections.
     #[must_use]
     pub fn database(&self) -> &Database {
-        &self.0.database
+        &self.0.pools.shared
     }
 
     /// Stores a message on a connection to the store's database, so that it commits with the caller's
@@ -176,7 +190,38 @@ impl SqlStore {
     pub(crate) fn with_own_pool(&self) -> Option<Self> {
         let database = self.database().with_own_pool(DEDICATED_CONNECTIONS)?;
         let postgres = self.postgres().map(|it| Postgres::by(it.route));
-        Some(Self(Arc::new(Inner { database, postgres, lock: self.0.lock.clone() })))
+        Some(Self(Arc::new(Inner {
+            pools: Pools::only(database),
+            additions: None,
+            searches: Searches::default(),
+            postgres,
+            lock: self.0.lock.clone(),
+        })))
+    }
+
+    pub(crate) fn pools(&self) -> &Pools {
+        &self.0.pools
+    }
+
+    pub(crate) fn searches(&self) -> &Searches {
+        &self.0.searches
+    }
+
+    pub(crate) fn has_additions(&self) -> bool {
+        self.0.additions.as_ref().is_some_and(Additions::is_complete)
+    }
+
+    /// Checks the additions if an error suggests that one is missing.
+    pub(crate) fn check_after(&self, why: &StoreError) {
+        if let Some(additions) = &self.0.additions {
+            additions.check_after(why);
+        }
+    }
+
+    /// Handles the error of a call that is no commit.
+    pub(crate) fn failure(&self, why: StoreError) -> StoreError {
+        self.check_after(&why);
+        error::without_values(why)
     }
 
     pub(crate) fn postgres(&self) -> Option<&Postgres> {
@@ -189,7 +234,7 @@ impl SqlStore {
 
     pub(crate) fn target(&self) -> sqlite::Target<'_> {
         let is_shared = self.0.lock.lock().as_ref().is_some_and(|(_, it)| *it != Deployment::Alone);
-        sqlite::Target { database: self.database(), is_shared }
+        sqlite::Target { database: self.pools().of_sqlite(), is_shared }
     }
 
     /// Checks that SQLite can serve a deployment, and locks its file.

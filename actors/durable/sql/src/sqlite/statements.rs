@@ -188,3 +188,111 @@ pub(crate) const SURVEY: &str = concat!(
                 WHERE kind = k.name AND shard = s.shard AND due BETWEEN 1 AND $1 ORDER BY due LIMIT 1) FROM s)))
     FROM k WHERE k.name > ''"
 );
+
+/// Returns the paused keys among the skipped ones `$5`, and the keys of the oldest `$6` rows of the shards `$4`.
+///
+/// Here and below, `$1` is the kind, `$2` the time, and `$3` is true if a retry holds its key.
+pub(super) const OLDEST: &str = "
+    SELECT json_array(
+        json((SELECT json_group_array(w.value) FROM json_each(json_insert($5, '$[#]', '')) w
+            CROSS JOIN umbel_pause p WHERE p.kind = $1 AND p.key = w.value)),
+        json((SELECT json_group_array(json_array(w.value,
+            json((SELECT json_group_array(key) FROM (SELECT key FROM umbel_mail INDEXED BY umbel_mail_due
+                WHERE kind = $1 AND shard = w.value AND due BETWEEN 1 AND $2 ORDER BY due, n LIMIT +$6))),
+            json((SELECT json_group_array(key) FROM (SELECT key FROM umbel_mail INDEXED BY umbel_mail_due
+                WHERE kind = $1 AND shard = w.value AND due = 0 ORDER BY n LIMIT +$6)))
+        )) FROM json_each($4) w)))";
+
+/// Returns the keys of the newest `$6` rows of the shard `$4`. `$5` is true for timed mail.
+pub(super) const NEWEST: &str = "
+    SELECT json_group_array(key) FROM (SELECT key FROM umbel_mail INDEXED BY umbel_mail_due
+        WHERE kind = $1 AND shard = $4 AND due BETWEEN $5 AND $5 * $2 ORDER BY due DESC, n DESC LIMIT +$6)";
+
+/// Expands to the retries of the shard and key of `m`.
+macro_rules! retries {
+    () => {
+        " FROM umbel_mail INDEXED BY umbel_mail_retry WHERE kind = $1 AND shard = m.shard AND key = m.key
+        AND due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR instr(error, 'postponed for ') = 1) "
+    };
+}
+
+/// Expands to the result of `umbel_hold_1` for the shard and key of `m`, with 0 for NULL.
+macro_rules! hold {
+    () => {
+        concat!(
+            "coalesce((SELECT 9223372036854775807 FROM umbel_pause WHERE kind = $1 AND key = m.key),
+                CASE WHEN $3 THEN (SELECT due",
+            retries!(),
+            "ORDER BY due LIMIT 1) END, 0)"
+        )
+    };
+}
+
+/// Expands to a search of the shard `$4` with the skipped keys `$5`. It goes from after the key `$6` to the key `$7`,
+/// or to the end if that is empty. It stops after `$8` keys that may run, or after `$9` steps. The result has those
+/// keys, the last key, and the number of steps. `$next` is the number of the row that follows the step `s`.
+macro_rules! search {
+    ($next:literal) => {
+        concat!(
+            "WITH RECURSIVE s (key, is_free, earlier, steps) AS (SELECT $6, 0, 0, 0 UNION ALL
+            SELECT m.key, CASE WHEN m.key IN (SELECT value FROM json_each($5)) THEN 0 ELSE max(m.due, ",
+            hold!(),
+            ") <= $2 END, s.earlier + s.is_free, s.steps + (m.key NOT IN (SELECT value FROM json_each($5)))
+            FROM s CROSS JOIN umbel_mail m NOT INDEXED
+            WHERE s.earlier + s.is_free < $8 AND s.steps < $9 AND ($7 = '' OR m.key <= $7) AND m.n = ",
+            $next,
+            ") SELECT json_array(json(json_group_array(key) FILTER (WHERE is_free)), max(key), max(steps)) FROM s"
+        )
+    };
+}
+
+pub(super) const SEARCH_PLAIN: &str = search!(
+    "(SELECT n FROM umbel_mail INDEXED BY umbel_mail_plain
+        WHERE kind = $1 AND shard = $4 AND key > s.key AND due = 0 ORDER BY key LIMIT 1)"
+);
+
+/// A step passes many keys whose mail is not due, but never the whole backlog of one.
+pub(super) const SEARCH_TIMED: &str = search!(
+    "coalesce(
+        (SELECT n FROM (SELECT n, due FROM umbel_mail INDEXED BY umbel_mail_timed
+            WHERE kind = $1 AND shard = $4 AND key > s.key AND due > 0 ORDER BY key, due LIMIT 256)
+            WHERE due <= $2 LIMIT 1),
+        (SELECT n FROM umbel_mail INDEXED BY umbel_mail_timed
+            WHERE kind = $1 AND shard = $4 AND key > s.key AND due > 0 ORDER BY key, due LIMIT 1 OFFSET 255))"
+);
+
+/// Returns up to `$5` entries of the plain mail and of the timed mail of each key in `$4` that may run.
+pub(super) const STARTS: &str = concat!(
+    "WITH chosen AS MATERIALIZED (SELECT m.*, ",
+    hold!(),
+    " AS until FROM (
+        SELECT value->>0 AS shard, value->>1 AS key, value->>2 AS position, value->>3 AS wanted FROM json_each($4)) m)
+    SELECT json_group_array(json_array(position, wanted,
+        json(CASE WHEN until > 0 THEN '[]' ELSE (SELECT json_group_array(json_array(n, sent, bytes)) FROM (
+            SELECT n, sent, octet_length(message) AS bytes FROM umbel_mail INDEXED BY umbel_mail_plain
+            WHERE kind = $1 AND shard = m.shard AND key = m.key AND due = 0 ORDER BY n LIMIT +$5)) END),
+        json(CASE WHEN until > 0 THEN (SELECT json_group_array(json_array(n, due, bytes)) FROM (
+            SELECT n, due, octet_length(message) AS bytes",
+    retries!(),
+    "ORDER BY due, n LIMIT +$5) WHERE due <= $2)
+        ELSE (SELECT json_group_array(json_array(n, due, bytes)) FROM (
+            SELECT n, due, octet_length(message) AS bytes FROM umbel_mail INDEXED BY umbel_mail_timed
+            WHERE kind = $1 AND shard = m.shard AND key = m.key AND due > 0 AND due <= $2
+            ORDER BY due, n LIMIT +$5)) END)
+    )) FROM chosen m WHERE until <= $2"
+);
+
+/// Returns the mail that has some numbers.
+pub(super) const NUMBERED: &str = concat!(
+    "SELECT ",
+    mail!(),
+    " FROM json_each($1) w CROSS JOIN umbel_mail m WHERE m.n = w.value"
+);
+
+pub(crate) const WAITING_BY_KEY: &str = "
+    SELECT CAST(found.value AS TEXT) FROM json_each($2) w CROSS JOIN json_each((SELECT json_group_array(id) FROM (
+        SELECT DISTINCT id FROM umbel_mail INDEXED BY umbel_mail_plain
+        WHERE kind = $1 AND shard = w.value->>0 AND key = w.value->>1 AND due = 0
+            AND id IN (SELECT value FROM json_each($3))
+        ORDER BY n DESC LIMIT +$4
+    ))) found";

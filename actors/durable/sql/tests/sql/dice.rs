@@ -152,7 +152,7 @@ impl Dice {
         commit
     }
 
-    fn mail(&mut self) -> Mail {
+    pub(crate) fn mail(&mut self) -> Mail {
         Mail {
             id: self.number(),
             key: self.key(),

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use umbel::database::Migration;
 use umbel::durable::{Options, SqlStore, Store, Which};
 
 use crate::account::{Account, Bank};
@@ -43,6 +44,37 @@ async fn a_database_of_version_2_opens_with_all_its_contents(site: &Site) {
     let [report] = &store.followed(10).await.unwrap()[..] else { panic!("one projection") };
     assert_eq!((&*report.name, report.error.as_deref()), ("report", Some("the report is full")));
     check(site, &store).await;
+}
+
+on!(sqlite, postgres: a_database_with_queues_of_version_1_opens_with_all_its_contents);
+async fn a_database_with_queues_of_version_1_opens_with_all_its_contents(site: &Site) {
+    let (script, fixture) = match site.file("") {
+        Some(_) => (
+            include_str!("../../src/sqlite/queues-1.sql"),
+            include_str!("formats/queues-1-sqlite.sql"),
+        ),
+        None => (
+            include_str!("../../src/postgres/queues-1.sql"),
+            include_str!("formats/queues-1-postgres.sql"),
+        ),
+    };
+    load_2(site).await;
+    site.execute(script).await;
+    site.execute(fixture).await;
+    // The fixture has the script's checksum instead of a copy.
+    let migrations = [Migration::new(1, "queues of keys", script)];
+    site.admin.migrate("umbel-durable-queues", &migrations).await.unwrap();
+    let store = site.open().await;
+    let queues = store.queues().unwrap();
+    assert_eq!(queues.paused("Export", None, 9).await, Ok(vec!["".into(), "zoe".into()]));
+    assert!(queues.reserve("Export", 1, 1, 0).await.unwrap() > 0);
+    assert_eq!(queues.keep_answers("Export").await, Ok(Some(60_000)));
+    check(site, &store).await;
+}
+
+pub(crate) async fn load_2(site: &Site) {
+    load_1(site).await;
+    site.execute(CHANGES_2).await;
 }
 
 async fn load_1(site: &Site) {

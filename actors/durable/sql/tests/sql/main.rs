@@ -18,15 +18,19 @@ macro_rules! on {
 }
 
 mod account;
+mod backlogs;
 mod calls;
 mod dice;
 mod formats;
+mod locks;
 mod lookups;
 mod model;
 mod opening;
 mod outages;
 mod own_sql;
 mod processes;
+mod queues;
 mod races;
 mod restores;
 mod site;
+mod upgrades;

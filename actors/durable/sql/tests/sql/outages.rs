@@ -7,14 +7,16 @@ use futures_util::future::join_all;
 use tokio::join;
 use tokio::time::{advance, pause, resume, sleep, timeout};
 use umbel::database::Database;
-use umbel::durable::store::Committed;
+use umbel::database::sqlx::Executor;
+use umbel::durable::store::{Commit, Committed, NewReceipt, Receipt};
 use umbel::durable::{SqlStore, Store, StoreError};
 use umbel_testkit::postgres::Server;
 use umbel_testkit::relay::{Moment, Relay};
+use umbel_testkit::until;
 
 use crate::account::{Bank, MAIL};
 use crate::calls::{after, claim, get, mail, set};
-use crate::site::{Site, options};
+use crate::site::{LONG, Site, database, options};
 
 /// The deadline of a call. The runtime's own one is longer.
 const DEADLINE: Duration = Duration::from_secs(25);
@@ -199,4 +201,26 @@ async fn a_commit_waits_for_the_disk_even_if_the_server_does_not_by_default(site
     assert_eq!(store.commit(&commit).await, Ok(Committed::Done));
     assert_eq!(store.commit(&commit).await, Ok(Committed::Again));
     assert_eq!(site.number("SELECT count(*) FROM seen WHERE setting = 'on'").await, 3);
+}
+
+#[tokio::test]
+async fn a_commit_whose_wait_for_a_standby_is_terminated_waits_again_when_it_is_repeated() {
+    const END: &str = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+    let Some(mut server) = Server::start() else { return };
+    let url = server.url("postgres");
+    let store = SqlStore::new(database(url.as_str()).await).await.unwrap();
+    let turn = set(claim(&store, KEY, 0).await.unwrap(), KEY, 5, 1);
+    let receipt = Receipt { digest: 1, answer: "null".into() };
+    let receipts = vec![NewReceipt { key: KEY.into(), id: "1".into(), receipt, until: 9 }];
+    let tell = Commit { kind: turn.kind, receipts, ..Commit::default() };
+    let standby = "ALTER SYSTEM SET synchronous_standby_names = 'away'";
+    store.database().pool().execute(standby).await.unwrap();
+    server.stop();
+    server.start_process();
+    let store = SqlStore::new(database(url.as_str()).await).await.unwrap();
+    for commit in [&turn, &turn, &tell, &tell] {
+        let ends = async || !store.database().pool().fetch_all(END).await.unwrap().is_empty();
+        let (result, _) = join!(store.commit(commit), until(LONG, "the commit waits", ends));
+        assert!(matches!(result, Err(StoreError::Unknown(_))), "{result:?}");
+    }
 }

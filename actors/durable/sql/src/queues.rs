@@ -1,0 +1,123 @@
+//! The calls for the mail of single keys.
+
+use std::sync::Arc;
+
+use umbel_durable::__private::{Heads, NewError, Queues, Share};
+use umbel_durable::store::{Read, Stored};
+use umbel_durable::{Store, StoreError};
+
+use crate::calls::Sql;
+use crate::search::Found;
+use crate::statement::Argument;
+use crate::store::SqlStore;
+use crate::{rows, sqlite};
+
+/// On PostgreSQL a repetition writes too, so that it waits for the disk and for a synchronous standby.
+const PAUSE: Sql = Sql::Change(
+    "INSERT INTO umbel_pause (kind, key) VALUES ($1, $2)
+    ON CONFLICT (kind, key) DO UPDATE SET key = excluded.key RETURNING umbel_flush_1()",
+    "INSERT OR IGNORE INTO umbel_pause (kind, key) VALUES ($1, $2)",
+);
+const RESUME: Sql = Sql::Change(
+    "DELETE FROM umbel_pause WHERE kind = $1 AND key = $2 RETURNING umbel_flush_1()",
+    "DELETE FROM umbel_pause WHERE kind = $1 AND key = $2",
+);
+const PAUSED: &str =
+    "SELECT '', key FROM umbel_pause WHERE kind = $1 AND key >= $2 ORDER BY key LIMIT $3";
+const RESERVE: Sql = Sql::Change(
+    "SELECT umbel_reserve_1($1, $2, $3)::text",
+    "INSERT OR IGNORE INTO umbel_rate (name, until) VALUES ($1, $4);
+    SELECT CAST(max(until, $4) - $4 AS TEXT) FROM umbel_rate WHERE name = $1;
+    UPDATE umbel_rate SET until = min(max(until, $4) + $2, 9223372036854775807)
+    WHERE name = $1 AND max(until, $4) - $4 <= $3",
+);
+const SET_ERRORS: Sql = Sql::Change(
+    "SELECT umbel_errors_1($1, $2)::text",
+    "WITH new AS MATERIALIZED (
+        SELECT m.n, w.value->>4 AS error FROM json_each($2) w CROSS JOIN umbel_mail m NOT INDEXED
+        WHERE m.n = w.value->>2 AND m.kind = $1 AND m.due = w.value->>1 AND m.id = w.value->>3)
+    UPDATE umbel_mail SET error = (SELECT error FROM new WHERE new.n = umbel_mail.n)
+    WHERE n IN (SELECT n FROM new)",
+);
+const SET_KEEP_ANSWERS: &str = "INSERT INTO umbel_kind (kind, keep_answers) VALUES ($1, $2)
+    ON CONFLICT (kind) DO UPDATE SET keep_answers = excluded.keep_answers";
+const KEEP_ANSWERS: &str = "SELECT CAST(keep_answers AS TEXT) FROM umbel_kind WHERE kind = $1";
+
+impl SqlStore {
+    async fn heads(&self, read: &Read, share: Share) -> Result<Heads, StoreError> {
+        if read.mail.is_empty() {
+            return Ok(Heads { snapshot: self.read(read).await?, ..Heads::default() });
+        }
+        let search = self.searches().begin(read, share);
+        let found = match self.postgres() {
+            Some(postgres) => postgres.read_queues(self.pools(), &search).await,
+            None => sqlite::queues::read(self.pools().of_sqlite(), &search).await,
+        };
+        let Found { lists, paused, stops } = found.map_err(|why| self.failure(why))?;
+        let is_cut = rows::is_cut(&lists[2]);
+        let snapshot = rows::snapshot(read, lists)?;
+        let mut more = Vec::new();
+        for (at, (&shard, mailbox)) in read.mail.iter().zip(&snapshot.mail).enumerate() {
+            let has_stopped =
+                stops.iter().any(|it| it.0 == shard) || (is_cut && at + 1 == snapshot.mail.len());
+            if has_stopped && mailbox.plain.len() + mailbox.timed.len() > 0 {
+                more.push(shard);
+            }
+        }
+        let brought = snapshot.mail.len().min(read.mail.len());
+        self.searches().end(read.kind, &read.mail[..brought], stops);
+        Ok(Heads { snapshot, more, paused: paused.into_iter().map(Arc::from).collect() })
+    }
+
+    fn change(&self, sql: Sql, arguments: Vec<Argument>) -> Stored<'_, ()> {
+        Box::pin(async move { self.call(sql, arguments).await.map(drop) })
+    }
+}
+
+impl Queues for SqlStore {
+    fn read_queues<'a>(&'a self, read: &'a Read, share: Share) -> Stored<'a, Heads> {
+        Box::pin(self.heads(read, share))
+    }
+
+    fn pause<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {
+        self.change(PAUSE, vec![kind.into(), key.into()])
+    }
+
+    fn resume<'a>(&'a self, kind: &'a str, key: &'a str) -> Stored<'a, ()> {
+        self.change(RESUME, vec![kind.into(), key.into()])
+    }
+
+    fn paused<'a>(
+        &'a self,
+        kind: &'a str,
+        after: Option<&'a str>,
+        limit: usize,
+    ) -> Stored<'a, Vec<Arc<str>>> {
+        // No key contains NUL, so this is the first text that can follow.
+        let first = after.map_or_else(String::new, |it| format!("{it}\u{1}"));
+        let arguments = vec![kind.into(), Argument::Text(first), limit.into()];
+        self.list(Sql::Query(PAUSED, PAUSED), arguments, |row| Ok(row.value().into()))
+    }
+
+    fn reserve<'a>(&'a self, kind: &'a str, now: i64, span: i64, wait_max: i64) -> Stored<'a, i64> {
+        let mut arguments = vec![kind.into(), span.into(), wait_max.into()];
+        arguments.extend(self.postgres().is_none().then_some(now.into()));
+        Box::pin(async move { rows::first(&self.call(RESERVE, arguments).await?) })
+    }
+
+    fn set_errors<'a>(&'a self, kind: &'a str, errors: &'a [NewError]) -> Stored<'a, ()> {
+        let errors =
+            errors.iter().map(|(at, id, why)| (at.shard, at.due, at.n, id, why.as_deref()));
+        self.change(SET_ERRORS, vec![kind.into(), Argument::list(errors)])
+    }
+
+    fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()> {
+        self.change(Sql::Change(SET_KEEP_ANSWERS, SET_KEEP_ANSWERS), vec![kind.into(), ms.into()])
+    }
+
+    fn keep_answers<'a>(&'a self, kind: &'a str) -> Stored<'a, Option<i64>> {
+        let times =
+            self.list(Sql::Query(KEEP_ANSWERS, KEEP_ANSWERS), vec![kind.into()], rows::Row::head);
+        Box::pin(async move { Ok(times.await?.pop()) })
+    }
+}

@@ -1,0 +1,253 @@
+//! The contract of the calls for the mail of single keys.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use umbel::durable::store::{
+    Commit, Committed, LIST_BYTES, Mail, NEVER, NewReceipt, Posted, Read, Receipt, Waiting,
+    shard_of,
+};
+use umbel::durable::{Store, StoreError, VALUE_BYTES_MAX};
+use umbel_durable::__private::{ALL_KEYS, Heads, POSTPONED, Share};
+
+use crate::calls::{KIND, all_mail, mail, plain};
+use crate::dice::{Dice, KINDS};
+use crate::site::Site;
+
+pub(crate) const SHARE: Share = Share { rows_max: 16, bytes: 1 << 20, in_order: true };
+
+/// Returns keys of shard 0, in the order of their bytes.
+pub(crate) fn near(count: usize) -> Vec<Arc<str>> {
+    let keys = (0..).map(|it| format!("k{it:07}")).filter(|it| shard_of(it) == 0);
+    keys.take(count).map(Arc::from).collect()
+}
+
+/// Returns a read of the mail of shard 0.
+pub(crate) fn reading() -> Read {
+    Read { kind: KIND, mail: vec![0], now: 100, mail_max: 64, ..Read::default() }
+}
+
+pub(crate) async fn post(store: &dyn Store, mail: impl IntoIterator<Item = Mail>) {
+    let mail = mail.into_iter().map(|mail| Posted { kind: KIND, mail }).collect();
+    store.commit(&Commit { kind: KIND, mail, ..Commit::default() }).await.unwrap();
+}
+
+pub(crate) fn rows(heads: &Heads) -> impl Iterator<Item = &Waiting> {
+    heads.snapshot.mail.iter().flat_map(|it| it.plain.iter().chain(&it.timed))
+}
+
+/// Returns the queue of a key as the contract defines it. `all` is in the order of its places.
+fn queue<'a>(all: &'a [Waiting], key: &str, now: i64, share: Share) -> Vec<&'a Waiting> {
+    let is_retry = |it: &Mail| {
+        let is_postponed = it.error.as_ref().is_some_and(|it| it.starts_with(POSTPONED));
+        (1..NEVER).contains(&it.due) && (it.attempts > 0 || is_postponed)
+    };
+    let own = all.iter().filter(|it| &*it.mail.key == key);
+    let is_held = share.in_order && own.clone().any(|it| is_retry(&it.mail));
+    let due = own.filter(|it| it.mail.due <= now && (!is_held || is_retry(&it.mail)));
+    let (mut plain, mut timed): (VecDeque<_>, VecDeque<_>) = due.partition(|it| it.mail.due == 0);
+    let mut queue = Vec::new();
+    while let (Some(first), Some(other)) = (plain.front(), timed.front()) {
+        let list = if first.mail.sent > other.mail.due { &mut timed } else { &mut plain };
+        queue.extend(list.pop_front());
+    }
+    queue.extend(plain.into_iter().chain(timed));
+    queue
+}
+
+async fn check(store: &dyn Store, read: &Read, share: Share, paused: &BTreeSet<Arc<str>>) {
+    let all = store.mail(&all_mail(read.kind)).await.unwrap();
+    let mut heads = store.queues().unwrap().read_queues(read, share).await.unwrap();
+    let context = format!("{read:?}, {share:?}, {paused:?}");
+    for key in BTreeSet::from_iter(all.iter().map(|it| &it.mail.key)) {
+        let found = Vec::from_iter(rows(&heads).filter(|it| it.mail.key == *key));
+        let is_paused = paused.contains(key) || paused.contains(ALL_KEYS);
+        let mut expected = queue(&all, key, read.now, share);
+        if is_paused || read.skipped.contains(key) || !read.mail.contains(&shard_of(key)) {
+            expected.clear();
+        }
+        let is_left_out = found.is_empty() && !expected.is_empty();
+        assert!(!is_left_out || heads.more.contains(&shard_of(key)), "{key} in {context}");
+        expected.truncate(found.len().min(share.rows_max));
+        let bytes: usize = expected.iter().rev().skip(1).map(|it| it.mail.message.len()).sum();
+        assert!(bytes < share.bytes, "{key} in {context}");
+        expected.sort_by_key(|it| it.place());
+        assert_eq!(found, expected, "{context}");
+    }
+    for shard in &heads.more {
+        assert!(rows(&heads).any(|it| it.place().shard == *shard), "{context}");
+    }
+    if !read.mail.is_empty() && paused.contains(ALL_KEYS) {
+        assert!(heads.paused.contains(&ALL_KEYS.into()), "{context}");
+    } else if !read.mail.is_empty() {
+        let expected = BTreeSet::from_iter(read.skipped.iter().filter(|it| paused.contains(*it)));
+        assert_eq!(BTreeSet::from_iter(&heads.paused), expected, "{context}");
+    }
+    for (mailbox, shard) in heads.snapshot.mail.iter_mut().zip(&read.mail) {
+        let mut own = mailbox.plain.drain(..).chain(mailbox.timed.drain(..));
+        assert!(own.all(|it| it.place().shard == *shard), "{context}");
+    }
+    assert_eq!(Ok(heads.snapshot), store.read(&Read { mail_max: 0, ..read.clone() }).await);
+}
+
+on!(model, sqlite, postgres, pgbouncer: random_reads_bring_the_starts_of_queues);
+async fn random_reads_bring_the_starts_of_queues(site: &Site) {
+    let store = &*site.store().await;
+    let queues = store.queues().unwrap();
+    let mut dice = Dice::new(1);
+    let mut pauses = BTreeMap::<_, BTreeSet<Arc<str>>>::new();
+    store.claim(KINDS[0], &dice.all_shards(), 7).await.unwrap();
+    let sequences = std::env::var("TEST_SEQUENCES").map_or(50, |it| it.parse().unwrap());
+    for _ in 0..sequences * 2 {
+        let kind = dice.kind();
+        let waiting = store.mail(&all_mail(kind)).await.unwrap();
+        let mut commit = dice.commit(kind, &[], &[]);
+        commit.receipts.truncate(1);
+        commit
+            .taken
+            .extend(waiting.iter().filter(|_| dice.one_in(8)).map(|it| (it.place(), it.mail.id)));
+        commit.mail.extend((0..8).map(|_| Posted { kind, mail: dice.mail() }));
+        for Posted { mail, .. } in &mut commit.mail {
+            mail.name = None;
+            mail.attempts = dice.one_in(6).into();
+        }
+        assert!(matches!(store.commit(&commit).await, Ok(_) | Err(StoreError::Rejected(_))));
+        change_errors(store, kind, &mut dice).await;
+
+        let paused = pauses.entry(kind).or_default();
+        let key =
+            if dice.one_in(12) || paused.contains(ALL_KEYS) { ALL_KEYS.into() } else { dice.key() };
+        if dice.one_in(3) {
+            queues.pause(kind, &key).await.unwrap();
+            paused.insert(key);
+        } else {
+            queues.resume(kind, &key).await.unwrap();
+            paused.remove(&key);
+        }
+        let after = dice.one_in(2).then(|| dice.key());
+        let page = paused.iter().filter(|it| Some(*it) > after.as_ref()).take(3).cloned();
+        assert_eq!(queues.paused(kind, after.as_deref(), 3).await, Ok(page.collect()));
+
+        for in_order in [false, true, false, true] {
+            let share = Share { rows_max: 1 + dice.below(6), bytes: 1 + dice.below(80), in_order };
+            let read = Read { mail_max: 1 + dice.below(8), ..dice.read(kind) };
+            check(store, &read, share, paused).await;
+        }
+    }
+}
+
+async fn change_errors(store: &dyn Store, kind: &str, dice: &mut Dice) {
+    let mut expected = store.mail(&all_mail(kind)).await.unwrap();
+    let choices =
+        [None, Some(format!("{POSTPONED}1s")), Some(POSTPONED.to_uppercase()), Some("7".into())];
+    let mut errors = Vec::new();
+    for it in &mut expected {
+        let error = dice.pick(&choices).flatten().map(Arc::from);
+        match dice.below(12) {
+            0 => errors.push((it.place(), it.mail.id ^ 1, error)),
+            1 => {
+                errors.push((it.place(), it.mail.id, error.clone()));
+                it.mail.error = error;
+            }
+            _ => {}
+        }
+    }
+    store.queues().unwrap().set_errors(kind, &errors).await.unwrap();
+    assert_eq!(store.mail(&all_mail(kind)).await, Ok(expected));
+}
+
+on!(model, sqlite, postgres: no_key_starves_among_skipped_and_held_ones);
+async fn no_key_starves_among_skipped_and_held_ones(site: &Site) {
+    let store = &*site.store().await;
+    let keys = near(2000);
+    let (skipped, held) = keys.split_at(700);
+    let free = [&held[800], &held[1100]];
+    for due in [0, 5] {
+        post(store, keys.iter().map(|key| Mail { due, ..plain(0, key, "0") })).await;
+    }
+    let held = held.iter().filter(|it| !free.contains(it));
+    post(store, held.map(|key| Mail { due: 200, attempts: 1, ..plain(0, key, "0") })).await;
+    let read = Read { skipped: skipped.to_vec(), ..reading() };
+    let mut found = BTreeSet::new();
+    for _ in 0..3 {
+        let heads = store.queues().unwrap().read_queues(&read, SHARE).await.unwrap();
+        found.extend(rows(&heads).map(|it| it.mail.key.clone()));
+    }
+    assert_eq!(Vec::from_iter(&found), free);
+    post(store, [plain(7, free[1], "0")]).await;
+    for _ in 0..3 {
+        let heads = store.queues().unwrap().read_queues(&read, SHARE).await.unwrap();
+        assert!(rows(&heads).any(|it| it.mail.key == *free[1]), "new mail waits for no search");
+    }
+}
+
+on!(sqlite, postgres: keys_with_backlogs_take_turns_also_if_none_is_skipped);
+async fn keys_with_backlogs_take_turns_also_if_none_is_skipped(site: &Site) {
+    let store = &*site.store().await;
+    let keys = near(20);
+    post(store, (0..200).map(|it| plain(0, &keys[it / 10], "0"))).await;
+    let read = Read { mail_max: 8, ..reading() };
+    let mut found = BTreeSet::new();
+    for _ in 0..5 {
+        let heads = store.queues().unwrap().read_queues(&read, SHARE).await.unwrap();
+        assert!(rows(&heads).count() <= 2 * read.mail_max);
+        found.extend(rows(&heads).map(|it| it.mail.key.clone()));
+    }
+    assert_eq!(Vec::from_iter(found), keys);
+}
+
+on!(model, sqlite, postgres: a_read_that_is_cut_leaves_no_gap_in_a_queue);
+async fn a_read_that_is_cut_leaves_no_gap_in_a_queue(site: &Site) {
+    let store = &*site.store().await;
+    let key = &near(1)[0];
+    let json = format!("\"{}\"", "x".repeat(VALUE_BYTES_MAX - 2));
+    let fitting = (LIST_BYTES / VALUE_BYTES_MAX) as i64;
+    let letter = |id| Mail { sent: id, due: id % 2 * id, ..plain(id, key, &json) };
+    post(store, (1..=fitting + 2).map(letter)).await;
+    let share = Share { rows_max: 64, bytes: usize::MAX, in_order: false };
+    let read = Read { mail: vec![0, 1], ..reading() };
+    let heads = store.queues().unwrap().read_queues(&read, share).await.unwrap();
+    assert_eq!(BTreeSet::from_iter(rows(&heads).map(|it| it.mail.id)), (1..=fitting).collect());
+    assert_eq!(heads.snapshot.mail.len(), 1);
+}
+
+on!(model, sqlite, postgres, pgbouncer: reservations_of_several_processes_follow_each_other);
+async fn reservations_of_several_processes_follow_each_other(site: &Site) {
+    const DAY: i64 = 86_400_000_000;
+    let stores = [site.store().await, site.store().await];
+    let reserve = async |at: usize, kind, days| {
+        let wait = stores[at % 2].queues().unwrap().reserve(kind, 5, DAY, days * DAY).await;
+        (wait.unwrap() + DAY / 2) / DAY
+    };
+    let mut days = join_all((0..6).map(|at| reserve(at, KIND, 3))).await;
+    days.sort_unstable();
+    assert_eq!(days, [0, 1, 2, 3, 4, 4]);
+    assert_eq!(reserve(0, "other", 0).await, 0);
+}
+
+on!(model, sqlite, postgres, pgbouncer: a_commit_without_shards_stores_its_mail_once_for_a_receipt);
+async fn a_commit_without_shards_stores_its_mail_once_for_a_receipt(site: &Site) {
+    let store = &*site.store().await;
+    let receipt = Receipt { digest: 1, answer: "null".into() };
+    let commit = Commit {
+        kind: KIND,
+        mail: vec![Posted { kind: KIND, mail: plain(1, "a", "0") }],
+        receipts: vec![NewReceipt { key: "a".into(), id: "1".into(), receipt, until: 9 }],
+        ..Commit::default()
+    };
+    let mut results = join_all((0..3).map(|_| store.commit(&commit))).await;
+    results.retain(|it| !matches!(it, Err(StoreError::Rejected(_))));
+    assert_eq!((results, mail(store).await.len()), (vec![Ok(Committed::Done)], 1));
+}
+
+on!(model, sqlite, postgres, pgbouncer: a_kind_has_the_last_time_that_was_set_for_its_answers);
+async fn a_kind_has_the_last_time_that_was_set_for_its_answers(site: &Site) {
+    let store = site.store().await;
+    let queues = store.queues().unwrap();
+    for ms in [i64::MAX, 5] {
+        queues.set_keep_answers(KIND, ms).await.unwrap();
+        assert_eq!(queues.keep_answers(KIND).await, Ok(Some(ms)));
+    }
+    assert_eq!(queues.keep_answers("other").await, Ok(None));
+}
