@@ -29,10 +29,14 @@ pub(super) struct Shard {
     pub(super) held: Option<Fence>,
     /// The time at which a shard that is being released drops its turns.
     pub(super) leaves_at: Option<Instant>,
+    /// True while the shard starts no stored mail, because it will move.
+    pub(super) is_draining: bool,
     /// A number that grows whenever the memory of the shard is dropped.
     pub(super) tenure: u64,
     /// The last version that the store has confirmed to this node.
     pub(super) version: i64,
+    /// The wall clock at the last claim.
+    pub(super) claimed_at: i64,
     pub(super) actors: BTreeMap<Arc<str>, Actor>,
     pub(super) wants_mail: bool,
     /// True if an ask was deferred since the last lookup began.
@@ -45,6 +49,16 @@ impl Shard {
     pub(super) fn is_open(&self) -> bool {
         self.is_granted && self.leaves_at.is_none()
     }
+
+    /// Returns whether the shard takes further mail from the store.
+    pub(super) fn takes_mail(&self) -> bool {
+        self.is_open() && (!self.is_draining || self.actors.keys().any(|it| self.takes_mail_of(it)))
+    }
+
+    /// Returns whether an actor takes further mail. In a shard that drains, an ask must wait for it.
+    pub(super) fn takes_mail_of(&self, key: &str) -> bool {
+        !self.is_draining || self.actors.get(key).is_some_and(|it| !it.deferred.is_empty())
+    }
 }
 
 impl Engine {
@@ -52,8 +66,20 @@ impl Engine {
     pub(crate) fn grant(&mut self, number: u8) {
         let shard = &mut self.shards[usize::from(number)];
         (shard.is_granted, shard.leaves_at) = (true, None);
+        shard.is_draining = false;
         shard.claims_at = shard.held.is_none().then_some(self.now.instant);
         self.doubted &= !(1 << number);
+    }
+
+    /// Starts no further stored mail in a shard until its next grant. Requests go on.
+    pub(crate) fn drain(&mut self, number: u8) {
+        self.shards[usize::from(number)].is_draining = true;
+        self.dismiss(number, |job| matches!(job, Job::Mail(_)), &Outcome::Later(MOVING.into()));
+    }
+
+    /// Returns the number of handlers that run in a shard.
+    pub(crate) fn running_in(&self, number: u8) -> usize {
+        self.shards[usize::from(number)].actors.values().filter(|it| it.running.is_some()).count()
     }
 
     /// Starts no further turn in a shard, and ends its grant when the running ones are committed.
@@ -78,9 +104,9 @@ impl Engine {
         self.lose(number, MOVING);
     }
 
-    /// Returns whether a shard is granted, or is still being released.
+    /// Returns whether a shard is granted, or is still being released. A release also removes the marks of dropped turns.
     pub(crate) fn has(&self, number: u8) -> bool {
-        self.shards[usize::from(number)].is_granted
+        self.shards[usize::from(number)].is_granted || self.writes_marks(number)
     }
 
     /// Notes that a shard may have new mail.
@@ -126,7 +152,7 @@ impl Engine {
                 self.cancel(turn);
                 self.finish(job, self.dropped(why));
             }
-            for job in actor.queue.into_iter().chain(actor.tells).chain(actor.deferred) {
+            for job in [actor.asks, actor.mail, actor.tells, actor.deferred].into_iter().flatten() {
                 self.finish(job, Outcome::Later(why.into()));
             }
         }
@@ -182,6 +208,7 @@ impl Engine {
         if shard.is_open() {
             shard.held = Some(Fence { shard: number, stamp, version, events });
             (shard.claims_at, shard.wants_mail) = (None, true);
+            shard.claimed_at = self.now.wall;
             for key in shard.actors.keys().cloned().collect::<Vec<_>>() {
                 self.advance(&key);
             }
