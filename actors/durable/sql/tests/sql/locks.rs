@@ -99,3 +99,18 @@ async fn actors_commit_while_the_program_holds_all_connections(site: &Site) {
     drop(store.database().close().await);
     assert!(matches!(get(&store, "a").await, Err(StoreError::Unavailable(_))));
 }
+
+on!(postgres: a_locked_state_delays_only_its_own_actor);
+async fn a_locked_state_delays_only_its_own_actor(site: &Site) {
+    let bank = Bank::start(&site.open().await).await;
+    let ada = bank.accounts.get("ada");
+    ada.deposit(1).await.unwrap();
+    let locker = hold(site, "SELECT 1 FROM umbel_state FOR UPDATE").await;
+    let (cents, ()) = join!(ada.deposit(1).into_future(), async {
+        for key in 0..100 {
+            assert_eq!(bank.accounts.get(key.to_string()).deposit(1).await, Ok(1));
+        }
+        locker.rollback().await.unwrap();
+    });
+    assert_eq!(cents, Ok(2));
+}
