@@ -37,7 +37,7 @@ const DENIED: &str = "
         WHERE has_table_privilege('umbel_mail', used) AND has_table_privilege(to_regclass(it), used) IS NOT TRUE)
     UNION ALL
     SELECT it FROM unnest('{umbel_hold_1, umbel_search_1, umbel_queues_1, umbel_waiting_1, umbel_lock_1,
-        umbel_change_1, umbel_reserve_1, umbel_errors_1}'::text[]) it
+        umbel_change_1, umbel_reserve_1, umbel_errors_1, umbel_retry_2}'::text[]) it
     WHERE has_function_privilege(to_regproc(it), 'EXECUTE') IS NOT TRUE";
 
 /// The pause between two checks while something is missing.

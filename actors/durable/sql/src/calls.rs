@@ -84,7 +84,7 @@ impl SqlStore {
     }
 
     /// Makes a call whose rows are numbers of changed rows, and returns their sum.
-    fn count(&self, sql: Sql, arguments: Vec<Argument>) -> Stored<'_, u64> {
+    pub(crate) fn count(&self, sql: Sql, arguments: Vec<Argument>) -> Stored<'_, u64> {
         Box::pin(async move { self.call(sql, arguments).await?.iter().map(Row::head::<u64>).sum() })
     }
 }
@@ -211,7 +211,7 @@ impl Store for SqlStore {
 }
 
 /// Returns the lowest and the highest id of the chosen dead letters.
-fn ids(which: Which) -> [Argument; 2] {
+pub(crate) fn ids(which: Which) -> [Argument; 2] {
     let ids = match which {
         Which::One(id) => [id, id],
         Which::All => [i64::MIN, i64::MAX],

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use umbel_durable::__private::{Heads, NewError, Queues, Share};
 use umbel_durable::store::{Read, Stored};
-use umbel_durable::{Store, StoreError};
+use umbel_durable::{Store, StoreError, Which};
 
-use crate::calls::Sql;
+use crate::calls::{Sql, ids};
 use crate::search::Found;
 use crate::statement::Argument;
 use crate::store::SqlStore;
@@ -39,6 +39,8 @@ const SET_ERRORS: Sql = Sql::Change(
     UPDATE umbel_mail SET error = (SELECT error FROM new WHERE new.n = umbel_mail.n)
     WHERE n IN (SELECT n FROM new)",
 );
+const RETRY_IN_PLACE: Sql =
+    Sql::Change("SELECT umbel_retry_2($1, $2, $3)::text", sqlite::statements::RETRY_IN_PLACE);
 const SET_KEEP_ANSWERS: &str = "INSERT INTO umbel_kind (kind, keep_answers) VALUES ($1, $2)
     ON CONFLICT (kind) DO UPDATE SET keep_answers = excluded.keep_answers";
 const KEEP_ANSWERS: &str = "SELECT CAST(keep_answers AS TEXT) FROM umbel_kind WHERE kind = $1";
@@ -109,6 +111,11 @@ impl Queues for SqlStore {
         let errors =
             errors.iter().map(|(at, id, why)| (at.shard, at.due, at.n, id, why.as_deref()));
         self.change(SET_ERRORS, vec![kind.into(), Argument::list(errors)])
+    }
+
+    fn retry_in_place<'a>(&'a self, kind: &'a str, which: Which) -> Stored<'a, u64> {
+        let [first, last] = ids(which);
+        self.count(RETRY_IN_PLACE, vec![kind.into(), first, last])
     }
 
     fn set_keep_answers<'a>(&'a self, kind: &'a str, ms: i64) -> Stored<'a, ()> {

@@ -288,13 +288,26 @@ BEGIN
     END LOOP;
 END $$;
 
+-- Differs from `umbel_retry_1` in that `sent` stays.
+CREATE OR REPLACE FUNCTION umbel_retry_2(k text, first_id bigint, last_id bigint) RETURNS SETOF bigint LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM umbel_flush_1();
+    FOR s IN 0..63 LOOP
+        RETURN QUERY WITH changed AS (UPDATE umbel_mail SET due = 0, attempts = 0
+            WHERE (kind, shard, due) = (k, s, 9223372036854775807) AND id BETWEEN first_id AND last_id RETURNING 1)
+            SELECT count(*) FROM changed;
+    END LOOP;
+END $$;
+
 -- The functions get the settings of `1.sql`. Each role gets the rights on the new tables that it has on the mail.
 DO $$
 DECLARE
     f regproc;
     r record;
 BEGIN
-    FOREACH f IN ARRAY '{umbel_queues_1, umbel_waiting_1, umbel_change_1, umbel_reserve_1, umbel_errors_1}'::regproc[] LOOP
+    FOREACH f IN ARRAY '{umbel_queues_1, umbel_waiting_1, umbel_change_1, umbel_reserve_1, umbel_errors_1,
+        umbel_retry_2}'::regproc[]
+    LOOP
         EXECUTE format('ALTER FUNCTION %s SET enable_seqscan = off SET enable_bitmapscan = off SET enable_sort = off
             SET jit = off SET plan_cache_mode = force_generic_plan SET lock_timeout = 10000', f);
     END LOOP;

@@ -170,6 +170,9 @@ macro_rules! dead {
 pub(crate) const RETRY: &str =
     concat!(shards!(), "UPDATE umbel_mail SET due = 0, attempts = 0, sent = $4", dead!());
 
+pub(crate) const RETRY_IN_PLACE: &str =
+    concat!(shards!(), "UPDATE umbel_mail SET due = 0, attempts = 0", dead!());
+
 pub(crate) const DISCARD: &str = concat!(shards!(), "DELETE FROM umbel_mail", dead!());
 
 pub(crate) const SURVEY: &str = concat!(

@@ -8,7 +8,7 @@ use umbel::durable::store::{
     Commit, Committed, LIST_BYTES, Mail, NEVER, NewReceipt, Posted, Read, Receipt, Waiting,
     shard_of,
 };
-use umbel::durable::{Store, StoreError, VALUE_BYTES_MAX};
+use umbel::durable::{Store, StoreError, VALUE_BYTES_MAX, Which};
 use umbel_durable::__private::{ALL_KEYS, Heads, POSTPONED, Share};
 
 use crate::calls::{KIND, all_mail, mail, plain};
@@ -250,4 +250,15 @@ async fn a_kind_has_the_last_time_that_was_set_for_its_answers(site: &Site) {
         assert_eq!(queues.keep_answers(KIND).await, Ok(Some(ms)));
     }
     assert_eq!(queues.keep_answers("other").await, Ok(None));
+}
+
+on!(model, sqlite, postgres, pgbouncer: a_dead_letter_that_is_retried_in_place_keeps_its_time);
+async fn a_dead_letter_that_is_retried_in_place_keeps_its_time(site: &Site) {
+    let store = &*site.store().await;
+    let letters = [1, 2, 3].map(|id| Mail { sent: id, ..plain(id, "a", "0") });
+    post(store, letters.clone().map(|it| Mail { due: NEVER, attempts: 3, ..it })).await;
+    for (which, count) in [(Which::One(2), 1), (Which::All, 2), (Which::All, 0)] {
+        assert_eq!(store.queues().unwrap().retry_in_place(KIND, which).await, Ok(count));
+    }
+    assert_eq!(Vec::from_iter(mail(store).await.into_iter().map(|it| it.mail)), letters);
 }

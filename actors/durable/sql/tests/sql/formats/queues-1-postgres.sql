@@ -3,7 +3,7 @@ CREATE INDEX umbel_mail_timed ON umbel_mail (kind, (shard + 0), key, due, n) INC
 CREATE INDEX umbel_mail_retry ON umbel_mail (kind, (shard * 1), key, due, n)
     WHERE due > 0 AND due < 9223372036854775807 AND (attempts > 0 OR error LIKE 'postponed for %');
 INSERT INTO umbel_migrations (module, version, name, checksum)
-    VALUES ('umbel-durable-queues', 1, 'queues of keys', '1678783656ef30fd180690f49b0adc9950c73744b2ba2a3027eeb94a83cb5ce6');
+    VALUES ('umbel-durable-queues', 1, 'queues of keys', '123e904dd3257ae284ceed504666b0d7d596c61ce60ea358670bee2f0f4da785');
 INSERT INTO umbel_pause (kind, key) VALUES ('Export', 'zoe'), ('Export', '');
 INSERT INTO umbel_rate (name, until) VALUES ('Export', 9000000000000000000);
 INSERT INTO umbel_kind (kind, keep_answers) VALUES ('Export', 60000);
