@@ -1,22 +1,25 @@
 //! The handle to an open database.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
-use sqlx::{Any, AnyPool};
+use sqlx::{Any, AnyPool, Connection, PgPool, Pool};
 use thiserror::Error;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use umbel_derive::DebugAsDisplay;
 
+use crate::driver::Driver;
 use crate::driver_error;
+use crate::failover;
 use crate::loan::Loan;
 use crate::open::{self, OpenError};
 use crate::options::{DatabaseOptions, millis};
-use crate::pool;
+use crate::pool::{DONE_WITHIN, Shared};
+use crate::pools::{Pools, in_use};
 use crate::transaction::Transaction;
 use crate::url::{Access, DatabaseKind, DatabaseUrl};
 
@@ -28,9 +31,7 @@ use crate::url::{Access, DatabaseKind, DatabaseUrl};
 #[derive(Clone)]
 pub struct Database {
     options: Arc<DatabaseOptions>,
-    pool: Arc<AnyPool>,
-    /// The pools of [`Self::with_own_pool`], which close with this one.
-    further_pools: Arc<Mutex<Vec<Weak<AnyPool>>>>,
+    pools: Arc<Pools>,
     /// The permit to write, of which there is one: SQLite allows a single writer at a time.
     /// SQLite's own lock is polled in no particular order, and each waiting writer would hold a
     /// connection.
@@ -38,8 +39,8 @@ pub struct Database {
     /// The same for all pools of the file. A writer takes it once it has a connection, so a pool
     /// without a free one does not delay the others.
     file_permits: Arc<Semaphore>,
-    /// True if a returned connection may have its foreign keys switched off; SQLite only.
-    foreign_keys_off: Arc<AtomicBool>,
+    /// The result of [`Self::schema`].
+    schema: Arc<OnceCell<String>>,
     /// Number of operations that have missed their deadline.
     unanswered: Arc<AtomicU64>,
 }
@@ -79,6 +80,18 @@ pub enum AcquireError {
     Refused(#[source] sqlx::Error),
 }
 
+impl AcquireError {
+    /// Returns the error for a caller that waited for `waited` and got no connection.
+    pub(crate) fn timeout(pool: &Pool<impl Driver>, waited: Duration) -> Self {
+        let connections = pool.options().get_max_connections();
+        if in_use(pool) >= connections {
+            Self::Exhausted { connections, waited }
+        } else {
+            Self::NoAnswer { waited }
+        }
+    }
+}
+
 /// Error returned when connections are still in use after the timeout of [`Database::close`]. The
 /// database accepts no new work, and each connection is closed when it is returned.
 #[derive(Clone, DebugAsDisplay, PartialEq, Eq, Error)]
@@ -105,21 +118,32 @@ impl Database {
     /// # Panics
     /// Panics if the program has already called `sqlx::any::install_drivers` with its own drivers.
     pub async fn open_with(options: impl Into<DatabaseOptions>) -> Result<Self, OpenError> {
-        let options = options.into().sane();
+        let options = Arc::new(options.into().sane());
         sqlx::any::install_default_drivers();
-        let connect = open::reach(&options).await?;
+        let mut reached = open::reach(&options).await?;
         let url = &options.url;
-        let foreign_keys_off = Arc::new(AtomicBool::new(false));
-        let pool = pool::options(&options, foreign_keys_off.clone()).connect_lazy_with(connect);
+        let refused = |why| OpenError::Refused { url: url.clone(), why };
+        let shared = Arc::<Shared>::default();
+        if url.kind() == DatabaseKind::Postgres {
+            // After a failure, the pool only replaces its first connections once.
+            let _ = timeout(DONE_WITHIN, shared.freshness.refresh::<Any>(&mut reached.connection))
+                .await;
+        }
+        let pools = Pools::new(&options, reached.connect.clone(), shared).map_err(refused)?;
+        if url.hosts().is_some() {
+            failover::spawn(options.clone(), &pools, reached);
+        } else {
+            // The database has answered, and this connection has no further use.
+            let _ = reached.connection.close().await;
+        }
         tracing::debug!(url = %url, connections = options.connections_max, "opened a database");
         let (write_permits, unanswered) = (Arc::new(Semaphore::new(1)), Arc::default());
         Ok(Self {
-            options: Arc::new(options),
-            pool: Arc::new(pool),
-            further_pools: Arc::default(),
+            options,
+            pools,
             write_permits,
             file_permits: Arc::new(Semaphore::new(1)),
-            foreign_keys_off,
+            schema: Arc::default(),
             unanswered,
         })
     }
@@ -132,17 +156,9 @@ impl Database {
             return None;
         }
         let options = DatabaseOptions { connections_max, ..self.options().clone() };
-        let connect = Arc::unwrap_or_clone(self.pool.connect_options());
-        let pool = Arc::new(
-            pool::options(&options, self.foreign_keys_off.clone()).connect_lazy_with(connect),
-        );
-        let mut further = self.further_pools.lock().unwrap_or_else(PoisonError::into_inner);
-        further.retain(|it| it.strong_count() > 0);
-        further.push(Arc::downgrade(&pool));
         Some(Self {
+            pools: self.pools.add(&options),
             options: Arc::new(options),
-            pool,
-            further_pools: Arc::default(),
             write_permits: Arc::new(Semaphore::new(1)),
             ..self.clone()
         })
@@ -166,12 +182,31 @@ impl Database {
     /// Returns the pool that sqlx runs queries on: `query(..).execute(database.pool())`. Do not
     /// print its `connect_options`: they contain the password.
     pub fn pool(&self) -> &AnyPool {
-        &self.pool
+        &self.pools.any
+    }
+
+    pub(crate) fn native_pool(&self) -> Option<&PgPool> {
+        self.pools.native()
+    }
+
+    /// Returns `DATABASE.SCHEMA` for the schema of PostgreSQL that migrations run in. Only the first call asks the server.
+    #[doc(hidden)]
+    pub async fn schema(&self) -> Result<&str, sqlx::Error> {
+        let schema = self.schema.get_or_try_init(|| async {
+            let mut loan = Loan::new(self.pool().acquire().await?, self.kind());
+            let names = Any::texts(
+                &mut loan,
+                "SELECT format('%I.%I', current_database(), current_schema())",
+            );
+            let names = self.in_time(self.options.operation_within, names).await.flatten();
+            names.map(|it| it.concat())
+        });
+        schema.await.map(String::as_str)
     }
 
     /// Returns a connection from the pool. Dropping it returns it to the pool.
     pub async fn acquire(&self) -> Result<PoolConnection<Any>, AcquireError> {
-        self.pool.acquire().await.map_err(|why| self.acquire_error(why))
+        self.pool().acquire().await.map_err(|why| self.acquire_error(self.pool(), why))
     }
 
     /// Begins a transaction. Dropping it before the commit rolls it back.
@@ -212,7 +247,7 @@ impl Database {
     /// again when the connection is returned, whatever the outcome of the transaction.
     pub(crate) async fn begin_without_foreign_keys(&self) -> Result<Transaction, AcquireError> {
         let permit = self.permit(&self.write_permits).await?;
-        self.foreign_keys_off.store(true, Ordering::Relaxed);
+        self.pools.shared.foreign_keys_off.store(true, Ordering::Relaxed);
         self.begin_with("PRAGMA foreign_keys = OFF; BEGIN IMMEDIATE".into(), Some(permit)).await
     }
 
@@ -221,17 +256,19 @@ impl Database {
         statement: String,
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Transaction, AcquireError> {
-        let (loan, permits) = self.lend_with(permit).await?;
+        let (loan, permits) = self.lend_with(self.pool(), permit).await?;
         let begun = Transaction::begin(loan, statement, permits).await;
-        begun.map_err(|why| self.acquire_error(why))
+        begun.map_err(|why| self.acquire_error(self.pool(), why))
     }
 
     /// Returns a connection. A writer gets the permit of the file in addition to that of its pool.
-    pub(crate) async fn lend_with(
+    pub(crate) async fn lend_with<D: Driver>(
         &self,
+        pool: &Pool<D>,
         permit: Option<OwnedSemaphorePermit>,
-    ) -> Result<(Loan, Option<[OwnedSemaphorePermit; 2]>), AcquireError> {
-        let loan = self.lend().await?;
+    ) -> Result<(Loan<D>, Option<[OwnedSemaphorePermit; 2]>), AcquireError> {
+        let connection = pool.acquire().await.map_err(|why| self.acquire_error(pool, why))?;
+        let loan = Loan::new(connection, self.kind());
         let Some(permit) = permit else { return Ok((loan, None)) };
         Ok((loan, Some([self.permit(&self.file_permits).await?, permit])))
     }
@@ -250,25 +287,17 @@ impl Database {
 
     /// Returns whether [`close`](Database::close) was called.
     pub fn is_closed(&self) -> bool {
-        self.pool.is_closed()
+        self.pool().is_closed()
     }
 
     /// Stops accepting new work, and waits until all connections are closed, for at most
     /// [`close_within`](DatabaseOptions::close_within).
     pub async fn close(&self) -> Result<(), CloseError> {
         let waited = self.options.close_within;
-        let further = self.further_pools.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let mut pools = vec![self.pool.clone()];
-        pools.extend(further.iter().filter_map(Weak::upgrade));
-        // A pool refuses new work from the call on, before its future is polled.
-        let closing: Vec<_> = pools.iter().map(|pool| pool.close()).collect();
-        let closed = timeout(waited, async {
-            for pool in closing {
-                pool.await;
-            }
+        timeout(waited, self.pools.close()).await.map_err(|_| {
+            let in_use = in_use(self.pool()) + self.native_pool().map_or(0, in_use);
+            CloseError { in_use, waited }
         })
-        .await;
-        closed.map_err(|_| CloseError { in_use: self.in_use(), waited })
     }
 
     /// Counts an operation for [`Health::unanswered`](crate::Health::unanswered).
@@ -281,26 +310,12 @@ impl Database {
         self.unanswered.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of connections that are in use or being opened.
-    pub(crate) fn in_use(&self) -> u32 {
-        let idle = u32::try_from(self.pool.num_idle()).unwrap_or(u32::MAX);
-        self.pool.size().saturating_sub(idle)
-    }
-
-    /// Returns the error for a caller that waited for `waited` and got no connection.
-    pub(crate) fn acquire_timeout(&self, waited: Duration) -> AcquireError {
-        let connections = self.options.connections_max;
-        if self.in_use() >= connections {
-            AcquireError::Exhausted { connections, waited }
-        } else {
-            AcquireError::NoAnswer { waited }
-        }
-    }
-
-    pub(crate) fn acquire_error(&self, why: sqlx::Error) -> AcquireError {
+    pub(crate) fn acquire_error(&self, pool: &Pool<impl Driver>, why: sqlx::Error) -> AcquireError {
         match why {
             sqlx::Error::PoolClosed => AcquireError::Closed,
-            sqlx::Error::PoolTimedOut => self.acquire_timeout(self.options.acquire_within),
+            sqlx::Error::PoolTimedOut => {
+                AcquireError::timeout(pool, pool.options().get_acquire_timeout())
+            }
             why if driver_error::is_locked(&why) => AcquireError::Locked,
             why if driver_error::is_broken(&why) => AcquireError::Unreachable(why),
             why => AcquireError::Refused(why),
@@ -312,7 +327,7 @@ impl fmt::Debug for Database {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Database")
             .field("url", &self.options.url)
-            .field("connections", &self.pool.size())
+            .field("connections", &self.pool().size())
             .field("closed", &self.is_closed())
             .finish_non_exhaustive()
     }

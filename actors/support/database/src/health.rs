@@ -55,7 +55,7 @@ impl Database {
         let deadline = began + waited;
         let mut connection = match timeout_at(deadline, self.lend()).await {
             Ok(connection) => connection.map_err(HealthError::Acquire)?,
-            Err(_) => return Err(HealthError::Acquire(self.acquire_timeout(waited))),
+            Err(_) => return Err(HealthError::Acquire(AcquireError::timeout(self.pool(), waited))),
         };
         match timeout_at(deadline, connection.fetch_one(probe_query(self.kind()))).await {
             Ok(Ok(_)) => {}

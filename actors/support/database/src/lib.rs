@@ -33,6 +33,7 @@
 //! |---|---|
 //! | [`Database`] | queries, transactions, health checks, closing |
 //! | [`Database::transact`], [`Database::run`] | short work with a deadline, which survives a failover |
+//! | [`PgDatabase`] | PostgreSQL's own types, with sqlx's native driver |
 //! | [`DatabaseUrl`] | supported URLs, TLS, and the source of passwords |
 //! | [`DatabaseOptions`] | the number of connections, and all timeouts |
 //! | [`Migration`], [`Database::migrate`] | the schema of a module |
@@ -74,7 +75,10 @@
 //!
 //! Each migration runs exactly once, completely or not at all, even if several processes migrate at
 //! the same time. A program that is older than the schema [is accepted](Database::migrate), so that
-//! a deployment can return to the previous version.
+//! a deployment can return to the previous version. Only a migration
+//! [outside a transaction](Migration::outside_transaction) can take effect in part, and then runs again.
+//!
+//! After a migration by any process, the pool lends no connection with older prepared statements.
 //!
 //! # Limits
 //! [`DatabaseOptions`] limits the number of [connections](DatabaseOptions::connections_max), and
@@ -103,15 +107,20 @@
 //!   and the write lock if it writes. Limit its work by `LIMIT` or by a key.
 
 mod database;
+mod driver;
 mod driver_error;
+mod failover;
+mod freshness;
 mod health;
 mod loan;
 mod migrate;
 mod migration;
+mod native;
 mod open;
 mod operation;
 mod options;
 mod pool;
+mod pools;
 mod session;
 mod transaction;
 mod url;
@@ -120,6 +129,7 @@ pub use database::{AcquireError, CloseError, Database};
 pub use health::{Health, HealthError};
 pub use migrate::{MIGRATIONS_MAX, MigrateError, Migrated, NAME_BYTES_MAX, SQL_BYTES_MAX};
 pub use migration::Migration;
+pub use native::PgDatabase;
 pub use open::OpenError;
 pub use operation::OperationError;
 pub use options::{Ahead, DatabaseOptions};

@@ -3,7 +3,7 @@
 use std::ops::{Deref, DerefMut};
 
 use sqlx::pool::PoolConnection;
-use sqlx::{Any, AnyConnection};
+use sqlx::{Any, Database};
 use tokio::time::timeout;
 
 use crate::pool::DONE_WITHIN;
@@ -11,16 +11,16 @@ use crate::url::DatabaseKind;
 
 /// A connection of the pool. The driver checks a returned connection without a timeout, so one that
 /// goes silent then would occupy its slot for ever. Dropping a loan closes such a connection.
-pub(crate) struct Loan {
+pub(crate) struct Loan<D: Database = Any> {
     /// `None` only during the drop.
-    connection: Option<PoolConnection<Any>>,
+    connection: Option<PoolConnection<D>>,
     kind: DatabaseKind,
     /// False while the server may have a transaction that the driver does not know of.
     pub(crate) is_reusable: bool,
 }
 
-impl Loan {
-    pub(crate) fn new(connection: PoolConnection<Any>, kind: DatabaseKind) -> Self {
+impl<D: Database> Loan<D> {
+    pub(crate) fn new(connection: PoolConnection<D>, kind: DatabaseKind) -> Self {
         Self { connection: Some(connection), kind, is_reusable: true }
     }
 
@@ -29,21 +29,21 @@ impl Loan {
     }
 }
 
-impl Deref for Loan {
-    type Target = AnyConnection;
+impl<D: Database> Deref for Loan<D> {
+    type Target = D::Connection;
 
-    fn deref(&self) -> &AnyConnection {
+    fn deref(&self) -> &D::Connection {
         self.connection.as_ref().expect("a loan has its connection until it is dropped")
     }
 }
 
-impl DerefMut for Loan {
-    fn deref_mut(&mut self) -> &mut AnyConnection {
+impl<D: Database> DerefMut for Loan<D> {
+    fn deref_mut(&mut self) -> &mut D::Connection {
         self.connection.as_mut().expect("a loan has its connection until it is dropped")
     }
 }
 
-impl Drop for Loan {
+impl<D: Database> Drop for Loan<D> {
     fn drop(&mut self) {
         // SQLite has no network, so its connection cannot go silent.
         let is_remote = self.kind == DatabaseKind::Postgres;

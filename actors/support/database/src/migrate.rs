@@ -3,8 +3,10 @@
 mod error;
 mod foreign_keys;
 mod history;
+mod outside;
 mod plan;
 mod script;
+mod statements;
 
 use std::time::Duration;
 
@@ -15,10 +17,12 @@ pub use self::error::MigrateError;
 pub use self::plan::{MIGRATIONS_MAX, NAME_BYTES_MAX, SQL_BYTES_MAX};
 
 use self::foreign_keys::{ForeignKeys, Orphans};
+use self::outside::Outside;
 use self::plan::{Applied, Next, Plan};
 use self::script::Script;
 use crate::database::{AcquireError, Database};
 use crate::driver_error;
+use crate::freshness;
 use crate::migration::Migration;
 use crate::options::millis;
 use crate::transaction::Transaction;
@@ -50,6 +54,7 @@ impl Database {
     /// Each one runs in its own transaction, which also records it in the table `umbel_migrations`,
     /// by module and number. If a migration fails, it is rolled back. The ones before it are kept,
     /// and the next call continues after them. Dropping the future has the same effect.
+    /// [`Migration::outside_transaction`] is the exception.
     ///
     /// If several programs migrate at the same time, one of them runs the migrations. The others
     /// wait for at most [`migrate_within`](crate::DatabaseOptions::migrate_within) per migration.
@@ -126,7 +131,15 @@ impl Database {
                 }
             }
             history::prepare(&mut transaction, kind).await.map_err(bookkeeping)?;
-            self.run_migration(module, migration, transaction, keys).await?;
+            if migration.is_outside_transaction(kind) {
+                let committed = self.in_time(step_within, transaction.commit()).await;
+                committed.flatten().map_err(bookkeeping)?;
+                if !Box::pin(Outside { database: self, module, migration }.run()).await? {
+                    continue;
+                }
+            } else {
+                self.run_migration(module, migration, transaction, keys).await?;
+            }
             tracing::info!(module, %migration, "migrated the database");
             migrated.ran.push(migration.version());
             keys = ForeignKeys::On;
@@ -214,6 +227,9 @@ impl Database {
                 return Err(MigrateError::Orphans { module, version, name, table, parent, rows });
             }
         }
+        if self.url().is_memory() && may_change_columns(migration.sql(self.kind())) {
+            freshness::displace_statements(&mut transaction).await.map_err(failed)?;
+        }
         let recorded = history::add(&mut transaction, module, migration, self.kind()).await;
         recorded.map_err(failed)?;
         match transaction.commit().await {
@@ -223,6 +239,11 @@ impl Database {
             committed => committed.map_err(failed),
         }
     }
+}
+
+fn may_change_columns(sql: &str) -> bool {
+    let sql = sql.to_ascii_uppercase();
+    sql.contains("ALTER") || sql.contains("DROP")
 }
 
 async fn lock(connection: &mut AnyConnection, within: Duration) -> Result<(), sqlx::Error> {

@@ -22,9 +22,9 @@ use crate::url::DatabaseKind;
 /// already runs in one, together with its entry in the migration history.
 ///
 /// A migration fails and is rolled back if it contains a statement that cannot run in a
-/// transaction, such as `VACUUM`, or PostgreSQL's `CREATE INDEX CONCURRENTLY`. Run those on the
-/// [pool](crate::Database::pool). SQLite's `PRAGMA journal_mode` is refused, because files are kept
-/// in WAL mode.
+/// transaction, such as `VACUUM`, or PostgreSQL's `CREATE INDEX CONCURRENTLY`. On PostgreSQL, run those
+/// [outside a transaction](Self::outside_transaction). SQLite's `PRAGMA journal_mode` is refused,
+/// because files are kept in WAL mode.
 ///
 /// # Replacing a table on SQLite
 /// SQLite supports only a few changes to an existing table. For all others, create a new table and
@@ -57,13 +57,14 @@ pub struct Migration {
     name: &'static str,
     sql: &'static str,
     on_postgres: Option<&'static str>,
+    is_outside_transaction: bool,
 }
 
 impl Migration {
     /// Creates a migration from its number, a short description, and its SQL. Numbers start at 1
     /// and ascend within a module.
     pub const fn new(version: u32, name: &'static str, sql: &'static str) -> Self {
-        Self { version, name, sql, on_postgres: None }
+        Self { version, name, sql, on_postgres: None, is_outside_transaction: false }
     }
 
     /// Sets different SQL for PostgreSQL, if the same SQL does not work on both.
@@ -71,6 +72,32 @@ impl Migration {
     pub const fn on_postgres(mut self, sql: &'static str) -> Self {
         self.on_postgres = Some(sql);
         self
+    }
+
+    /// Runs the statements one by one and outside a transaction; PostgreSQL only. SQLite still uses one.
+    ///
+    /// ```
+    /// # use umbel::database::Migration;
+    /// const BY_PRICE: Migration = Migration::new(3, "by price", "CREATE INDEX by_price ON item (price)")
+    ///     .on_postgres("CREATE INDEX CONCURRENTLY IF NOT EXISTS by_price ON item (price)")
+    ///     .outside_transaction();
+    /// ```
+    ///
+    /// One process runs the migration at a time, on two connections. After a
+    /// [failure](crate::MigrateError::Incomplete) or a kill, it runs again from its first statement.
+    /// **So each statement must be safe to repeat.** `CREATE INDEX CONCURRENTLY` is refused without
+    /// `IF NOT EXISTS`. An index that an interrupted build has left invalid is dropped, and built again.
+    ///
+    /// Prepared statements are renewed only at the end, so change columns in another migration.
+    /// Do not use `SET` behind PgBouncer, where it would apply to other clients.
+    #[must_use]
+    pub const fn outside_transaction(mut self) -> Self {
+        self.is_outside_transaction = true;
+        self
+    }
+
+    pub(crate) fn is_outside_transaction(&self, kind: DatabaseKind) -> bool {
+        self.is_outside_transaction && kind == DatabaseKind::Postgres
     }
 
     /// Returns the number.

@@ -6,15 +6,16 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use sqlx::any::AnyConnectOptions;
-use sqlx::{AnyConnection, ConnectOptions, Connection, Executor, Row};
+use sqlx::{Any, AnyConnection, ConnectOptions, Connection, Executor, Row};
 use thiserror::Error;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use umbel_derive::DebugAsDisplay;
 
 use crate::driver_error;
 use crate::options::DatabaseOptions;
+use crate::pool;
 use crate::session::Session;
-use crate::url::{Access, DatabaseKind, DatabaseUrl, UrlError};
+use crate::url::{Access, DatabaseKind, DatabaseUrl, Hosts, UrlError};
 
 /// Error returned when a database cannot be opened. Its text never contains the password.
 #[derive(DebugAsDisplay, Error)]
@@ -104,9 +105,17 @@ impl OpenError {
 /// itself, because it may not import `umbel-supervision`, which has the usual `Backoff`.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 
+/// A host or a file that has answered.
+pub(crate) struct Reached {
+    pub(crate) url: DatabaseUrl,
+    /// The driver's options for further connections.
+    pub(crate) connect: AnyConnectOptions,
+    pub(crate) connection: AnyConnection,
+    pub(crate) is_pooled: bool,
+}
+
 /// Waits until the database answers a query. Retries while the server may still be starting.
-/// Returns the driver's options for further connections.
-pub(crate) async fn reach(options: &DatabaseOptions) -> Result<AnyConnectOptions, OpenError> {
+pub(crate) async fn reach(options: &DatabaseOptions) -> Result<Reached, OpenError> {
     let url = &options.url;
     if let (Some(path), Some(Access::Create)) = (url.path(), url.access()) {
         create(path)?;
@@ -123,8 +132,14 @@ pub(crate) async fn reach(options: &DatabaseOptions) -> Result<AnyConnectOptions
     let (mut pause, longest) = RETRY_PAUSES;
     let mut last = None;
     loop {
-        match timeout_at(deadline, try_connect(options)).await {
-            Ok(Ok(connect)) => return Ok(connect),
+        let attempt = async {
+            match url.hosts() {
+                Some(hosts) => search(options, hosts, None).await,
+                None => try_connect(options, url).await,
+            }
+        };
+        match timeout_at(deadline, attempt).await {
+            Ok(Ok(reached)) => return Ok(reached),
             Ok(Err(why)) if !driver_error::is_transient(&why) => {
                 return Err(OpenError::refused(url, why));
             }
@@ -139,13 +154,48 @@ pub(crate) async fn reach(options: &DatabaseOptions) -> Result<AnyConnectOptions
     }
 }
 
+/// Returns the first host that can write. `last` is the previous primary, which is tried first, and whether
+/// it was behind a pooler.
+pub(crate) async fn search(
+    options: &DatabaseOptions,
+    hosts: &Hosts,
+    last: Option<(&DatabaseUrl, bool)>,
+) -> Result<Reached, sqlx::Error> {
+    let mut urls: Vec<_> = hosts.urls.iter().collect();
+    urls.sort_by_key(|it| last.is_none_or(|(url, _)| url != *it));
+    let within = hosts.connect_within;
+    let mut reasons = Vec::new();
+    let mut refusal = None;
+    for url in urls {
+        let reached = timeout(within, try_connect(options, url)).await;
+        match reached.unwrap_or_else(|_| Err(driver_error::no_answer(within))) {
+            // The store of durable actors decides only once whether it prepares statements.
+            Ok(reached) if last.is_some_and(|(_, is_pooled)| is_pooled != reached.is_pooled) => {
+                reasons.push(format!("{url}: put all hosts behind a pooler, or none"));
+            }
+            Ok(reached) => return Ok(reached),
+            Err(sqlx::Error::Io(why)) if why.kind() != ErrorKind::InvalidData => {
+                reasons.push(format!("{url}: {why}"));
+            }
+            // Only `open` gives up, for example at a wrong password.
+            Err(why) if last.is_none() && !driver_error::is_transient(&why) => refusal = Some(why),
+            Err(why) => reasons.push(format!("{url}: {why}")),
+        }
+    }
+    let reasons = format!("no host can write: {}", reasons.join("; "));
+    Err(refusal.unwrap_or_else(|| io::Error::other(reasons).into()))
+}
+
 /// Returns a row if PostgreSQL confirms a commit before it is on disk.
 const UNSYNCED: &str = "SELECT 1 WHERE current_setting('synchronous_commit') = 'off'";
 
-async fn try_connect(options: &DatabaseOptions) -> Result<AnyConnectOptions, sqlx::Error> {
-    let url = &options.url;
-    let mut connect = options.connect()?;
+async fn try_connect(options: &DatabaseOptions, url: &DatabaseUrl) -> Result<Reached, sqlx::Error> {
+    let mut connect = options.connect(url)?;
     let mut connection = AnyConnection::connect_with(&connect).await?;
+    let mut is_pooled = false;
+    if options.url.hosts().is_some() {
+        pool::check_writable::<Any>(&mut connection).await?;
+    }
     if url.access().is_some_and(|access| access != Access::Read) {
         // The mode is stored in the file. Changing it does not wait for a lock, so the caller
         // retries.
@@ -168,12 +218,13 @@ async fn try_connect(options: &DatabaseOptions) -> Result<AnyConnectOptions, sql
     if url.kind() == DatabaseKind::Postgres {
         let session = Session::read(&mut connection).await?;
         session.check(url, &connect)?;
-        if session.is_pooled {
+        is_pooled = session.is_pooled;
+        if is_pooled {
             // Behind a pooler, the store of durable actors writes its values into the statements.
             connect = connect.disable_statement_logging();
         }
     }
-    connection.close().await.map(|()| connect)
+    Ok(Reached { url: url.clone(), connect, connection, is_pooled })
 }
 
 /// Returns a small query that checks whether the database responds. On SQLite it reads the file.

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use sqlx::{AnyConnection, Connection};
+use sqlx::{AnyConnection, Connection, Pool};
 use thiserror::Error;
 use tokio::time::timeout;
 use umbel_derive::DebugAsDisplay;
 
 use crate::database::{AcquireError, Database};
+use crate::driver::Driver;
 use crate::driver_error;
 use crate::options::millis;
-use crate::transaction::Transaction;
+use crate::transaction::Begun;
 use crate::url::DatabaseKind;
 
 /// Error returned by [`Database::transact`] and [`Database::run`]. A write can have taken effect
@@ -82,24 +83,34 @@ impl Database {
     /// # Errors
     /// Returns the error of `work`, or an [`OperationError`] that was converted into its type.
     /// [`OperationError::Unknown`] takes the place of both if a savepoint has
-    /// [ended the transaction](Transaction::commit).
+    /// [ended the transaction](crate::Transaction::commit).
     pub async fn transact<T, E: From<OperationError>>(
         &self,
         work: impl AsyncFnOnce(&mut AnyConnection) -> Result<T, E>,
+    ) -> Result<T, E> {
+        self.transact_on(self.pool(), work).await
+    }
+
+    pub(crate) async fn transact_on<D: Driver, T, E: From<OperationError>>(
+        &self,
+        pool: &Pool<D>,
+        work: impl AsyncFnOnce(&mut D::Connection) -> Result<T, E>,
     ) -> Result<T, E> {
         let waited = self.options().operation_within;
         let (statement, permit) = match self.kind() {
             DatabaseKind::Postgres => (begin_operation(waited), None),
             DatabaseKind::Sqlite => self.beginning().await.map_err(OperationError::Acquire)?,
         };
-        let (loan, permits) = self.lend_with(permit).await.map_err(OperationError::Acquire)?;
+        let (loan, permits) =
+            self.lend_with(pool, permit).await.map_err(OperationError::Acquire)?;
         let mut is_commit_sent = false;
         let mut transaction = None;
         let operation = async {
-            let begun = Transaction::begin(loan, statement, permits).await;
-            let begun = begun.map_err(|why| OperationError::Acquire(self.acquire_error(why)))?;
+            let begun = Begun::begin(loan, statement, permits).await;
+            let begun =
+                begun.map_err(|why| OperationError::Acquire(self.acquire_error(pool, why)))?;
             let transaction = transaction.insert(begun);
-            let value = work(transaction).await?;
+            let value = work(&mut transaction.loan).await?;
             transaction.check().await.map_err(OperationError::Failed)?;
             is_commit_sent = true;
             transaction.commit_checked().await.map_err(OperationError::of_commit)?;
@@ -128,7 +139,15 @@ impl Database {
         &self,
         work: impl AsyncFnOnce(&mut AnyConnection) -> Result<T, sqlx::Error>,
     ) -> Result<T, OperationError> {
-        let mut loan = self.lend().await?;
+        self.run_on(self.pool(), work).await
+    }
+
+    pub(crate) async fn run_on<D: Driver, T>(
+        &self,
+        pool: &Pool<D>,
+        work: impl AsyncFnOnce(&mut D::Connection) -> Result<T, sqlx::Error>,
+    ) -> Result<T, OperationError> {
+        let (mut loan, _) = self.lend_with(pool, None).await?;
         let operation = async {
             let value = work(&mut loan).await?;
             // `fetch_one` returns at the first row, before the server reports the commit.

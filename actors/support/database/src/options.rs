@@ -24,6 +24,8 @@ pub struct DatabaseOptions {
     pub url: DatabaseUrl,
     /// Maximum number of open connections. Further callers wait. A database in memory always has
     /// one. SQLite allows one writer at a time, whatever this number is. Default: 10, as in sqlx.
+    ///
+    /// The pool of [`Database::postgres`](crate::Database::postgres) can open as many again.
     pub connections_max: u32,
     /// Maximum time to wait for a connection, including the time to open a new one. Default: 5 s.
     pub acquire_within: Duration,
@@ -122,9 +124,9 @@ impl DatabaseOptions {
         self
     }
 
-    /// Returns the driver's options for a connection.
-    pub(crate) fn connect(&self) -> Result<AnyConnectOptions, sqlx::Error> {
-        let mut connect = self.url.connect()?;
+    /// Returns the driver's options for a connection to one of the hosts.
+    pub(crate) fn connect(&self, host: &DatabaseUrl) -> Result<AnyConnectOptions, sqlx::Error> {
+        let mut connect = host.connect()?;
         if let (DatabaseKind::Postgres, Some(within)) = (self.url.kind(), self.statement_within) {
             let limit = format!("-c statement_timeout={}", millis(within));
             connect.database_url.query_pairs_mut().append_pair("options", &limit);

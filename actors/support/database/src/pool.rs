@@ -2,16 +2,20 @@
 //! returned. No connection enters the pool inside a transaction: its next user would write into that
 //! transaction, which never commits.
 
+use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use sqlx::any::{AnyPoolOptions, AnyTransactionManager as Driver};
-use sqlx::{AnyConnection, Connection, Executor, Row, SqlStr};
+use sqlx::any::{AnyPoolOptions, AnyTransactionManager as Manager};
+use sqlx::pool::PoolOptions;
+use sqlx::{AnyConnection, Connection, Executor, SqlStr};
 use sqlx_core::transaction::{TransactionManager, begin_ansi_transaction_sql};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use crate::driver::Driver;
+use crate::freshness::{self, Freshness};
 use crate::options::DatabaseOptions;
 use crate::url::DatabaseKind;
 
@@ -44,30 +48,45 @@ const FAIL_IN_TRANSACTION: &str = "SELECT current_setting(\
      'umbel: a connection returned to the pool inside a transaction, which is rolled back') \
      WHERE transaction_timestamp() <> statement_timestamp()";
 
-/// Returns the options of a pool. `foreign_keys_off` is set when a SQLite connection may have its
-/// foreign keys switched off.
-pub(crate) fn options(
-    options: &DatabaseOptions,
-    foreign_keys_off: Arc<AtomicBool>,
-) -> AnyPoolOptions {
-    let pool = AnyPoolOptions::new()
-        .max_connections(options.connections_max)
-        .acquire_timeout(options.acquire_within);
-    if options.url.is_memory() {
-        return memory(pool, foreign_keys_off);
-    }
-    let pool = pool.idle_timeout(options.idle_max).max_lifetime(options.age_max);
+/// The state that the hooks of all pools of a database share.
+#[derive(Default)]
+pub(crate) struct Shared {
+    /// True if a returned connection may have its foreign keys switched off; SQLite only.
+    pub(crate) foreign_keys_off: AtomicBool,
+    pub(crate) freshness: Freshness,
+}
+
+/// Returns the options of a pool of the driver `Any`.
+pub(crate) fn options(options: &DatabaseOptions, shared: Arc<Shared>) -> AnyPoolOptions {
     match options.url.kind() {
-        DatabaseKind::Postgres => postgres(pool),
-        DatabaseKind::Sqlite => sqlite(pool, options.busy_within, foreign_keys_off),
+        DatabaseKind::Postgres => postgres(options, shared),
+        DatabaseKind::Sqlite if options.url.is_memory() => memory(limits(options), shared),
+        DatabaseKind::Sqlite => sqlite(limits(options), options.busy_within, shared),
     }
 }
 
-fn postgres(pool: AnyPoolOptions) -> AnyPoolOptions {
-    pool.after_connect(|connection, _| {
+fn limits<D: Driver>(options: &DatabaseOptions) -> PoolOptions<D> {
+    PoolOptions::new()
+        .max_connections(options.connections_max)
+        .acquire_timeout(options.acquire_within)
+        .idle_timeout(options.idle_max)
+        .max_lifetime(options.age_max)
+}
+
+pub(crate) fn postgres<D: Driver>(
+    options: &DatabaseOptions,
+    shared: Arc<Shared>,
+) -> PoolOptions<D> {
+    let needs_primary = options.url.hosts().is_some();
+    let pool = limits::<D>(options);
+    pool.after_connect(move |connection, _| {
         Box::pin(async move {
+            if needs_primary {
+                // The pool tries again after an error, with the host that it has by then.
+                check_writable::<D>(connection).await?;
+            }
             for setting in [WATCH_CLIENT, PROBE_CLIENT] {
-                match connection.execute(setting).await {
+                match D::texts(connection, setting).await {
                     // Some operating systems do not support a setting, and the server then refuses
                     // it.
                     Err(why) if why.as_database_error().is_none() => return Err(why),
@@ -80,10 +99,18 @@ fn postgres(pool: AnyPoolOptions) -> AnyPoolOptions {
     // After a failover, all idle connections can be silent. The driver's own check would use up a
     // caller's whole time for each of them. After this one, the pool opens a new connection.
     .test_before_acquire(false)
-    .before_acquire(|connection, facts| {
+    .before_acquire(move |connection, facts| {
+        let shared = shared.clone();
+        let now = Instant::now();
         Box::pin(async move {
-            let checked = timeout(DONE_WITHIN, is_usable(connection, facts.age)).await;
-            Ok(matches!(checked, Ok(Ok(true))))
+            let freshness = &shared.freshness;
+            if freshness.is_stale(facts.age, now) {
+                return Ok(false);
+            }
+            let checked = timeout(DONE_WITHIN, freshness.refresh::<D>(connection)).await;
+            let Ok(Ok(can_write)) = checked else { return Ok(false) };
+            let may_only_read = !needs_primary && facts.age < READ_ONLY_AGE_MAX;
+            Ok((can_write || may_only_read) && !freshness.is_stale(facts.age, now))
         })
     })
     .after_release(|connection, _| {
@@ -97,39 +124,50 @@ fn postgres(pool: AnyPoolOptions) -> AnyPoolOptions {
             }
             // The driver pings the connection after this hook, and closes it on an error. The ping also
             // reads the answer to this statement, so both share one round trip.
-            send(connection, FAIL_IN_TRANSACTION).map(|()| true)
+            send::<D>(connection, FAIL_IN_TRANSACTION).map(|()| true)
         })
     })
 }
 
 /// Sends a statement, and leaves its answer to the next request. The connection must have no
 /// outstanding responses: only then does the first poll put the statement into the driver's buffer.
-fn send(connection: &mut AnyConnection, sql: &'static str) -> Result<(), sqlx::Error> {
-    match connection.execute(sql).as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+fn send<D: Driver>(connection: &mut D::Connection, sql: &'static str) -> Result<(), sqlx::Error> {
+    match D::texts(connection, sql).as_mut().poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(answer) => answer.map(drop),
         Poll::Pending => Ok(()),
     }
 }
 
-async fn is_usable(connection: &mut AnyConnection, age: Duration) -> Result<bool, sqlx::Error> {
-    if age < READ_ONLY_AGE_MAX {
-        return connection.ping().await.map(|()| true);
+/// Fails on a standby, and on a server whose transactions are read-only by default.
+pub(crate) async fn check_writable<D: Driver>(
+    connection: &mut D::Connection,
+) -> Result<(), sqlx::Error> {
+    if D::texts(connection, "SHOW transaction_read_only").await? != ["off"] {
+        return Err(io::Error::other("the server is read-only").into());
     }
-    let rows = connection.fetch_all("SHOW transaction_read_only").await?;
-    Ok(rows.iter().any(|row| row.try_get::<String, _>(0).is_ok_and(|it| it == "off")))
+    Ok(())
 }
 
-fn sqlite(
-    pool: AnyPoolOptions,
-    busy_within: Duration,
-    foreign_keys_off: Arc<AtomicBool>,
-) -> AnyPoolOptions {
+/// Makes a pool replace its connections to a SQLite file after a change of the schema.
+pub(crate) fn watch_sqlite_schema(pool: AnyPoolOptions) -> AnyPoolOptions {
+    pool.before_acquire(|connection, _| {
+        // If the file cannot be read, the caller's statement reports that.
+        Box::pin(async { Ok(!freshness::has_sqlite_changed(connection).await.unwrap_or(false)) })
+    })
+}
+
+fn sqlite(pool: AnyPoolOptions, busy_within: Duration, shared: Arc<Shared>) -> AnyPoolOptions {
     // On macOS, a plain sync leaves the data in the drive's cache. Other systems ignore `fullfsync`.
     let busy = busy_within.as_millis();
     let pragmas = format!("PRAGMA busy_timeout = {busy}; PRAGMA fullfsync = ON");
     pool.after_connect(move |connection, _| {
         let pragmas = sqlx::AssertSqlSafe(pragmas.clone());
-        Box::pin(async move { connection.execute(pragmas).await.map(drop) })
+        Box::pin(async move {
+            connection.execute(pragmas).await?;
+            // Without the note, the connection is replaced before its second use.
+            let _ = freshness::note_sqlite_schema(connection).await;
+            Ok(())
+        })
     })
     // A file cannot go silent, and each check is a round trip to the driver's thread.
     .test_before_acquire(false)
@@ -137,30 +175,30 @@ fn sqlite(
     // may do so. The driver then fails to end the transaction, counts it as open, and cannot begin
     // another one on this connection.
     .after_release(move |connection, _| {
-        let foreign_keys_off = foreign_keys_off.clone();
+        let shared = shared.clone();
         Box::pin(async move {
             count_transaction(connection).await?;
-            restore_foreign_keys(connection, &foreign_keys_off).await?;
+            restore_foreign_keys(connection, &shared.foreign_keys_off).await?;
             Ok(!connection.is_in_transaction())
         })
     })
 }
 
 /// Never closes the connection, because a database in memory is lost with it.
-fn memory(pool: AnyPoolOptions, foreign_keys_off: Arc<AtomicBool>) -> AnyPoolOptions {
+fn memory(pool: AnyPoolOptions, shared: Arc<Shared>) -> AnyPoolOptions {
     // A caller that is cancelled during a check before the loan would drop the connection.
     let pool = pool.test_before_acquire(false).idle_timeout(None).max_lifetime(None);
     pool.after_release(move |connection, _| {
-        let foreign_keys_off = foreign_keys_off.clone();
+        let shared = shared.clone();
         Box::pin(async move {
             count_transaction(connection).await?;
-            for depth in (0..Driver::get_transaction_depth(connection)).rev() {
+            for depth in (0..Manager::get_transaction_depth(connection)).rev() {
                 // The driver can only end a transaction that exists, and SQLite may have ended this one.
                 // Otherwise this statement fails, or adds a savepoint, and neither matters.
                 let _ = connection.execute(begin_ansi_transaction_sql(depth)).await;
-                Driver::rollback(connection).await?;
+                Manager::rollback(connection).await?;
             }
-            restore_foreign_keys(connection, &foreign_keys_off).await.map(|()| true)
+            restore_foreign_keys(connection, &shared.foreign_keys_off).await.map(|()| true)
         })
     })
 }
@@ -168,7 +206,7 @@ fn memory(pool: AnyPoolOptions, foreign_keys_off: Arc<AtomicBool>) -> AnyPoolOpt
 /// Waits for a pending rollback, and makes the driver count a transaction that a statement has begun
 /// on SQLite. The driver accepts an empty statement as a beginning only if such a transaction is open.
 async fn count_transaction(connection: &mut AnyConnection) -> Result<(), sqlx::Error> {
-    match Driver::begin(connection, Some(SqlStr::from_static(""))).await {
+    match Manager::begin(connection, Some(SqlStr::from_static(""))).await {
         Ok(()) => tracing::warn!(
             "a connection returned to the pool inside a transaction, which is rolled back; use `Database::begin`"
         ),

@@ -3,11 +3,12 @@
 use std::fmt;
 use std::ops::{Deref, DerefMut};
 
-use sqlx::any::AnyTransactionManager as Driver;
-use sqlx::{AnyConnection, AssertSqlSafe, Connection, Executor, SqlSafeStr};
+use sqlx::any::AnyTransactionManager;
+use sqlx::{Any, AnyConnection, AssertSqlSafe, Connection, SqlSafeStr};
 use sqlx_core::transaction::TransactionManager;
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::driver::Driver;
 use crate::loan::Loan;
 use crate::url::DatabaseKind;
 
@@ -30,13 +31,7 @@ use crate::url::DatabaseKind;
 /// # Ok(())
 /// # }
 /// ```
-pub struct Transaction {
-    loan: Loan,
-    is_open: bool,
-    /// The permits to write to SQLite. Declared last, so that they are released after the transaction
-    /// has ended.
-    _write_permits: Option<[OwnedSemaphorePermit; 2]>,
-}
+pub struct Transaction(Begun<Any>);
 
 impl Transaction {
     pub(crate) async fn begin(
@@ -44,13 +39,7 @@ impl Transaction {
         statement: String,
         permits: Option<[OwnedSemaphorePermit; 2]>,
     ) -> Result<Self, sqlx::Error> {
-        let mut it = Self { loan, is_open: true, _write_permits: permits };
-        // sqlx 0.9.0 does not roll back a `BEGIN` whose future was dropped. The pool would then close
-        // the connection too, but with a warning.
-        it.loan.is_reusable = false;
-        Driver::begin(&mut it.loan, Some(AssertSqlSafe(statement).into_sql_str())).await?;
-        it.loan.is_reusable = true;
-        Ok(it)
+        Begun::begin(loan, statement, permits).await.map(Self)
     }
 
     /// Commits the transaction. If the connection fails meanwhile, either all changes take effect
@@ -64,8 +53,60 @@ impl Transaction {
     /// sqlx ends the transaction early if that `begin` fails or is cancelled. Some statements may
     /// then have committed, which the error reports.
     pub async fn commit(mut self) -> Result<(), sqlx::Error> {
-        self.check().await?;
-        self.commit_checked().await
+        self.0.check().await?;
+        self.0.commit_checked().await
+    }
+
+    /// Rolls the transaction back, and waits until this is done. Dropping it does the same in the
+    /// background.
+    pub async fn rollback(mut self) -> Result<(), sqlx::Error> {
+        AnyTransactionManager::rollback(&mut self.0.loan).await.map(|()| self.0.is_open = false)
+    }
+}
+
+impl Deref for Transaction {
+    type Target = AnyConnection;
+
+    fn deref(&self) -> &AnyConnection {
+        &self.0.loan
+    }
+}
+
+impl DerefMut for Transaction {
+    fn deref_mut(&mut self) -> &mut AnyConnection {
+        &mut self.0.loan
+    }
+}
+
+impl fmt::Debug for Transaction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Transaction").finish_non_exhaustive()
+    }
+}
+
+/// A transaction of either driver.
+pub(crate) struct Begun<D: Driver> {
+    pub(crate) loan: Loan<D>,
+    is_open: bool,
+    /// The permits to write to SQLite. Declared last, so that they are released after the transaction
+    /// has ended.
+    _write_permits: Option<[OwnedSemaphorePermit; 2]>,
+}
+
+impl<D: Driver> Begun<D> {
+    pub(crate) async fn begin(
+        loan: Loan<D>,
+        statement: String,
+        permits: Option<[OwnedSemaphorePermit; 2]>,
+    ) -> Result<Self, sqlx::Error> {
+        let mut it = Self { loan, is_open: true, _write_permits: permits };
+        // sqlx 0.9.0 does not roll back a `BEGIN` whose future was dropped. The pool would then close
+        // the connection too, but with a warning.
+        it.loan.is_reusable = false;
+        D::TransactionManager::begin(&mut it.loan, Some(AssertSqlSafe(statement).into_sql_str()))
+            .await?;
+        it.loan.is_reusable = true;
+        Ok(it)
     }
 
     /// Checks that the transaction can still commit. PostgreSQL answers `COMMIT` without an error
@@ -74,7 +115,7 @@ impl Transaction {
     pub(crate) async fn check(&mut self) -> Result<(), sqlx::Error> {
         if self.loan.kind() == DatabaseKind::Postgres {
             self.check_depth()?;
-            self.loan.execute("SAVEPOINT umbel_commit").await.map(drop)
+            D::texts(&mut self.loan, "SAVEPOINT umbel_commit").await.map(drop)
         } else {
             // The driver's thread may have a rollback in its queue.
             self.loan.ping().await?;
@@ -93,40 +134,14 @@ impl Transaction {
     }
 
     pub(crate) async fn commit_checked(&mut self) -> Result<(), sqlx::Error> {
-        Driver::commit(&mut self.loan).await.map(|()| self.is_open = false)
-    }
-
-    /// Rolls the transaction back, and waits until this is done. Dropping it does the same in the
-    /// background.
-    pub async fn rollback(mut self) -> Result<(), sqlx::Error> {
-        Driver::rollback(&mut self.loan).await.map(|()| self.is_open = false)
+        D::TransactionManager::commit(&mut self.loan).await.map(|()| self.is_open = false)
     }
 }
 
-impl Drop for Transaction {
+impl<D: Driver> Drop for Begun<D> {
     fn drop(&mut self) {
         if self.is_open {
-            Driver::start_rollback(&mut self.loan);
+            D::TransactionManager::start_rollback(&mut self.loan);
         }
-    }
-}
-
-impl Deref for Transaction {
-    type Target = AnyConnection;
-
-    fn deref(&self) -> &AnyConnection {
-        &self.loan
-    }
-}
-
-impl DerefMut for Transaction {
-    fn deref_mut(&mut self) -> &mut AnyConnection {
-        &mut self.loan
-    }
-}
-
-impl fmt::Debug for Transaction {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Transaction").finish_non_exhaustive()
     }
 }

@@ -6,6 +6,7 @@ mod sqlite;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::time::Duration;
 
 use sqlx::any::AnyConnectOptions;
 use thiserror::Error;
@@ -39,6 +40,7 @@ impl fmt::Display for DatabaseKind {
 /// | `sqlite:shop.db?mode=rw` | an existing file; `ro` opens it read-only, `rwc` is the default |
 /// | `sqlite::memory:` | a database in memory with a single connection, which is lost when it is closed |
 /// | `postgres://user:password@host:5432/database` | a server |
+/// | `postgres://user:password@one:5432,two:5432/database` | the primary among [several servers](#several-hosts) |
 /// | `postgres:///database?host=/run/postgresql&user=user` | a server on this machine, by the directory of its socket |
 ///
 /// In a password, write characters with a special meaning in URLs (`%`, `?`, `#`, `@`, `/`) as
@@ -59,9 +61,19 @@ impl fmt::Display for DatabaseKind {
 /// | `channel_binding` | `require` raises `sslmode` to `verify-full`, which protects against the same attack |
 /// | `application_name`, `options` | sent to the server, as in `options=-c search_path=shop` |
 /// | `statement-cache-capacity` | how many prepared statements a connection keeps; 100 by default |
-/// | `connect_timeout`, `keepalives…`, `tcp_user_timeout`, `target_session_attrs` | none. [`DatabaseOptions`](crate::DatabaseOptions) has the time limits. The client sends no keepalive probes, and does not ask whether the server is the primary |
+/// | `connect_timeout`, `target_session_attrs` | only with several hosts: see below |
+/// | `keepalives…`, `tcp_user_timeout` | none. [`DatabaseOptions`](crate::DatabaseOptions) has the time limits. The client sends no keepalive probes |
 ///
-/// Other options, and lists of hosts, are errors.
+/// Other options are errors.
+///
+/// # Several hosts
+/// As in libpq, commas separate hosts, also in the form `?host=one,two&port=5432,5433`. The database uses
+/// the first host that can write. So `target_session_attrs` must be `read-write`, `primary` or absent.
+/// Each host has `connect_timeout` seconds to answer, or 2 if that is 0 or absent.
+///
+/// One further connection checks the host twice a second, until the [`Database`](crate::Database) is closed
+/// or its last clone is dropped. If the host fails or becomes read-only, all pools move to the first one
+/// that can write. Put all hosts behind PgBouncer, or none.
 ///
 /// # TLS to a server
 /// `sslmode` comes from the URL, or from `PGSSLMODE` if the URL has none. The default is
@@ -120,6 +132,16 @@ enum Location {
     Memory,
     /// The URL for the driver, including the password.
     Server(Box<::url::Url>),
+    Servers(Box<Hosts>),
+}
+
+/// The hosts of a URL that names several.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Hosts {
+    /// The URL of each single host, in order.
+    pub(crate) urls: Vec<DatabaseUrl>,
+    /// Maximum time that a host has to answer.
+    pub(crate) connect_within: Duration,
 }
 
 /// The access mode of a SQLite file.
@@ -168,7 +190,7 @@ impl DatabaseUrl {
     pub fn kind(&self) -> DatabaseKind {
         match self.location {
             Location::File { .. } | Location::Memory => DatabaseKind::Sqlite,
-            Location::Server(_) => DatabaseKind::Postgres,
+            Location::Server(_) | Location::Servers(_) => DatabaseKind::Postgres,
         }
     }
 
@@ -186,8 +208,14 @@ impl DatabaseUrl {
     pub fn path(&self) -> Option<&Path> {
         match &self.location {
             Location::File { path, .. } => Some(path),
-            Location::Memory | Location::Server(_) => None,
+            Location::Memory | Location::Server(_) | Location::Servers(_) => None,
         }
+    }
+
+    /// Returns the hosts, if there are several.
+    pub(crate) fn hosts(&self) -> Option<&Hosts> {
+        let Location::Servers(hosts) = &self.location else { return None };
+        Some(hosts)
     }
 
     pub(crate) fn is_memory(&self) -> bool {
@@ -198,12 +226,15 @@ impl DatabaseUrl {
     pub(crate) fn access(&self) -> Option<Access> {
         match self.location {
             Location::File { access, .. } => Some(access),
-            Location::Memory | Location::Server(_) => None,
+            Location::Memory | Location::Server(_) | Location::Servers(_) => None,
         }
     }
 
     /// Returns the option and the path of each file that a verified connection to a server needs.
     pub(crate) fn tls_files(&self) -> Vec<(String, String)> {
+        if let Some(hosts) = self.hosts() {
+            return hosts.urls.iter().flat_map(Self::tls_files).collect();
+        }
         let Location::Server(url) = &self.location else { return Vec::new() };
         let pairs = || url.query_pairs().map(|(key, value)| (key.into_owned(), value.into_owned()));
         if !pairs().any(|(key, value)| key == "sslmode" && value.starts_with("verify")) {
@@ -221,6 +252,7 @@ impl DatabaseUrl {
         match &self.location {
             Location::File { path, access } => sqlite::connect(path, *access),
             Location::Memory => "sqlite::memory:".parse(),
+            Location::Servers(_) => unreachable!("a connection is made to one host of a list"),
             Location::Server(url) => {
                 // In this mode sqlx asks for the default provider, and rustls panics if it has two to choose from.
                 if url.query_pairs().any(|(key, value)| key == "sslmode" && value == "verify-ca") {

@@ -171,4 +171,21 @@ pub enum MigrateError {
         #[source]
         why: sqlx::Error,
     },
+    /// A migration [outside a transaction](crate::Migration::outside_transaction) failed. The statements
+    /// before the failure have taken effect, and the next call repeats them.
+    #[error(
+        "migration {version} ({name}) of module '{module}' failed outside a transaction, so its earlier \
+         statements are kept: {why}; remove the cause, and migrate again"
+    )]
+    Incomplete {
+        /// The name of the module.
+        module: String,
+        /// The number of the migration.
+        version: u32,
+        /// Its name.
+        name: &'static str,
+        /// The reason.
+        #[source]
+        why: sqlx::Error,
+    },
 }

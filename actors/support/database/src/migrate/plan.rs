@@ -1,6 +1,7 @@
 //! Selects the next migration of a module from its list and from the migration history.
 
 use super::error::MigrateError;
+use super::statements;
 use crate::migration::Migration;
 use crate::options::Ahead;
 use crate::url::DatabaseKind;
@@ -139,6 +140,9 @@ fn check(module: &str, migrations: &[Migration], kind: DatabaseKind) -> Result<(
             return Err(format!(
                 "the SQL of {version} must have 1 to {SQL_BYTES_MAX} bytes, without NUL"
             ));
+        }
+        if migration.is_outside_transaction(kind) {
+            statements::split(sql).map_err(|why| format!("the SQL of {version} {why}"))?;
         }
         last = version;
     }

@@ -1,5 +1,6 @@
 //! URLs of PostgreSQL databases.
 
+mod hosts;
 mod options;
 
 use std::net::IpAddr;
@@ -7,8 +8,9 @@ use std::net::IpAddr;
 use ::url::Url;
 use percent_encoding::percent_decode_str;
 
-use self::options::{ONE_HOST, Options};
-use super::{DatabaseUrl, Location};
+use self::hosts::List;
+use self::options::Options;
+use super::{DatabaseUrl, Hosts, Location};
 
 /// Parses a URL. `environment` returns libpq's environment variables for TLS.
 pub(super) fn parse(
@@ -16,10 +18,19 @@ pub(super) fn parse(
     environment: impl Fn(&str) -> Option<String>,
 ) -> Result<DatabaseUrl, String> {
     let (_, rest) = text.split_once("://").ok_or("it must begin with postgres://")?;
-    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    if authority.rsplit('@').next().is_some_and(|hosts| hosts.contains(',')) {
-        return Err(ONE_HOST.into());
-    }
+    let Some(List { urls, shown, connect_within }) = List::read(rest)? else {
+        return parse_one(text, &environment);
+    };
+    let urls = urls.iter().map(|url| parse_one(url.as_str(), &environment));
+    let hosts = Hosts { urls: urls.collect::<Result<_, _>>()?, connect_within };
+    Ok(DatabaseUrl { location: Location::Servers(Box::new(hosts)), shown })
+}
+
+/// Parses a URL with one host.
+fn parse_one(
+    text: &str,
+    environment: &impl Fn(&str) -> Option<String>,
+) -> Result<DatabaseUrl, String> {
     let mut url = Url::parse(text).map_err(|why| {
         format!("{why}; in a password, escape characters other than letters and digits, as in %2F")
     })?;

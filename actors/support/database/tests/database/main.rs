@@ -1,7 +1,11 @@
 //! Tests of the pool and of migrations, on SQLite and on PostgreSQL.
 
 mod conformance;
+mod hosts;
+mod native;
+mod outside;
 mod pgbouncer;
+mod prepared;
 mod processes;
 mod rebuild;
 mod returns;

@@ -44,6 +44,7 @@ async fn child() {
             println!("\nmigrating");
             database.migrate("catalog", ENDLESS).await.unwrap();
         }
+        "index" => drop(database.migrate("shop", crate::outside::INDEX).await.unwrap()),
         "migrate" => {
             let ran = database.migrate("catalog", COUNTED).await.unwrap().ran;
             println!("\nran {}", ran.len());

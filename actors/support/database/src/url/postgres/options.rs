@@ -22,7 +22,7 @@ const DRIVERS: &[&str] = &[
     "user",
 ];
 
-/// Options that are accepted, but have no effect.
+/// Options that are accepted, but have no effect on a connection.
 const WITHOUT_EFFECT: &[&str] = &[
     "connect_timeout",
     "keepalives",
@@ -32,11 +32,6 @@ const WITHOUT_EFFECT: &[&str] = &[
     "target_session_attrs",
     "tcp_user_timeout",
 ];
-
-/// Error for a list of hosts. The driver connects to a single host, and cannot search several ones
-/// for the primary.
-pub(super) const ONE_HOST: &str =
-    "it must name one host, not several: use the address of the primary";
 
 const MODES: &[&str] = &["disable", "allow", "prefer", "require", "verify-ca", "verify-full"];
 
@@ -163,7 +158,6 @@ fn check(key: &str, value: &str) -> Result<(), String> {
         "sslmode" if !MODES.contains(&value) => {
             Err(format!("sslmode must be one of {}", MODES.join(", ")))
         }
-        "host" | "port" if value.contains(',') => Err(ONE_HOST.into()),
         "port" if value.parse::<NonZeroU16>().is_err() => {
             Err("port must be a number from 1 to 65535".into())
         }
