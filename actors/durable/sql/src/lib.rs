@@ -12,6 +12,7 @@ mod arguments;
 mod calls;
 mod error;
 mod lock;
+mod native;
 mod postgres;
 mod projection;
 mod rows;

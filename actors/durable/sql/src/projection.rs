@@ -1,19 +1,22 @@
 //! Projections: tables of the program that follow the events of a kind.
 
+mod target;
+
 use std::time::Duration;
 
 use thiserror::Error;
 use tokio::time::{Instant, sleep};
 use umbel_actors::Backoff;
-use umbel_database::OperationError;
-use umbel_database::sqlx::{self, AnyConnection, Executor};
+use umbel_database::sqlx::{self, AnyConnection, PgConnection, PgPool};
+use umbel_database::{AcquireError, OperationError};
 use umbel_derive::DebugAsDisplay;
 use umbel_durable::__private::reason;
 use umbel_durable::{Cursor, Durable, EventsError, Failure, KEY_BYTES_MAX, Page, StoreError};
 
+use self::target::{Native, Target};
 use crate::calls::Sql;
 use crate::error;
-use crate::statement::{Argument, Statement};
+use crate::statement::Argument;
 use crate::store::SqlStore;
 
 /// The pause of a projection that has seen all events.
@@ -87,8 +90,8 @@ struct Progress {
 /// A page that waits to be applied.
 struct Step {
     page: Page,
-    /// The statement that moves the cursor, unless another node has done so.
-    advance: Statement,
+    /// The arguments of [`ADVANCE`], which moves the cursor unless another node has done so.
+    advance: Vec<Argument>,
 }
 
 /// The reason why the transaction of a page has failed.
@@ -142,11 +145,9 @@ impl SqlStore {
     pub async fn project<A: Durable>(
         &self,
         name: &str,
-        mut apply: impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
+        apply: impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
     ) -> Result<Projected, ProjectError> {
-        let mut progress = Progress::default();
-        while self.advance((A::KIND, name), &mut apply, &mut progress).await? {}
-        Ok(progress.projected)
+        self.project_on(self, (A::KIND, name), apply).await
     }
 
     /// Runs a projection as [`project`](Self::project) does, and looks for new events four times a second.
@@ -160,19 +161,71 @@ impl SqlStore {
     pub async fn follow<A: Durable>(
         &self,
         name: &str,
-        mut apply: impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
+        apply: impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
     ) -> ProjectError {
-        let (kind, mut failures, mut outages) = (A::KIND, 0, 0_u32);
+        self.follow_on(self, (A::KIND, name), apply).await
+    }
+
+    /// Runs a projection as [`project`](Self::project) does, with sqlx's native driver for PostgreSQL.
+    ///
+    /// `pool` is that of [`Database::postgres`](umbel_database::Database::postgres), or one of your own. Both
+    /// forms share their cursors, so a projection can change its driver and keep its name.
+    ///
+    /// # Errors
+    /// Also returns [`ProjectError::Failed`] on SQLite, and if the pool leads to another database or schema than
+    /// that of the store.
+    pub async fn project_pg<A: Durable>(
+        &self,
+        pool: &PgPool,
+        name: &str,
+        apply: impl AsyncFnMut(&mut PgConnection, &Page) -> Result<(), Failure>,
+    ) -> Result<Projected, ProjectError> {
+        let target = Native::new(self, pool).map_err(ProjectError::Failed)?;
+        self.project_on(&target, (A::KIND, name), apply).await
+    }
+
+    /// Runs a projection as [`follow`](Self::follow) does, on a pool as for [`project_pg`](Self::project_pg).
+    /// It also returns if that pool was closed.
+    pub async fn follow_pg<A: Durable>(
+        &self,
+        pool: &PgPool,
+        name: &str,
+        apply: impl AsyncFnMut(&mut PgConnection, &Page) -> Result<(), Failure>,
+    ) -> ProjectError {
+        match Native::new(self, pool) {
+            Ok(target) => self.follow_on(&target, (A::KIND, name), apply).await,
+            Err(why) => ProjectError::Failed(why),
+        }
+    }
+
+    async fn project_on<C>(
+        &self,
+        target: &impl Target<C>,
+        (kind, name): (&str, &str),
+        mut apply: impl AsyncFnMut(&mut C, &Page) -> Result<(), Failure>,
+    ) -> Result<Projected, ProjectError> {
+        let mut progress = Progress::default();
+        while self.advance(target, (kind, name), &mut apply, &mut progress).await? {}
+        Ok(progress.projected)
+    }
+
+    async fn follow_on<C>(
+        &self,
+        target: &impl Target<C>,
+        (kind, name): (&str, &str),
+        mut apply: impl AsyncFnMut(&mut C, &Page) -> Result<(), Failure>,
+    ) -> ProjectError {
+        let (mut failures, mut outages) = (0, 0_u32);
         let mut progress = Progress { follows: true, ..Progress::default() };
         loop {
-            match self.advance((kind, name), &mut apply, &mut progress).await {
+            match self.advance(target, (kind, name), &mut apply, &mut progress).await {
                 Ok(has_more) => {
                     (failures, outages) = (0, 0);
                     if !has_more {
                         sleep(POLL).await;
                     }
                 }
-                Err(why) if self.database().is_closed() => return why,
+                Err(why) if target.is_closed() => return why,
                 Err(ProjectError::Store(why)) if !matches!(why, StoreError::Malformed(_)) => {
                     if outages == 0 {
                         tracing::warn!(kind, name, %why, "a projection waits for the database");
@@ -199,21 +252,28 @@ impl SqlStore {
     }
 
     /// Applies the next page. Returns `true` if more events may follow.
-    async fn advance(
+    async fn advance<C>(
         &self,
+        target: &impl Target<C>,
         (kind, name): (&str, &str),
-        apply: &mut impl AsyncFnMut(&mut AnyConnection, &Page) -> Result<(), Failure>,
+        apply: &mut impl AsyncFnMut(&mut C, &Page) -> Result<(), Failure>,
         progress: &mut Progress,
     ) -> Result<bool, ProjectError> {
+        if target.is_closed() {
+            return Err(error::of_operation(AcquireError::Closed.into()).into());
+        }
         let Some(Step { page, advance }) = self.next_step((kind, name), progress).await? else {
             return Ok(false);
         };
         let Progress { projected, events_max, .. } = progress;
         let mut has_page = false;
-        let applied = self.database().transact(async |connection| {
+        let applied = target.transact(async |connection| {
             // The cursor moves first, so a competing node waits here and never runs its closure.
-            let moved = connection.execute(advance).await.map_err(OperationError::Failed)?;
-            has_page = moved.rows_affected() == 1;
+            let moved = target
+                .execute(connection, ADVANCE, advance)
+                .await
+                .map_err(OperationError::Failed)?;
+            has_page = moved == 1;
             if has_page {
                 // A page that fails or is too slow is followed by the smallest one.
                 *events_max = 0;
@@ -231,6 +291,10 @@ impl SqlStore {
             Err(Undone::Database(OperationError::Unknown(
                 why @ sqlx::Error::InvalidArgument(_),
             ))) => {
+                return Err(ProjectError::Failed(why.into()));
+            }
+            // The program's pool leads to other tables.
+            Err(Undone::Database(OperationError::Failed(why @ sqlx::Error::Configuration(_)))) => {
                 return Err(ProjectError::Failed(why.into()));
             }
             // The closure was too slow, or the commit has refused its work.
@@ -278,7 +342,7 @@ impl SqlStore {
         }
         let arguments =
             vec![kind.into(), name.into(), encode(&page.next), page.missed.into(), stored.into()];
-        Ok(Some(Step { page, advance: self.route().statement(ADVANCE, arguments) }))
+        Ok(Some(Step { page, advance: arguments }))
     }
 
     /// Reads the cursor into `progress`, and first writes its row if necessary. Returns `true` if the row

@@ -7,9 +7,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::{advance, pause, resume};
-use umbel::database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor};
+use umbel::database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor, PgConnection, PgPool};
 use umbel::durable::store::Sweep;
-use umbel::durable::{DurableError, Failure, Page, ProjectError, Store, StoreError};
+use umbel::durable::{DurableError, Failure, Page, ProjectError, SqlStore, Store, StoreError};
 use umbel::methods::Error;
 
 use crate::account::{Account, Bank, MAIL};
@@ -227,4 +227,82 @@ async fn a_follower_stops_at_a_result_that_it_cannot_read(site: &Site) {
     .await;
     let ended = store.follow::<Account>("total", add).await;
     assert!(matches!(ended, ProjectError::Store(StoreError::Malformed(_))), "{ended}");
+}
+
+/// Adds the deposits as an array, which only the native driver can bind.
+async fn add_natively(connection: &mut PgConnection, page: &Page) -> Result<(), Failure> {
+    let cents = page.events.iter().map(|it| it.decode()).collect::<Result<Vec<i64>, _>>()?;
+    let add = sqlx::query("UPDATE total SET cents = cents + (SELECT sum(it) FROM unnest($1) it)");
+    add.bind(cents).persistent(false).execute(connection).await?;
+    Ok(())
+}
+
+on!(postgres, pgbouncer: a_native_pool_sends_messages_and_shares_the_cursor_of_a_projection);
+async fn a_native_pool_sends_messages_and_shares_the_cursor_of_a_projection(site: &Site) {
+    site.execute(TOTALS).await;
+    let store = site.open().await;
+    let bank = Bank::start(&store).await;
+    let account = bank.accounts.get("O'Hara \\ $1");
+    let own = PgPool::connect(&site.url).await.unwrap();
+    for (pool, total) in [(store.database().postgres().unwrap().pool(), 101), (&own, 202)] {
+        for (cents, commits) in [(1, true), (10, false)] {
+            let mut transaction = pool.begin().await.unwrap();
+            store.tell_in_pg(&mut transaction, account.deposit(cents)).await.unwrap();
+            if commits { transaction.commit().await } else { transaction.rollback().await }
+                .unwrap();
+        }
+        store.tell_in_pg(&mut pool.acquire().await.unwrap(), account.deposit(100)).await.unwrap();
+        site.until(MAIL, 0).await;
+        let failed = store.project_pg::<Account>(pool, "total", async |connection, page| {
+            add_natively(connection, page).await?;
+            Err("the report is full".into())
+        });
+        assert!(matches!(failed.await, Err(ProjectError::Failed(_))));
+        assert_eq!(
+            store.project_pg::<Account>(pool, "total", add_natively).await.unwrap().events,
+            2
+        );
+        assert_eq!(store.project::<Account>("total", add).await.unwrap().events, 0);
+        assert_eq!(site.number(TOTAL).await, total);
+    }
+    let pool = own.clone();
+    let follower =
+        tokio::spawn(async move { store.follow_pg::<Account>(&pool, "total", add_natively).await });
+    account.deposit(5).await.unwrap();
+    site.until(TOTAL, 207).await;
+    own.close().await;
+    assert!(matches!(follower.await, Ok(ProjectError::Store(_))));
+}
+
+on!(postgres: the_pool_of_another_tenant_is_refused);
+async fn the_pool_of_another_tenant_is_refused(site: &Site) {
+    site.execute("CREATE SCHEMA other").await;
+    let store = site.open().await;
+    let bank = Bank::start(&store).await;
+    let ada = bank.accounts.get("ada");
+    ada.deposit(1).await.unwrap();
+    let mut url: url::Url = site.url.parse().unwrap();
+    url.query_pairs_mut().append_pair("options", "-c search_path=other");
+    let other = SqlStore::open(url.as_str()).await.unwrap().database().postgres().unwrap();
+    let told =
+        other.transact::<_, Failure>(async |it| Ok(store.tell_in_pg(it, ada.deposit(1)).await?));
+    let why = told.await.unwrap_err().to_string();
+    assert!(why.contains(".public") && why.contains(".other"), "{why}");
+    let why = store.project_pg::<Account>(other.pool(), "total", add_natively).await.unwrap_err();
+    assert!(matches!(why, ProjectError::Failed(_)) && why.to_string().contains(".other"), "{why}");
+}
+
+on!(sqlite: a_follower_with_a_closure_can_run_in_a_task);
+async fn a_follower_with_a_closure_can_run_in_a_task(site: &Site) {
+    let store = site.open().await;
+    let bank = Bank::start(&store).await;
+    let ada = bank.accounts.get("ada");
+    let follower = tokio::spawn(async move {
+        let sender = store.clone();
+        let follower = store.follow::<Account>("", async move |connection, _| {
+            Ok(sender.tell_in(connection, ada.deposit(1)).await?)
+        });
+        follower.await
+    });
+    assert!(matches!(follower.await, Ok(ProjectError::Name)));
 }
