@@ -101,6 +101,8 @@ pub mod pages {
     pub mod busy_and_idle_entities {}
     #[doc = include_str!("../docs/guides/http-and-databases.md")]
     pub mod http_and_databases {}
+    #[doc = include_str!("../docs/guides/postgres.md")]
+    pub mod postgres {}
     #[doc = include_str!("../docs/guides/interfaces.md")]
     pub mod interfaces {}
     #[doc = include_str!("../docs/guides/mailboxes.md")]
