@@ -13,6 +13,7 @@ mod arguments;
 mod calls;
 mod error;
 mod lock;
+mod native;
 mod pools;
 mod postgres;
 mod projection;
