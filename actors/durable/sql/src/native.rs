@@ -6,17 +6,11 @@ use umbel_durable::Letter;
 use umbel_durable::store::{Posted, shard_of};
 
 use crate::statement::{Argument, Route};
-use crate::store::SqlStore;
+use crate::store::{SqlStore, TELL_ON_POSTGRES};
 
 /// Returns the database and the schema in which a connection finds the tables of a store.
 const SCHEMA: &str = "SELECT format('%I.%s', current_database(), relnamespace::regnamespace)
     FROM pg_catalog.pg_class WHERE oid = to_regclass('umbel_mail')";
-
-/// The id is even, because an odd one asks for the answer to be stored.
-const TELL: &str = "
-    INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
-    VALUES ($1, $2, 0, uuid_hash_extended(gen_random_uuid(), 0) & -2,
-        extract(epoch FROM clock_timestamp()) * 1000, 0, $3, $4::json)";
 
 impl SqlStore {
     /// Stores a message as [`tell_in`](Self::tell_in) does, on a connection of sqlx's native driver for PostgreSQL.
@@ -54,7 +48,7 @@ impl SqlStore {
             let shard = i64::from(shard_of(&mail.key));
             let arguments =
                 vec![kind.into(), shard.into(), (*mail.key).into(), (*mail.message).into()];
-            store.execute_native(connection, TELL, arguments).await.map(drop)
+            store.execute_native(connection, TELL_ON_POSTGRES, arguments).await.map(drop)
         })
     }
 

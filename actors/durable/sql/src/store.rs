@@ -43,7 +43,7 @@ const TELL_ON_SQLITE: &str = "
     INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
     VALUES ($1, $2, 0, $5 & -2, CAST(unixepoch('subsec') * 1000 AS INTEGER), 0, $3, $4)";
 
-const TELL_ON_POSTGRES: &str = "
+pub(crate) const TELL_ON_POSTGRES: &str = "
     INSERT INTO umbel_mail (kind, shard, due, id, sent, attempts, key, message)
     VALUES ($1, $2, 0, uuid_hash_extended(gen_random_uuid(), 0) & -2,
         extract(epoch FROM clock_timestamp()) * 1000, 0, $3, $4::json)";
