@@ -78,7 +78,8 @@
 //! a deployment can return to the previous version. Only a migration
 //! [outside a transaction](Migration::outside_transaction) can take effect in part, and then runs again.
 //!
-//! After a migration by any process, the pool lends no connection with older prepared statements.
+//! After a migration by any process, the pool lends no connection with older prepared statements. On
+//! PostgreSQL it opens new connections for that, and its role must be allowed to read `umbel_migrations`.
 //!
 //! # Limits
 //! [`DatabaseOptions`] limits the number of [connections](DatabaseOptions::connections_max), and

@@ -48,7 +48,7 @@ const FAIL_IN_TRANSACTION: &str = "SELECT current_setting(\
      'umbel: a connection returned to the pool inside a transaction, which is rolled back') \
      WHERE transaction_timestamp() <> statement_timestamp()";
 
-/// The state that the hooks of all pools of a database share.
+/// The state that the hooks of the pools of both drivers share.
 #[derive(Default)]
 pub(crate) struct Shared {
     /// True if a returned connection may have its foreign keys switched off; SQLite only.
@@ -138,21 +138,24 @@ fn send<D: Driver>(connection: &mut D::Connection, sql: &'static str) -> Result<
     }
 }
 
-/// Fails on a standby, and on a server whose transactions are read-only by default.
+/// Fails unless the connection [can write](freshness::can_write).
 pub(crate) async fn check_writable<D: Driver>(
     connection: &mut D::Connection,
 ) -> Result<(), sqlx::Error> {
-    if D::texts(connection, "SHOW transaction_read_only").await? != ["off"] {
+    if !freshness::can_write::<D>(connection).await? {
         return Err(io::Error::other("the server is read-only").into());
     }
     Ok(())
 }
 
-/// Makes a pool replace its connections to a SQLite file after a change of the schema.
+/// Makes a pool renew the statements of its connections to a SQLite file after a change of the schema.
 pub(crate) fn watch_sqlite_schema(pool: AnyPoolOptions) -> AnyPoolOptions {
     pool.before_acquire(|connection, _| {
-        // If the file cannot be read, the caller's statement reports that.
-        Box::pin(async { Ok(!freshness::has_sqlite_changed(connection).await.unwrap_or(false)) })
+        Box::pin(async {
+            // If the file cannot be read, the caller's statement reports that.
+            let has_changed = freshness::has_sqlite_changed(connection).await.unwrap_or(false);
+            Ok(!has_changed || freshness::renew_sqlite(connection).await.is_ok())
+        })
     })
 }
 
@@ -164,7 +167,7 @@ fn sqlite(pool: AnyPoolOptions, busy_within: Duration, shared: Arc<Shared>) -> A
         let pragmas = sqlx::AssertSqlSafe(pragmas.clone());
         Box::pin(async move {
             connection.execute(pragmas).await?;
-            // Without the note, the connection is replaced before its second use.
+            // Without the note, the statements are renewed before the second use.
             let _ = freshness::note_sqlite_schema(connection).await;
             Ok(())
         })

@@ -6,6 +6,7 @@ use sqlx::any::AnyConnectOptions;
 use sqlx::postgres::PgConnectOptions;
 use sqlx::{AnyPool, PgPool, Pool};
 
+use crate::freshness::Freshness;
 use crate::options::DatabaseOptions;
 use crate::pool::{self, Shared};
 use crate::url::DatabaseKind;
@@ -40,15 +41,17 @@ impl Pools {
         Ok(Arc::new(Self { any, native, shared, further: Mutex::default(), parent: None }))
     }
 
-    /// Adds a pool for Umbel's own statements. Their columns never change, so it does not watch SQLite's schema.
+    /// Adds a pool for Umbel's own statements. Their columns never change, so it does not watch the schema.
     pub(crate) fn add(self: &Arc<Self>, options: &DatabaseOptions) -> Arc<Self> {
         // The host is read under the lock, so the pool cannot miss a redirection.
         let mut further = self.further.lock().unwrap_or_else(PoisonError::into_inner);
         let connect = Arc::unwrap_or_clone(self.any.connect_options());
+        let shared =
+            Arc::new(Shared { freshness: Freshness::without_history(), ..Shared::default() });
         let added = Arc::new(Self {
-            any: pool::options(options, self.shared.clone()).connect_lazy_with(connect),
+            any: pool::options(options, shared.clone()).connect_lazy_with(connect),
             native: None,
-            shared: self.shared.clone(),
+            shared,
             further: Mutex::default(),
             parent: Some(self.clone()),
         });
