@@ -19,6 +19,7 @@ fn a_list_of_hosts_is_shown_without_its_password() {
         ("/shop?hostaddr=127.0.0.1,::1&port=,2", "127.0.0.1,[::1]:2/shop"),
         ("%2Frun,b?dbname=shop", "%2Frun,b/shop"),
         ("u:se,cret@a/shop", "u@a/shop"),
+        ("a/sh,op?password=se,cret&options=-csearch_path%3Da,b", "a/sh,op"),
     ] {
         let url: DatabaseUrl = format!("postgres://{text}").parse().expect(text);
         assert_eq!(url.to_string(), format!("postgres://{shown}"));
@@ -31,6 +32,8 @@ fn an_invalid_list_of_hosts_is_refused_with_the_expected_form() {
         ("u:secret@a,/shop", "empty entry"),
         ("u:secret@a:5432,b:x/shop", "HOST:PORT,HOST:PORT"),
         ("u:1,secret/x@a/shop", "%2F"),
+        ("u:1,secret#x@a/shop", "%2F"),
+        ("u:x@y,secret/z@a/shop", "%2F"),
         ("/shop?password=secret&host=a,b&port=1,2,3", "one for each"),
         ("a,b/shop?port=1,x", "1 to 65535"),
         ("/shop?hostaddr=a,b", "IP address"),

@@ -33,8 +33,10 @@ impl List {
         if !addresses.contains(',') && !of_hosts.iter().any(|(_, value)| value.contains(',')) {
             return Ok(None);
         }
-        // The addresses are then the beginning of a password.
-        if user.is_empty() && base.path().contains('@') {
+        // The addresses are then a part of a password.
+        let has_later_user =
+            base.path().contains('@') || base.fragment().is_some_and(|it| it.contains('@'));
+        if addresses.contains(',') && has_later_user {
             return Err(INVALID.into());
         }
         let (mut hosts, mut ports): (Vec<_>, Vec<_>) =
