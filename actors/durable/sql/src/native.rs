@@ -85,7 +85,7 @@ impl SqlStore {
     /// Checks that a connection finds the tables of this store, and not those of another tenant.
     async fn check_schema(&self, connection: &mut PgConnection) -> Result<(), sqlx::Error> {
         self.database().postgres()?;
-        let own = self.database().schema().await?;
+        let own = self.database().schema();
         let row = connection.fetch_optional(SCHEMA).await?;
         let found = match row.map(|it| it.try_get::<String, _>(0)).transpose()? {
             Some(schema) if schema == own => return Ok(()),

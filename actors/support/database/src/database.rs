@@ -1,14 +1,14 @@
 //! The handle to an open database.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use sqlx::pool::PoolConnection;
-use sqlx::{Any, AnyPool, Connection, PgPool, Pool};
+use sqlx::{Any, AnyConnection, AnyPool, Connection, PgPool, Pool};
 use thiserror::Error;
-use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use umbel_derive::DebugAsDisplay;
 
@@ -40,7 +40,7 @@ pub struct Database {
     /// without a free one does not delay the others.
     file_permits: Arc<Semaphore>,
     /// The result of [`Self::schema`].
-    schema: Arc<OnceCell<String>>,
+    schema: Arc<Mutex<String>>,
     /// Number of operations that have missed their deadline.
     unanswered: Arc<AtomicU64>,
 }
@@ -189,19 +189,23 @@ impl Database {
         self.pools.native()
     }
 
-    /// Returns `DATABASE.SCHEMA` for the schema of PostgreSQL that migrations run in. Only the first call asks the server.
+    /// Returns `DATABASE.SCHEMA` for the schema of PostgreSQL that [`Self::migrate`] has last used.
     #[doc(hidden)]
-    pub async fn schema(&self) -> Result<&str, sqlx::Error> {
-        let schema = self.schema.get_or_try_init(|| async {
-            let mut loan = Loan::new(self.pool().acquire().await?, self.kind());
-            let names = Any::texts(
-                &mut loan,
-                "SELECT format('%I.%I', current_database(), current_schema())",
-            );
-            let names = self.in_time(self.options.operation_within, names).await.flatten();
-            names.map(|it| it.concat())
-        });
-        schema.await.map(String::as_str)
+    pub fn schema(&self) -> String {
+        self.schema.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Reads the result of [`Self::schema`] in advance, because its caller may hold the last free connection.
+    pub(crate) async fn note_schema(
+        &self,
+        connection: &mut AnyConnection,
+    ) -> Result<(), sqlx::Error> {
+        if self.kind() == DatabaseKind::Postgres {
+            let names = "SELECT format('%I.%s', current_database(), quote_ident(current_schema()))";
+            let names = Any::texts(connection, names).await?;
+            *self.schema.lock().unwrap_or_else(PoisonError::into_inner) = names.concat();
+        }
+        Ok(())
     }
 
     /// Returns a connection from the pool. Dropping it returns it to the pool.

@@ -112,6 +112,8 @@ impl Database {
                     let ahead = &migrated.ahead;
                     tracing::warn!(module, ?ahead, "the database is ahead of the module");
                 }
+                let noted = self.in_time(step_within, self.note_schema(&mut transaction)).await;
+                noted.flatten().map_err(bookkeeping)?;
                 let committed = self.in_time(step_within, transaction.commit()).await;
                 committed.flatten().map_err(bookkeeping)?;
                 return Ok(migrated);

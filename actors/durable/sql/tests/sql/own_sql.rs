@@ -7,13 +7,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 use tokio::time::{advance, pause, resume};
+use umbel::database::Database;
 use umbel::database::sqlx::{self, AnyConnection, AssertSqlSafe, Executor, PgConnection, PgPool};
 use umbel::durable::store::Sweep;
 use umbel::durable::{DurableError, Failure, Page, ProjectError, SqlStore, Store, StoreError};
 use umbel::methods::Error;
 
 use crate::account::{Account, Bank, MAIL};
-use crate::site::Site;
+use crate::site::{Site, options};
 
 const TOTALS: &str = "CREATE TABLE total (cents BIGINT NOT NULL); INSERT INTO total VALUES (0)";
 const TOTAL: &str = "SELECT cents FROM total";
@@ -272,6 +273,17 @@ async fn a_native_pool_sends_messages_and_shares_the_cursor_of_a_projection(site
     site.until(TOTAL, 207).await;
     own.close().await;
     assert!(matches!(follower.await, Ok(ProjectError::Store(_))));
+}
+
+on!(postgres: a_native_tell_needs_no_further_connection);
+async fn a_native_tell_needs_no_further_connection(site: &Site) {
+    let bank = Bank::start(&site.open().await).await;
+    let mut options = options(&site.url);
+    options.connections_max = 1;
+    let store = SqlStore::new(Database::open_with(options).await.unwrap()).await.unwrap();
+    let _held = store.database().acquire().await.unwrap();
+    let mut connection = store.database().postgres().unwrap().pool().acquire().await.unwrap();
+    store.tell_in_pg(&mut connection, bank.accounts.get("ada").deposit(1)).await.unwrap();
 }
 
 on!(postgres: the_pool_of_another_tenant_is_refused);
