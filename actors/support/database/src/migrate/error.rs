@@ -177,6 +177,7 @@ pub enum MigrateError {
         "migration {version} ({name}) of module '{module}' failed outside a transaction, so its earlier \
          statements are kept: {why}; remove the cause, and migrate again"
     )]
+    #[non_exhaustive]
     Incomplete {
         /// The name of the module.
         module: String,
