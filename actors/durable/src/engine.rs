@@ -94,6 +94,8 @@ pub(crate) enum Note {
     Locked(Arc<str>),
     /// Mail starts again, although processes have ended during this number of its turns.
     Suspect { key: Arc<str>, turns: u8 },
+    /// A state of this length is committed, which is a large part of the limit.
+    Large { key: Arc<str>, bytes: usize },
     /// This number of turns is committed.
     Committed(usize),
 }

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use self::condition::{Conditions, Kind, Outage};
 use crate::engine::Note;
+use crate::recent::Recent;
 use crate::store::NEVER;
 
 /// Minimum time between two log lines of the same sort for one kind. The metrics count all.
@@ -39,6 +40,9 @@ pub(crate) struct Reporter {
     failed_attempts: Counter,
     fenced: Counter,
     lost_commits: Counter,
+    large_states: Counter,
+    /// The keys whose large states were logged, each with the logarithm of the length.
+    large: Recent<(Arc<str>, u32), ()>,
     /// The time of the last log line of each sort.
     logged: BTreeMap<&'static str, Instant>,
 }
@@ -66,6 +70,8 @@ impl Reporter {
             failed_attempts: counter!("umbel_durable_failed_attempts_total", "kind" => kind),
             fenced: counter!("umbel_durable_fenced_total", "kind" => kind),
             lost_commits: counter!("umbel_durable_lost_commits_total", "kind" => kind),
+            large_states: counter!("umbel_durable_large_states_total", "kind" => kind),
+            large: Recent::default(),
             logged: BTreeMap::new(),
         }
     }
@@ -115,6 +121,18 @@ impl Reporter {
             Note::Locked(key) => {
                 if self.logs("locked") {
                     tracing::warn!(target: "umbel", kind, key = &*key, "a durable actor waits for a row that another transaction has locked");
+                }
+            }
+            Note::Large { key, bytes } => {
+                self.large_states.increment(1);
+                let size = (key.clone(), bytes.ilog2());
+                if self.large.get(&size).is_none() && self.logs("large") {
+                    self.large.insert(size, ());
+                    tracing::warn!(
+                        target: "umbel", kind, key = &*key, bytes,
+                        "the state of a durable actor is large, and a turn fails if it exceeds 1 MiB; \
+                         move its history to events, or split it among several keys"
+                    );
                 }
             }
             Note::Suspect { key, turns } => {

@@ -9,6 +9,9 @@ pub const KEY_BYTES_MAX: usize = 256;
 /// Maximum length of a state, a message, an answer and an event, as JSON: 1 MiB.
 pub const VALUE_BYTES_MAX: usize = 1 << 20;
 
+/// The length from which a state is reported: 128 KiB.
+pub(crate) const LARGE_STATE_BYTES: usize = VALUE_BYTES_MAX / 8;
+
 /// Maximum number of the messages, reminders and events of one turn.
 pub const TURN_ITEMS_MAX: usize = 1000;
 

@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use tokio::time::timeout;
+use metrics::Histogram;
+use tokio::time::{Instant, timeout};
+use tracing::{Instrument, Span};
 use umbel_actors::__private::inspect::Label;
 
 use crate::DurableError::{Failed, Undecodable, Unreadable};
@@ -31,14 +33,35 @@ pub(crate) type Runner = fn(Arc<Setting>, Start) -> Attempt;
 /// A turn that has not ended.
 pub(crate) struct Attempt(BoxFuture<'static, Ending>);
 
+/// A guard that records the duration of a turn, also of one that is cancelled.
+struct Timer<'a> {
+    seconds: &'a Histogram,
+    began: Instant,
+}
+
 /// Creates a turn of `A`.
 pub(crate) fn attempt<A: Durable>(setting: Arc<Setting>, start: Start) -> Attempt {
     Attempt(Box::pin(async move {
+        let span = span(A::KIND, &start);
+        let _timer = Timer { seconds: &setting.turn_seconds, began: Instant::now() };
         let label = || Label::new(&setting.system, A::KIND, variants::of::<A::Message>());
         let label = setting.label.get_or_init(label);
         let method = variants::position(label.methods(), &start.message);
-        label.run(method, pin!(run::<A>(setting.clone(), start))).await
+        label.run(method, pin!(run::<A>(setting.clone(), start))).instrument(span).await
     }))
+}
+
+fn span(kind: &str, start: &Start) -> Span {
+    tracing::debug_span!(
+        target: "umbel::durable", parent: None, "turn",
+        kind, key = &*start.key, attempt = start.attempt, is_stored = start.is_mail,
+    )
+}
+
+impl Drop for Timer<'_> {
+    fn drop(&mut self) {
+        self.seconds.record(self.began.elapsed());
+    }
 }
 
 async fn run<A: Durable>(setting: Arc<Setting>, start: Start) -> Ending {

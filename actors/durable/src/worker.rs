@@ -67,6 +67,7 @@ pub(crate) async fn work(parts: Parts) -> Infallible {
     let setting = Arc::new(Setting {
         system: shared.system.clone(),
         options: profile.options.clone(),
+        turn_seconds: metrics::histogram!("umbel_durable_turn_seconds", "kind" => profile.kind),
         has_warned: false.into(),
         label: OnceLock::new(),
     });

@@ -51,6 +51,7 @@ pub(crate) struct Record {
 pub(crate) struct Setting {
     pub(crate) system: System,
     pub(crate) options: Options,
+    pub(crate) turn_seconds: metrics::Histogram,
     /// True once the change of a reading turn was logged.
     pub(crate) has_warned: AtomicBool,
     /// Set by the first turn, which knows the type of the messages.

@@ -15,7 +15,7 @@ use super::reading::heads_of;
 use super::shard::MOVING;
 use super::{Engine, Note, Output};
 use crate::DurableError::{Failed, Unknown, Unreadable};
-use crate::limits::reason;
+use crate::limits::{LARGE_STATE_BYTES, reason};
 use crate::probe::{Safeguard, Step};
 use crate::request::Outcome;
 use crate::store::queues::{Heads, NewError, Share};
@@ -253,6 +253,9 @@ impl Engine {
         }
         self.flight.turns_max = (self.flight.turns_max * 2).min(BATCH_TURNS_MAX);
         self.note(Note::Committed(commit.turns.len()));
+        for (key, state) in commit.states.iter().filter(|it| it.1.json.len() >= LARGE_STATE_BYTES) {
+            self.note(Note::Large { key: key.clone(), bytes: state.json.len() });
+        }
         self.announce(&commit.mail);
         take(&mut self.flight.batch).into_iter().for_each(|done| self.confirm(done));
     }
